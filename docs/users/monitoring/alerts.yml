@@ -150,6 +150,13 @@ groups:
         annotations:
           summary: '{{ $labels.kind }} {{ $labels.name }} needs attention'
           description: 'Remove the cause, which `ottla cluster health` shows.'
+      - alert: OttlaStandbyBehind
+        expr: 'max by (standby) (ottla_standby_checkpoint_age_seconds) > 60'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'the last checkpoint of the standby {{ $labels.standby }} is {{ $value | humanizeDuration }} old'
+          description: 'A failover can lose what was written since. `ottla standby status` shows what holds the next one back.'
       - alert: OttlaUnderReplicated
         expr: 'ottla_replicas_under_replicated > 0'
         for: 10m

@@ -66,7 +66,8 @@ func runProduct(t *testing.T, m *module, found *surface) {
 	p.longTermStorage()
 	p.cluster()
 	core := m.without("connect|internal/worker|internal/registry|internal/sql|internal/iceberg")
-	p.metrics("http://"+p.node.HTTPAddr(), core.literals(metricName))
+	// An embedded node runs no standby.
+	p.metrics("http://"+p.node.HTTPAddr(), core.without("internal/standby").literals(metricName))
 	p.routes(core.firstArguments("Handle", "HandleFunc", "route"))
 	p.routes(core.only("internal/node").literals(`^[A-Z]+ /`)) // these are the keys of a table
 	p.files()

@@ -1,0 +1,323 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// retryInterval is the least time between the starts of two attempts at a checkpoint, unless one is interrupted.
+	retryInterval = time.Second
+	// renewInterval is how often the offsets of a checkpoint are applied again while no later one comes.
+	renewInterval = time.Minute
+)
+
+// takeCheckpoints takes a checkpoint at every interval, and after each interrupt, until ctx ends.
+func (w *work) takeCheckpoints(ctx context.Context) {
+	source, closeSource, err := w.connectUntil(ctx, w.def) // its fetches wait, and would delay those of a survey
+	if err != nil {
+		source = w.source
+	} else {
+		defer closeSource()
+	}
+	reader := checkpoint.NewReader(source, w.cfg.Node.Codecs())
+	defer reader.Close()
+	failures := problemLog{log: w.log, message: "a standby cannot take a checkpoint"}
+	for ctx.Err() == nil {
+		round, cancel := w.untilInterrupted(ctx)
+		began := time.Now()
+		err := w.takeCheckpoint(round, reader)
+		if round.Err() == nil {
+			w.holdBack(textOf(err))
+		}
+		if !errors.As(err, new(outdated)) && !errclass.Is(err, checkpoint.ErrStale, checkpoint.ErrTopicChanged) {
+			failures.note(round, err)
+		}
+		cancel()
+		interval := checkpointInterval
+		if err != nil {
+			interval = retryInterval
+		}
+		w.checkpointDue.await(ctx, time.Until(began.Add(interval)))
+	}
+}
+
+// outdated is the reason why a checkpoint that has been read can never be completed.
+type outdated string
+
+func (o outdated) Error() string { return string(o) }
+
+// holdBack records what the next checkpoint waits for.
+func (c *coordinator) holdBack(reason string) {
+	c.observe(func(o *observations) { o.heldBy = reason })
+}
+
+func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) error {
+	topics := where(w.topics(), topic.isFollowing)
+	if stop := firstStop(topics); stop != "" || len(topics) == 0 {
+		return errorOf(stop)
+	}
+	groups, err := settings.Selector(w.def.Groups)
+	if err != nil {
+		return err
+	}
+	cp, err := reader.Read(ctx, forCheckpoint(topics), groups, w.holdBack)
+	if errors.Is(err, checkpoint.ErrTopicChanged) {
+		return cmp.Or(w.confirm(ctx, topics, nil), err)
+	}
+	if err != nil {
+		return err
+	}
+	if err := w.confirm(ctx, topics, nil); err != nil {
+		return err
+	}
+	all, err := w.awaitCopy(ctx, cp, topics)
+	if err != nil {
+		return err
+	}
+	return w.writeFor(ctx, w.def, func(ctx context.Context) error {
+		// A leader may have changed, or a log may have been rewound, since the poll.
+		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
+			return outdated(reason)
+		}
+		w.observe(func(o *observations) {
+			if !o.saving {
+				o.applied = cmp.Or(o.applied, w.store.Last(w.name))
+			}
+			o.saving = true
+		})
+		if err := w.store.Save(ctx, w.name, completed(cp, all)); err != nil {
+			return err
+		}
+		return w.apply(ctx, cp)
+	})
+}
+
+func errorOf(text string) error {
+	if text == "" {
+		return nil
+	}
+	return errors.New(text)
+}
+
+// confirm checks that what has just been read of some topics came from the right cluster and the right topics, and that
+// the source had no other topic or partition that the standby copies. A transaction may have written to that one too.
+// Only the topics that match some patterns count, unless there are none.
+func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) error {
+	if err := w.survey(ctx); err != nil {
+		return err
+	}
+	now, err := choose(w.topics(), patterns)
+	if err != nil {
+		return err
+	}
+	if !slices.Equal(forCheckpoint(topics), forCheckpoint(where(now, topic.isFollowing))) {
+		return outdated("the source has new topics or partitions")
+	}
+	doubts := w.observed().doubts
+	if lost := where(topics, func(t topic) bool { return !doubts[t.id].IsZero() }); len(lost) > 0 {
+		return outdated("the source seems to have deleted " + listed(namesOf(lost)))
+	}
+	return nil
+}
+
+// reread returns the current state of some topics, without the partitions that they have gained.
+func (c *coordinator) reread(topics []topic) (now []topic) {
+	img := c.broker.Image()
+	for _, before := range topics {
+		t := topic{name: before.name, id: before.id}
+		if found, exists := img.TopicByID(before.id); exists {
+			t = topicOf(img, found)
+			t.partitions = t.partitions[:len(before.partitions)]
+		}
+		now = append(now, t)
+	}
+	return now
+}
+
+// awaitCopy waits until the standby has committed all records of a checkpoint.
+func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) (polled, error) {
+	req := holdsFor(cp, w.store.Last(w.name))
+	began := time.Now()
+	backoff := retry.Backoff{First: 5 * firstPoll, Max: lastPoll}
+	for {
+		all := w.pollReports(ctx, req)
+		now := w.reread(topics)
+		reason, never := lacking(cp, now, all)
+		// By now the copier has seen an end of the source that is newer than the checkpoint's.
+		if time.Since(began) > checkpointInterval && reason != "" && !never && hasShrunk(cp, all) {
+			return all, outdated("the source has lost records of the checkpoint")
+		}
+		switch {
+		case never:
+			return all, outdated(reason)
+		case reason == "":
+			return all, nil
+		}
+		w.holdBack(reason)
+		if err := backoff.Wait(ctx); err != nil {
+			return all, err
+		}
+	}
+}
+
+// holdsFor returns the poll that keeps the replicas able to return to the next checkpoint. Where the last one sets a
+// limit, it does that already.
+func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
+	req := pollRequest{Holds: []hold{}}
+	for id := range next.Partitions {
+		limit := rewindLimit(next, id)
+		if limit >= rewindLimit(last, id) {
+			continue
+		}
+		req.Holds = append(req.Holds, hold{ID: id, Limit: limit})
+		req.Replicas = append(req.Replicas, id.ID)
+	}
+	return req
+}
+
+// lacking returns why a checkpoint is not complete in this cluster, or "", and whether it never will be.
+func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason string, never bool) {
+	var problem string
+	var offsets int64
+	for _, t := range topics {
+		if !t.isMirror() {
+			return t.name + " is no longer a mirror", true
+		}
+		for _, p := range t.partitions {
+			want := cp.Partitions[p.id]
+			got, reported := all.report(p)
+			missing := p.gaps.Count(int64(max(got.High, want.Start)), int64(want.End))
+			switch {
+			case p.Stop != nil:
+				return firstStop([]topic{t}), true
+			case p.Missed != nil && p.Missed.End > want.Start && p.Missed.End <= want.End,
+				reported && got.Start > want.End:
+				return fmt.Sprintf("the source has deleted records of %v before they were copied", p), true
+			case reported && got.ValidFrom > want.End:
+				return fmt.Sprintf("the source has compacted %v before it was copied", p), true
+			case all.floors[p.id] > rewindLimit(cp, p.id):
+				return fmt.Sprintf("a replica of %v can no longer return to the checkpoint", p), true
+			case !reported:
+				problem = fmt.Sprintf("%v is not being copied: %s", p, all.whyAbsent(p))
+			case got.Validated && got.High >= want.End:
+			case got.Problem != "":
+				problem = fmt.Sprintf("%v is not being copied: %s", p, got.Problem)
+			case reason == "":
+				reason = p.String()
+				offsets += missing
+			default:
+				offsets += missing
+			}
+		}
+	}
+	switch {
+	case problem != "" || reason == "":
+		return problem, false
+	case offsets == 0:
+		return fmt.Sprintf("the copy of %s has yet to be confirmed", reason), false
+	}
+	return fmt.Sprintf("%d offsets have yet to be copied, for example of %s", offsets, reason), false
+}
+
+// hasShrunk reports whether a partition of the source ends below a checkpoint, as after an unclean election.
+func hasShrunk(cp *checkpoint.Checkpoint, all polled) bool {
+	for id, p := range cp.Partitions {
+		if r, found := all.reports[id]; found && r.SourceEnd != model.NoOffset && r.SourceEnd < p.End {
+			return true
+		}
+	}
+	return false
+}
+
+// completed adds the positions of the copy to a checkpoint.
+func completed(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
+	for id, p := range cp.Partitions {
+		p.Position = all.reports[id].Position
+		cp.Partitions[id] = p
+	}
+	return cp
+}
+
+// renewOffsets applies the stored checkpoint at once, because the previous coordinator may have stopped after saving it,
+// and again whenever it has become old, so that its offsets do not expire.
+func (w *work) renewOffsets(ctx context.Context) {
+	failures := problemLog{log: w.log, message: "a standby cannot apply its last checkpoint"}
+	for {
+		pause := renewInterval
+		if applied := w.observed().applied; applied == nil || time.Since(applied.Time) > renewInterval {
+			round, cancel := w.untilInterrupted(ctx)
+			err := w.writeFor(round, w.def, w.applyLast)
+			failures.note(round, err)
+			cancel()
+			if err != nil {
+				pause = checkpointInterval
+			}
+		}
+		if retry.Sleep(ctx, pause) != nil {
+			return
+		}
+	}
+}
+
+func (w *work) applyLast(ctx context.Context) error {
+	if err := w.store.Sync(ctx); err != nil {
+		return err
+	}
+	if last := w.store.Last(w.name); last != nil {
+		return w.apply(ctx, last)
+	}
+	return nil
+}
+
+// apply gives the groups the offsets of a stored checkpoint in all topics that are still mirrors.
+func (w *work) apply(ctx context.Context, cp *checkpoint.Checkpoint) error {
+	groups, err := w.commitOffsets(ctx, cp, w.topics())
+	if err == nil {
+		w.observe(func(o *observations) {
+			o.applied = cp
+			o.groups = groups
+		})
+	}
+	return err
+}
+
+// commitOffsets leaves out the topics that are no mirrors. The caller has the turn.
+func (w *work) commitOffsets(
+	ctx context.Context, cp *checkpoint.Checkpoint, topics []topic,
+) ([]standbyop.GroupStatus, error) {
+	groups, err := w.current.applier(w.name).Apply(ctx, cp, forCheckpoint(where(topics, topic.isMirror)))
+	if err != nil {
+		return nil, fmt.Errorf("committing the offsets of groups: %w", err)
+	}
+	return groups, nil
+}
+
+// withOffsetsBelow returns a copy of a checkpoint whose group offsets are not beyond the ends of some partitions.
+func withOffsetsBelow(cp *checkpoint.Checkpoint, ends map[model.TopicIDPartition]model.Offset) *checkpoint.Checkpoint {
+	limited := *cp
+	limited.Groups = make(map[string]checkpoint.Group, len(cp.Groups))
+	for name, g := range cp.Groups {
+		g.Offsets = maps.Clone(g.Offsets)
+		for id, offset := range g.Offsets {
+			if end, found := ends[id]; found && offset.Offset > end {
+				offset.Offset = end
+				g.Offsets[id] = offset
+			}
+		}
+		limited.Groups[name] = g
+	}
+	return &limited
+}

@@ -1,0 +1,376 @@
+package standby
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	checkpointInterval = 5 * time.Second
+	settingsInterval   = 30 * time.Second
+	// settingsTimeout bounds one synchronization of the settings.
+	settingsTimeout = 5 * time.Minute
+	// writeTimeout bounds the turn of background work.
+	writeTimeout = 20 * time.Second
+)
+
+// A coordinator is the only writer of one standby's state: its metadata, its checkpoint and its groups' offsets.
+//
+// Its background work and the operations take turns at writing (see write), and none of them contacts the source during
+// its turn. So a source that hangs never delays a failover.
+type coordinator struct {
+	*Service
+
+	name string
+	log  *slog.Logger
+
+	writing turn
+	// syncing orders the synchronizations of the settings, which do contact the source.
+	syncing turn
+
+	checkpointDue, settingsDue signal
+
+	state sync.Mutex
+	// epoch ends when an operation outdates what the background work has read so far.
+	epoch    context.Context
+	endEpoch context.CancelFunc
+	seen     observations
+}
+
+// observations is what a coordinator has found out. Its maps and slices are replaced, and never changed.
+type observations struct {
+	since time.Time // when the background work has started; zero if it does not run
+
+	surveyed time.Time // when the source has last responded to a survey
+	source   error     // why the last survey has failed
+	// skipped has the reasons why selected topics are not copied, by name.
+	skipped map[string]string
+	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
+	doubts map[model.UUID]time.Time
+	// laterWrites has the offsets that the source has beyond the handovers of promoted topics.
+	laterWrites map[model.UUID]int64
+
+	polled   polled
+	polledAt time.Time
+
+	// applied is the last checkpoint whose group offsets have been committed.
+	applied *checkpoint.Checkpoint
+	// saving means that this coordinator has begun to save a checkpoint. The stored one may then be one whose offsets are
+	// yet to be committed.
+	saving bool
+	groups []standbyop.GroupStatus
+	heldBy string
+
+	synced      bool
+	settings    settings.Summary
+	settingsErr error
+
+	// quiet is the first of the equal states of the source that promotions have read.
+	quiet *checkpoint.Checkpoint
+}
+
+// coordinatorOf returns the coordinator for a name, whether or not a standby has it.
+func (s *Service) coordinatorOf(name string) *coordinator {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.coordinators[name]; c != nil {
+		return c
+	}
+	c := &coordinator{
+		Service:       s,
+		name:          name,
+		log:           s.cfg.Log.With("standby", name),
+		writing:       newTurn(),
+		syncing:       newTurn(),
+		checkpointDue: newSignal(),
+		settingsDue:   newSignal(),
+	}
+	c.epoch, c.endEpoch = context.WithCancel(context.Background())
+	s.coordinators[name] = c
+	return c
+}
+
+func (c *coordinator) observe(change func(*observations)) {
+	c.state.Lock()
+	defer c.state.Unlock()
+	change(&c.seen)
+}
+
+func (c *coordinator) observed() observations {
+	c.state.Lock()
+	defer c.state.Unlock()
+	return c.seen
+}
+
+// forget drops what another coordinator, or another definition, can outdate.
+func (c *coordinator) forget() {
+	c.observe(func(o *observations) { *o = observations{} })
+	if current := c.session.Load(); current != nil {
+		current.forgetApplier(c.name)
+	}
+}
+
+func (c *coordinator) topics() []topic { return topicsOf(c.broker.Image(), c.name) }
+
+// untilInterrupted returns a context that also ends at the next interrupt.
+func (c *coordinator) untilInterrupted(ctx context.Context) (context.Context, context.CancelFunc) {
+	c.state.Lock()
+	defer c.state.Unlock()
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(c.epoch, cancel)
+	return interruptible{Context: ctx, epoch: c.epoch}, func() {
+		stop()
+		cancel()
+	}
+}
+
+// interruptible has an error as soon as its epoch has ended, whereas context.AfterFunc runs a little later.
+type interruptible struct {
+	context.Context
+	epoch context.Context
+}
+
+func (i interruptible) Err() error {
+	if i.epoch.Err() != nil {
+		<-i.Done()
+	}
+	return i.Context.Err()
+}
+
+// interrupt ends what the background work is doing.
+func (c *coordinator) interrupt() {
+	c.state.Lock()
+	defer c.state.Unlock()
+	c.endEpoch()
+	c.epoch, c.endEpoch = context.WithCancel(context.Background())
+}
+
+// startOver makes the background work start again now, with what is then the state.
+func (c *coordinator) startOver() {
+	c.interrupt()
+	c.checkpointDue.raise()
+	c.settingsDue.raise()
+}
+
+// write calls change in its turn, with all metadata that is committed, if this broker is still the coordinator.
+func (c *coordinator) write(ctx context.Context, change func(context.Context) error) error {
+	if err := c.writing.take(ctx); err != nil {
+		return err
+	}
+	defer c.writing.release()
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	if err := c.catchUp(ctx); err != nil {
+		return err
+	}
+	return change(ctx)
+}
+
+// writeFor is write for a change that was planned with a definition, which must still be the standby's.
+func (c *coordinator) writeFor(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
+	return c.write(ctx, func(ctx context.Context) error {
+		if now, _ := mirror.Find(c.broker.Image(), c.name); !sameDefinition(now, def) {
+			return operation.Errorf(kerr.CoordinatorLoadInProgress, "the standby %s has changed meanwhile", c.name)
+		}
+		return change(ctx)
+	})
+}
+
+// intervene is writeFor for an operation, which comes before the background work and outdates it.
+func (c *coordinator) intervene(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
+	c.interrupt()
+	return c.writeFor(ctx, def, func(ctx context.Context) error {
+		defer c.startOver()
+		return change(ctx)
+	})
+}
+
+// change has the controller apply a change, and waits until this broker has it.
+func (c *coordinator) change(ctx context.Context, change mirror.Change) error {
+	change.Standby = c.name
+	if err := c.broker.ChangeMirror(ctx, change); err != nil || change.ValidateOnly {
+		return err
+	}
+	return c.cfg.Node.CatchUp(ctx)
+}
+
+// work is what an operation, or the background work, needs for one definition.
+type work struct {
+	*coordinator
+
+	def           mirror.Standby
+	source, local *kgo.Client
+	closeSource   func()
+	// current and its store are nil only while the standby does not exist yet.
+	current *session
+	store   *checkpoint.Store
+}
+
+// open returns the store and the clients for a definition.
+func (c *coordinator) open(ctx context.Context, def mirror.Standby) (*work, error) {
+	w, err := c.openLocally(ctx, def)
+	if err != nil {
+		return nil, err
+	}
+	if w.source, w.closeSource, err = c.connectUntil(ctx, def); err != nil {
+		return nil, err
+	}
+	return w, nil
+}
+
+// openLocally is open without a client of the source, whose properties may name files that are gone.
+func (c *coordinator) openLocally(ctx context.Context, def mirror.Standby) (*work, error) {
+	current, err := c.awaitSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &work{coordinator: c, def: def, local: current.local, current: current, store: current.store}, nil
+}
+
+func (w *work) close() {
+	if w.closeSource != nil {
+		w.closeSource()
+	}
+}
+
+// run does the background work until ctx ends.
+func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
+	c.observe(func(o *observations) { o.since = time.Now() })
+	failures := problemLog{log: c.log, message: "cannot connect to the source of a standby"}
+	w, err := c.open(ctx, def)
+	for err != nil { // a file that the properties name may appear later
+		failures.note(ctx, err)
+		c.observe(func(o *observations) { o.source = err })
+		if retry.Sleep(ctx, checkpointInterval) != nil {
+			return
+		}
+		w, err = c.open(ctx, def)
+	}
+	defer w.close()
+	var running sync.WaitGroup
+	defer running.Wait()
+	if !def.Ended {
+		running.Go(func() { w.takeCheckpoints(ctx) })
+		running.Go(func() { w.renewOffsets(ctx) })
+	}
+	running.Go(func() { w.followSettings(ctx) })
+	w.watch(ctx)
+}
+
+// watch keeps the observations recent, also while a checkpoint waits.
+func (w *work) watch(ctx context.Context) {
+	failures := problemLog{log: w.log, message: "cannot check the source of a standby"}
+	for {
+		if time.Since(w.observed().polledAt) > checkpointInterval && !w.def.Ended {
+			w.pollReports(ctx, pollRequest{})
+		}
+		if time.Since(w.observed().surveyed) > checkpointInterval {
+			err := w.survey(ctx)
+			if !w.def.Ended { // the source of an ended standby may be gone for good
+				failures.note(ctx, err)
+			}
+		}
+		if retry.Sleep(ctx, checkpointInterval/2) != nil {
+			return
+		}
+	}
+}
+
+// pollReports is poll for the reports of this standby, which it remembers for the status.
+func (c *coordinator) pollReports(ctx context.Context, req pollRequest) polled {
+	req.Standby = c.name
+	all := c.poll(ctx, req)
+	if ctx.Err() == nil {
+		c.observe(func(o *observations) {
+			o.polled = all
+			o.polledAt = time.Now()
+		})
+	}
+	return all
+}
+
+func (w *work) followSettings(ctx context.Context) {
+	failures := problemLog{log: w.log, message: "cannot copy the settings of a standby's source"}
+	for ctx.Err() == nil {
+		round, cancel := w.untilInterrupted(ctx)
+		_, err := w.syncSettings(round)
+		failures.note(round, err)
+		cancel()
+		pause := settingsInterval
+		if err != nil {
+			pause = checkpointInterval
+		}
+		w.settingsDue.await(ctx, pause)
+	}
+}
+
+// syncSettings copies configs, ACLs, quotas and schemas once.
+func (w *work) syncSettings(ctx context.Context) (summary settings.Summary, err error) {
+	if err := w.syncing.take(ctx); err != nil {
+		return summary, err
+	}
+	defer w.syncing.release()
+	bounded, cancel := context.WithTimeout(ctx, settingsTimeout)
+	defer cancel()
+	summary, err = w.copySettings(bounded)
+	if ctx.Err() == nil {
+		w.observe(func(o *observations) {
+			o.synced = true
+			o.settingsErr = err
+			if err == nil {
+				o.settings = summary
+			}
+		})
+	}
+	return summary, err
+}
+
+func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
+	// A broker that is no longer the coordinator must not undo what has followed a failover.
+	if err := w.writeFor(ctx, w.def, func(context.Context) error { return nil }); err != nil {
+		return settings.Summary{}, err
+	}
+	return settings.Sync(ctx, w.settingsConfig(where(w.topics(), topic.isMirror)))
+}
+
+func (w *work) settingsConfig(mirrors []topic) settings.Config {
+	cfg := settings.Config{
+		Source:  w.source,
+		Local:   w.local,
+		Standby: w.def,
+		Topics:  namesOf(mirrors),
+		FS:      w.cfg.FS,
+		Log:     w.log,
+	}
+	if w.store != nil {
+		cfg.Store = w.store.Settings(w.name)
+	}
+	return cfg
+}
+
+// finishSchemas makes the schema registry that the standby has imported into accept new schemas.
+func (w *work) finishSchemas(ctx context.Context) error {
+	if len(w.def.Registry) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	if err := w.syncing.take(ctx); err != nil {
+		return err
+	}
+	defer w.syncing.release()
+	return settings.FinishSchemas(ctx, w.settingsConfig(nil))
+}

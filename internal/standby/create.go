@@ -1,0 +1,360 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+)
+
+// A creation checks a CreateRequest, and collects its plan and the changes that carry it out.
+type creation struct {
+	*work
+
+	req  standbyop.CreateRequest
+	plan standbyop.CreatePlan
+
+	// stored is the definition that the request replaces, or zero.
+	stored mirror.Standby
+	// adopted is the part of the change that adopts topics.
+	adopted mirror.Change
+	created []mirror.NewTopic
+	// problems has those of single topics, by name.
+	problems map[string]string
+}
+
+// create is the handler of standbyop.Create.
+func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	stored, exists := mirror.Find(s.broker.Image(), req.Standby.Name)
+	def := definitionOf(req.Standby, stored, time.Now())
+	source, closeSource, err := s.connectUntil(ctx, def)
+	if err != nil {
+		return standbyop.CreatePlan{}, invalidf("%v", err)
+	}
+	defer closeSource()
+	local, err := s.connectLocally()
+	if err != nil {
+		return standbyop.CreatePlan{}, err
+	}
+	c := creation{
+		work:     &work{coordinator: s.coordinatorOf(def.Name), def: def, source: source, local: local},
+		req:      req,
+		plan:     standbyop.CreatePlan{Exists: exists, Topics: []standbyop.PlannedTopic{}, Groups: []string{}},
+		stored:   stored,
+		problems: map[string]string{},
+	}
+	defer local.Close()
+	if exists {
+		current, err := s.awaitSession(ctx)
+		if err != nil {
+			return c.plan, err
+		}
+		c.current = current
+		c.store = current.store
+	}
+	if err := c.check(ctx); err != nil {
+		c.problemf("%v", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
+		c.problemf("topic %s: %s", name, c.problems[name])
+	}
+	if !req.Execute || len(c.plan.Problems) > 0 {
+		return c.plan, nil
+	}
+	err = c.intervene(ctx, stored, c.execute)
+	return c.plan, err
+}
+
+// definitionOf returns the definition that a request asks for, without the source's ID. stored may be zero.
+func definitionOf(requested, stored mirror.Standby, now time.Time) mirror.Standby {
+	def := requested
+	def.Ended = false
+	def.Created = now
+	if stored.Name != "" && !stored.Ended {
+		def.Created = stored.Created
+	}
+	if len(def.Client) == 0 {
+		def.Client = stored.Client
+	}
+	if len(def.Registry) == 0 {
+		def.Registry = stored.Registry
+	}
+	return def
+}
+
+func (c *creation) problemf(format string, args ...any) {
+	c.plan.Problems = append(c.plan.Problems, fmt.Sprintf(format, args...))
+}
+
+func (c *creation) warnf(format string, args ...any) {
+	c.plan.Warnings = append(c.plan.Warnings, fmt.Sprintf(format, args...))
+}
+
+// check fills in the plan. Its error is a problem after which it cannot go on.
+func (c *creation) check(ctx context.Context) error {
+	source, err := describeSource(ctx, c.source)
+	if err != nil {
+		return err
+	}
+	c.plan.SourceID = source.id
+	c.def.SourceID = source.id
+	if source.id == c.cfg.Node.ClusterID() {
+		return fmt.Errorf("the source has the ID of this cluster, %s; a standby copies another one", source.id)
+	}
+	all := c.poll(ctx, pollRequest{Replicas: c.adoptedIDs()})
+	for _, id := range slices.Sorted(maps.Keys(all.failed)) {
+		c.problemf("%s", brokerProblem(id, all.failed[id]))
+	}
+	selected, err := selection(source, c.def.Topics)
+	if err != nil {
+		return fmt.Errorf("the filter of topics: %w", err)
+	}
+	c.checkFilter(selected)
+	if err := c.planTopics(ctx, selected, all); err != nil {
+		return err
+	}
+	if err := c.validate(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
+	defer cancel()
+	if err := c.planGroups(ctx); err != nil {
+		return err
+	}
+	return c.planSettings(ctx)
+}
+
+func (c *creation) adoptedIDs() (ids []model.UUID) {
+	for name := range c.req.Adopt {
+		if t, found := c.broker.Image().Topic(name); found {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
+}
+
+func sourceNames(topics []sourceTopic) (names []string) {
+	for _, t := range topics {
+		names = append(names, t.name)
+	}
+	return names
+}
+
+// noteUnused reports a pattern that selects nothing. A new one is probably a mistake. One that was stored, or that a
+// failback has taken from the other cluster, may only have outlived its topics or groups.
+func (c *creation) noteUnused(pattern string, stored mirror.Filter, what string) {
+	note := c.problemf
+	if len(c.req.Adopt) > 0 || slices.Contains(stored.Include, pattern) {
+		note = c.warnf
+	}
+	note("the pattern %q selects no %s", pattern, what)
+}
+
+func (c *creation) checkFilter(selected []sourceTopic) {
+	const hint = "the source lists only the topics on which the client has the right Describe"
+	names := sourceNames(selected)
+	unused := unmatched(c.def.Topics.Include, names)
+	for _, pattern := range unused {
+		c.noteUnused(pattern, c.stored.Topics, "topic; "+hint)
+	}
+	if len(names) == 0 && len(unused) == 0 {
+		c.problemf("the source has no topic to copy; %s", hint)
+	}
+	for name := range c.req.Adopt {
+		if !slices.Contains(names, name) {
+			c.problems[name] = "it cannot be adopted, because the source lacks it or the filter leaves it out"
+		}
+	}
+}
+
+func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all polled) error {
+	img := c.broker.Image()
+	offsets := listBounds(ctx, c.source, sourceNames(selected))
+	gaps, err := fetch.GapsBelow(ctx, c.source, offsets.ends)
+	if err != nil {
+		return err
+	}
+	var fresh, existing []sourceTopic
+	for _, theirs := range selected {
+		ours := topicNamed(img, theirs.name)
+		action, problem := actionFor(c.name, theirs, ours)
+		planned := standbyop.PlannedTopic{Name: theirs.name, Partitions: int32(len(theirs.leaders)), Action: action}
+		var kept []model.Offset
+		if _, adopts := c.req.Adopt[theirs.name]; adopts && ours != nil && !ours.isMirror() {
+			planned.Action = actionAdopt
+			kept, problem = c.adopt(&planned, *ours, theirs, offsets, all)
+		}
+		switch {
+		case problem != "" && ours.isMirror() && ours.Standby == c.name:
+			c.warnf("topic %s: %s", theirs.name, problem) // it does not keep a user from changing the definition
+			continue
+		case problem != "":
+			c.problems[theirs.name] = problem
+			continue
+		case planned.Action == actionCreate:
+			fresh = append(fresh, theirs)
+		case planned.Action != actionSkip:
+			existing = append(existing, theirs)
+		}
+		if planned.Action == actionCreate || planned.Action == actionAdopt {
+			planned.Offsets = toCopy(theirs, offsets, gaps[theirs.name], kept)
+		}
+		c.plan.Topics = append(c.plan.Topics, planned)
+	}
+	denied, err := unreadable(ctx, c.source, existing)
+	if err != nil {
+		return err
+	}
+	for name := range denied {
+		c.problems[name] = readDenied
+	}
+	created, warnings, err := c.prepareTopics(ctx, fresh, c.problems)
+	c.created = created
+	c.plan.Warnings = append(c.plan.Warnings, warnings...)
+	return err
+}
+
+// adopt plans the adoption of a topic, and returns the offset at which each partition's copy continues.
+func (c *creation) adopt(
+	planned *standbyop.PlannedTopic, ours topic, theirs sourceTopic, source bounds, all polled,
+) (from []model.Offset, problem string) {
+	rewinds, err := planAdoption(ours, theirs, c.req.Adopt[ours.name], source, all)
+	if err != nil {
+		return nil, err.Error()
+	}
+	for _, r := range rewinds {
+		from = append(from, r.Offset)
+		if r.Restart {
+			planned.Recopied = append(planned.Recopied, r.Partition)
+		}
+	}
+	switch {
+	case ours.State == mirror.ReadOnly:
+		c.adopted.Adopt = append(c.adopted.Adopt, ours.id)
+		c.adopted.Rewinds = append(c.adopted.Rewinds, rewinds...)
+	case c.req.Execute:
+		return nil, "it cannot be adopted before it is read-only"
+	}
+	return from, ""
+}
+
+// validate has the controller check the changes.
+func (c *creation) validate(ctx context.Context) error {
+	change := c.adopted
+	change.Define = &c.def
+	change.ValidateOnly = true
+	if err := c.change(ctx, change); err != nil {
+		return err
+	}
+	return c.createTopics(ctx, mirror.Change{Define: &c.def, ValidateOnly: true}, c.created, c.problems)
+}
+
+// planGroups lists the groups that the filter selects, and checks that their offsets can be read.
+func (c *creation) planGroups(ctx context.Context) error {
+	const hint = "the source lists only the groups on which the client has the right Describe"
+	matches, err := settings.Selector(c.def.Groups)
+	if err != nil {
+		return fmt.Errorf("the filter of groups: %w", err)
+	}
+	all, err := kadm.NewClient(c.source).ListGroups(ctx)
+	if err != nil {
+		return fmt.Errorf("listing the groups of the source: %w", err)
+	}
+	for _, name := range all.Groups() {
+		if matches(name) {
+			c.plan.Groups = append(c.plan.Groups, name)
+		}
+	}
+	unused := unmatched(c.def.Groups.Include, c.plan.Groups)
+	for _, pattern := range unused {
+		c.noteUnused(pattern, c.stored.Groups, "group; "+hint)
+	}
+	if len(all) == 0 && len(unused) == 0 {
+		c.warnf("the source has no group whose offsets could be copied; %s", hint)
+	}
+	for name, fetched := range kadm.NewClient(c.source).FetchManyOffsets(ctx, c.plan.Groups...) {
+		if errclass.Denied(fetched.Err) {
+			c.problemf("group %s: the source denies the right Describe on it; grant that, or exclude the group", name)
+		}
+	}
+	slices.Sort(c.plan.Problems)
+	return nil
+}
+
+func (c *creation) planSettings(ctx context.Context) error {
+	reader := checkpoint.NewReader(c.source, c.cfg.Node.Codecs())
+	defer reader.Close()
+	notInstant, err := reader.CanCut(ctx)
+	if err != nil {
+		return err
+	}
+	c.plan.Instant = notInstant == ""
+	if !c.plan.Instant {
+		c.warnf("a failover can tear transactions: %s", notInstant)
+	}
+	cfg := c.settingsConfig(nil)
+	for _, t := range c.plan.Topics {
+		if t.Action != actionSkip {
+			cfg.Topics = append(cfg.Topics, t.Name)
+		}
+	}
+	summary, err := settings.Plan(ctx, cfg)
+	c.plan.ACLs = summary.ACLs
+	c.plan.Quotas = summary.Quotas
+	c.plan.Warnings = distinct(c.plan.Warnings, summary.Warnings)
+	c.plan.Problems = append(c.plan.Problems, summary.Problems...)
+	return err
+}
+
+// distinct joins lists of messages, and leaves out repetitions.
+func distinct(lists ...[]string) (joined []string) {
+	seen := map[string]bool{}
+	for _, message := range slices.Concat(lists...) {
+		if !seen[message] {
+			joined = append(joined, message)
+		}
+		seen[message] = true
+	}
+	return joined
+}
+
+func (c *creation) execute(ctx context.Context) error {
+	// An old checkpoint would describe the logs that the topics had when they last were mirrors.
+	isOutdated := len(c.adopted.Adopt) > 0 || c.stored.Ended || c.stored.SourceID != c.def.SourceID
+	if c.store != nil && isOutdated {
+		if err := c.discardCheckpoint(ctx); err != nil {
+			return err
+		}
+	}
+	change := c.adopted
+	change.Define = &c.def
+	if err := c.change(ctx, change); err != nil {
+		return err
+	}
+	c.log.Info("standby defined", "source", c.def.SourceID, "new", len(c.created), "adopted", len(change.Adopt))
+	if len(c.created) == 0 {
+		return nil
+	}
+	err := c.createTopics(ctx, mirror.Change{}, c.created, c.problems)
+	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
+		c.problemf("topic %s: %s", name, c.problems[name])
+	}
+	return err
+}
+
+// discardCheckpoint removes the checkpoint, but not the list of the settings that the standby has created.
+func (c *creation) discardCheckpoint(ctx context.Context) error {
+	c.observe(func(o *observations) { o.applied = nil })
+	return c.store.Discard(ctx, c.name)
+}

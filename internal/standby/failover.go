@@ -1,0 +1,259 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+)
+
+const (
+	// unsettled is why a new leader's high watermark is no end for a copy.
+	unsettled = "its leader has yet to hear from its replicas"
+	// viewGroupPrefix starts the group of a persistent SQL query, followed by NAME-ID (docs/formats/sql.md).
+	viewGroupPrefix = "_ottla_sql-"
+)
+
+// failOver promotes the chosen topics with what this cluster has.
+func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _ error) {
+	serve := func(ctx context.Context) error {
+		// Under the turn of an execution, no topic is added and no checkpoint is saved from here on.
+		if err := p.choose(); err != nil {
+			return err
+		}
+		if err := p.store.Sync(ctx); err != nil {
+			return fmt.Errorf("reading the last checkpoint: %w", err)
+		}
+		f := failover{req: p.req, last: p.store.Last(p.name)}
+		waiting := p.settle(ctx, func(topics []topic, all polled) []string {
+			f.topics = topics
+			f.polled = all
+			return f.waiting()
+		})
+		if len(waiting) > 0 {
+			plan = basePlan(p.chosen, f.last)
+			plan.Waiting = waiting
+			return nil
+		}
+		f.leap = p.leap(f.last, f.highestOffset())
+		order, err := f.plan(&plan)
+		plan.Warnings = append(plan.Warnings, p.warnings()...)
+		if err != nil || !p.req.Execute {
+			return err
+		}
+		return p.execute(ctx, &plan, f.offsetsFor(order), order)
+	}
+	var err error
+	if p.req.Execute {
+		err = p.intervene(ctx, p.def, serve)
+	} else {
+		err = serve(ctx)
+	}
+	return plan, err
+}
+
+// leap returns values that the source's counters cannot have reached, given an offset that it had at the time of a
+// checkpoint, or later. Without a checkpoint, it counts from the creation of the standby.
+func (p *promotion) leap(last *checkpoint.Checkpoint, offset model.Offset) gap.Leap {
+	reading := gap.Reading{At: p.def.Created}
+	if last != nil {
+		reading.At = last.Time
+	}
+	reading.Offset = int64(offset)
+	reading.ProducerID = p.broker.Image().NextProducerID()
+	return gap.LeapBeyond([]gap.Reading{reading}, p.broker.Clock().Latest())
+}
+
+// failover has what the plan of a failover follows from. Its methods are pure.
+type failover struct {
+	req    standbyop.PromoteRequest
+	topics []topic                // the chosen ones
+	last   *checkpoint.Checkpoint // may be nil
+	polled polled
+	leap   gap.Leap
+}
+
+func (f failover) mirrors() []topic { return where(f.topics, topic.isMirror) }
+
+func (f failover) toInstant() bool { return f.last != nil && f.last.Instant && !f.req.KeepAll }
+
+// covers reports whether the checkpoint has a topic.
+func (f failover) covers(t topic) bool {
+	_, found := entryOf(f.last, model.TopicIDPartition{ID: t.id})
+	return found
+}
+
+func (f failover) waiting() []string {
+	return waitingFor(f.mirrors(), f.polled, func(p partition, leader replica) string {
+		_, inCheckpoint := entryOf(f.last, p.id)
+		if leader.Settled || f.toInstant() && inCheckpoint {
+			return ""
+		}
+		return unsettled
+	})
+}
+
+// highestOffset returns the highest offset that the source is known to have used.
+func (f failover) highestOffset() (highest model.Offset) {
+	for _, t := range f.mirrors() {
+		for _, p := range t.partitions {
+			highest = max(highest, f.polled.leaders[p.id].End, f.polled.reports[p.id].SourceEnd)
+			if saved, found := entryOf(f.last, p.id); found {
+				highest = max(highest, saved.End)
+			}
+		}
+	}
+	return highest
+}
+
+// plan describes the failover, and returns the order that carries it out.
+func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ error) {
+	*plan = basePlan(f.topics, f.last)
+	plan.Instant = f.toInstant()
+	order = mirror.Promotion{
+		Failover:       true,
+		End:            len(f.req.Topics) == 0,
+		NextProducerID: f.leap.ProducerID,
+		FirstSchemaID:  int(f.leap.SchemaID),
+	}
+	var unreachable []string
+	var torn []topic
+	for i, t := range f.topics {
+		if !t.isMirror() {
+			continue
+		}
+		planned := &plan.Topics[i]
+		promoted := mirror.PromotedTopic{ID: t.id}
+		for _, p := range t.partitions {
+			h, reached := f.handover(t, p)
+			if !reached {
+				unreachable = append(unreachable, p.String())
+			}
+			promoted.Partitions = append(promoted.Partitions, h)
+			f.describe(planned, t, p, h)
+		}
+		order.Topics = append(order.Topics, promoted)
+		if planned.Torn {
+			torn = append(torn, t)
+		}
+	}
+	if len(unreachable) > 0 && !f.req.KeepAll {
+		return order, invalidf("%s cannot return to the last checkpoint, because records have been compacted, deleted "+
+			"or lost since; with --keep-all, the failover keeps all copied records instead, and transactions can be torn",
+			listed(unreachable))
+	}
+	plan.Warnings = f.warnings(torn, unreachable)
+	return order, nil
+}
+
+// handover returns where a partition's copy ends. reached is false if it should end earlier, but cannot.
+func (f failover) handover(t topic, p partition) (h mirror.Handover, reached bool) {
+	leader := f.polled.leaders[p.id]
+	saved, inCheckpoint := entryOf(f.last, p.id)
+	h = mirror.Handover{End: leader.High, Stable: leader.Stable}
+	if len(saved.Commit) > 0 {
+		h.Commit = saved.Commit
+		h.CommitBelow = saved.End
+	}
+	target := model.NoOffset
+	switch {
+	case f.toInstant() && f.covers(t):
+		target = saved.End // 0 for a partition that was added after the instant
+	case inCheckpoint && saved.Keep != model.NoOffset:
+		// A connector's later offsets may be ahead of the records that were copied. Fewer offsets do no harm.
+		target = min(saved.Keep, leader.High)
+	}
+	reached = target == model.NoOffset || target >= max(f.polled.floors[p.id], leader.Start) && target <= leader.End
+	if target != model.NoOffset && reached {
+		h.End = target
+		h.Stable = min(saved.Stable, target)
+	}
+	h.Next = model.Offset(f.leap.Offset)
+	if f.req.ReuseOffsets {
+		h.Next = h.End
+	}
+	return h, reached
+}
+
+// describe adds a partition to the plan of its topic.
+func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partition, h mirror.Handover) {
+	leader := f.polled.leaders[p.id]
+	saved, _ := entryOf(f.last, p.id)
+	planned.BeyondCheckpoint += p.gaps.Count(int64(max(saved.End, leader.Start)), int64(leader.High))
+	if h.Next > h.End {
+		planned.NextOffset = h.Next
+	}
+	if isWhole := f.toInstant() && f.covers(t); !isWhole && leader.Transactional {
+		planned.Torn = true
+	}
+}
+
+func (f failover) warnings(torn []topic, unreachable []string) (warnings []string) {
+	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
+	switch {
+	case len(uncovered) == 0:
+	case f.last == nil:
+		warnf("the first copy is incomplete: topics may lack any number of records, no group has offsets, " +
+			"and the offsets of connectors may be ahead of their records")
+	default:
+		warnf("the first copy of these topics is incomplete, so they keep what was copied, "+
+			"and no group has offsets in them: %s", listed(namesOf(uncovered)))
+	}
+	if stop := firstStop(where(f.topics, topic.isFollowing)); stop != "" {
+		warnf("%s", stop)
+	}
+	if len(unreachable) > 0 {
+		warnf("the offsets of connectors in %s may be ahead of their records", listed(unreachable))
+	}
+	if len(torn) > 0 {
+		warnf("these topics may have a part of a transaction, or lack one: %s", strings.Join(namesOf(torn), ", "))
+	}
+	if views := f.viewsOf(torn); len(views) > 0 {
+		warnf("these views may be wrong; drop them and create them again: %s", strings.Join(views, ", "))
+	}
+	if f.req.ReuseOffsets {
+		warnf("new records get offsets that the source may have used: " +
+			"a reader that keeps its position outside this cluster can skip them")
+	}
+	return warnings
+}
+
+// viewsOf returns the views that read some topics, or write to them.
+func (f failover) viewsOf(torn []topic) (views []string) {
+	if len(torn) == 0 || f.last == nil {
+		return nil
+	}
+	readers := f.last.GroupsOf(idsOf(torn))
+	for group := range f.last.Groups {
+		application, isQuery := strings.CutPrefix(group, viewGroupPrefix)
+		name := application[:max(0, strings.LastIndex(application, "-"))]
+		writes := func(t topic) bool { return t.name == name || strings.HasPrefix(t.name, group+"-") }
+		if isQuery && (slices.Contains(readers, group) || slices.ContainsFunc(torn, writes)) {
+			views = append(views, name)
+		}
+	}
+	slices.Sort(views)
+	return slices.Compact(views)
+}
+
+// offsetsFor returns the checkpoint whose offsets the groups get, or nil. An unclean election in this cluster can have
+// left a log shorter than the checkpoint.
+func (f failover) offsetsFor(order mirror.Promotion) *checkpoint.Checkpoint {
+	if f.last == nil {
+		return nil
+	}
+	ends := map[model.TopicIDPartition]model.Offset{}
+	for _, t := range order.Topics {
+		for index, h := range t.Partitions {
+			ends[model.TopicIDPartition{ID: t.ID, Partition: int32(index)}] = h.End
+		}
+	}
+	return withOffsetsBelow(f.last, ends)
+}

@@ -1,0 +1,197 @@
+package standby
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/cut"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/standby/copier"
+	"ottla.dev/ottla/internal/storage/producer"
+)
+
+const (
+	// pollOperation is how the coordinator learns the state of the partitions on a broker. It does no I/O.
+	pollOperation = "standby.poll"
+	// pollTimeout is how long the coordinator waits for a broker, which may have died without being fenced yet.
+	pollTimeout = 2 * time.Second
+)
+
+type pollRequest struct {
+	// Standby, if it is set, asks for the reports of its copy.
+	Standby string `json:"standby,omitempty"`
+	// Replicas asks for the replicas of topics.
+	Replicas []model.UUID `json:"replicas,omitempty"`
+	// Holds, unless it is nil, has the rewind limits that the next checkpoint needs, and replaces the earlier ones.
+	Holds []hold `json:"holds"`
+}
+
+type hold struct {
+	ID    model.TopicIDPartition `json:"id"`
+	Limit model.Offset           `json:"limit"`
+}
+
+type pollResponse struct {
+	Reports  []copier.Report `json:"reports,omitempty"`
+	Replicas []replica       `json:"replicas,omitempty"`
+}
+
+// replica describes an open log. Only a leader has more than the ID and the floor.
+type replica struct {
+	ID model.TopicIDPartition `json:"id"`
+	// Floor is the lowest offset to which the log can be rewound.
+	Floor model.Offset `json:"floor"`
+
+	Leads bool        `json:"leads,omitempty"`
+	Epoch model.Epoch `json:"epoch,omitempty"`
+	// Settled means that High is not below the high watermark of an earlier leader.
+	Settled  bool `json:"settled,omitempty"`
+	Writable bool `json:"writable,omitempty"`
+	// Transactional means that the log knows a producer of transactions.
+	Transactional bool         `json:"transactional,omitempty"`
+	Start         model.Offset `json:"start,omitempty"`
+	Stable        model.Offset `json:"stable,omitempty"`
+	High          model.Offset `json:"high,omitempty"`
+	End           model.Offset `json:"end,omitempty"`
+}
+
+func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollRequest) (resp pollResponse, _ error) {
+	if current := s.session.Load(); current != nil && req.Standby != "" {
+		// The limits are in force before the floors are read.
+		if req.Holds != nil && current.setHolds(req.Standby, req.Holds) {
+			s.setLimits(current)
+		}
+		resp.Reports = current.copier.Reports(req.Standby)
+	}
+	if len(req.Replicas) == 0 {
+		return resp, nil
+	}
+	wanted := map[model.UUID]bool{}
+	for _, id := range req.Replicas {
+		wanted[id] = true
+	}
+	for p := range s.broker.Partitions() {
+		if wanted[p.ID().ID] && p.Log() != nil && p.Role().Dead == nil {
+			resp.Replicas = append(resp.Replicas, describeReplica(p))
+		}
+	}
+	return resp, nil
+}
+
+func (s *session) setHolds(standby string, list []hold) (changed bool) {
+	holds := map[model.TopicIDPartition]model.Offset{}
+	for _, h := range list {
+		holds[h.ID] = h.Limit
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed = !maps.Equal(holds, s.holds[standby])
+	s.holds[standby] = holds
+	return changed
+}
+
+func describeReplica(p *broker.Partition) replica {
+	r := replica{ID: p.ID(), Floor: p.RewindFloor()}
+	role := p.Role()
+	if !role.Leading {
+		return r
+	}
+	r.Epoch = role.Epoch
+	r.Settled = p.Settled()
+	r.Writable = p.Topic.Mirror().State == mirror.Promoted
+	r.Transactional = slices.ContainsFunc(p.Log().Producers(), func(info producer.Info) bool {
+		return info.TxnStart != model.NoOffset || info.CoordinatorEpoch >= 0
+	})
+	// In ascending order, because all of them may grow meanwhile.
+	r.Start = p.StartOffset()
+	r.Stable = p.Stable()
+	r.High = p.High()
+	r.End = p.Log().EndOffset()
+	r.Leads = p.Role().Epoch == role.Epoch
+	return r
+}
+
+// polled is what the brokers have responded to a poll.
+type polled struct {
+	reports map[model.TopicIDPartition]copier.Report
+	leaders map[model.TopicIDPartition]replica
+	// floors has the highest floor of each partition's replicas.
+	floors map[model.TopicIDPartition]model.Offset
+	failed map[model.NodeID]error
+}
+
+// poll sends a request to all unfenced brokers.
+func (s *Service) poll(ctx context.Context, req pollRequest) polled {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	brokers := cut.Brokers(s.broker.Image())
+	responses := make([]pollResponse, len(brokers))
+	errs := make([]error, len(brokers))
+	var calls sync.WaitGroup
+	for i, id := range brokers {
+		calls.Go(func() {
+			responses[i], errs[i] = operation.Call[pollResponse](ctx, s.broker.Peer(id), pollOperation, req)
+		})
+	}
+	calls.Wait()
+	all := merge(responses...)
+	for i, err := range errs {
+		if err != nil {
+			all.failed[brokers[i]] = err
+		}
+	}
+	return all
+}
+
+// merge joins responses. Of two brokers that lead a partition, the one with the later epoch counts.
+func merge(responses ...pollResponse) polled {
+	all := polled{
+		reports: map[model.TopicIDPartition]copier.Report{},
+		leaders: map[model.TopicIDPartition]replica{},
+		floors:  map[model.TopicIDPartition]model.Offset{},
+		failed:  map[model.NodeID]error{},
+	}
+	for _, resp := range responses {
+		for _, r := range resp.Reports {
+			if r.LeaderEpoch >= all.reports[r.ID].LeaderEpoch {
+				all.reports[r.ID] = r
+			}
+		}
+		for _, r := range resp.Replicas {
+			all.floors[r.ID] = max(all.floors[r.ID], r.Floor)
+			if r.Leads && r.Epoch >= all.leaders[r.ID].Epoch {
+				all.leaders[r.ID] = r
+			}
+		}
+	}
+	return all
+}
+
+// report returns the report of a partition's current leader. An earlier one may describe a log that has been rewound.
+func (all polled) report(p partition) (_ copier.Report, found bool) {
+	r, found := all.reports[p.id]
+	return r, found && r.LeaderEpoch == p.epoch
+}
+
+// leader returns the replica of a partition's current leader.
+func (all polled) leader(p partition) (_ replica, found bool) {
+	r, found := all.leaders[p.id]
+	return r, found && r.Epoch == p.epoch
+}
+
+// whyAbsent explains why no leader has described a partition.
+func (all polled) whyAbsent(p partition) string {
+	switch err := all.failed[p.leader]; {
+	case p.leader == model.NoNode:
+		return "it has no leader"
+	case err != nil:
+		return brokerProblem(p.leader, err)
+	}
+	return "its leader is not ready"
+}

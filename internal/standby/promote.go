@@ -1,0 +1,384 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// quietTime is how long the source's topics and groups must have stayed the same before a switch-over.
+	quietTime = time.Second
+	// readTimeout bounds a reading of the source for a switch-over. It is reached while a transaction is open.
+	readTimeout = 4 * time.Second
+	// settleTimeout is how long one request waits for leaders: to copy the last records, or to accept writes.
+	settleTimeout = 3 * time.Second
+)
+
+// A promotion serves one PromoteRequest.
+type promotion struct {
+	*work
+
+	req standbyop.PromoteRequest
+	// chosen has the topics that the request selects, including those that have been promoted.
+	chosen []topic
+}
+
+// promote is the handler of standbyop.Promote.
+func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (plan standbyop.PromotePlan, _ error) {
+	if !req.Failover && (req.KeepAll || req.ReuseOffsets) {
+		return plan, invalidf("keep_all and reuse_offsets are options of a failover")
+	}
+	c, def, err := s.find(req.Name)
+	if err != nil {
+		return plan, err
+	}
+	p := promotion{req: req}
+	if p.work, err = c.openLocally(ctx, def); err != nil {
+		return plan, err
+	}
+	defer p.close()
+	if err := p.choose(); err != nil {
+		return plan, err
+	}
+	switch {
+	case p.isComplete():
+		plan = basePlan(p.chosen, nil)
+	case req.Failover:
+		plan, err = p.failOver(ctx)
+	default:
+		plan, err = p.switchOver(ctx)
+	}
+	if err != nil {
+		return plan, err
+	}
+	return plan, p.finish(ctx, &plan)
+}
+
+func (p *promotion) choose() (err error) {
+	p.chosen, err = choose(p.topics(), p.req.Topics)
+	return err
+}
+
+func (p *promotion) mirrors() []topic { return where(p.chosen, topic.isMirror) }
+
+// ends reports whether the request ends the standby.
+func (p *promotion) ends() bool { return len(p.req.Topics) == 0 }
+
+// isComplete reports whether the metadata has all that the request asks for.
+func (p *promotion) isComplete() bool {
+	def, _ := mirror.Find(p.broker.Image(), p.name)
+	return len(p.mirrors()) == 0 && (def.Ended || !p.ends())
+}
+
+// finish waits for the leaders of the topics, if they have been promoted.
+func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) error {
+	if err := p.choose(); err != nil || !p.isComplete() {
+		return err
+	}
+	for i := range plan.Topics {
+		plan.Topics[i].Promoted = true
+	}
+	plan.Waiting = p.settle(ctx, func(topics []topic, all polled) []string {
+		return waitingFor(topics, all, func(_ partition, leader replica) string {
+			if !leader.Writable || !leader.Settled {
+				return "its leader does not accept writes yet"
+			}
+			return ""
+		})
+	})
+	plan.Done = len(plan.Waiting) == 0
+	if p.ends() && p.req.Execute {
+		if err := p.finishSchemas(ctx); err != nil {
+			plan.Warnings = append(plan.Warnings,
+				fmt.Sprintf("the schema registry rejects new schemas until it has left IMPORT mode: %v", err))
+		}
+	}
+	return nil
+}
+
+// settle polls the chosen topics until check finds nothing to wait for, or for a few seconds. It returns what check has
+// returned last.
+func (p *promotion) settle(ctx context.Context, check func([]topic, polled) []string) (waiting []string) {
+	deadline := time.Now().Add(settleTimeout)
+	backoff := retry.Backoff{First: firstPoll, Max: lastPoll / 5}
+	for {
+		all := p.pollReports(ctx, pollRequest{Replicas: idsOf(p.chosen)})
+		waiting = check(p.reread(p.chosen), all)
+		if len(waiting) == 0 || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
+			return waiting
+		}
+	}
+}
+
+// waitingFor returns a line for each reason that check gives for some partitions, or that they have no leader.
+func waitingFor(topics []topic, all polled, check func(partition, replica) string) (waiting []string) {
+	byReason := map[string][]string{}
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			reason := all.whyAbsent(p)
+			if leader, found := all.leader(p); found {
+				reason = check(p, leader)
+			}
+			if reason != "" {
+				byReason[reason] = append(byReason[reason], p.String())
+			}
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		waiting = append(waiting, listed(byReason[reason])+": "+reason)
+	}
+	return waiting
+}
+
+// basePlan returns the plan for some topics and the checkpoint whose offsets they get, which may be nil.
+func basePlan(topics []topic, cp *checkpoint.Checkpoint) standbyop.PromotePlan {
+	plan := standbyop.PromotePlan{Groups: []string{}}
+	plan.Topics = mapTopics(topics, func(t topic) standbyop.PromotedTopic {
+		planned := standbyop.PromotedTopic{Name: t.name, Partitions: int32(len(t.partitions)), Promoted: t.isPromoted()}
+		for _, p := range t.partitions {
+			if h := p.Handover; h != nil && h.Next > h.End {
+				planned.NextOffset = max(planned.NextOffset, h.Next)
+			}
+		}
+		return planned
+	})
+	if cp != nil {
+		plan.Checkpoint = cp.Time
+		plan.Groups = append(plan.Groups, cp.GroupsOf(idsOf(where(topics, topic.isMirror)))...)
+	}
+	return plan
+}
+
+// warnings returns what the user of any promotion must know.
+func (p *promotion) warnings() (warnings []string) {
+	seen := p.observed()
+	if p.ends() && len(seen.skipped) > 0 {
+		warnings = append(
+			warnings, "these topics have not been copied: "+listed(slices.Sorted(maps.Keys(seen.skipped))),
+		)
+	}
+	if orphans := where(p.mirrors(), topic.isOrphan); len(orphans) > 0 {
+		warnings = append(warnings, "the source has deleted these topics, which keep what was copied: "+
+			listed(namesOf(orphans)))
+	}
+	return distinct(warnings, missedWarnings(p.mirrors()), seen.settings.Problems, seen.settings.Warnings)
+}
+
+// switchOver promotes the chosen topics if the source has finished with them, and they have all of its records.
+func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan, err error) {
+	if stop := firstStop(where(p.chosen, topic.isFollowing)); stop != "" {
+		return plan, invalidf("%s; run `ottla standby resync` to follow the source, "+
+			"or `ottla standby failover` to keep the copy", stop)
+	}
+	if p.source, p.closeSource, err = p.connectUntil(ctx, p.def); err != nil {
+		return plan, err
+	}
+	final, waiting, err := p.awaitSource(ctx)
+	if err != nil {
+		waiting = append(waiting, err.Error())
+	}
+	var promoted []mirror.PromotedTopic
+	var last polled
+	if len(waiting) == 0 {
+		waiting = p.settle(ctx, func(topics []topic, all polled) (waiting []string) {
+			last = all
+			promoted, waiting = planSwitchOver(where(topics, topic.isMirror), final, all)
+			return waiting
+		})
+	}
+	plan = basePlan(p.chosen, final)
+	plan.Waiting = waiting
+	plan.Warnings = p.warnings()
+	if len(waiting) > 0 || !p.req.Execute {
+		return plan, nil
+	}
+	// A client that has not restarted still has a producer ID of the source.
+	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
+	if order.FirstSchemaID, err = fetch.FirstSchemaID(ctx, p.source); err != nil {
+		return plan, err
+	}
+	err = p.intervene(ctx, p.def, func(ctx context.Context) error {
+		// A log may have been rewound since the poll.
+		if _, plan.Waiting = planSwitchOver(
+			where(p.reread(p.chosen), topic.isMirror), final, last,
+		); len(plan.Waiting) > 0 {
+			return nil
+		}
+		return p.execute(ctx, &plan, final, order)
+	})
+	return plan, err
+}
+
+// execute gives the groups the offsets of a checkpoint, which may be nil, and then promotes topics.
+func (p *promotion) execute(
+	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, order mirror.Promotion,
+) error {
+	if cp != nil {
+		// Another request may have promoted some meanwhile, and their groups may have moved on.
+		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))
+		if err != nil {
+			return err
+		}
+		for _, g := range groups {
+			if g.Problem != "" {
+				plan.Warnings = append(plan.Warnings, groupProblem(g))
+			}
+		}
+	}
+	if err := p.change(ctx, mirror.Change{Promote: &order}); err != nil {
+		return err
+	}
+	p.log.Info("mirror topics promoted", "topics", len(order.Topics), "failover", order.Failover, "ended", order.End)
+	return nil
+}
+
+// awaitSource returns the final state of the chosen topics at the source, or what must end first. The state may be nil
+// then.
+func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoint, waiting []string, _ error) {
+	if err := p.survey(ctx); err != nil {
+		return nil, nil, err
+	}
+	if err := p.choose(); err != nil {
+		return nil, nil, err
+	}
+	topics := where(p.chosen, topic.isFollowing)
+	// The last records may need a schema, and their clients an ACL, that the last synchronization has not seen.
+	var syncErr error
+	var syncing sync.WaitGroup
+	if p.req.Execute {
+		syncing.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
+			defer cancel()
+			_, syncErr = p.syncSettings(ctx)
+		})
+	}
+	final, waiting, err := p.readFinal(ctx, topics)
+	syncing.Wait()
+	switch {
+	case err != nil || len(waiting) > 0:
+		return final, waiting, err
+	case syncErr != nil:
+		return final, nil, fmt.Errorf("the settings have not been copied: %w", syncErr)
+	}
+	return final, nil, p.confirm(ctx, topics, p.req.Topics)
+}
+
+// readFinal reads the source twice. The checkpoints of the background work would also wait for the other topics.
+func (p *promotion) readFinal(ctx context.Context, topics []topic) (
+	_ *checkpoint.Checkpoint, waiting []string, _ error,
+) {
+	if len(topics) == 0 {
+		return nil, nil, nil
+	}
+	reader := checkpoint.NewReader(p.source, p.cfg.Node.Codecs())
+	defer reader.Close()
+	first, err := p.read(ctx, reader, topics)
+	if err != nil {
+		return nil, nil, err
+	}
+	if open := openTransactions(first, topics); len(open) > 0 {
+		waiting = append(waiting, "a transaction is open in "+listed(open))
+	}
+	// An earlier request may have waited already.
+	quiet := p.observed().quiet
+	if quiet == nil || !quiet.Equal(first, idsOf(topics)) {
+		quiet = first
+		p.observe(func(o *observations) { o.quiet = first })
+	}
+	if err := retry.Sleep(ctx, time.Until(quiet.Time.Add(quietTime))); err != nil {
+		return nil, nil, err
+	}
+	// Before the second reading, which then has the last offsets of their members.
+	active, err := checkpoint.ActiveGroups(ctx, p.source, first.GroupsOf(idsOf(topics)))
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(active) > 0 {
+		waiting = append(waiting, "these groups have members at the source: "+listed(active))
+	}
+	second, err := p.read(ctx, reader, topics)
+	if err != nil {
+		return nil, nil, err
+	}
+	changed := where(topics, func(t topic) bool { return !first.Equal(second, []model.UUID{t.id}) })
+	if len(changed) > 0 {
+		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
+	}
+	return second, waiting, nil
+}
+
+// read returns the state of some topics at the source, or what that has waited for in vain.
+func (p *promotion) read(
+	ctx context.Context, reader *checkpoint.Reader, topics []topic,
+) (*checkpoint.Checkpoint, error) {
+	groups, err := settings.Selector(p.def.Groups)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	var reason atomic.Pointer[string]
+	cp, err := reader.ReadWithoutCut(ctx, forCheckpoint(topics), groups, func(r string) { reason.Store(&r) })
+	if r := reason.Load(); err != nil && ctx.Err() != nil && r != nil && *r != "" {
+		return nil, errorOf(*r)
+	}
+	return cp, err
+}
+
+func openTransactions(cp *checkpoint.Checkpoint, topics []topic) (open []string) {
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if at := cp.Partitions[p.id]; at.Stable < at.End {
+				open = append(open, p.String())
+			}
+		}
+	}
+	return open
+}
+
+// planSwitchOver returns the handovers of mirrors that equal the final state of the source, or what they wait for.
+func planSwitchOver(
+	topics []topic, final *checkpoint.Checkpoint, all polled,
+) (promoted []mirror.PromotedTopic, waiting []string) {
+	waiting = waitingFor(topics, all, func(p partition, leader replica) string {
+		want, atSource := entryOf(final, p.id)
+		report, reported := all.report(p)
+		switch {
+		case !leader.Settled:
+			return unsettled
+		case !atSource: // the source has deleted the topic
+		case p.Stop != nil:
+			return "the copy has stopped: " + describeStop(p.Stop)
+		case leader.High > want.End:
+			return "the source still gets records"
+		case !reported || !report.Validated || leader.High < want.End:
+			return cmp.Or(report.Problem, "the last records have yet to be copied")
+		case leader.Stable < want.End:
+			return "a transaction is open in the copy"
+		}
+		return ""
+	})
+	for _, t := range topics {
+		handovers := make([]mirror.Handover, len(t.partitions))
+		for i, p := range t.partitions {
+			leader := all.leaders[p.id]
+			handovers[i] = mirror.Handover{End: leader.High, Stable: leader.Stable, Next: leader.High}
+		}
+		promoted = append(promoted, mirror.PromotedTopic{ID: t.id, Partitions: handovers})
+	}
+	return promoted, waiting
+}

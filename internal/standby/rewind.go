@@ -1,0 +1,230 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+)
+
+// This file makes logs follow a source that they differ from: the adoption of a failback, and resync.
+
+// rewindTo returns the order that keeps as much of a partition as it can of what is below agreed, which may be
+// model.NoOffset. source has the offsets of the source's log.
+func rewindTo(p partition, agreed model.Offset, source mirror.Range, all polled) (mirror.PartitionRewind, error) {
+	leader, found := all.leader(p)
+	if !found {
+		return mirror.PartitionRewind{}, operation.Errorf(kerr.LeaderNotAvailable, "%v: %s", p, all.whyAbsent(p))
+	}
+	to := min(agreed, leader.High)
+	// Compaction or local retention has passed the offset, or the source cannot continue the log from there.
+	if to < max(all.floors[p.id], leader.Start) || to < source.First || to > source.End {
+		return mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: source.First, Restart: true}, nil
+	}
+	return mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: to}, nil
+}
+
+// planAdoption returns the orders that make a topic a mirror of one that it equals below some offsets.
+func planAdoption(
+	ours topic, theirs sourceTopic, agreed []model.Offset, source bounds, all polled,
+) (rewinds []mirror.PartitionRewind, _ error) {
+	switch {
+	case ours.id != theirs.id:
+		return nil, errors.New("it cannot be adopted, because the source's topic with this name has another ID")
+	case len(ours.partitions) > len(theirs.leaders):
+		return nil, fmt.Errorf("it has %d partitions here, but only %d at the source; add the others there",
+			len(ours.partitions), len(theirs.leaders))
+	case len(agreed) != len(ours.partitions):
+		return nil, fmt.Errorf("it has %d partitions, but the request has offsets for %d",
+			len(ours.partitions), len(agreed))
+	}
+	for i, p := range ours.partitions {
+		offsets, err := source.of(ours.name, p.id.Partition)
+		if err != nil {
+			return nil, err
+		}
+		if agreed[i] > offsets.End {
+			return nil, fmt.Errorf("%v cannot equal the source below offset %d, where it ends at %d",
+				p, agreed[i], offsets.End)
+		}
+		rewind, err := rewindTo(p, agreed[i], offsets, all)
+		if err != nil {
+			return nil, err
+		}
+		rewinds = append(rewinds, rewind)
+	}
+	return rewinds, nil
+}
+
+// toCopy returns the number of offsets that a topic has beyond those that are kept of its first partitions.
+func toCopy(t sourceTopic, source bounds, gaps gap.Topic, kept []model.Offset) (count int64) {
+	for index := range int32(len(t.leaders)) {
+		offsets, _ := source.of(t.name, index) // one that is unknown counts as empty
+		if int(index) < len(kept) {
+			offsets.First = kept[index]
+		}
+		count += gaps[index].Count(int64(offsets.First), int64(offsets.End))
+	}
+	return count
+}
+
+// resync is the handler of standbyop.Resync.
+func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan standbyop.ResyncPlan, _ error) {
+	c, def, err := s.find(req.Name)
+	if err != nil {
+		return plan, err
+	}
+	topics, err := choose(where(c.topics(), topic.isMirror), req.Topics)
+	if err != nil {
+		return plan, err
+	}
+	topics = where(topics, func(t topic) bool { return req.All || firstStop([]topic{t}) != "" })
+	plan.Partitions = []standbyop.Discard{}
+	if len(topics) == 0 {
+		return plan, nil
+	}
+	w, err := c.open(ctx, def)
+	if err != nil {
+		return plan, err
+	}
+	defer w.close()
+	// Nothing is discarded unless the source has something to replace it with.
+	source, err := describeSourceOf(ctx, w.source, def, topics)
+	if err != nil {
+		return plan, err
+	}
+	offsets := listBounds(ctx, w.source, namesOf(topics))
+	plan, change, err := planResync(topics, req.All, source, offsets, c.poll(ctx, pollRequest{Replicas: idsOf(topics)}))
+	if err != nil || !req.Execute {
+		return plan, err
+	}
+	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
+		if err := w.void(ctx, change); err != nil {
+			return err
+		}
+		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
+		return c.change(ctx, change)
+	})
+}
+
+// planResync plans to rewind the stopped partitions of some topics, or to copy all of their partitions again.
+func planResync(
+	topics []topic, everything bool, source sourceMetadata, offsets bounds, all polled,
+) (plan standbyop.ResyncPlan, change mirror.Change, _ error) {
+	plan.Partitions = []standbyop.Discard{}
+	for _, t := range topics {
+		theirs := source.topics[t.name]
+		wasLost := t.isOrphan() || t.hasStop(mirror.Recreated)
+		switch {
+		case wasLost && (theirs.isDeleted() || theirs.replaces(t) || theirs.err == nil && t.OwnID):
+			plan.Dropped = append(plan.Dropped, t.name)
+			change.Drop = append(change.Drop, t.id)
+			continue
+		case theirs.err != nil:
+			return plan, change, fmt.Errorf("the source does not describe the topic %s: %w", t.name, theirs.err)
+		case theirs.replaces(t):
+			return plan, change, invalidf("the source has another topic %s; wait until the standby has stopped it",
+				t.name)
+		}
+		for _, p := range t.partitions {
+			if p.Stop == nil && !everything {
+				continue
+			}
+			bounds, err := offsets.of(t.name, p.id.Partition)
+			if err != nil {
+				return plan, change, err
+			}
+			rewind, err := rewindTo(p, agreedAfter(p, everything, all), bounds, all)
+			if err != nil {
+				return plan, change, err
+			}
+			change.Rewinds = append(change.Rewinds, rewind)
+			plan.Partitions = append(plan.Partitions, discardOf(p, rewind, all.leaders[p.id]))
+		}
+	}
+	return plan, change, nil
+}
+
+// agreedAfter returns the offset below which a resync keeps a partition, or model.NoOffset.
+func agreedAfter(p partition, everything bool, all polled) model.Offset {
+	switch {
+	case everything:
+		return model.NoOffset
+	case p.Stop.Cause == mirror.Deleted: // the source has undeleted it, and the copier will compare the logs
+		return all.leaders[p.id].High
+	}
+	return p.Stop.Agreed
+}
+
+func discardOf(p partition, rewind mirror.PartitionRewind, leader replica) standbyop.Discard {
+	lost := mirror.Range{First: rewind.Offset, End: leader.High}
+	if rewind.Restart {
+		lost.First = leader.Start
+	}
+	return standbyop.Discard{Topic: p.topic, Partition: p.id.Partition, Range: lost}
+}
+
+// void prepares the checkpoint and the groups for a change that discards records, so that no offset is ever ahead of them.
+func (w *work) void(ctx context.Context, change mirror.Change) error {
+	if err := w.store.Sync(ctx); err != nil {
+		return err
+	}
+	last := w.store.Last(w.name)
+	if last == nil {
+		return nil
+	}
+	voided := rewound(last, change)
+	if err := w.store.Save(ctx, w.name, voided); err != nil {
+		return err
+	}
+	return w.apply(ctx, voided)
+}
+
+// rewound returns what is left of a checkpoint after a change that rewinds partitions and drops topics.
+func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkpoint {
+	ends := map[model.TopicIDPartition]model.Offset{}
+	for _, r := range change.Rewinds {
+		ends[r.TopicIDPartition] = r.Offset
+	}
+	left := withOffsetsBelow(cp, ends)
+	left.Partitions = maps.Clone(cp.Partitions)
+	loses := false
+	for _, r := range change.Rewinds {
+		p, found := left.Partitions[r.TopicIDPartition]
+		if !found {
+			continue
+		}
+		if r.Restart || r.Offset < p.End {
+			loses = true
+			p = checkpoint.Partition{
+				Start:  min(p.Start, r.Offset),
+				Stable: min(p.Stable, r.Offset),
+				End:    r.Offset,
+				Keep:   min(p.Keep, r.Offset),
+			}
+		}
+		p.Position = fetch.At(int64(r.Offset))
+		left.Partitions[r.TopicIDPartition] = p
+	}
+	for _, id := range change.Drop {
+		maps.DeleteFunc(left.Partitions, func(p model.TopicIDPartition, _ checkpoint.Partition) bool {
+			loses = loses || p.ID == id
+			return p.ID == id
+		})
+	}
+	if loses && left.Instant {
+		left.Instant = false
+		left.NotInstant = "a resync has discarded some of its records"
+	}
+	return left
+}

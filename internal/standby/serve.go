@@ -1,0 +1,206 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/forward"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// operationTimeout bounds an operation at the coordinator, and forwardTimeout at the broker that has accepted it.
+	operationTimeout = 24 * time.Second
+	forwardTimeout   = operationTimeout + time.Second
+)
+
+func (s *Service) handleOperations() {
+	table := s.cfg.Node.Operations()
+	operation.Handle(table, pollOperation, acl.ClusterAction, s.servePoll)
+	operation.Handle(table, standbyop.Verify, acl.Describe, s.verify)
+	handle(s, standbyop.Describe, acl.Describe, s.describe)
+	handle(s, standbyop.Create, acl.Alter, s.create)
+	handle(s, standbyop.Promote, acl.Alter, s.promote)
+	handle(s, standbyop.Resync, acl.Alter, s.resync)
+	handle(s, standbyop.Delete, acl.Alter, s.delete)
+}
+
+// handle adds an operation that the coordinator serves.
+func handle[Request, Response any](
+	s *Service, name string, right acl.Operation, serve func(context.Context, Request) (Response, error),
+) {
+	route := forward.Route{Table: s.cfg.Node.Operations(), Peer: s.peer, Timeout: forwardTimeout, Work: "standbys"}
+	target := func(Request) model.NodeID { return forward.Coordinator(s.broker.Image()) }
+	forward.Handle(route, name, right, target, func(ctx context.Context, req Request) (resp Response, err error) {
+		if !s.begin() {
+			return resp, s.stopping()
+		}
+		defer s.running.Done()
+		ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+		defer cancel()
+		defer context.AfterFunc(s.ctx, cancel)()
+		if err := s.catchUp(ctx); err != nil {
+			return resp, s.forClient(err)
+		}
+		resp, err = serve(ctx, req)
+		return resp, s.forClient(err)
+	})
+}
+
+// catchUp waits for all committed metadata, and fails unless this broker is then the coordinator.
+func (s *Service) catchUp(ctx context.Context) error {
+	if err := s.cfg.Node.CatchUp(ctx); err != nil {
+		return fmt.Errorf("waiting for the metadata: %w", err)
+	}
+	if !s.coordinates() {
+		return operation.Errorf(kerr.NotCoordinator, "broker %d no longer coordinates standbys", s.broker.NodeID())
+	}
+	return nil
+}
+
+// forClient gives a code that invites another attempt to the errors after which that can help.
+func (s *Service) forClient(err error) error {
+	switch {
+	case err != nil && s.ctx.Err() != nil:
+		return s.stopping()
+	case errors.Is(err, context.DeadlineExceeded) && !errclass.HasCode(err):
+		return operation.Errorf(kerr.RequestTimedOut, "%v", err)
+	}
+	return err
+}
+
+func (s *Service) stopping() error {
+	return operation.Errorf(kerr.CoordinatorNotAvailable, "broker %d is stopping", s.broker.NodeID())
+}
+
+func invalidf(format string, args ...any) error {
+	return operation.Errorf(kerr.InvalidRequest, format, args...)
+}
+
+func brokerProblem(id model.NodeID, err error) string {
+	if errors.Is(err, operation.ErrUnsupported) {
+		return fmt.Sprintf("broker %d does not run standbys: it is an earlier release, embedded in a program, "+
+			"or still starting", id)
+	}
+	return fmt.Sprintf("broker %d does not respond: %v", id, err)
+}
+
+// find returns the coordinator and the definition of a standby.
+func (s *Service) find(name string) (*coordinator, mirror.Standby, error) {
+	def, found := mirror.Find(s.broker.Image(), name)
+	if !found {
+		return nil, def, operation.Errorf(kerr.ResourceNotFound, "there is no standby %.100q", name)
+	}
+	return s.coordinatorOf(name), def, nil
+}
+
+// peer returns the way to the coordinator.
+func (s *Service) peer(id model.NodeID) kmsg.Requestor {
+	if id == s.broker.NodeID() {
+		return s.broker.Peer(id)
+	}
+	return ownConnection{s: s, broker: id}
+}
+
+// ownConnection sends each request on a new connection. On the one that the brokers share, an operation that waits for
+// the source would delay all later ones, among them a failover.
+type ownConnection struct {
+	s      *Service
+	broker model.NodeID
+}
+
+// Request implements kmsg.Requestor.
+func (c ownConnection) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	local, err := kgo.NewClient(append(c.s.localOptions(), kgo.RequestTimeoutOverhead(forwardTimeout))...)
+	if err != nil {
+		return nil, err
+	}
+	defer local.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer startTask(ctx, func(ctx context.Context) {
+		defer cancel()
+		// A broker that has lost its power closes no connection.
+		for ctx.Err() == nil && forward.Coordinator(c.s.broker.Image()) == c.broker {
+			_ = retry.Sleep(ctx, superviseInterval) // the loop checks ctx
+		}
+	}).stop()
+	resp, err := local.Broker(int(c.broker)).Request(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", broker.ErrPeer, err)
+	}
+	return resp, nil
+}
+
+func (s *Service) verify(
+	ctx context.Context, caller operation.Caller, req standbyop.VerifyRequest,
+) (none standbyop.Verification, _ error) {
+	if !caller.May(acl.Read, acl.Topic, req.Topic) {
+		return none, operation.Errorf(kerr.TopicAuthorizationFailed,
+			"%s requires the right Read on the topic", standbyop.Verify)
+	}
+	if _, _, err := s.find(req.Name); err != nil {
+		return none, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	current, err := s.awaitSession(ctx)
+	if err != nil {
+		return none, err
+	}
+	return current.copier.Verify(ctx, req)
+}
+
+// delete is the handler of standbyop.Delete.
+func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan standbyop.DeletePlan, _ error) {
+	c, def, err := s.find(req.Name)
+	if err != nil {
+		return plan, err
+	}
+	plan.Topics = namesOf(where(c.topics(), topic.isMirror))
+	if len(plan.Topics) > 0 && !req.DeleteTopics {
+		return plan, invalidf("the standby has the mirror topics %s: promote them first, "+
+			"or delete them with --delete-topics", listed(plan.Topics))
+	}
+	if !req.Execute {
+		return plan, nil
+	}
+	w, err := c.openLocally(ctx, def)
+	if err != nil {
+		return plan, err
+	}
+	defer w.close()
+	c.interrupt()
+	if err := w.finishSchemas(ctx); err != nil {
+		c.log.Warn("the schema registry of a deleted standby stays in IMPORT mode", "error", err)
+	}
+	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
+		change := mirror.Change{Remove: true}
+		if req.DeleteTopics {
+			change.Drop = idsOf(where(c.topics(), topic.isMirror))
+		}
+		validation := change
+		validation.ValidateOnly = true
+		if err := c.change(ctx, validation); err != nil {
+			return err
+		}
+		// The checkpoint goes first, so that a later standby with this name never finds it.
+		if err := w.store.Delete(ctx, c.name); err != nil {
+			return err
+		}
+		return c.change(ctx, change)
+	})
+}

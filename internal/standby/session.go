@@ -1,0 +1,182 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/copier"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// metricsPart names the metrics of a session in the node's registry.
+	metricsPart = "standby"
+	// firstPoll and lastPoll bound the pause between two checks of something that no event announces.
+	firstPoll = 10 * time.Millisecond
+	lastPoll  = time.Second
+)
+
+// A session is what every broker runs while the cluster has a standby.
+type session struct {
+	store   *checkpoint.Store
+	copier  *copier.Copier
+	local   *kgo.Client
+	changed signal // the metadata has changed
+
+	// mu also orders the calls of SetRewindLimit, so that the latest limit wins.
+	mu sync.Mutex
+	// holds has the latest pollRequest.Holds of each standby.
+	holds map[string]map[model.TopicIDPartition]model.Offset
+	// appliers has one for each standby whose offsets this broker has committed since it became the coordinator.
+	appliers map[string]*checkpoint.Applier
+}
+
+// runSession opens a session, and runs it until ctx ends.
+func (s *Service) runSession(ctx context.Context) {
+	local, err := s.connectLocally()
+	if err != nil {
+		s.sessionError.Store(&err)
+		return
+	}
+	defer local.Close()
+	store := s.openStore(ctx)
+	if store == nil {
+		return
+	}
+	defer store.Close()
+	current := &session{
+		store:    store,
+		local:    local,
+		changed:  newSignal(),
+		holds:    map[string]map[model.TopicIDPartition]model.Offset{},
+		appliers: map[string]*checkpoint.Applier{},
+	}
+	defer s.cfg.Node.Metrics().RemovePart(metricsPart)
+	current.copier = copier.New(copier.Config{
+		Broker:  s.broker,
+		Codecs:  s.cfg.Node.Codecs(),
+		Metrics: s.cfg.Node.Metrics().NewPart(metricsPart),
+		Log:     s.cfg.Log,
+		Connect: s.connect,
+		Saved:   current.savedPosition,
+	})
+	s.session.Store(current)
+	defer s.session.Store(nil)
+	defer startTask(ctx, func(ctx context.Context) { current.copier.Run(ctx) }).stop()
+	s.followCheckpoints(ctx, current)
+}
+
+// openStore returns a store that has read all checkpoints, or nil if ctx has ended.
+func (s *Service) openStore(ctx context.Context) *checkpoint.Store {
+	defer s.sessionError.Store(nil)
+	failures := problemLog{log: s.cfg.Log, message: "cannot read the checkpoints of standbys"}
+	backoff := retry.Backoff{First: 10 * firstPoll, Max: lastPoll}
+	for {
+		store, err := checkpoint.OpenStore(ctx, s.localOptions(), s.cfg.Log)
+		if err == nil {
+			return store
+		}
+		s.sessionError.Store(&err)
+		failures.note(ctx, err)
+		if backoff.Wait(ctx) != nil {
+			return nil
+		}
+	}
+}
+
+// awaitSession waits for the session of a cluster that has a standby.
+func (s *Service) awaitSession(ctx context.Context) (*session, error) {
+	backoff := retry.Backoff{First: firstPoll, Max: 10 * firstPoll}
+	for {
+		if current := s.session.Load(); current != nil {
+			return current, nil
+		}
+		if backoff.Wait(ctx) != nil {
+			return nil, operation.Errorf(kerr.CoordinatorLoadInProgress, "%s", s.whyNoSession())
+		}
+	}
+}
+
+func (s *Service) whyNoSession() string {
+	why := fmt.Sprintf("broker %d has not read the topic %s yet", s.broker.NodeID(), model.StandbyTopic)
+	if err := s.sessionError.Load(); err != nil {
+		why += ": " + (*err).Error()
+	}
+	return why
+}
+
+func (s *session) applier(standby string) *checkpoint.Applier {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.appliers[standby] == nil {
+		s.appliers[standby] = checkpoint.NewApplier(s.local, s.store.Ledger(standby))
+	}
+	return s.appliers[standby]
+}
+
+func (s *session) forgetApplier(standby string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.appliers, standby)
+}
+
+func (s *session) savedPosition(standby string, id model.TopicIDPartition) (fetch.Position, bool) {
+	p, found := entryOf(s.store.Last(standby), id)
+	return p.Position, found && p.Position.Epoch != fetch.NoEpoch
+}
+
+// entryOf returns a partition of a checkpoint, which may be nil.
+func entryOf(cp *checkpoint.Checkpoint, id model.TopicIDPartition) (_ checkpoint.Partition, found bool) {
+	if cp == nil {
+		return checkpoint.Partition{}, false
+	}
+	p, found := cp.Partitions[id]
+	return p, found
+}
+
+// localOptions returns the options of a client of this cluster.
+func (s *Service) localOptions() []kgo.Opt {
+	return slices.Concat(s.cfg.Local, []kgo.Opt{kgo.ClientID(clientID), kgo.MetadataMinAge(metadataMinAge)})
+}
+
+func (s *Service) connectLocally() (*kgo.Client, error) {
+	return kgo.NewClient(append(s.localOptions(), client.RefreshOnFailure())...)
+}
+
+// problemLog logs the failures of repeated work, unless they are the same as before.
+type problemLog struct {
+	log     *slog.Logger
+	message string
+	last    string
+}
+
+// note takes the result of an attempt. It ignores one that ctx has ended.
+func (l *problemLog) note(ctx context.Context, err error) {
+	text := textOf(err)
+	if ctx.Err() != nil || text == l.last {
+		return
+	}
+	l.last = text
+	if err != nil {
+		l.log.Warn(l.message, "error", err)
+	}
+}
+
+func textOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}

@@ -1,0 +1,244 @@
+// Package standby runs the standbys (package mirror) of a cluster, and serves their operations (package standbyop).
+//
+// Every broker has a Service. While the cluster has a standby, it copies the mirror partitions that the broker leads
+// (package copier), follows the stored checkpoints (package checkpoint), and keeps its replicas able to return to them.
+//
+// One broker is also the coordinator (package forward). For each standby it finds the source's topics, copies the
+// settings, takes the checkpoints and carries out the operations. All that it has in memory can be found again, so any
+// broker can take over at any time. docs/internals/standby.md explains the design.
+package standby
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/forward"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+// superviseInterval is how soon a broker notices that it has become the coordinator, or that it no longer is.
+const superviseInterval = time.Second
+
+// Config holds the dependencies of a Service.
+type Config struct {
+	// Node must be a broker.
+	Node *node.Node
+	// Local has the options of a client of the node's own cluster, with the node's rights.
+	Local []kgo.Opt
+	// FS has the files that the client properties of a standby name.
+	FS vfs.FS
+	// Dial connects to sources. If it is nil, the system's network is used.
+	Dial client.Dial
+	Log  *slog.Logger
+}
+
+// Service is the part of a broker that runs standbys. It is safe for concurrent use.
+type Service struct {
+	cfg    Config
+	broker *broker.Broker
+
+	ctx     context.Context // ends with Close
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	wake    signal
+
+	// session is nil while the cluster has no standby, and until the checkpoints have been read.
+	session atomic.Pointer[session]
+	// sessionError is why the last attempt to open a session has failed, or nil.
+	sessionError atomic.Pointer[error]
+
+	mu           sync.Mutex
+	supervising  bool
+	coordinators map[string]*coordinator // by standby
+}
+
+// Start adds the operations, the health part and the metrics of standbys to a node. It starts no goroutine and no client
+// until the cluster has a standby.
+func Start(cfg Config) *Service {
+	s := &Service{cfg: cfg, broker: cfg.Node.Broker(), wake: newSignal(), coordinators: map[string]*coordinator{}}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.handleOperations()
+	s.registerMetrics()
+	cfg.Node.AddParts(s.parts)
+	cfg.Node.WatchMetadata(s.metadataChanged)
+	return s
+}
+
+// Close stops the service and waits for its work. Call it before the node is closed.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.cancel()
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// begin registers work for which Close waits. It reports false if the service has been closed.
+func (s *Service) begin() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return false
+	}
+	s.running.Add(1)
+	return true
+}
+
+func (s *Service) metadataChanged() {
+	if current := s.session.Load(); current != nil {
+		current.copier.MetadataChanged()
+		current.changed.raise()
+	}
+	s.wake.raise()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.supervising && s.ctx.Err() == nil && s.hasStandbys() {
+		s.supervising = true
+		s.running.Go(s.supervise)
+	}
+}
+
+func (s *Service) hasStandbys() bool { return len(mirror.Names(s.broker.Image())) > 0 }
+
+func (s *Service) coordinates() bool {
+	return forward.Coordinator(s.broker.Image()) == s.broker.NodeID()
+}
+
+// supervise runs a session whenever the cluster has a standby, until the service is closed.
+func (s *Service) supervise() {
+	for s.ctx.Err() == nil {
+		if s.hasStandbys() {
+			s.superviseSession()
+			continue
+		}
+		select {
+		case <-s.wake:
+		case <-s.ctx.Done():
+		}
+	}
+}
+
+// superviseSession runs a session, and the work of this broker as the coordinator, until no standby is left.
+func (s *Service) superviseSession() {
+	defer startTask(s.ctx, s.runSession).stop()
+	duties := map[string]duty{}
+	defer s.assignDuties(duties, nil)
+	for s.ctx.Err() == nil && s.hasStandbys() {
+		s.assignDuties(duties, s.coordinated())
+		s.wake.await(s.ctx, superviseInterval)
+	}
+}
+
+// coordinated returns the standbys that this broker coordinates, by name.
+func (s *Service) coordinated() map[string]mirror.Standby {
+	standbys := map[string]mirror.Standby{}
+	if !s.coordinates() {
+		return standbys
+	}
+	img := s.broker.Image()
+	for _, name := range mirror.Names(img) {
+		if def, found := mirror.Find(img, name); found {
+			standbys[name] = def
+		}
+	}
+	return standbys
+}
+
+// A duty is the background work of a coordinator for one definition of its standby.
+type duty struct {
+	task
+	def mirror.Standby
+}
+
+// assignDuties stops and starts duties until they are those for the wanted standbys.
+func (s *Service) assignDuties(duties map[string]duty, wanted map[string]mirror.Standby) {
+	for name, d := range duties {
+		if def, found := wanted[name]; !found || !sameDefinition(def, d.def) {
+			d.stop()
+			delete(duties, name)
+			s.coordinatorOf(name).forget()
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		if _, runs := duties[name]; !runs {
+			run := func(ctx context.Context) { s.coordinatorOf(name).run(ctx, wanted[name]) }
+			duties[name] = duty{task: startTask(s.ctx, run), def: wanted[name]}
+		}
+	}
+}
+
+// A task is a goroutine that can be stopped.
+type task struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+}
+
+func startTask(ctx context.Context, run func(context.Context)) task {
+	ctx, cancel := context.WithCancel(ctx)
+	t := task{cancel: cancel, done: make(chan struct{})}
+	go func() {
+		defer close(t.done)
+		run(ctx)
+	}()
+	return t
+}
+
+// stop returns when the goroutine has ended.
+func (t task) stop() {
+	t.cancel()
+	<-t.done
+}
+
+// A signal wakes one goroutine. Signals that it has not received yet count as one.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) raise() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// await returns when the signal is raised, the limit has passed or ctx ends.
+func (s signal) await(ctx context.Context, limit time.Duration) {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-s:
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// A turn is a mutex whose wait ends with a context. It may be held across I/O.
+type turn chan struct{}
+
+func newTurn() turn { return make(turn, 1) }
+
+// take fails if ctx has ended, even if the turn is free.
+func (t turn) take(ctx context.Context) error {
+	select {
+	case t <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := ctx.Err(); err != nil {
+		t.release()
+		return err
+	}
+	return nil
+}
+
+func (t turn) release() { <-t }

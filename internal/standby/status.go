@@ -1,0 +1,450 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+const (
+	// lateAfter is the age of a checkpoint from which the status shows what the next one waits for.
+	lateAfter = 2 * checkpointInterval
+	// staleAfter is the age of a checkpoint, or of any other observation, from which it is a problem.
+	staleAfter = 30 * time.Second
+)
+
+// describe is the handler of standbyop.Describe.
+func (s *Service) describe(ctx context.Context, req standbyop.StatusRequest) (standbyop.StatusResponse, error) {
+	resp := standbyop.StatusResponse{Standbys: []standbyop.Status{}}
+	names := mirror.Names(s.broker.Image())
+	if req.Name != "" {
+		names = []string{req.Name}
+	}
+	for _, name := range names {
+		c, def, err := s.find(name)
+		if err != nil {
+			return resp, err
+		}
+		c.pollReports(ctx, pollRequest{})
+		resp.Standbys = append(resp.Standbys, c.situation(def).status(req.Partitions))
+	}
+	return resp, nil
+}
+
+// statuses returns those of the standbys that this broker coordinates. It does no I/O.
+func (s *Service) statuses() (statuses []standbyop.Status) {
+	if s.ctx.Err() != nil || !s.hasStandbys() {
+		return nil
+	}
+	standbys := s.coordinated()
+	for _, name := range slices.Sorted(maps.Keys(standbys)) {
+		statuses = append(statuses, s.coordinatorOf(name).situation(standbys[name]).status(false))
+	}
+	return statuses
+}
+
+func (s *Service) parts() (parts []condition.Part) {
+	for _, status := range s.statuses() {
+		detail := "no checkpoint yet"
+		switch {
+		case status.Definition.Ended:
+			detail = "all topics have been promoted"
+		case status.Checkpoint != nil:
+			detail = fmt.Sprintf("last checkpoint %v ago", inSeconds(time.Since(status.Checkpoint.Time)))
+		}
+		parts = append(parts, condition.Part{
+			Kind:   condition.Standby,
+			Name:   status.Name,
+			State:  status.State,
+			Detail: detail,
+			Cause:  status.Cause,
+			Fix:    status.Fix,
+			// The cause can name the source's addresses and this broker's files.
+			PublicCause: "see `ottla standby status`",
+		})
+	}
+	return parts
+}
+
+func (s *Service) registerMetrics() {
+	c := s.cfg.Node.Metrics().NewCollector()
+	age := c.Gauge("ottla_standby_checkpoint_age_seconds",
+		"Age of a standby's last checkpoint, or of the standby before its first one.", "standby")
+	lag := c.Gauge(
+		"ottla_standby_lag", "Number of offsets that a standby's mirror topics lack; NaN if unknown.", "standby",
+	)
+	stopped := c.Gauge("ottla_standby_stopped_partitions",
+		"Number of a standby's partitions that have stopped.", "standby")
+	later := c.Gauge("ottla_standby_later_writes",
+		"Number of offsets that the source has beyond the copies of a standby's promoted topics.", "standby")
+	c.Register(func(scrape metric.Scrape) {
+		for _, status := range s.statuses() {
+			m := measure(status, time.Now())
+			stopped(scrape, m.stopped, status.Name)
+			later(scrape, m.laterWrites, status.Name)
+			if m.copies {
+				age(scrape, m.age.Seconds(), status.Name)
+				lag(scrape, m.lag, status.Name)
+			}
+		}
+	})
+}
+
+// measurements has the values of a standby's metrics.
+type measurements struct {
+	copies                    bool // it has a topic that belongs in checkpoints
+	age                       time.Duration
+	lag, stopped, laterWrites float64
+}
+
+func measure(status standbyop.Status, now time.Time) measurements {
+	m := measurements{age: now.Sub(status.Definition.Created), lag: math.NaN()}
+	if status.Checkpoint != nil {
+		m.age = now.Sub(status.Checkpoint.Time)
+	}
+	if status.Lag != nil {
+		m.lag = float64(*status.Lag)
+	}
+	for _, t := range status.Topics {
+		m.laterWrites += float64(t.LaterWrites)
+		isOrphan := false
+		for _, p := range t.Partitions {
+			if p.Stop != nil {
+				m.stopped++
+				isOrphan = isOrphan || p.Stop.Cause == mirror.Deleted
+			}
+		}
+		m.copies = m.copies || t.State == mirror.Mirroring && !isOrphan
+	}
+	return m
+}
+
+// A situation has what the status of a standby follows from. Its methods are pure.
+type situation struct {
+	observations
+
+	now    time.Time
+	def    mirror.Standby
+	topics []topic
+	last   *checkpoint.Checkpoint // may be nil
+	// storeProblem is why this broker does not know the checkpoints, or "".
+	storeProblem string
+}
+
+func (c *coordinator) situation(def mirror.Standby) situation {
+	s := situation{observations: c.observed(), now: time.Now(), def: def, topics: c.topics()}
+	s.last = s.applied
+	if current := c.session.Load(); current == nil {
+		s.storeProblem = c.whyNoSession()
+	} else {
+		if s.last == nil && !s.saving {
+			s.last = current.store.Last(c.name)
+		}
+		s.storeProblem = textOf(current.store.Problem())
+	}
+	if s.since.IsZero() {
+		s.since = s.now
+	}
+	if s.now.Sub(s.polledAt) > staleAfter {
+		s.polled = polled{}
+	}
+	return s
+}
+
+func (s situation) status(allPartitions bool) standbyop.Status {
+	status := standbyop.Status{
+		Name:       s.def.Name,
+		Source:     s.def.Client[serversKey],
+		Definition: s.def,
+		Topics:     []standbyop.TopicStatus{},
+		Groups:     append([]standbyop.GroupStatus{}, s.groups...),
+		Lag:        new(int64(0)),
+	}
+	status.Definition.Client = nil
+	status.Definition.Registry = nil
+	if s.last != nil {
+		status.Checkpoint = &standbyop.Checkpoint{
+			Time:       s.last.Time,
+			AgeMs:      max(0, s.age().Milliseconds()),
+			Instant:    s.last.Instant,
+			NotInstant: s.last.NotInstant,
+		}
+	}
+	if s.copies() && (s.last == nil || s.age() > lateAfter) {
+		status.HeldBy = s.obstacle()
+	}
+	for _, t := range s.topics {
+		described := s.describeTopic(t, allPartitions)
+		status.Topics = append(status.Topics, described)
+		if t.isFollowing() {
+			status.Lag = sum(status.Lag, described.Lag)
+		}
+	}
+	if s.source != nil && !s.def.Ended {
+		status.Lag = nil
+	}
+	findings := s.findings(status.Topics)
+	status.State = findings[0].state
+	status.Cause = findings[0].cause
+	status.Fix = findings[0].fix
+	for _, f := range findings[1:] {
+		if f.state == condition.Degraded || f.state == condition.Failed {
+			status.Warnings = append(status.Warnings, f.cause)
+		}
+	}
+	status.Warnings = distinct(status.Warnings, missedWarnings(s.topics), s.settings.Warnings)
+	return status
+}
+
+// copies reports whether the standby has a topic to take checkpoints of.
+func (s situation) copies() bool { return slices.ContainsFunc(s.topics, topic.isFollowing) }
+
+// age returns that of the last checkpoint, or for how long this coordinator has been waiting for the first.
+func (s situation) age() time.Duration {
+	if s.last == nil {
+		return s.now.Sub(s.since)
+	}
+	return s.now.Sub(s.last.Time)
+}
+
+// obstacle returns what the next checkpoint waits for.
+func (s situation) obstacle() string {
+	stop := firstStop(where(s.topics, topic.isFollowing))
+	return cmp.Or(stop, s.storeProblem, textOf(s.source), s.heldBy, "the source has not responded yet")
+}
+
+// sum returns nil, which stands for an unknown number, if either number is.
+func sum(a, b *int64) *int64 {
+	if a == nil || b == nil {
+		return nil
+	}
+	return new(*a + *b)
+}
+
+func (s situation) describeTopic(t topic, allPartitions bool) standbyop.TopicStatus {
+	status := standbyop.TopicStatus{
+		Name:           t.name,
+		ID:             t.id.String(),
+		State:          t.State,
+		Since:          t.Since,
+		Failover:       t.Failover,
+		PartitionCount: int32(len(t.partitions)),
+	}
+	if t.isMirror() {
+		status.Lag = new(int64(0))
+	} else {
+		status.LaterWrites = s.laterWrites[t.id]
+	}
+	for _, p := range t.partitions {
+		described := s.describePartition(t, p)
+		if described.SourceEnd == model.NoOffset {
+			status.Lag = nil
+		}
+		status.Lag = sum(status.Lag, new(p.gaps.Count(int64(described.End), int64(described.SourceEnd))))
+		status.Problem = cmp.Or(status.Problem, described.Problem)
+		if allPartitions || described.Problem != "" {
+			status.Partitions = append(status.Partitions, described)
+		}
+	}
+	return status
+}
+
+func (s situation) describePartition(t topic, p partition) standbyop.PartitionStatus {
+	status := standbyop.PartitionStatus{
+		Index:     p.id.Partition,
+		Leader:    p.leader,
+		Start:     model.NoOffset,
+		End:       model.NoOffset,
+		SourceEnd: model.NoOffset,
+		Partition: p.Partition,
+	}
+	if !t.isMirror() {
+		return status
+	}
+	report, reported := s.polled.report(p)
+	if reported {
+		status.Start = report.Start
+		status.End = report.High
+		status.Problem = report.Problem
+	}
+	switch {
+	case p.Stop != nil:
+		status.Problem = "stopped: " + describeStop(p.Stop)
+	case p.leader == model.NoNode || s.polled.failed[p.leader] != nil:
+		status.Problem = s.polled.whyAbsent(p)
+	case reported && report.Validated && s.source == nil:
+		status.SourceEnd = report.SourceEnd
+	}
+	return status
+}
+
+// A finding is a reason for a state.
+type finding struct {
+	state      condition.State
+	cause, fix string
+}
+
+// findings returns at least one, the worst first.
+func (s situation) findings(topics []standbyop.TopicStatus) []finding {
+	found := s.laterWriteFindings()
+	if s.def.Ended {
+		found = append(found, s.settingsFindings()...)
+		found = append(found, finding{state: condition.Idle})
+	} else {
+		found = slices.Concat(s.copyFindings(), found, s.topicFindings(topics), s.settingsFindings())
+		found = append(found, s.progress())
+	}
+	// A standby that has no problem is only as good as its last finding.
+	rank := func(f finding) int {
+		return slices.Index([]condition.State{condition.Degraded, condition.Failed}, f.state)
+	}
+	slices.SortStableFunc(found, func(a, b finding) int { return rank(b) - rank(a) })
+	return found
+}
+
+// progress returns the state of a standby without problems.
+func (s situation) progress() finding {
+	switch {
+	case s.surveyed.IsZero() || !s.synced:
+		return finding{state: condition.Starting, cause: cmp.Or(s.storeProblem, "the source has yet to be checked")}
+	case !s.copies():
+		return finding{state: condition.Idle}
+	case s.last == nil:
+		return finding{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
+	}
+	return finding{state: condition.Working}
+}
+
+// copyFindings returns what keeps the standby as a whole from following its source.
+func (s situation) copyFindings() (found []finding) {
+	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
+	if stop := firstStop(where(s.topics, topic.isFollowing)); stop != "" {
+		fix := fmt.Sprintf("this cluster may have the only copy of some records: "+
+			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s` keeps them", s.def.Name)
+		found = append(found, finding{state: condition.Failed, cause: stop, fix: fix})
+	}
+	isStale := s.age() > staleAfter
+	ago := "there is no checkpoint yet"
+	if s.last != nil {
+		ago = fmt.Sprintf("the last checkpoint is %v old", inSeconds(s.age()))
+	}
+	state := condition.Degraded
+	if isStale || errors.Is(s.source, errOtherCluster) {
+		state = condition.Failed
+	}
+	switch {
+	case s.source != nil:
+		fix := fmt.Sprintf("restore the connection to the source; if that is lost, run `ottla standby failover %s`",
+			s.def.Name)
+		found = append(found, finding{state: state, cause: s.source.Error() + "; " + ago, fix: fix})
+	case s.storeProblem != "" && isStale:
+		found = append(found, finding{state: state, cause: s.storeProblem, fix: "see the broker's log"})
+	case s.copies() && s.last != nil && isStale:
+		found = append(found, finding{
+			state: condition.Degraded,
+			cause: ago + ": " + s.obstacle(),
+			fix:   status + " shows the partitions that are behind",
+		})
+	}
+	return found
+}
+
+// topicFindings returns the problems of single topics and groups.
+func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []finding) {
+	degraded := func(cause, fix string) {
+		found = append(found, finding{state: condition.Degraded, cause: cause, fix: fix})
+	}
+	for i, t := range s.topics {
+		switch {
+		case t.isMirror() && t.isOrphan():
+			degraded("the source has deleted the topic "+t.name+", whose copy is kept",
+				fmt.Sprintf("`ottla standby resync %s` deletes it here too; a promotion keeps it", s.def.Name))
+		case topics[i].Problem != "" && firstStop([]topic{t}) == "":
+			degraded(
+				fmt.Sprintf("topic %s: %s", t.name, topics[i].Problem), "remove the cause; the copy then continues",
+			)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.skipped)) {
+		degraded(
+			fmt.Sprintf("topic %s is not copied: %s", name, s.skipped[name]), "remove the cause, or exclude the topic",
+		)
+	}
+	for _, g := range s.groups {
+		if g.Problem != "" {
+			degraded(groupProblem(g), "remove the cause, or exclude the group")
+		}
+	}
+	return found
+}
+
+func (s situation) settingsFindings() (found []finding) {
+	problems := s.settings.Problems
+	if s.settingsErr != nil && (s.source == nil || s.def.Ended) {
+		problems = slices.Concat(problems, []string{"the settings are not copied: " + s.settingsErr.Error()})
+	}
+	for _, problem := range problems {
+		found = append(found, finding{
+			state: condition.Degraded,
+			cause: problem,
+			fix:   "remove the cause; the standby tries again",
+		})
+	}
+	return found
+}
+
+func (s situation) laterWriteFindings() (found []finding) {
+	for _, t := range where(s.topics, topic.isPromoted) {
+		count := s.laterWrites[t.id]
+		if count == 0 {
+			continue
+		}
+		f := finding{
+			state: condition.Degraded,
+			cause: fmt.Sprintf("the source has got %d offsets of %s since its promotion, which this cluster lacks",
+				count, t.name),
+			fix: "move the source's producers here, and copy those records; then delete the standby",
+		}
+		if t.Failover {
+			f.cause = fmt.Sprintf("the source has %d offsets of %s that were not copied before the failover",
+				count, t.name)
+			f.fix = fmt.Sprintf("`ottla standby failback %s` saves them to a file", s.def.Name)
+		}
+		found = append(found, f)
+	}
+	return found
+}
+
+func groupProblem(g standbyop.GroupStatus) string {
+	return fmt.Sprintf("the offsets of the group %s are not copied: %s", g.Name, g.Problem)
+}
+
+func missedWarnings(topics []topic) (warnings []string) {
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if p.Missed != nil {
+				warnings = append(warnings, fmt.Sprintf(
+					"the source deleted the offsets %d to %d of %v before they were copied",
+					p.Missed.First,
+					p.Missed.End-1,
+					p,
+				))
+			}
+		}
+	}
+	return warnings
+}
+
+func inSeconds(d time.Duration) time.Duration { return max(0, d).Round(time.Second) }

@@ -1,0 +1,312 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/settings"
+)
+
+const (
+	// lossDelay is how long the source must lack a topic before its mirror stops. One broker's metadata can be stale.
+	lossDelay = 4 * time.Second
+	// partitionsPerChange keeps a change that creates topics below the controller's limit for one request.
+	partitionsPerChange = 2000
+
+	readDenied = "the source denies the right Read on it"
+)
+
+// The actions of standbyop.PlannedTopic.
+const (
+	actionCreate = "create"
+	actionKeep   = "keep"
+	actionAdopt  = "adopt"
+	actionSkip   = "skip"
+)
+
+// survey compares the topics of both clusters once. It adds topics and partitions, stops the mirrors of lost topics, and
+// counts the later writes to promoted ones.
+func (w *work) survey(ctx context.Context) error {
+	// Before the source's metadata, so that no mirror is newer than that.
+	topics := w.topics()
+	source, err := describeSourceOf(ctx, w.source, w.def, topics)
+	if err == nil {
+		w.countLaterWrites(ctx, source, where(topics, topic.isPromoted))
+	}
+	if err == nil && !w.def.Ended {
+		err = errors.Join(w.stopLost(ctx, source, topics), w.addTopics(ctx, source))
+	}
+	if ctx.Err() == nil {
+		w.observe(func(o *observations) {
+			o.source = err
+			if err == nil {
+				o.surveyed = time.Now()
+			}
+		})
+	}
+	return err
+}
+
+// stopLost stops the mirrors of the topics that the source has deleted or created again.
+func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []topic) error {
+	stops, doubts := planStops(source, topics, w.observed().doubts, time.Now())
+	w.observe(func(o *observations) { o.doubts = doubts })
+	if len(stops) == 0 {
+		return nil
+	}
+	return w.writeFor(ctx, w.def, func(ctx context.Context) error {
+		if err := w.change(ctx, mirror.Change{Stops: stops}); err != nil {
+			return fmt.Errorf("stopping the mirror of a lost topic: %w", err)
+		}
+		w.startOver() // a checkpoint may be waiting for the topic
+		return nil
+	})
+}
+
+// planStops returns the stops that are due, and since when each lost topic has been in doubt.
+func planStops(
+	source sourceMetadata, topics []topic, before map[model.UUID]time.Time, now time.Time,
+) (stops []mirror.PartitionStop, doubts map[model.UUID]time.Time) {
+	doubts = map[model.UUID]time.Time{}
+	for _, t := range where(topics, topic.isFollowing) {
+		stop := mirror.Stop{Time: now, Agreed: model.NoOffset}
+		switch theirs := source.topics[t.name]; {
+		case theirs.isDeleted():
+			stop.Cause = mirror.Deleted
+			stop.Detail = "the source has deleted the topic"
+		case theirs.replaces(t):
+			stop.Cause = mirror.Recreated
+			stop.Detail = "the source has deleted the topic, and created another with its name"
+		default:
+			continue
+		}
+		since, doubted := before[t.id]
+		if !doubted {
+			since = now
+		}
+		doubts[t.id] = since
+		for _, p := range t.partitions {
+			if isNews := p.Stop == nil || p.Stop.Cause != stop.Cause; isNews && now.Sub(since) >= lossDelay {
+				stops = append(stops, mirror.PartitionStop{PartitionEpoch: p.inEpoch(), Stop: stop})
+			}
+		}
+	}
+	return stops, doubts
+}
+
+// selection returns the topics of a source that a filter selects, in the order of their names.
+func selection(source sourceMetadata, filter mirror.Filter) (selected []sourceTopic, _ error) {
+	matches, err := settings.Selector(filter)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Sorted(maps.Keys(source.topics)) {
+		t := source.topics[name]
+		if t.err == nil && len(t.leaders) > 0 && settings.IsCopyable(name) && matches(name) {
+			selected = append(selected, t)
+		}
+	}
+	return selected, nil
+}
+
+// actionFor returns what a standby does with a topic of its source, or why it cannot copy it. ours is the topic that has
+// the name here, or nil.
+func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem string) {
+	switch {
+	case ours == nil:
+		return actionCreate, ""
+	case ours.isMirror() && ours.Standby != standby:
+		return "", "the standby " + ours.Standby + " copies a topic with this name"
+	case ours.isMirror() && ours.isOrphan():
+		return "", "the copy of a deleted topic has this name here; `ottla standby resync` replaces it"
+	case ours.isMirror():
+		return actionKeep, ""
+	case ours.isPromoted() && (ours.Standby == standby || ours.id == theirs.id):
+		return actionSkip, ""
+	}
+	return "", "this cluster has a topic with this name; delete it, or exclude it from the standby"
+}
+
+func topicNamed(img *image.Image, name string) *topic {
+	t, found := img.Topic(name)
+	if !found {
+		return nil
+	}
+	return new(topicOf(img, t))
+}
+
+// addTopics creates the topics and partitions that the source has gained. A problem with one topic skips only that.
+func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
+	selected, err := selection(source, w.def.Topics)
+	if err != nil {
+		return err
+	}
+	img := w.broker.Image()
+	skipped := map[string]string{}
+	var fresh []sourceTopic
+	for _, theirs := range selected {
+		action, problem := actionFor(w.name, theirs, topicNamed(img, theirs.name))
+		if problem != "" {
+			skipped[theirs.name] = problem
+		} else if action == actionCreate {
+			fresh = append(fresh, theirs)
+		}
+	}
+	created, _, err := w.prepareTopics(ctx, fresh, skipped)
+	if err != nil {
+		return err
+	}
+	created = append(created, grown(source, topicsOf(img, w.name))...)
+	if len(created) > 0 {
+		err = w.writeFor(ctx, w.def, func(ctx context.Context) error {
+			defer w.settingsDue.raise()
+			return w.createTopics(ctx, mirror.Change{}, created, skipped)
+		})
+	}
+	if err == nil {
+		w.observe(func(o *observations) { o.skipped = skipped })
+	}
+	return err
+}
+
+// grown returns the mirrors that have fewer partitions than their topics at the source.
+func grown(source sourceMetadata, topics []topic) (changes []mirror.NewTopic) {
+	for _, t := range where(topics, topic.isFollowing) {
+		theirs := source.topics[t.name]
+		if len(theirs.leaders) > len(t.partitions) && !theirs.replaces(t) && !t.hasStop(mirror.Recreated) {
+			changes = append(changes, newTopic(theirs, nil))
+		}
+	}
+	return changes
+}
+
+func newTopic(t sourceTopic, configs map[string]string) mirror.NewTopic {
+	return mirror.NewTopic{Name: t.name, SourceID: t.id, Partitions: int32(len(t.leaders)), Configs: configs}
+}
+
+// prepareTopics returns the mirrors to create for topics of the source. It adds those that it may not read to problems.
+func (w *work) prepareTopics(
+	ctx context.Context, topics []sourceTopic, problems map[string]string,
+) (created []mirror.NewTopic, warnings []string, _ error) {
+	denied, err := unreadable(ctx, w.source, topics)
+	if err != nil {
+		return nil, nil, err
+	}
+	var names []string
+	for _, t := range topics {
+		if denied[t.name] != nil {
+			problems[t.name] = readDenied
+			continue
+		}
+		names = append(names, t.name)
+		created = append(created, newTopic(t, nil))
+	}
+	if len(names) == 0 {
+		return nil, nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	configs, warnings, err := settings.TopicConfigs(ctx, w.source, w.def, names)
+	for i := range created {
+		created[i].Configs = configs[created[i].Name]
+	}
+	return created, warnings, err
+}
+
+// createTopics adds topics to a change, in as many requests as it takes. It adds those that the controller rejects to
+// problems.
+func (c *coordinator) createTopics(
+	ctx context.Context, change mirror.Change, topics []mirror.NewTopic, problems map[string]string,
+) error {
+	var partitions int32
+	for _, t := range topics {
+		partitions += t.Partitions
+	}
+	if len(topics) == 1 || partitions <= partitionsPerChange {
+		change.Create = topics
+		err := c.change(ctx, change)
+		if !isRejection(err) || len(topics) == 0 {
+			return err
+		}
+		if len(topics) == 1 {
+			problems[topics[0].Name] = err.Error()
+			return nil
+		}
+	}
+	half := len(topics) / 2
+	if err := c.createTopics(ctx, change, topics[:half], problems); err != nil {
+		return err
+	}
+	return c.createTopics(ctx, change, topics[half:], problems)
+}
+
+// isRejection reports whether the controller has rejected a change for what it contains.
+func isRejection(err error) bool {
+	return errors.As(err, new(*operation.Error)) && !errclass.Transient(err)
+}
+
+// countLaterWrites finds the offsets that the source has beyond the copies of promoted topics. It keeps the last count
+// of a topic about which the source does not respond.
+func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, promoted []topic) {
+	promoted = where(promoted, func(t topic) bool {
+		theirs := source.topics[t.name]
+		return theirs.err == nil && !theirs.replaces(t)
+	})
+	var states standbyop.StatesResponse
+	var err error
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	// The ends come first: a source that becomes a mirror in between must not be taken to have written.
+	ends := listBounds(ctx, w.source, namesOf(promoted)).ends
+	if len(promoted) > 0 {
+		req := standbyop.StatesRequest{Topics: namesOf(promoted)}
+		states, err = operation.Call[standbyop.StatesResponse](ctx, w.source, standbyop.States, req)
+	}
+	if err != nil && !errors.Is(err, operation.ErrUnsupported) && !errclass.Unsupported(err) {
+		return
+	}
+	gaps, err := fetch.GapsBelow(ctx, w.source, ends)
+	if err != nil {
+		return
+	}
+	before := w.observed().laterWrites
+	counts := map[model.UUID]int64{}
+	for _, t := range promoted {
+		if states.Topics[t.name].State == mirror.Mirroring {
+			continue
+		}
+		count, complete := laterWrites(t, bounds{ends: ends}, gaps)
+		if !complete {
+			count = max(count, before[t.id])
+		}
+		counts[t.id] = count
+	}
+	w.observe(func(o *observations) { o.laterWrites = counts })
+}
+
+func laterWrites(t topic, source bounds, gaps gap.Topics) (count int64, complete bool) {
+	complete = true
+	for _, p := range t.partitions {
+		end, err := listedOffset(source.ends, t.name, p.id.Partition)
+		switch {
+		case p.Handover == nil: // it was added after the promotion
+		case err != nil:
+			complete = false
+		default:
+			count += gaps.Of(t.name, p.id.Partition).Count(int64(p.Handover.End), int64(end))
+		}
+	}
+	return count, complete
+}

@@ -1,0 +1,166 @@
+package standby
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+)
+
+// topic is a topic of this cluster as one image has it. The plans take these, so that tests need no image.
+type topic struct {
+	mirror.Topic
+
+	name       string
+	id         model.UUID
+	partitions []partition
+}
+
+type partition struct {
+	mirror.Partition
+
+	topic  string
+	id     model.TopicIDPartition
+	leader model.NodeID
+	epoch  model.Epoch
+	gaps   gap.List
+}
+
+func (p partition) String() string { return fmt.Sprintf("%s-%d", p.topic, p.id.Partition) }
+
+func (p partition) inEpoch() mirror.PartitionEpoch {
+	return mirror.PartitionEpoch{TopicIDPartition: p.id, LeaderEpoch: p.epoch}
+}
+
+func topicOf(img *image.Image, t *image.Topic) topic {
+	described := topic{Topic: mirror.OfTopic(img, t.ID), name: t.Name, id: t.ID}
+	gaps := gap.OfTopic(img, t.ID)
+	for index, p := range t.Partitions() {
+		id := model.TopicIDPartition{ID: t.ID, Partition: index}
+		described.partitions = append(described.partitions, partition{
+			Partition: mirror.OfPartition(img, id),
+			topic:     t.Name,
+			id:        id,
+			leader:    p.Leader,
+			epoch:     p.LeaderEpoch,
+			gaps:      gaps[index],
+		})
+	}
+	return described
+}
+
+// topicsOf returns the mirror topics and the promoted topics of a standby, in the order of their names.
+func topicsOf(img *image.Image, standby string) (topics []topic) {
+	for t := range img.Topics() {
+		m := mirror.OfTopic(img, t.ID)
+		if m.Standby == standby && m.State != mirror.ReadOnly {
+			topics = append(topics, topicOf(img, t))
+		}
+	}
+	return topics
+}
+
+func (t topic) isMirror() bool   { return t.State == mirror.Mirroring }
+func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
+
+// isOrphan reports whether the source has deleted the topic.
+func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
+
+// isFollowing reports whether the topic belongs in checkpoints.
+func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
+
+func (t topic) hasStop(cause mirror.Cause) bool {
+	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil && p.Stop.Cause == cause })
+}
+
+// firstStop describes the first partition of some topics that is stopped, or returns "".
+func firstStop(topics []topic) string {
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if p.Stop != nil {
+				return fmt.Sprintf("%v has stopped: %s", p, describeStop(p.Stop))
+			}
+		}
+	}
+	return ""
+}
+
+func describeStop(stop *mirror.Stop) string {
+	if stop.Detail == "" {
+		return string(stop.Cause)
+	}
+	return stop.Detail
+}
+
+func where(topics []topic, keep func(topic) bool) (kept []topic) {
+	for _, t := range topics {
+		if keep(t) {
+			kept = append(kept, t)
+		}
+	}
+	return kept
+}
+
+func mapTopics[T any](topics []topic, value func(topic) T) []T {
+	values := make([]T, len(topics))
+	for i, t := range topics {
+		values[i] = value(t)
+	}
+	return values
+}
+
+func namesOf(topics []topic) []string {
+	return mapTopics(topics, func(t topic) string { return t.name })
+}
+
+func idsOf(topics []topic) []model.UUID {
+	return mapTopics(topics, func(t topic) model.UUID { return t.id })
+}
+
+func forCheckpoint(topics []topic) []checkpoint.Topic {
+	return mapTopics(topics, func(t topic) checkpoint.Topic {
+		return checkpoint.Topic{Name: t.name, ID: t.id, OwnID: t.OwnID, Partitions: int32(len(t.partitions))}
+	})
+}
+
+// choose returns the topics that match any of a request's patterns, or all without patterns. Each pattern must match.
+func choose(topics []topic, patterns []string) ([]topic, error) {
+	chosen, err := settings.Selector(mirror.Filter{Include: patterns})
+	if err != nil {
+		return nil, invalidf("%v", err)
+	}
+	if unused := unmatched(patterns, namesOf(topics)); len(unused) > 0 {
+		return nil, invalidf("no topic of the standby matches %q", unused[0])
+	}
+	return where(topics, func(t topic) bool { return chosen(t.name) }), nil
+}
+
+// unmatched returns the patterns that match none of some names.
+func unmatched(patterns, names []string) (unused []string) {
+	for _, pattern := range patterns {
+		matches, err := settings.Selector(mirror.Filter{Include: []string{pattern}})
+		if err != nil || !slices.ContainsFunc(names, matches) {
+			unused = append(unused, pattern)
+		}
+	}
+	return unused
+}
+
+// sameDefinition compares definitions that come from the metadata.
+func sameDefinition(a, b mirror.Standby) bool { return reflect.DeepEqual(a, b) }
+
+// listed joins the first few names for a message.
+func listed(names []string) string {
+	const shown = 5
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
+}
