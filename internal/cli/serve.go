@@ -130,11 +130,12 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 		log.Warn("listener http: " + moved[0].Cause + "; " + moved[0].Fix)
 		n.AddParts(func() []condition.Part { return moved })
 	}
+	self.Addr = n.Addr
+	self.Running = n
+	stopStandbys := self.startStandbys()
 	var services Embedded
 	var failed error
 	if h.Services != nil {
-		self.Addr = n.Addr
-		self.Running = n
 		self.S3 = h.S3
 		self.Metrics = n.Metrics()
 		services, failed = h.Services.Embed(ctx, self)
@@ -158,6 +159,7 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 			log.Warn("a service did not stop cleanly", "error", err)
 		}
 	}
+	stopStandbys()
 	stop, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	if err := n.Close(stop); err != nil && failed == nil {

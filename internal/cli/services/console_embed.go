@@ -160,7 +160,7 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 	useListener(n, l, &cfg, false)
 	if s.Protocol(s.InterBroker()) == "PLAINTEXT" {
 		// The addresses of a listener for clients, such as published ports, may be unreachable from the node.
-		cfg.Options = []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n))}
+		cfg.Options = []kgo.Opt{kgo.SeedBrokers(n.InterBrokerAddress())}
 	}
 	return cfg, nil, nil
 }
@@ -173,7 +173,7 @@ func configuredHosts(s *config.Config) []string {
 // useListener makes the console a client of one of the node's listeners. It presents the node's
 // certificate only if asked to: on an SSL listener, that would give the console the node's principal.
 func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate bool) {
-	address := clientAddress(n, l)
+	address := n.ClientAddress(l)
 	cfg.Options = []kgo.Opt{kgo.SeedBrokers(address)}
 	cfg.Flags = nil
 	if address != "127.0.0.1:9092" {
@@ -197,13 +197,7 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 
 // assume returns the options of a client that has the rights of a principal at an address.
 func assume(n cli.Node, who model.Principal, host netip.Addr) []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n)), kgo.Dialer(n.Running.DialAs(who, host))}
-}
-
-func interBrokerAddress(n cli.Node) string {
-	s := n.Settings
-	i := slices.IndexFunc(s.BrokerListeners(), func(l config.Listener) bool { return l.Name == s.InterBroker() })
-	return clientAddress(n, s.BrokerListeners()[i])
+	return []kgo.Opt{kgo.SeedBrokers(n.InterBrokerAddress()), kgo.Dialer(n.Running.DialAs(who, host))}
 }
 
 // requireLogin lets users log in as they would on the node's listeners.

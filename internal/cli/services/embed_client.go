@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -79,7 +78,7 @@ func (k kind) embeddedProperties(n cli.Node) (properties, error) {
 				k.prefix(),
 			)
 		}
-		props[key] = clientAddress(n, l)
+		props[key] = n.ClientAddress(l)
 	}
 	return props, nil
 }
@@ -126,7 +125,7 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 				"add a SASL listener with SCRAM or PLAIN",
 		)
 	}
-	props[key+".bootstrap.servers"] = clientAddress(n, l)
+	props[key+".bootstrap.servers"] = n.ClientAddress(l)
 	props[key+".security.protocol"] = l.Protocol
 	props[key+".sasl.mechanisms"] = cmp.Or(props[key+".sasl.mechanisms"], strings.Join(mechanisms, ","))
 	return nil
@@ -162,19 +161,4 @@ func listenerWith(s *config.Config, protocol string) (found config.Listener, ok 
 		}
 	}
 	return found, ok
-}
-
-// clientAddress returns the advertised address of a listener, which its certificate names, or else
-// the address that it is bound to.
-func clientAddress(n cli.Node, l config.Listener) string {
-	for _, a := range n.Settings.Advertised() {
-		if a.Name == l.Name && a.Host != "" && a.Port != 0 {
-			return a.Address()
-		}
-	}
-	host, port, _ := net.SplitHostPort(n.Addr(l.Name)) // a bound address is valid
-	if net.ParseIP(host).IsUnspecified() {
-		host = "127.0.0.1"
-	}
-	return net.JoinHostPort(host, port)
 }

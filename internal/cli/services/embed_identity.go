@@ -28,17 +28,12 @@ const viaNodeKey = "ottla.via.node"
 // isViaNode reports whether a service connects as its node. n is nil outside a node.
 func isViaNode(n *cli.Node, kafka properties) bool { return n != nil && kafka[viaNodeKey] != "" }
 
-// selfOptions returns the options of a client that has the rights of the node.
-func selfOptions(n cli.Node) []kgo.Opt {
-	return []kgo.Opt{kgo.SeedBrokers(interBrokerAddress(n)), kgo.Dialer(n.Running.DialAsSelf())}
-}
-
 // stateOptions returns what a service adds to the options of the clients for its own topics.
 func (l launch) stateOptions(kafka properties) []kgo.Opt {
 	if !isViaNode(l.node, kafka) {
 		return nil
 	}
-	return selfOptions(*l.node)
+	return l.node.SelfOptions()
 }
 
 // namesConnection reports whether client properties say where or how to connect, for any kind of client.
@@ -68,7 +63,7 @@ func (k kind) connectByDefault(n cli.Node, props properties) (viaNode bool, _ er
 // connectViaNode also decides how callers log in: with passwords if a listener takes them, or else with certificates.
 func (k kind) connectViaNode(n cli.Node, props properties) error {
 	props[k.clientPrefix+viaNodeKey] = "true"
-	props[k.clientPrefix+"bootstrap.servers"] = interBrokerAddress(n)
+	props[k.clientPrefix+"bootstrap.servers"] = n.InterBrokerAddress()
 	passwords, _, takesPasswords := passwordListener(n, "")
 	// A password alone must not be enough where the brokers also require a certificate.
 	if takesPasswords && clientAuth(n, passwords) != tls.RequireAndVerifyClientCert {

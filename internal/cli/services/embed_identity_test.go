@@ -274,7 +274,7 @@ func TestConnectorHasTheRightsOfItsOwner(t *testing.T) {
 		config := merged(properties{"connector.class": "Probe"}, more)
 		reader.gets(want, http.MethodPut, n.connector("probe")+"/config", config)
 	}
-	probe("400 unreachable", properties{"client.bootstrap.servers": interBrokerAddress(n.host)})
+	probe("400 unreachable", properties{"client.bootstrap.servers": n.host.InterBrokerAddress()})
 	probe("400 also needs bootstrap.servers", properties{"client.security.protocol": "PLAINTEXT"})
 	probe("400 also needs bootstrap.servers", properties{"admin.override.security.protocol": "PLAINTEXT"})
 	probe("201", nil)

@@ -18,7 +18,7 @@ func watchStoredWork(n cli.Node) *workcheck.Watcher {
 		LogStart:      n.Running.LogStart,
 		HighWatermark: n.Running.HighWatermark,
 		Unread:        n.Running.Unread,
-		ClientOptions: selfOptions(n),
+		ClientOptions: n.SelfOptions(),
 	})
 	n.Running.AddParts(w.Parts)
 	return w

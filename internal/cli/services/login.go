@@ -89,7 +89,7 @@ func credentialsOf(kafka properties) (hasSASL, hasCertificate bool) {
 func isClientOf(n cli.Node, kafka properties) bool {
 	servers := client.Servers(kafka["bootstrap.servers"])
 	return len(servers) == 0 || slices.ContainsFunc(n.Settings.BrokerListeners(), func(l config.Listener) bool {
-		return slices.Contains(servers, clientAddress(n, l))
+		return slices.Contains(servers, n.ClientAddress(l))
 	})
 }
 

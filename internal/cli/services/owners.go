@@ -107,7 +107,7 @@ func (o *nodeOwners) signingKey(ctx context.Context) (*record.UserScramCredentia
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerKeyTimeout)
 	defer cancel()
-	cl, err := kgo.NewClient(selfOptions(o.node)...)
+	cl, err := kgo.NewClient(o.node.SelfOptions()...)
 	if err != nil {
 		return nil, err
 	}

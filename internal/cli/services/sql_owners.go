@@ -31,7 +31,7 @@ func cannotRunQueries(n cli.Node, props properties) error {
 
 // runQueriesAsOwners completes the config of a runner that connects as its node.
 func (l launch) runQueriesAsOwners(cfg *runner.Config, props properties) error {
-	cfg.Client = append(selfOptions(*l.node), runnerClientID(props))
+	cfg.Client = append(l.node.SelfOptions(), runnerClientID(props))
 	cfg.Owners = l.owners
 
 	err := cannotRunQueries(*l.node, props)
