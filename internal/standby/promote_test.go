@@ -92,6 +92,16 @@ func TestSwitchOverOfAThousandPartitions(t *testing.T) {
 	})
 }
 
+// awaitLastCheckpoint returns after a checkpoint, at least three seconds before the next one is read.
+func awaitLastCheckpoint(s *standbytest.Site) {
+	s.T.Helper()
+	s.AwaitCheckpoint(name) // a creation is followed by two in quick succession
+	s.AwaitCheckpoint(name)
+	s.AwaitStatus(name, "a recent checkpoint", func(status standbyop.Status) bool {
+		return status.Checkpoint.AgeMs < 2000
+	})
+}
+
 // tearTransaction leaves B with an instant in which "open" is open, and with one half of the later transaction "torn".
 func tearTransaction(p *standbytest.Pair) {
 	p.A.CreateTopic("debit", 1, nil)
@@ -101,7 +111,7 @@ func tearTransaction(p *standbytest.Pair) {
 	transact(p.A, "whole", "debit", "credit")
 	begin(p.A, "open", "open", "debit", "credit")
 	commit(p.A, "_ottla_sql-balances-k3x9a2b7cd", "debit", 1)
-	p.B.AwaitCheckpoint(name)
+	awaitLastCheckpoint(p.B)
 	transact(p.A, "later", "debit")
 	produce(p.A, "plain", 0, "later")
 	commit(p.A, "_ottla_sql-balances-k3x9a2b7cd", "debit", 2)
@@ -130,6 +140,31 @@ func TestFailoverReturnsToTheLastInstant(t *testing.T) {
 		equal(t, "state without the source", p.B.Status(name).State, condition.Idle)
 		p.Cut(false)
 		mentions(t, "fix", []string{awaitState(p.B, condition.Degraded, "before the failover").Fix}, "failback")
+	})
+}
+
+func TestCompactionWaitsAtTheLastInstant(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("table", 1, memcluster.Props{"cleanup.policy": "compact"})
+		writer := producer(p.A)
+		write := func(value string) {
+			record := &kgo.Record{Topic: "table", Key: []byte("k"), Value: []byte(value)}
+			must(t, writer.ProduceSync(p.A.Context(), record).FirstErr())
+		}
+		write("at the instant")
+		def := p.B.Standby(name, p.A)
+		def.TopicConfigs = map[string]string{"segment.ms": "100", "min.cleanable.dirty.ratio": "0"}
+		p.B.MustCreate(standbyop.CreateRequest{Standby: def})
+		awaitLastCheckpoint(p.B)
+		for range 3 {
+			write("later")
+			pass(300 * time.Millisecond)
+		}
+		p.Cut(true)
+		pass(2 * time.Minute)
+		plan := promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+		equal(t, "discarded offsets", plan.Topics[0].BeyondCheckpoint, 3)
+		equal(t, "records", records(p.B, "table", 0), "0=at the instant")
 	})
 }
 
@@ -165,7 +200,7 @@ func TestFailoverFromASourceWithoutInstants(t *testing.T) {
 		def := p.B.Standby(name, p.A)
 		def.NoACLs = true
 		equal(t, "instant", p.B.MustCreate(standbyop.CreateRequest{Standby: def}).Instant, false)
-		p.B.AwaitCheckpoint(name)
+		awaitLastCheckpoint(p.B)
 
 		produce(p.A, "orders", 0, "b")
 		begin(p.A, "open", "open", "orders")
