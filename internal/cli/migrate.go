@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,9 @@ and back. Nodes keep their properties files, directories and addresses, and clie
 
 The commands with --config run on the machine of that node, as the user that owns its directories.
 They read the phase from the cluster, print their steps, and act only with --execute. Any of them can
-be interrupted and run again. Only finish cannot be undone. See docs/users/from-kafka.md.`
+be interrupted and run again. Only finish cannot be undone. See docs/users/from-kafka.md.
+
+For older releases, ZooKeeper and managed services, use ottla standby.`
 
 const migrateHooksLong = `
 
@@ -75,7 +78,8 @@ func (m *migration) command(cmd *cobra.Command, do func(context.Context) error) 
 
 func (m *migration) run(ctx context.Context, do func(context.Context) error) (err error) {
 	if m.source.file == "" && !m.source.env {
-		return usageError{errors.New("--config is required: the server.properties of the node on this machine")}
+		return usageError{errors.New("--config is required: the server.properties of the node on this machine; " +
+			"for a managed service, use `ottla standby`")}
 	}
 	log := slog.New(slog.NewTextHandler(m.h.Err, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime}))
 	if m.settings, err = m.source.load(log); err != nil {
@@ -93,7 +97,11 @@ func (m *migration) run(ctx context.Context, do func(context.Context) error) (er
 
 // nodeObstacle reports properties or directories with which not even the cluster can be checked.
 func nodeObstacle(err error) error {
-	return exitError{3, fmt.Errorf("the node would not start with Ottla, and the cluster was not checked: %w", err)}
+	const text = "the node would not start with Ottla, and the cluster was not checked: %w"
+	if strings.Contains(strings.ToLower(err.Error()), "zookeeper") { // in its properties or its directories
+		return exitError{3, fmt.Errorf(text+"\n%s", err, standbyInstead)}
+	}
+	return exitError{3, fmt.Errorf(text, err)}
 }
 
 // replacing is like command, for a command that replaces the node's program.

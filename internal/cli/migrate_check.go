@@ -25,6 +25,9 @@ import (
 // oldestKafka is the first release whose Raft requests a migrating controller supports.
 const oldestKafka = "3.9"
 
+// standbyInstead is the way for a cluster that cannot be migrated in place.
+const standbyInstead = "`ottla standby` moves any other cluster, also with ZooKeeper or from a managed service"
+
 const quickUsage = "read only samples of the records, which misses gaps inside a log"
 
 const zooKeeperMigration = "zookeeper.metadata.migration.enable"
@@ -171,7 +174,8 @@ func featureObstacles(features []admin.Feature) (obstacles []error) {
 			obstacles = append(obstacles, err)
 		}
 		if f.Name == feature.MetadataVersion && f.Max < least {
-			obstacles = append(obstacles, fmt.Errorf("the cluster must run Apache Kafka %s or later", oldestKafka))
+			obstacles = append(obstacles, fmt.Errorf("the cluster must run Apache Kafka %s or later; %s",
+				oldestKafka, standbyInstead))
 		}
 	}
 	return obstacles

@@ -61,7 +61,7 @@ func (m *migration) observeBrokers(ctx context.Context, view *migrationView, nod
 	s := view.state
 	if s.Voters == nil && s.QuorumErr == nil {
 		return errors.New("the quorum cannot be described: the cluster must use KRaft, and the client needs " +
-			"the right Describe on the cluster")
+			"the right Describe on the cluster; " + standbyInstead)
 	}
 	view.Leader = s.ActiveController
 	for _, p := range s.RestartCheck(int32(m.settings.NodeID())) {

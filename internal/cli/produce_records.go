@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -72,7 +74,7 @@ func (e *envelope) record() (r *kgo.Record, err error) {
 // recordTime parses a timestamp in RFC 3339 format or in Unix milliseconds. If it returns the zero
 // time, the producer sets the record's timestamp.
 func recordTime(raw json.RawMessage) (t time.Time, err error) {
-	if raw == nil {
+	if raw == nil || string(raw) == strconv.Quote(human.Time(-1)) {
 		return t, nil
 	}
 	var millis int64

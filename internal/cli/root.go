@@ -33,7 +33,7 @@ func helpSections() []helpSection {
 		{"Monitor and troubleshoot:", []string{"console", "top", "doctor", "bench"}},
 		{"Operate a cluster:", []string{"cluster", "broker", "config", "apply", "export", "migrate", "profile"}},
 		{"Secure a cluster:", []string{"tls", "user", "acl", "quota", "token"}},
-		{"Back up and recover:", []string{"backup", "restore", "storage", "log", "dump"}},
+		{"Back up and recover:", []string{"backup", "restore", "standby", "storage", "log", "dump"}},
 	}
 }
 
@@ -53,7 +53,8 @@ func newRoot(h Host) *cobra.Command {
 		newServe(h), newDev(h), newTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h),
 		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),
 		newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h),
-		newExport(h), newBackup(h), newRestore(h), newStorage(h), newDump(h), newLog(h), newVersion(h), newMan(h),
+		newExport(h), newBackup(h), newRestore(h), newStandby(h), newStorage(h), newDump(h), newLog(h), newVersion(h),
+		newMan(h),
 	)
 	root.AddCommand(serviceCommands(h)...)
 

@@ -51,7 +51,7 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 	if err != nil {
 		return result, err
 	}
-	result.Topics = r.topics
+	result.Topics = append([]ReversedTopic{}, r.topics...)
 	result.Needed = r.pending || len(r.named(Follow)) > 0 || s.isSwitchingBack()
 	if !result.Needed {
 		return result, nil

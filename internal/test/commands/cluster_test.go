@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/standbytest"
 )
 
 const (
@@ -55,6 +56,7 @@ func newFixture(t *testing.T, dir string) fixture {
 		"transaction.state.log.replication.factor": "3",
 		"ottla.tier.url":                           "s3://backups",
 	})
+	c.Companion = standbytest.StartService
 	c.Net.SetDelay(func(_, _ string) time.Duration { return latency })
 	c.Start(c.Nodes...)
 	var servers []string

@@ -56,6 +56,8 @@ func clusterReads() []read {
 		{command: "group reset-offsets", args: "billing --topic orders --to-earliest", shows: "orders"},
 		{command: "quota list", shows: "producer_byte_rate"},
 		{command: "sql", args: "'SELECT sum(n) + 1000 FROM orders'", shows: "1006"},
+		{command: "standby release", shows: "nothing to release"},
+		{command: "standby status", shows: "no standby"},
 		{command: "streams reset", args: "billing", shows: "billing"},
 		{command: "token list", shows: "token", code: 1}, // the brokers reject it on a listener without SASL
 		{command: "top", args: "--every 100ms", shows: "orders"},
@@ -109,6 +111,8 @@ func otherCommands() map[string]string {
 			connect capture, restore end-rehearsal, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs Apache Kafka": `migrate`,
+		"it needs a second cluster": `standby create, standby delete, standby failback, standby failover,
+			standby promote, standby resync, standby verify`,
 		"it runs until it is stopped": `connect mirror, connect run, connect worker, console, dev, registry serve,
 			serve, sql serve, kafka-server-start`,
 		"it uses no cluster": `completion, config validate, dump, help, log, man, profile, restore, storage, tls,

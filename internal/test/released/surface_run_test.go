@@ -70,6 +70,7 @@ func runProduct(t *testing.T, m *module, found *surface) {
 	p.metrics("http://"+p.node.HTTPAddr(), core.without("internal/standby").literals(metricName))
 	p.routes(core.firstArguments("Handle", "HandleFunc", "route"))
 	p.routes(core.only("internal/node").literals(`^[A-Z]+ /`)) // these are the keys of a table
+	p.standby(m)
 	p.files()
 	p.services(m)
 	p.checkAllPrinted(cli.Tree(newHost()))

@@ -68,7 +68,7 @@ func New(t *testing.T, n int, props memcluster.Props) *Pair {
 func newSite(t *testing.T, network *memnet.Network, prefix string, n int, props memcluster.Props) *Site {
 	c := memcluster.New(t, n, props)
 	c.Net = network
-	c.Companion = startService
+	c.Companion = StartService
 	for _, member := range c.Nodes {
 		member.Host = fmt.Sprint(prefix, member.ID)
 	}
@@ -76,7 +76,8 @@ func newSite(t *testing.T, network *memnet.Network, prefix string, n int, props 
 	return &Site{Cluster: c}
 }
 
-func startService(n *memcluster.Node, cfg node.Config) (stop func()) {
+// StartService is a memcluster.Cluster.Companion that runs the service in each broker.
+func StartService(n *memcluster.Node, cfg node.Config) (stop func()) {
 	if !n.IsBroker() {
 		return nil
 	}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/standbyctl"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+const standbyFailoverLong = `Makes mirror topics writable without contacting the source. What has not been copied stays there,
+until ottla standby failback saves it. If the source still works, use ottla standby promote.
+
+Groups continue at the offsets of the last checkpoint. If that is one instant of an Ottla source, the
+topics return to it, so every transaction is whole; --keep-all keeps the later records instead.
+Otherwise all copied records stay, and a transaction can be torn.
+
+New records get offsets far beyond those that the source can have used, so that a reader that keeps
+its position elsewhere skips none of them. --reuse-offsets leaves no such gap.`
+
+func newStandbyFailover(h Host, c *cluster) *cobra.Command {
+	p := &standbyPromotion{h: h, cluster: c, req: standbyop.PromoteRequest{Failover: true}}
+	cmd := p.command(&cobra.Command{
+		Use:     "failover NAME",
+		Short:   "Take over from a source that is lost",
+		Long:    standbyFailoverLong,
+		Example: "  ottla standby failover main\n  ottla standby failover main --execute",
+	}, p.failover)
+	cmd.Flags().BoolVar(
+		&p.req.KeepAll, "keep-all", false, "keep the records after the checkpoint, even of torn transactions",
+	)
+	cmd.Flags().BoolVar(&p.req.ReuseOffsets, "reuse-offsets", false, "continue without a gap in the offsets")
+	return cmd
+}
+
+// failoverRow is a topic in the plan of a failover.
+type failoverRow struct {
+	Topic      string `json:"topic"`
+	Partitions int32  `json:"partitions"`
+	State      string `json:"state"`
+	Beyond     int64  `json:"beyond_checkpoint" head:"after checkpoint"`
+	Note       string `json:"note" show:"if-set"`
+}
+
+func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status) error {
+	result, err := p.run(ctx)
+	printWarnings(p.h, result.Warnings)
+	if err != nil {
+		return err
+	}
+	if !p.req.Execute {
+		defer printDryRun(p.h)
+	}
+	if !p.form.IsText() {
+		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
+	}
+	rows := make([]failoverRow, len(result.Topics))
+	for i, t := range result.Topics {
+		rows[i] = failoverRow{
+			Topic:      t.Name,
+			Partitions: t.Partitions,
+			State:      stateOfPromoted(t),
+			Beyond:     t.BeyondCheckpoint,
+		}
+		if t.Torn {
+			rows[i].Note = "transactions can be torn"
+		}
+	}
+	if err := p.form.Print(p.h.Out, rows); err != nil {
+		return err
+	}
+	if p.req.Execute {
+		fmt.Fprintf(p.h.Out, "failed over %s; start the applications with this cluster's address\n",
+			promotedCounts(result))
+		fmt.Fprintf(p.h.Out, "when the source is back, keep clients away from it, and run `%s standby failback %s`\n",
+			p.h.ottla(), status.Name)
+		return nil
+	}
+	printFailoverChoices(p.h.Out, status, result.PromotePlan)
+	return nil
+}
+
+func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.PromotePlan) {
+	if plan.Done {
+		fmt.Fprintln(w, "the topics have been promoted already")
+		return
+	}
+	var beyond int64
+	var next int64
+	for _, t := range plan.Topics {
+		beyond += t.BeyondCheckpoint
+		next = max(next, int64(t.NextOffset))
+	}
+	offsets := human.Count(beyond, "offset", "offsets")
+	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint)))
+	switch {
+	case plan.Instant:
+		fmt.Fprintf(
+			w,
+			"would return to the checkpoint: transactions stay whole, and %s copied after it would be discarded\n",
+			offsets,
+		)
+		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
+	case status.Checkpoint == nil:
+		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and groups have no offsets")
+	default:
+		fmt.Fprintf(
+			w,
+			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be torn\n",
+			offsets,
+		)
+		if status.Checkpoint.Instant {
+			fmt.Fprintln(w, "without --keep-all they would be discarded, and transactions would stay whole")
+		}
+	}
+	if status.Lag != nil {
+		fmt.Fprintf(w, "at its last response, the source had %s more; if it still works, promote instead\n",
+			human.Count(*status.Lag, "offset", "offsets"))
+	} else {
+		fmt.Fprintln(w, "the source does not respond, so it is unknown how many more records it has")
+	}
+	if next > 0 {
+		fmt.Fprintf(w, "new records would start after a gap, near offset %d; --reuse-offsets would leave none\n", next)
+	} else {
+		fmt.Fprintln(w, "new records would reuse offsets: a reader that keeps its position elsewhere can skip them")
+	}
+	for _, reason := range plan.Waiting {
+		fmt.Fprintf(w, "would wait: %s\n", output.Escape(reason))
+	}
+}

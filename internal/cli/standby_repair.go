@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/client/standbyctl"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+func newStandbyResync(h Host, c *cluster) *cobra.Command {
+	var f form
+	var req standbyop.ResyncRequest
+	cmd := &cobra.Command{
+		Use:   "resync NAME",
+		Short: "Make stopped partitions follow the source again, discarding what only the standby has",
+		Long: `A partition stops if the source loses records, or deletes its topic, because the standby may then have
+the only copy. Read what you need with ottla consume first: the plan lists the offsets that are
+discarded. A topic that the source has deleted, or created again, is deleted here.`,
+		Example: "  ottla standby resync main\n  ottla standby resync main --topics orders --all --execute",
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Name = args[0]
+			if req.All && len(req.Topics) == 0 {
+				return usageError{errors.New("--all needs --topics, since it discards their whole copy")}
+			}
+			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+				plan, err := standby.Resync(ctx, req)
+				if err != nil {
+					return err
+				}
+				return printResync(h, f, plan, req.Execute)
+			})
+		},
+	}
+	topicsFlag(cmd, &req.Topics)
+	cmd.Flags().BoolVar(
+		&req.All, "all", false, "copy all partitions of --topics again, also those that are not stopped",
+	)
+	executeFlag(cmd, &req.Execute)
+	f.flag(cmd)
+	return cmd
+}
+
+// tense returns the form of a verb for a plan, or for what has been done.
+func tense(executed bool, would, did string) string {
+	if executed {
+		return did
+	}
+	return "would " + would
+}
+
+func printResync(h Host, f form, plan standbyop.ResyncPlan, executed bool) error {
+	if len(plan.Partitions)+len(plan.Dropped) == 0 {
+		fmt.Fprintln(h.Err, "no partition is stopped")
+	} else if !executed {
+		defer printDryRun(h)
+	}
+	if !f.IsText() {
+		return f.Print(h.Out, []standbyop.ResyncPlan{plan})
+	}
+	for _, d := range plan.Partitions {
+		what := "nothing"
+		if d.End > d.First {
+			what = fmt.Sprintf("the offsets %d to %d", d.First, d.End-1)
+		}
+		fmt.Fprintf(h.Out, "%s-%d: %s %s\n", d.Topic, d.Partition, tense(executed, "discard", "discarded"), what)
+	}
+	for _, topic := range plan.Dropped {
+		fmt.Fprintf(h.Out, "%s topic %s\n", tense(executed, "delete", "deleted"), topic)
+	}
+	return nil
+}
+
+func newStandbyDelete(h Host, c *cluster) *cobra.Command {
+	var f form
+	var req standbyop.DeleteRequest
+	cmd := &cobra.Command{
+		Use:   "delete NAME",
+		Short: "Delete a standby and its login to the source",
+		Long: `Promoted topics stay, but later writes to the source are no longer reported, and ottla standby failback
+needs the standby. Mirror topics must be promoted first, or deleted with --delete-topics. The source
+is not changed.`,
+		Example: "  ottla standby delete main --execute",
+		Args:    arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Name = args[0]
+			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+				plan, err := standby.Delete(ctx, req)
+				if err != nil {
+					return err
+				}
+				if !req.Execute {
+					defer printDryRun(h)
+				}
+				if !f.IsText() {
+					return f.Print(h.Out, []standbyop.DeletePlan{plan})
+				}
+				verb := tense(req.Execute, "delete", "deleted")
+				for _, topic := range plan.Topics {
+					fmt.Fprintf(h.Out, "%s topic %s\n", verb, topic)
+				}
+				fmt.Fprintf(h.Out, "%s standby %s\n", verb, req.Name)
+				return nil
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&req.DeleteTopics, "delete-topics", false, "also delete the mirror topics")
+	executeFlag(cmd, &req.Execute)
+	f.flag(cmd)
+	return cmd
+}
+
+func newStandbyRelease(h Host, c *cluster) *cobra.Command {
+	var patterns []string
+	var execute bool
+	cmd := &cobra.Command{
+		Use:   "release",
+		Short: "Let topics that a switch-over has left read-only accept writes again",
+		Long: `Undoes the first step of a switch-over or failback that will not be completed, for example because the
+standby was lost. Here the connection flags name the cluster with the read-only topics: the source.
+
+Check first that the other cluster has not promoted them. Otherwise both accept writes.`,
+		Example: "  ottla standby release -b east-1:9092 --execute",
+		Args:    arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.withStandby(cmd.Context(), func(ctx context.Context, source *standbyctl.Cluster) error {
+				return releaseTopics(ctx, h, source, patterns, execute)
+			})
+		},
+	}
+	topicsFlag(cmd, &patterns)
+	executeFlag(cmd, &execute)
+	return cmd
+}
+
+func releaseTopics(ctx context.Context, h Host, source *standbyctl.Cluster, patterns []string, execute bool) error {
+	topics, err := source.ReadOnlyTopics(ctx, patterns)
+	if err != nil {
+		return err
+	}
+	if len(topics) == 0 {
+		fmt.Fprintln(h.Err, "nothing to release: a switch-over has left no such topic read-only")
+		return nil
+	}
+	warning(h.Err, "the other cluster may already accept writes to these topics; `%s standby status` there shows that",
+		h.ottla())
+	if !execute {
+		defer printDryRun(h)
+	} else if err := source.SetReadOnly(ctx, topics, false); err != nil {
+		return err
+	}
+	fmt.Fprintf(h.Out, "%s %s writable\n", tense(execute, "make", "made"), strings.Join(topics, ", "))
+	return nil
+}
