@@ -30,12 +30,18 @@ type shell struct {
 type output struct {
 	mu   sync.Mutex
 	text strings.Builder
+	// written, if not nil, is called with all text after each write.
+	written func(string)
 }
 
 func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.text.Write(p)
+	o.text.Write(p)
+	if o.written != nil {
+		o.written(o.text.String())
+	}
+	return len(p), nil
 }
 
 func (o *output) String() string {
