@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -42,6 +43,9 @@ type coordinator struct {
 	syncing turn
 
 	checkpointDue, settingsDue signal
+
+	// spareSource is nil, or the one that the last request of a switch-over has returned.
+	spareSource atomic.Pointer[borrowedSource]
 
 	state sync.Mutex
 	// epoch ends when an operation outdates what the background work has read so far.

@@ -35,6 +35,7 @@ type promotion struct {
 	req standbyop.PromoteRequest
 	// chosen has the topics that the request selects, including those that have been promoted.
 	chosen []topic
+	reader *checkpoint.Reader // of a switch-over
 }
 
 // promote is the handler of standbyop.Promote.
@@ -50,7 +51,6 @@ func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (pl
 	if p.work, err = c.openLocally(ctx, def); err != nil {
 		return plan, err
 	}
-	defer p.close()
 	if err := p.choose(); err != nil {
 		return plan, err
 	}
@@ -184,10 +184,14 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 		return plan, invalidf("%s; run `ottla standby resync` to follow the source, "+
 			"or `ottla standby failover` to keep the copy", stop)
 	}
-	if p.source, p.closeSource, err = p.connectUntil(ctx, p.def); err != nil {
+	source, err := p.borrowSource(ctx, p.def)
+	if err != nil {
 		return plan, err
 	}
+	p.source = source.client
+	p.reader = source.reader
 	final, waiting, err := p.awaitSource(ctx)
+	defer p.returnSource(source, err == nil)
 	if err != nil {
 		waiting = append(waiting, err.Error())
 	}
@@ -277,54 +281,67 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	return final, nil, p.confirm(ctx, topics, p.req.Topics)
 }
 
-// readFinal reads the source twice. The checkpoints of the background work would also wait for the other topics.
+// readFinal compares two readings of the source that are at least quietTime apart. The checkpoints of the background work
+// would also wait for the other topics.
 func (p *promotion) readFinal(ctx context.Context, topics []topic) (
-	_ *checkpoint.Checkpoint, waiting []string, _ error,
+	now *checkpoint.Checkpoint, waiting []string, err error,
 ) {
 	if len(topics) == 0 {
 		return nil, nil, nil
 	}
-	reader := checkpoint.NewReader(p.source, p.cfg.Node.Codecs())
-	defer reader.Close()
-	first, err := p.read(ctx, reader, topics)
-	if err != nil {
+	// An earlier request may have made the first reading, and each takes many round trips while no client can write.
+	first := p.observed().quiet
+	hasWaited := first != nil && time.Since(first.Time) >= quietTime
+	if hasWaited {
+		now, waiting, err = p.readAgain(ctx, topics, first)
+	} else {
+		now, err = p.read(ctx, topics)
+	}
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case !now.Equal(first, idsOf(topics)):
+		first = now
+	case hasWaited:
+		return now, waiting, nil
+	}
+	if err := retry.Sleep(ctx, time.Until(first.Time.Add(quietTime))); err != nil {
 		return nil, nil, err
 	}
-	if open := openTransactions(first, topics); len(open) > 0 {
-		waiting = append(waiting, "a transaction is open in "+listed(open))
-	}
-	// An earlier request may have waited already.
-	quiet := p.observed().quiet
-	if quiet == nil || !quiet.Equal(first, idsOf(topics)) {
-		quiet = first
-		p.observe(func(o *observations) { o.quiet = first })
-	}
-	if err := retry.Sleep(ctx, time.Until(quiet.Time.Add(quietTime))); err != nil {
-		return nil, nil, err
-	}
-	// Before the second reading, which then has the last offsets of their members.
+	return p.readAgain(ctx, topics, first)
+}
+
+// readAgain returns the state of some topics at the source, and what shows that it has not been final since an earlier
+// reading.
+func (p *promotion) readAgain(ctx context.Context, topics []topic, first *checkpoint.Checkpoint) (
+	_ *checkpoint.Checkpoint, waiting []string, _ error,
+) {
+	// Before the reading, which then has the last offsets of their members.
 	active, err := checkpoint.ActiveGroups(ctx, p.source, first.GroupsOf(idsOf(topics)))
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(active) > 0 {
-		waiting = append(waiting, "these groups have members at the source: "+listed(active))
-	}
-	second, err := p.read(ctx, reader, topics)
+	now, err := p.read(ctx, topics)
 	if err != nil {
 		return nil, nil, err
 	}
-	changed := where(topics, func(t topic) bool { return !first.Equal(second, []model.UUID{t.id}) })
-	if len(changed) > 0 {
-		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
+	if open := openTransactions(now, topics); len(open) > 0 {
+		waiting = append(waiting, "a transaction is open in "+listed(open))
 	}
-	return second, waiting, nil
+	if len(active) > 0 {
+		waiting = append(waiting, "these groups have members at the source: "+listed(active))
+	}
+	quiet := first
+	if changed := where(topics, func(t topic) bool { return !first.Equal(now, []model.UUID{t.id}) }); len(changed) > 0 {
+		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
+		quiet = now
+	}
+	p.observe(func(o *observations) { o.quiet = quiet })
+	return now, waiting, nil
 }
 
 // read returns the state of some topics at the source, or what that has waited for in vain.
-func (p *promotion) read(
-	ctx context.Context, reader *checkpoint.Reader, topics []topic,
-) (*checkpoint.Checkpoint, error) {
+func (p *promotion) read(ctx context.Context, topics []topic) (*checkpoint.Checkpoint, error) {
 	groups, err := settings.Selector(p.def.Groups)
 	if err != nil {
 		return nil, err
@@ -332,7 +349,7 @@ func (p *promotion) read(
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var reason atomic.Pointer[string]
-	cp, err := reader.ReadWithoutCut(ctx, forCheckpoint(topics), groups, func(r string) { reason.Store(&r) })
+	cp, err := p.reader.ReadWithoutCut(ctx, forCheckpoint(topics), groups, func(r string) { reason.Store(&r) })
 	if r := reason.Load(); err != nil && ctx.Err() != nil && r != nil && *r != "" {
 		return nil, errorOf(*r)
 	}

@@ -77,6 +77,32 @@ func TestSwitchOverWaitsForTheSourceAndLosesNothing(t *testing.T) {
 	})
 }
 
+// The requests are those of `ottla standby promote`, which stops the writes after the first.
+func TestSwitchOverFromADistantSourceTakesFewRoundTrips(t *testing.T) {
+	withPair(t, 3, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 3, nil)
+		produce(p.A, "orders", 0, "a")
+		commit(p.A, "billing", "orders", 1)
+		p.B.Follow(name, p.A)
+		p.SetDelay(25 * time.Millisecond)
+		_, err := p.B.Promote(standbyop.PromoteRequest{Name: name})
+		must(t, err)
+		produce(p.A, "orders", 0, "b")
+
+		stopped := time.Now() // the time is fake
+		plan, err := p.B.Promote(standbyop.PromoteRequest{Name: name})
+		must(t, err)
+		equal(t, "waiting", fmt.Sprint(plan.Waiting), "[]")
+		plan, err = p.B.Promote(standbyop.PromoteRequest{Name: name, Execute: true})
+		must(t, err)
+		equal(t, "done", plan.Done, true)
+		if took := time.Since(stopped); took > 3500*time.Millisecond {
+			t.Errorf("no cluster accepted writes for %v", took)
+		}
+		equal(t, "records", records(p.B, "orders", 0), "0=a 1=b")
+	})
+}
+
 func TestSwitchOverOfAThousandPartitions(t *testing.T) {
 	suite.Slow(t)
 	withPair(t, 3, nil, func(t *testing.T, p *standbytest.Pair) {
