@@ -13,7 +13,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
-	"ottla.dev/ottla/internal/standby/settings"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -69,7 +68,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	if stop := firstStop(topics); stop != "" || len(topics) == 0 {
 		return errorOf(stop)
 	}
-	groups, err := settings.Selector(w.def.Groups)
+	groups, err := w.def.Groups.Selector()
 	if err != nil {
 		return err
 	}

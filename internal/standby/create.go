@@ -263,7 +263,7 @@ func (c *creation) validate(ctx context.Context) error {
 // planGroups lists the groups that the filter selects, and checks that their offsets can be read.
 func (c *creation) planGroups(ctx context.Context) error {
 	const hint = "the source lists only the groups on which the client has the right Describe"
-	matches, err := settings.Selector(c.def.Groups)
+	matches, err := c.def.Groups.Selector()
 	if err != nil {
 		return fmt.Errorf("the filter of groups: %w", err)
 	}

@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
-	"ottla.dev/ottla/internal/standby/settings"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -342,7 +341,7 @@ func (p *promotion) readAgain(ctx context.Context, topics []topic, first *checkp
 
 // read returns the state of some topics at the source, or what that has waited for in vain.
 func (p *promotion) read(ctx context.Context, topics []topic) (*checkpoint.Checkpoint, error) {
-	groups, err := settings.Selector(p.def.Groups)
+	groups, err := p.def.Groups.Selector()
 	if err != nil {
 		return nil, err
 	}

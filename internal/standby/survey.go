@@ -108,7 +108,7 @@ func planStops(
 
 // selection returns the topics of a source that a filter selects, in the order of their names.
 func selection(source sourceMetadata, filter mirror.Filter) (selected []sourceTopic, _ error) {
-	matches, err := settings.Selector(filter)
+	matches, err := filter.Selector()
 	if err != nil {
 		return nil, err
 	}

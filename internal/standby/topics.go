@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/standby/checkpoint"
-	"ottla.dev/ottla/internal/standby/settings"
 )
 
 // topic is a topic of this cluster as one image has it. The plans take these, so that tests need no image.
@@ -132,7 +131,7 @@ func forCheckpoint(topics []topic) []checkpoint.Topic {
 
 // choose returns the topics that match any of a request's patterns, or all without patterns. Each pattern must match.
 func choose(topics []topic, patterns []string) ([]topic, error) {
-	chosen, err := settings.Selector(mirror.Filter{Include: patterns})
+	chosen, err := mirror.Filter{Include: patterns}.Selector()
 	if err != nil {
 		return nil, invalidf("%v", err)
 	}
@@ -145,7 +144,7 @@ func choose(topics []topic, patterns []string) ([]topic, error) {
 // unmatched returns the patterns that match none of some names.
 func unmatched(patterns, names []string) (unused []string) {
 	for _, pattern := range patterns {
-		matches, err := settings.Selector(mirror.Filter{Include: []string{pattern}})
+		matches, err := mirror.Filter{Include: []string{pattern}}.Selector()
 		if err != nil || !slices.ContainsFunc(names, matches) {
 			unused = append(unused, pattern)
 		}

@@ -157,7 +157,7 @@ func (c *Cluster) States(ctx context.Context) (map[string]mirror.Topic, error) {
 // ReadOnlyTopics returns the sorted names of the topics that a switch-over has made read-only, and that match one of
 // some patterns if there are any.
 func (c *Cluster) ReadOnlyTopics(ctx context.Context, patterns []string) (names []string, _ error) {
-	selects, err := selector(mirror.Filter{Include: patterns})
+	selects, err := mirror.Filter{Include: patterns}.Selector()
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -186,7 +187,7 @@ func (r *reversal) named(action Action) (names []string) {
 func (s *survey) reversal(exclude []string) (r reversal, _ error) {
 	filter := s.status.Definition.Topics
 	filter.Exclude = slices.Concat(filter.Exclude, exclude)
-	selects, err := selector(filter)
+	selects, err := filter.Selector()
 	if err != nil {
 		return r, err
 	}
@@ -273,7 +274,7 @@ func (s *survey) reverseDefinition(filter mirror.Filter, topics []string) (mirro
 	}
 	d.ReplicationFactor = s.opposite.ReplicationFactor
 	d.TopicConfigs = s.opposite.TopicConfigs
-	selects, err := selector(s.opposite.Topics)
+	selects, err := s.opposite.Topics.Selector()
 	if err != nil {
 		return d, err
 	}
@@ -286,4 +287,12 @@ func (s *survey) reverseDefinition(filter mirror.Filter, topics []string) (mirro
 		d.NoQuotas = s.opposite.NoQuotas
 	}
 	return d, nil
+}
+
+// only returns the filter that selects some names, of which there must be at least one.
+func only(names []string) (f mirror.Filter) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		f.Include = append(f.Include, regexp.QuoteMeta(name))
+	}
+	return f
 }

@@ -83,7 +83,7 @@ func (c *Cluster) Verify(
 }
 
 func (c *Cluster) mirrorPartitions(ctx context.Context, name string, patterns []string) (all []Verified, _ error) {
-	selects, err := selector(mirror.Filter{Include: patterns})
+	selects, err := mirror.Filter{Include: patterns}.Selector()
 	if err != nil {
 		return nil, err
 	}

@@ -1,8 +1,6 @@
 package settings
 
 import (
-	"fmt"
-	"regexp"
 	"regexp/syntax"
 	"slices"
 	"strings"
@@ -11,15 +9,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/text/java"
 )
-
-// Selector returns the function that reports whether a filter selects a name.
-func Selector(f mirror.Filter) (func(name string) bool, error) {
-	s, err := newSelector(f)
-	if err != nil {
-		return nil, err
-	}
-	return s.selects, nil
-}
 
 // IsCopyable reports whether a topic can have a mirror. Those that describe their own cluster cannot: Kafka's, Ottla's,
 // MirrorMaker's and the vendors'. Those of the registry, Connect, SQL and the Iceberg catalog can.
@@ -35,16 +24,22 @@ func IsCopyable(topic string) bool {
 	return !ofMirrorMaker && !starts("__", "_confluent", "_redpanda")
 }
 
+// A selector is a filter that can also decide about prefixes.
 type selector struct {
-	include, exclude []*regexp.Regexp
-	programs         []*syntax.Prog // of include
+	selects  func(name string) bool
+	spares   func(name string) bool // no pattern excludes the name
+	programs []*syntax.Prog         // of the patterns that include
 }
 
 func newSelector(f mirror.Filter) (s selector, err error) {
-	if s.include, err = compile(f.Include); err != nil {
+	if s.selects, err = f.Selector(); err != nil {
 		return s, err
 	}
-	for _, re := range s.include {
+	for _, pattern := range f.Include {
+		re, err := java.Pattern(pattern)
+		if err != nil {
+			return s, err
+		}
 		parsed, err := syntax.Parse(re.String(), syntax.Perl)
 		if err != nil {
 			return s, err
@@ -55,37 +50,18 @@ func newSelector(f mirror.Filter) (s selector, err error) {
 		}
 		s.programs = append(s.programs, program)
 	}
-	s.exclude, err = compile(f.Exclude)
+	s.spares, err = mirror.Filter{Exclude: f.Exclude}.Selector()
 	return s, err
-}
-
-func compile(patterns []string) (all []*regexp.Regexp, _ error) {
-	for _, pattern := range patterns {
-		re, err := java.Pattern(pattern)
-		if err != nil {
-			return nil, fmt.Errorf("invalid pattern %q: %w", pattern, err)
-		}
-		all = append(all, re)
-	}
-	return all, nil
-}
-
-func matchesAny(all []*regexp.Regexp, name string) bool {
-	return slices.ContainsFunc(all, func(re *regexp.Regexp) bool { return re.MatchString(name) })
-}
-
-func (s selector) selects(name string) bool {
-	return (len(s.include) == 0 || matchesAny(s.include, name)) && !matchesAny(s.exclude, name)
 }
 
 // selectsSome reports whether a name with a prefix can be selected. It may err towards true.
 func (s selector) selectsSome(prefix string) bool {
 	// Only a pattern that ends in a wildcard matches a rest that no name has.
 	const anyRest = "\x00\x01\x02"
-	if matchesAny(s.exclude, prefix) && matchesAny(s.exclude, prefix+anyRest) {
+	if !s.spares(prefix) && !s.spares(prefix+anyRest) {
 		return false
 	}
-	return len(s.include) == 0 ||
+	return len(s.programs) == 0 ||
 		slices.ContainsFunc(s.programs, func(p *syntax.Prog) bool { return canStartWith(p, prefix) })
 }
 

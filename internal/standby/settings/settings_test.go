@@ -399,7 +399,7 @@ func TestFailedDescriptionIsNoAbsence(t *testing.T) {
 }
 
 func TestSelection(t *testing.T) {
-	selects, err := Selector(mirror.Filter{Exclude: []string{"tmp|test-.*"}})
+	selects, err := mirror.Filter{Exclude: []string{"tmp|test-.*"}}.Selector()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -413,7 +413,7 @@ func TestSelection(t *testing.T) {
 			t.Errorf("%s: got %v", topic, got)
 		}
 	}
-	if _, err := Selector(mirror.Filter{Include: []string{"("}}); err == nil {
+	if _, err := (mirror.Filter{Include: []string{"("}}).Selector(); err == nil {
 		t.Error("an invalid pattern is accepted")
 	}
 }
