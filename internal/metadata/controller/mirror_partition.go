@@ -263,3 +263,16 @@ func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
 	earlier := m.gapsOf(p.id.ID)[p.id.Partition]
 	return m.setGaps(p, append(earlier, gap.Range{First: int64(h.End), End: int64(h.Next)}))
 }
+
+func (m *mirrorChange) inexact() *apiError {
+	for _, id := range m.Inexact {
+		state := m.edit.Partition(id)
+		if state.Handover != nil {
+			handover := *state.Handover
+			handover.Inexact = true
+			state.Handover = &handover
+			m.edit.SetPartition(id, state)
+		}
+	}
+	return nil
+}

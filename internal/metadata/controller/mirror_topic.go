@@ -150,10 +150,11 @@ func (m *mirrorChange) createTopic(topics *creation, s mirror.Standby, want *mir
 	}
 	m.gaps[created.TopicID] = gap.Topic{} // a deleted topic with this ID may have left some
 	m.edit.SetTopic(created.TopicID, mirror.Topic{
-		State:   mirror.Mirroring,
-		Standby: s.Name,
-		OwnID:   want.SourceID == model.ZeroUUID,
-		Since:   m.env.Now.UTC(),
+		State:     mirror.Mirroring,
+		Standby:   s.Name,
+		OwnID:     want.SourceID == model.ZeroUUID,
+		OwnPolicy: want.OwnPolicy,
+		Since:     m.env.Now.UTC(),
 	})
 	return nil
 }
@@ -224,6 +225,17 @@ func (m *mirrorChange) adopt() *apiError {
 		for index := range t.Partitions() { // a mirror must not be sealed
 			partition := model.TopicIDPartition{ID: id, Partition: index}
 			m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})
+		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) policies() *apiError {
+	for _, want := range m.Policies {
+		if m.is(want.ID, mirror.Mirroring) {
+			state := m.edit.Topic(want.ID)
+			state.OwnPolicy = want.Own
+			m.edit.SetTopic(want.ID, state)
 		}
 	}
 	return nil

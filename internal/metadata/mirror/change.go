@@ -9,7 +9,7 @@ const ChangeTag = 10_090
 // Change is a broker's request to the controller. Either all of it is applied, in the order of the fields, or nothing.
 // A part that has already been applied is skipped, so a request can be repeated.
 type Change struct {
-	// Standby is the name to which the other fields refer. ReadOnly, Writable and Obeyed need none.
+	// Standby is the name to which the other fields refer. ReadOnly, Writable, Obeyed and Inexact need none.
 	Standby string `json:"standby,omitempty"`
 	// ValidateOnly reports the result without changing anything.
 	ValidateOnly bool `json:"validate_only,omitempty"`
@@ -23,6 +23,8 @@ type Change struct {
 	Create []NewTopic `json:"create,omitempty"`
 	// Adopt makes read-only topics mirrors. Rewinds must order what their logs need for that.
 	Adopt []model.UUID `json:"adopt,omitempty"`
+	// Policies sets Topic.OwnPolicy. Topics that are no mirrors of the standby are skipped.
+	Policies []TopicPolicy `json:"policies,omitempty"`
 	// Gaps replaces the gaps of mirror partitions with those that the source has.
 	Gaps []PartitionGaps `json:"gaps,omitempty"`
 	// Rewinds also end the stops of their partitions, and remove the gaps from their offsets on.
@@ -31,6 +33,8 @@ type Change struct {
 	// Obeyed removes the orders that all replicas have carried out. Any epoch from that of the last order on is valid.
 	Obeyed  []PartitionEpoch `json:"obeyed,omitempty"`
 	Promote *Promotion       `json:"promote,omitempty"`
+	// Inexact sets Handover.Inexact. Partitions without a handover are skipped.
+	Inexact []model.TopicIDPartition `json:"inexact,omitempty"`
 	// Remove deletes the standby, which must have no mirror topic left.
 	Remove bool `json:"remove,omitempty"`
 
@@ -51,6 +55,13 @@ type NewTopic struct {
 	SourceID   model.UUID        `json:"source_id"` // if it is zero, the mirror gets a random ID
 	Partitions int32             `json:"partitions"`
 	Configs    map[string]string `json:"configs,omitempty"`
+	OwnPolicy  bool              `json:"own_policy,omitempty"`
+}
+
+// TopicPolicy has the Topic.OwnPolicy of a mirror.
+type TopicPolicy struct {
+	ID  model.UUID `json:"id"`
+	Own bool       `json:"own"`
 }
 
 // PartitionEpoch names a partition in one leader epoch. A change for an earlier epoch than the current one is rejected

@@ -80,6 +80,9 @@ type Topic struct {
 	Standby string `json:"standby,omitempty"` // empty for a promoted topic whose standby has been removed
 	// OwnID means that the topic's ID is not that of the source, which had no topic IDs.
 	OwnID bool `json:"own_id,omitempty"`
+	// OwnPolicy means that the source may compact the topic whatever its cleanup.policy is here: the source does not
+	// reveal its own, or compacts while the standby's definition has another.
+	OwnPolicy bool `json:"own_policy,omitempty"`
 	// Adopted means that the topic had records before it became a mirror.
 	Adopted bool `json:"adopted,omitempty"`
 	// Since is when the topic got its state.
@@ -145,6 +148,9 @@ type Handover struct {
 	// if they began below CommitBelow. All others are aborted.
 	Commit      []int64      `json:"commit,omitempty"`
 	CommitBelow model.Offset `json:"commit_below,omitempty"`
+	// Inexact means that no replica in the ISR could return to its state at End. Keys that were written again after End
+	// may be missing, or the transactions that were open there may not have been ended.
+	Inexact bool `json:"inexact,omitempty"`
 }
 
 // Stop is the reason why a partition is not copied any more. It lasts until a rewind or a promotion, because the

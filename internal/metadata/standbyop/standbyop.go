@@ -102,7 +102,8 @@ type PromotedTopic struct {
 	Promoted   bool   `json:"promoted,omitempty"`
 	// BeyondCheckpoint is the number of copied offsets after the checkpoint. A return to an instant discards them.
 	BeyondCheckpoint int64 `json:"beyond_checkpoint"`
-	// Torn means that the topic may have a part of a transaction without the rest, or lack one.
+	// Torn means that the topic may have a part of a transaction without the rest, or lack one. It is known only from
+	// the copied records, so if any topic is torn, the others that do not return to an instant may lack a part too.
 	Torn bool `json:"torn,omitempty"`
 	// NextOffset is where a failover continues, or 0 without a gap.
 	NextOffset model.Offset `json:"next_offset,omitempty"`
@@ -167,10 +168,15 @@ type VerifyRequest struct {
 	From      model.Offset `json:"from"`
 	// To is model.NoOffset in the first request, and then the To of its response.
 	To model.Offset `json:"to"`
+	// Resume is that of the last response.
+	Resume string `json:"resume,omitempty"`
 }
 
 // Verification is the result of a VerifyRequest. The partition is done if Next is not below To.
 type Verification struct {
+	// Resume, if it is set, means that the leader has not decided about any offset yet, because it still searches for
+	// the records that have replaced those which one side lacks. A request with it continues that search.
+	Resume  string       `json:"resume,omitempty"`
 	Next    model.Offset `json:"next"`
 	To      model.Offset `json:"to"`
 	Records int64        `json:"records"` // that are equal
