@@ -118,22 +118,24 @@ func (b *Broker) takeStep(p *Partition, r *Role, step replication.RewindStep, to
 	return nil
 }
 
-// copyAgain empties a log that cannot return to an offset, so that it is filled from the leader or the source.
+// copyAgain empties a log that cannot return to an offset, so that it is filled from another replica or the source.
 func (b *Broker) copyAgain(p *Partition, r *Role, to model.Offset) error {
 	log := p.Log()
-	if r.Leader == p.self && !p.Topic.isMirror() { // there is nothing left to copy from
-		if log.StartOffset() > to {
-			return log.Restart(r.Epoch, to)
+	isMirror := p.Topic.isMirror()
+	if !isMirror {
+		found, err := b.hasBetterReplica(p, r, to)
+		if err != nil {
+			return err
 		}
-		b.cfg.Log.Error("compaction has passed the offset of a promotion; keys that were written again after it are lost",
-			"partition", p.Name().String(), "offset", to)
-		return log.Truncate(r.Epoch, to)
+		if !found {
+			return b.rewindInexactly(p, r, to)
+		}
 	}
 
 	b.cfg.Log.Warn("copying the log again, because compaction or local retention has passed the offset of a rewind",
 		"partition", p.Name().String(), "offset", to)
 	start := min(to, p.StartOffset())
-	if r.Leader != p.self { // it must not be elected before it has the records again
+	if r.Leader != p.self || !isMirror { // it must not lead before it has the records again
 		if err := log.Repair().Refill(r.Epoch, log.StartOffset(), to); err != nil {
 			return err
 		}

@@ -31,6 +31,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.newTier()
 	n.serveImports()
 	n.broker.ServeSkips(&n.operations)
+	n.broker.ServeRewinds(&n.operations)
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)

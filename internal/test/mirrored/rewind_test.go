@@ -6,9 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -153,6 +157,57 @@ func TestLeaderThatHasCompactedBeyondTheOffsetIsCopiedAgain(t *testing.T) {
 		c.rewind(20, false)
 		c.awaitObeyed()
 		c.onEachLeader(func() { c.expectEnd(0) })
+	})
+}
+
+// compactAll has replicas compact beyond offset 50, and then keeps them from going on.
+func (c cluster) compactAll(nodes ...*memcluster.Node) {
+	c.T.Helper()
+	for _, n := range nodes {
+		replica(n).SetRewindLimit(math.MaxInt64)
+		wait.Until(c.T, "compaction", func() bool { return replica(n).RewindFloor() > 50 })
+		replica(n).SetRewindLimit(0)
+	}
+}
+
+func (c cluster) isInexact() bool {
+	return mirror.OfPartition(c.Running().Image(), first).Handover.Inexact
+}
+
+func TestPromotedLeaderThatHasCompactedTooMuchYieldsToABetterReplica(t *testing.T) {
+	for better := range 2 { // the controller may elect the other follower first
+		t.Run(fmt.Sprint(better), func(t *testing.T) {
+			withMirror(t, 3, compacted(), func(t *testing.T, c cluster) {
+				c.copy(numbered(0, 100)...)
+				c.compactAll(c.leader(), c.followers()[1-better])
+				c.promote(mirror.Handover{End: 10, Stable: 10, Next: 10})
+				c.awaitObeyed()
+				c.onEachLeader(func() {
+					c.expectEnd(10)
+					c.Expect(topic, 0, 0, 10)
+				})
+				if c.isInexact() {
+					t.Error("the promotion is recorded as inexact")
+				}
+			})
+		})
+	}
+}
+
+func TestPromotionToWhichNoReplicaCanReturnIsRecorded(t *testing.T) {
+	withMirror(t, 2, compacted(), func(t *testing.T, c cluster) {
+		c.copy(build(batch.Plain(0, 0), "once", "kept"))
+		c.copy(numbered(1, 100)...)
+		c.compactAll(c.brokers...)
+		c.promote(mirror.Handover{End: 10, Stable: 10, Next: 10})
+		c.awaitObeyed()
+		if !c.isInexact() {
+			t.Error("the loss is not recorded")
+		}
+		c.awaitISR()
+		record := &kgo.Record{Topic: topic, Key: []byte("new"), Value: []byte("new")}
+		must(t, c.Client().ProduceSync(c.Context(), record).FirstErr())
+		c.onEachLeader(func() { c.expect(0, "0=kept", "10=new") })
 	})
 }
 
