@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/txn"
@@ -193,6 +194,8 @@ func (n *Node) groups() func() coord.Machine {
 		Kinds:            []group.Kind{n.shareGroups(), n.streamsGroups()},
 		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
 		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),
+
+		StandbyCoordinator: forward.Coordinator,
 	}
 	if n.authority != nil {
 		cfg.CanDescribe = func(who coord.Client, topic string) bool {

@@ -69,6 +69,9 @@ type Config struct {
 	// Undeleting reports whether a deleted topic may be back although the image does not show it yet.
 	Undeleting func(topic model.UUID) bool
 
+	// StandbyCoordinator returns the broker that coordinates standbys. If it is nil, none does.
+	StandbyCoordinator func(*image.Image) model.NodeID
+
 	// Kinds lists the types of group besides classic and consumer groups.
 	Kinds []Kind
 }
@@ -263,6 +266,9 @@ func (op *operation) cancel(key string) { op.Timers = append(op.Timers, coord.Ti
 
 // Handle implements coord.Machine.
 func (m *Machine) Handle(env coord.Env, t coord.Token, req kmsg.Request, sender coord.Client) coord.Result {
+	if rejection, stale := m.rejectStaleWriter(env.Image, req, sender); stale {
+		return rejection
+	}
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest:
 		return m.join(env, t, req, sender)
