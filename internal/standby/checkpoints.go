@@ -41,7 +41,8 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 		if round.Err() == nil {
 			w.holdBack(textOf(err))
 		}
-		if !errors.As(err, new(outdated)) && !errclass.Is(err, checkpoint.ErrStale, checkpoint.ErrTopicChanged) {
+		isOvertaken := errclass.Is(err, checkpoint.ErrStale, checkpoint.ErrTopicChanged, checkpoint.ErrOtherHistory)
+		if !errors.As(err, new(outdated)) && !isOvertaken {
 			failures.note(round, err)
 		}
 		cancel()
@@ -86,6 +87,9 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	if err != nil {
 		return err
 	}
+	if err := reader.Confirm(ctx, completed(cp, all)); err != nil {
+		return err
+	}
 	return w.writeFor(ctx, w.def, func(ctx context.Context) error {
 		// A leader may have changed, or a log may have been rewound, since the poll.
 		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
@@ -97,7 +101,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 			}
 			o.saving = true
 		})
-		if err := w.store.Save(ctx, w.name, completed(cp, all)); err != nil {
+		if err := w.store.Save(ctx, w.name, cp); err != nil {
 			return err
 		}
 		return w.apply(ctx, cp)

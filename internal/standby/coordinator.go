@@ -347,7 +347,18 @@ func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
 	if err := w.writeFor(ctx, w.def, func(context.Context) error { return nil }); err != nil {
 		return settings.Summary{}, err
 	}
-	return settings.Sync(ctx, w.settingsConfig(where(w.topics(), topic.isMirror)))
+	mirrors := where(w.topics(), topic.isMirror)
+	summary, err := settings.Sync(ctx, w.settingsConfig(mirrors))
+	var change mirror.Change
+	for _, t := range mirrors {
+		if own, compared := summary.OwnPolicy[t.id]; compared && own != t.OwnPolicy {
+			change.Policies = append(change.Policies, mirror.TopicPolicy{ID: t.id, Own: own})
+		}
+	}
+	if err != nil || len(change.Policies) == 0 {
+		return summary, err
+	}
+	return summary, w.writeFor(ctx, w.def, func(ctx context.Context) error { return w.change(ctx, change) })
 }
 
 func (w *work) settingsConfig(mirrors []topic) settings.Config {

@@ -89,6 +89,9 @@ func (f failover) covers(t topic) bool {
 	return found
 }
 
+// isWhole reports whether a topic returns to an instant.
+func (f failover) isWhole(t topic) bool { return f.toInstant() && f.covers(t) }
+
 func (f failover) waiting() []string {
 	return waitingFor(f.mirrors(), f.polled, func(p partition, leader replica) string {
 		_, inCheckpoint := entryOf(f.last, p.id)
@@ -163,7 +166,7 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 	}
 	target := model.NoOffset
 	switch {
-	case f.toInstant() && f.covers(t):
+	case f.isWhole(t):
 		target = saved.End // 0 for a partition that was added after the instant
 	case inCheckpoint && saved.Keep != model.NoOffset:
 		// A connector's later offsets may be ahead of the records that were copied. Fewer offsets do no harm.
@@ -189,7 +192,7 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 	if h.Next > h.End {
 		planned.NextOffset = h.Next
 	}
-	if isWhole := f.toInstant() && f.covers(t); !isWhole && leader.Transactional {
+	if !f.isWhole(t) && leader.Transactional {
 		planned.Torn = true
 	}
 }
@@ -215,6 +218,10 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	if len(torn) > 0 {
 		warnf("these topics may have a part of a transaction, or lack one: %s", strings.Join(namesOf(torn), ", "))
 	}
+	if others := f.mayLackTransactions(torn); len(others) > 0 {
+		warnf("the copies of these topics show no transaction, but they too may lack their part of one, "+
+			"and the views that use them may be wrong: %s", listed(namesOf(others)))
+	}
 	if views := f.viewsOf(torn); len(views) > 0 {
 		warnf("these views may be wrong; drop them and create them again: %s", strings.Join(views, ", "))
 	}
@@ -223,6 +230,16 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 			"a reader that keeps its position outside this cluster can skip them")
 	}
 	return warnings
+}
+
+// mayLackTransactions returns the other topics that do not return to an instant, if any are torn. All of their
+// transactional records may be among those that were not copied.
+func (f failover) mayLackTransactions(torn []topic) []topic {
+	if len(torn) == 0 {
+		return nil
+	}
+	tornIDs := idsOf(torn)
+	return where(f.mirrors(), func(t topic) bool { return !f.isWhole(t) && !slices.Contains(tornIDs, t.id) })
 }
 
 // viewsOf returns the views that read some topics, or write to them.

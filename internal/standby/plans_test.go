@@ -123,7 +123,8 @@ func TestFailoverPlans(t *testing.T) {
 		got := textOf(err)
 		if err == nil {
 			offset := f.offsetsFor(order).Groups["g"].Offsets[w.partition().id].Offset
-			got = fmt.Sprint(order.Topics[0].Partitions[0], offset)
+			h := order.Topics[0].Partitions[0]
+			got = fmt.Sprintf("{%d %d %d %v %d} %d", h.End, h.Stable, h.Next, h.Commit, h.CommitBelow, offset)
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)

@@ -100,6 +100,9 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 		})
 	})
 	plan.Done = len(plan.Waiting) == 0
+	if problem := inexactProblem(p.reread(p.chosen)); problem != "" {
+		plan.Warnings = append(plan.Warnings, problem)
+	}
 	if p.ends() && p.req.Execute {
 		if err := p.finishSchemas(ctx); err != nil {
 			plan.Warnings = append(plan.Warnings,

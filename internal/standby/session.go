@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client"
-	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/standby/copier"
@@ -70,7 +70,7 @@ func (s *Service) runSession(ctx context.Context) {
 		Metrics: s.cfg.Node.Metrics().NewPart(metricsPart),
 		Log:     s.cfg.Log,
 		Connect: s.connect,
-		Saved:   current.savedPosition,
+		Saved:   current.saved,
 	})
 	s.session.Store(current)
 	defer s.session.Store(nil)
@@ -132,9 +132,13 @@ func (s *session) forgetApplier(standby string) {
 	delete(s.appliers, standby)
 }
 
-func (s *session) savedPosition(standby string, id model.TopicIDPartition) (fetch.Position, bool) {
-	p, found := entryOf(s.store.Last(standby), id)
-	return p.Position, found && p.Position.Epoch != fetch.NoEpoch
+func (s *session) saved(standby string, id model.TopicIDPartition) (copier.Saved, bool) {
+	last := s.store.Last(standby)
+	p, found := entryOf(last, id)
+	if !found {
+		return copier.Saved{}, false
+	}
+	return copier.Saved{Time: last.Time, End: p.End, Position: p.Position}, true
 }
 
 // entryOf returns a partition of a checkpoint, which may be nil.
@@ -152,7 +156,8 @@ func (s *Service) localOptions() []kgo.Opt {
 }
 
 func (s *Service) connectLocally() (*kgo.Client, error) {
-	return kgo.NewClient(append(s.localOptions(), client.RefreshOnFailure())...)
+	writer := kgo.ClientID(mirror.WriterID(s.broker.NodeID()))
+	return kgo.NewClient(append(s.localOptions(), writer, client.RefreshOnFailure())...)
 }
 
 // problemLog logs the failures of repeated work, unless they are the same as before.

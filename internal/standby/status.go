@@ -298,7 +298,7 @@ type finding struct {
 
 // findings returns at least one, the worst first.
 func (s situation) findings(topics []standbyop.TopicStatus) []finding {
-	found := s.laterWriteFindings()
+	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings())
 	if s.def.Ended {
 		found = append(found, s.settingsFindings()...)
 		found = append(found, finding{state: condition.Idle})
@@ -403,6 +403,33 @@ func (s situation) settingsFindings() (found []finding) {
 		})
 	}
 	return found
+}
+
+func (s situation) inexactFindings() []finding {
+	problem := inexactProblem(s.topics)
+	if problem == "" {
+		return nil
+	}
+	fix := fmt.Sprintf("write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
+		s.def.Name)
+	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
+}
+
+// inexactProblem describes the partitions that could not return to the end of their copy, or returns "".
+func inexactProblem(topics []topic) string {
+	var inexact []string
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			if p.Handover != nil && p.Handover.Inexact {
+				inexact = append(inexact, p.String())
+			}
+		}
+	}
+	if len(inexact) == 0 {
+		return ""
+	}
+	return "no replica of " + listed(inexact) + " could return to the end of the promotion, because of compaction or " +
+		"local retention; keys that the source wrote again after it may be missing, and transactions may be torn"
 }
 
 func (s situation) laterWriteFindings() (found []finding) {

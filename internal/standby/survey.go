@@ -218,9 +218,10 @@ func (w *work) prepareTopics(
 	}
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
-	configs, warnings, err := settings.TopicConfigs(ctx, w.source, w.def, names)
+	mirrors, warnings, err := settings.TopicConfigs(ctx, w.source, w.def, names)
 	for i := range created {
-		created[i].Configs = configs[created[i].Name]
+		created[i].Configs = mirrors[created[i].Name].Configs
+		created[i].OwnPolicy = mirrors[created[i].Name].OwnPolicy
 	}
 	return created, warnings, err
 }

@@ -125,7 +125,13 @@ func idsOf(topics []topic) []model.UUID {
 
 func forCheckpoint(topics []topic) []checkpoint.Topic {
 	return mapTopics(topics, func(t topic) checkpoint.Topic {
-		return checkpoint.Topic{Name: t.name, ID: t.id, OwnID: t.OwnID, Partitions: int32(len(t.partitions))}
+		return checkpoint.Topic{
+			Name:       t.name,
+			ID:         t.id,
+			OwnID:      t.OwnID,
+			OwnPolicy:  t.OwnPolicy,
+			Partitions: int32(len(t.partitions)),
+		}
 	})
 }
 

@@ -129,11 +129,12 @@ func (c *Cluster) verifyPartition(
 		if v.Next >= v.To {
 			return nil
 		}
-		if req.To != model.NoOffset && v.Next <= req.From {
+		if req.To != model.NoOffset && v.Next <= req.From && v.Resume == "" {
 			return fmt.Errorf("the comparison does not advance beyond offset %d", req.From)
 		}
 		req.From = v.Next
 		req.To = v.To
+		req.Resume = v.Resume
 	}
 }
 

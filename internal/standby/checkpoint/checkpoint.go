@@ -34,6 +34,9 @@ type Checkpoint struct {
 	Partitions map[model.TopicIDPartition]Partition
 	// Groups has those with an offset in one of the partitions.
 	Groups map[string]Group
+
+	// epochs has the source's leader epochs from before a Read, for Reader.Confirm. It is not stored.
+	epochs map[model.TopicIDPartition]int32
 }
 
 // Partition is the state of a partition.
@@ -67,7 +70,9 @@ type Topic struct {
 	Name string
 	ID   model.UUID
 	// OwnID means that the source's topic has another ID, or none.
-	OwnID      bool
+	OwnID bool
+	// OwnPolicy means that the source may not reveal whether it compacts the topic.
+	OwnPolicy  bool
 	Partitions int32
 }
 

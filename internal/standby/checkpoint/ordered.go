@@ -23,7 +23,6 @@ const (
 
 // readInOrder takes the steps of the package comment.
 func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
-	r.logs.follow(r.topics)
 	all := r.topics.partitions()
 	starts, err := r.logs.list(ctx, all, fetch.Earliest, fetch.ReadUncommitted)
 	if err != nil {
@@ -111,7 +110,7 @@ func (r *reading) readMarks(ctx context.Context, all []model.TopicPartition) (ke
 		if err != nil {
 			return nil, nil, err
 		}
-		foundMore, err = r.connect.search(ctx, r.admin, r.topics, marks)
+		foundMore, err = r.searchConnect(ctx, marks)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -72,12 +72,10 @@ func (r *Reader) ReadWithoutCut(
 }
 
 func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
-	select {
-	case r.turn <- struct{}{}:
-		defer func() { <-r.turn }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := r.takeTurn(ctx); err != nil {
+		return nil, err
 	}
+	defer r.endTurn()
 	c, err := rd.read(ctx)
 	if err != nil {
 		return nil, err
@@ -85,6 +83,17 @@ func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
 	c.limitOffsets()
 	return c, nil
 }
+
+func (r *Reader) takeTurn(ctx context.Context) error {
+	select {
+	case r.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (r *Reader) endTurn() { <-r.turn }
 
 // A reading is one call of Read.
 type reading struct {
@@ -98,6 +107,9 @@ type reading struct {
 func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
 	c := &Checkpoint{Time: time.Now(), Partitions: map[model.TopicIDPartition]Partition{}, Groups: groupOffsets{}}
 	var err error
+	if c.epochs, err = r.readEpochs(ctx); err != nil {
+		return nil, err
+	}
 	c.NotInstant, err = r.readInstant(ctx, c)
 	c.Instant = c.NotInstant == ""
 	if err != nil || c.Instant {
@@ -167,7 +179,7 @@ func (r *reading) addPartitions(ctx context.Context, state *instant.State, c *Ch
 	for _, tp := range r.topics.partitions() {
 		ends[tp] = state.Topics[tp.Topic].Partitions[tp.Partition].End
 	}
-	if _, err := r.connect.search(ctx, r.admin, r.topics, ends); err != nil {
+	if _, err := r.searchConnect(ctx, ends); err != nil {
 		return err
 	}
 	for name, topic := range r.topics {

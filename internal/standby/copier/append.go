@@ -3,7 +3,6 @@ package copier
 import (
 	"context"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -18,7 +17,10 @@ import (
 // copy appends the part of a result that is beyond the end of the log. The source had its state at the given time or
 // later.
 func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch, asked time.Time) error {
-	if p.progress.isAtEnd {
+	switch {
+	case p.end <= p.local.StartOffset(): // it has no record that a tombstone could delete
+		p.progress.fresh = freshness{since: asked, isFirstCopy: true}
+	case p.progress.isAtEnd:
 		seen := p.read()
 		p.progress.fresh = freshness{since: seen.lastSeen()}
 	}
@@ -27,12 +29,8 @@ func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches 
 		return err
 	}
 	if next.hasHoles {
-		retention := time.Duration(min(
-			p.local.Topic.Settings().DeleteRetentionMs, math.MaxInt64/int64(time.Millisecond),
-		))
-		if mayCompact(p.local) && p.progress.fresh.mayMiss(retention*time.Millisecond, asked) {
-			return newStop(mirror.Compacted, "the copy was behind for longer than delete.retention.ms, and the source "+
-				"has compacted its log after offset %d, so it may have removed tombstones or markers", p.end)
+		if err := p.checkTombstones(asked); err != nil {
+			return err
 		}
 		p.invalidateBelow(r.HighWatermark)
 	}
@@ -41,8 +39,11 @@ func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches 
 		return err
 	}
 	p.cursor = r.Cursor
-	p.publish(func(s *status) { s.validated = true })
 	p.noteProgress(r, asked)
+	if err := n.link.followProof(ctx, p); err != nil {
+		return err
+	}
+	p.publish(func(s *status) { s.validated = !p.progress.proof.isDue })
 	if err := n.raiseStart(ctx, p); err != nil {
 		return err
 	}
@@ -112,9 +113,6 @@ func (p *partition) noteProgress(r *fetch.Result, asked time.Time) {
 		g.start = model.Offset(r.From)
 		g.isNew = false
 	}
-	if g.fresh.since.IsZero() {
-		g.fresh = freshness{since: asked, isFirstCopy: true}
-	}
 	g.isAtEnd = r.Next() >= r.HighWatermark
 	g.behind++
 	if g.isAtEnd {
@@ -162,7 +160,8 @@ func missingMarker(txnStart model.Offset) *verdict {
 
 // isSettled reports whether the partition needs no further response until the source has more records.
 func (p *partition) isSettled() bool {
-	return p.phase == copying && p.progress.start == 0 && p.progress.endedTxn == model.NoOffset
+	g := &p.progress
+	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !g.proof.isDue
 }
 
 func (p *partition) openTxns() []producer.Info {

@@ -72,8 +72,8 @@ func (n *lane) startCheck(ctx context.Context, p *partition) error {
 	p.end = p.local.Log().EndOffset()
 	p.check = check{saved: fetch.At(-1)}
 	saved, found := n.link.cfg.Saved(n.link.standby.Name, p.local.ID())
-	if found && saved.Offset <= int64(p.end) {
-		p.check.saved = saved
+	if found && saved.Position.Epoch != fetch.NoEpoch && saved.Position.Offset <= int64(p.end) {
+		p.check.saved = saved.Position
 	}
 	gaps := n.link.gapsOf(p.local)
 	from := p.end
@@ -97,32 +97,27 @@ func (n *lane) startCheck(ctx context.Context, p *partition) error {
 	}
 	p.seek(from)
 	p.phase = comparing
-	p.resetProgress()
+	p.resetProgress(saved)
 	p.progress.gaps = gaps
 	return nil
 }
 
 // resetProgress derives the progress from the log. It keeps what only the earlier responses of the source have shown.
-func (p *partition) resetProgress() {
+func (p *partition) resetProgress(saved Saved) {
 	isEmpty := p.end <= p.local.StartOffset()
 	hasMissed := p.stored.Missed != nil && p.stored.Missed.End == p.end
 	hasRun := !p.progress.fresh.since.IsZero()
 	_, hasOpenTxns := p.local.Log().UnstableOffset()
 	p.progress = progress{
 		fresh:      p.progress.fresh,
+		proof:      p.progress.proof,
 		start:      p.progress.start,
 		isNew:      isEmpty && !hasMissed && !hasRun && p.check.saved.Offset != int64(p.end),
 		endedTxn:   model.NoOffset,
 		hasOwnTxns: hasOpenTxns,
 	}
-	if isEmpty || hasRun {
-		return
-	}
-	// What the log lacks was written after its last record, and what it has was read after the mirror was created.
-	last, _ := p.local.Log().LastTimestamp()
-	p.progress.fresh.since = time.UnixMilli(last)
-	if !p.topic.Adopted && p.topic.Since.After(p.progress.fresh.since) {
-		p.progress.fresh = freshness{since: p.topic.Since, isFirstCopy: true}
+	if !isEmpty && !hasRun {
+		p.deriveFreshness(saved, time.Now())
 	}
 }
 

@@ -23,18 +23,23 @@ type digest = [sha256.Size]byte
 type comparison struct {
 	codecs *batch.Codecs
 	// gaps are left out, because a consumer sees nothing in them.
-	gaps gap.List
-	// mayCompact means that a side may lack a record that compaction can remove.
-	mayCompact bool
+	gaps                gap.List
+	inStandby, inSource absences
 
 	standbyop.Verification
 	// hasCorrupt means that a difference is a corrupt batch of the mirror.
 	hasCorrupt bool
 	// agreed is the offset after the last equal record before the first difference, or 0.
 	agreed model.Offset
-	// unreplaced, if not nil, gets the records that one side lacks and that compaction removes only for a later one
-	// with their key, until such a one is seen.
-	unreplaced map[digest]standbyop.Difference
+}
+
+// absences is about the records that one side lacks.
+type absences struct {
+	what string // describes such a difference
+	// mayCompact means that the side may lack a record that compaction can remove.
+	mayCompact bool
+	// search, if not nil, gets the records that compaction removes only for a reason that the other side's log shows.
+	search *search
 }
 
 // An entry is a record in a comparison.
@@ -42,9 +47,8 @@ type entry struct {
 	offset       model.Offset
 	key, content digest
 	isMarker     bool
-	hasKey       bool // a marker has none
-	// mayExpire means that compaction can remove the record without a later one: it is a tombstone, a marker, or
-	// possibly aborted.
+	// mayExpire means that compaction can remove the record whatever follows it: it is a tombstone or a marker, or has
+	// no key.
 	mayExpire bool
 }
 
@@ -138,8 +142,7 @@ func (c *comparison) expand(s *side, from, to model.Offset) error {
 			offset:    r.Offset,
 			key:       sha256.Sum256(r.Key),
 			content:   sha256.Sum256(text),
-			hasKey:    r.Key != nil && !b.Control(),
-			mayExpire: b.Transactional() || r.Key != nil && r.Value == nil,
+			mayExpire: b.Control() || r.Key == nil || r.Value == nil,
 			isMarker:  b.Control(),
 		})
 	}
@@ -166,9 +169,9 @@ func appendContent(dst []byte, b batch.Batch, r batch.Record) []byte {
 func (c *comparison) compareEntries(local, remote *side, at, to model.Offset) {
 	switch {
 	case local.next(to) != at:
-		c.lacks(remote.pop(), "the standby lacks the record")
+		c.lacks(c.inStandby, remote.pop())
 	case remote.next(to) != at:
-		c.lacks(local.pop(), "the source lacks the record")
+		c.lacks(c.inSource, local.pop())
 	default:
 		ours := local.pop()
 		if ours.content != remote.pop().content {
@@ -189,42 +192,15 @@ func (s *side) pop() entry {
 }
 
 // lacks notes a record that only one side has.
-func (c *comparison) lacks(e entry, what string) {
-	difference := standbyop.Difference{Offset: e.offset, What: what}
-	if !c.mayCompact || !e.hasKey && !e.mayExpire {
-		c.differ(difference)
+func (c *comparison) lacks(absent absences, e entry) {
+	if !absent.mayCompact {
+		c.differ(standbyop.Difference{Offset: e.offset, What: absent.what})
 		return
 	}
 	c.Compacted++
-	if c.unreplaced == nil {
-		return
+	if absent.search != nil && !e.mayExpire {
+		absent.search.add(e.key, e.offset)
 	}
-	if e.hasKey {
-		delete(c.unreplaced, e.key)
-	}
-	if !e.mayExpire {
-		difference.What += ", and no later one has its key"
-		c.unreplaced[e.key] = difference
-	}
-}
-
-// replace takes the records that later batches replace from unreplaced.
-func (c *comparison) replace(batches []batch.Batch) error {
-	for _, b := range batches {
-		if b.Control() || b.Count() == 0 {
-			continue
-		}
-		for r, err := range c.codecs.Records(b, 0) {
-			if err != nil {
-				return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
-			}
-			key := sha256.Sum256(r.Key)
-			if earlier, found := c.unreplaced[key]; found && earlier.Offset < r.Offset {
-				delete(c.unreplaced, key)
-			}
-		}
-	}
-	return nil
 }
 
 func (c *comparison) agree(next model.Offset) {

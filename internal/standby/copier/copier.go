@@ -48,8 +48,17 @@ type Config struct {
 	Log     *slog.Logger
 	// Connect returns a new client of a standby's source, with further options.
 	Connect func(mirror.Standby, ...kgo.Opt) (*kgo.Client, error)
-	// Saved returns the source's position in the last checkpoint.
-	Saved func(standby string, id model.TopicIDPartition) (fetch.Position, bool)
+	// Saved reports false if the last checkpoint lacks a partition.
+	Saved func(standby string, id model.TopicIDPartition) (Saved, bool)
+}
+
+// Saved is what the last checkpoint has about a partition.
+type Saved struct {
+	// End is where the source's log ended at Time, or later.
+	End  model.Offset
+	Time time.Time
+	// Position is the source's position at End or beyond. Its epoch is fetch.NoEpoch if that is unknown.
+	Position fetch.Position
 }
 
 // Copier copies the mirror partitions that a broker leads. Its methods are safe for concurrent use.
@@ -62,6 +71,8 @@ type Copier struct {
 
 	mu    sync.Mutex
 	links map[string]*link // by the name of the standby; only Run changes it
+	// suspended has the verifiers that wait for their next request, by token.
+	suspended map[string]*verifier
 }
 
 // New returns a copier that does nothing until Run is called.
@@ -71,7 +82,8 @@ func New(cfg Config) *Copier {
 		changed: newSignal(),
 		copied: cfg.Metrics.Counter("ottla_standby_copied_bytes_total",
 			"Bytes of record batches that this broker has copied from the source of a standby.", "standby"),
-		links: map[string]*link{},
+		links:     map[string]*link{},
+		suspended: map[string]*verifier{},
 	}
 }
 

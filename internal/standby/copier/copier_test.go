@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/standby/copier"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -127,7 +128,7 @@ func TestSourceThatLosesItsTailStopsTheCopyAndTheRecordsStay(t *testing.T) {
 				r.start()
 				position := r.awaitCopy().Position
 				if c.isSaved {
-					r.saved.Store(&position)
+					r.saved.Store(&copier.Saved{End: 6, Time: time.Now(), Position: position})
 				}
 				if !c.isWatched {
 					r.stop()

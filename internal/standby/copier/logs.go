@@ -79,11 +79,9 @@ func readChunk(
 	}
 }
 
-// mayCompact reports whether either side may compact a topic. A mirror that may not read the configs of its source
-// keeps its records forever, and does not know the policy.
+// mayCompact reports whether the source may compact a topic.
 func mayCompact(p *broker.Partition) bool {
-	s := p.Topic.Settings()
-	return s.Compact || s.RetentionMs < 0
+	return p.Topic.Settings().Compact || p.Topic.Mirror().OwnPolicy
 }
 
 func (c *Copier) gapsOf(p *broker.Partition) gap.List {
@@ -91,7 +89,12 @@ func (c *Copier) gapsOf(p *broker.Partition) gap.List {
 }
 
 func (c *Copier) newComparison(p *broker.Partition) *comparison {
-	return &comparison{codecs: c.cfg.Codecs, gaps: c.gapsOf(p), mayCompact: mayCompact(p)}
+	return &comparison{
+		codecs:    c.cfg.Codecs,
+		gaps:      c.gapsOf(p),
+		inStandby: absences{what: "the standby lacks the record", mayCompact: p.Topic.Settings().Compact},
+		inSource:  absences{what: "the source lacks the record", mayCompact: mayCompact(p)},
+	}
 }
 
 // compareWithLog compares the source's batches of the offsets in [from, to) with those that the mirror still has.

@@ -52,6 +52,7 @@ type partition struct {
 // progress is what a partition remembers between the fetches of its copying phase.
 type progress struct {
 	fresh freshness
+	proof proof
 	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
 	isAtEnd bool
 	behind  int

@@ -150,7 +150,7 @@ type rig struct {
 	src, dst *site
 	// address is the cluster to which new connections of the copiers go.
 	address atomic.Pointer[site]
-	saved   atomic.Pointer[fetch.Position]
+	saved   atomic.Pointer[copier.Saved]
 	copiers map[int32]*copier.Copier
 	stop    func()
 }
@@ -195,11 +195,11 @@ func (r *rig) create() {
 		c := copier.New(copier.Config{
 			Broker: n.Broker(), Codecs: n.Codecs(), Metrics: n.Metrics(), Log: slog.New(slog.DiscardHandler),
 			Connect: r.connect,
-			Saved: func(string, model.TopicIDPartition) (fetch.Position, bool) {
+			Saved: func(string, model.TopicIDPartition) (copier.Saved, bool) {
 				if saved := r.saved.Load(); saved != nil {
 					return *saved, true
 				}
-				return fetch.Position{}, false
+				return copier.Saved{}, false
 			},
 		})
 		n.WatchMetadata(c.MetadataChanged)
@@ -294,8 +294,8 @@ func marker(producer int64, offset model.Offset, commit bool) batch.Batch {
 	return b
 }
 
-// timestamp is the time at which a synctest bubble starts.
-const timestamp = 946684800000
+// timestamp is a second before a synctest bubble starts.
+const timestamp = 946684799000
 
 func build(opts batch.BuilderOptions, values []string) batch.Batch {
 	var builder batch.Builder

@@ -100,22 +100,17 @@ func (r *route) follow(leader fetch.Leader, now time.Time) {
 	r.olderSince = time.Time{}
 }
 
-// minFirstCopy is the time that a first copy may always take. With a shorter delete.retention.ms, none would end.
-const minFirstCopy = time.Minute
-
 // A freshness tells whether the source can have removed a tombstone or a marker that a log needs. The source keeps each
 // for delete.retention.ms after its compaction, which cannot precede the read of a record that it removes.
 type freshness struct {
 	// since is when the log was last at the source's end, or else when it got its first record. It is zero until then.
-	since       time.Time
+	since time.Time
+	// isFirstCopy means that no checkpoint depends on the log yet, so it can be compared with the source afterwards.
 	isFirstCopy bool
 }
 
 // mayMiss reports whether offsets without records at the end of the log may have had something that it needs.
 func (f freshness) mayMiss(deleteRetention time.Duration, now time.Time) bool {
-	if f.isFirstCopy {
-		deleteRetention = max(deleteRetention, minFirstCopy)
-	}
 	return !f.since.IsZero() && now.Sub(f.since) >= deleteRetention
 }
 

@@ -86,7 +86,7 @@ func TestMayMissTombstones(t *testing.T) {
 		{freshness{since: start}, time.Hour, time.Hour - 1, false},
 		{freshness{since: start}, time.Hour, time.Hour, true},
 		{freshness{since: start, isFirstCopy: true}, time.Hour, time.Hour, true},
-		{freshness{since: start, isFirstCopy: true}, 0, time.Second, false},
+		{freshness{since: start, isFirstCopy: true}, 0, time.Second, true},
 	} {
 		if got := c.mayMiss(c.retention, start.Add(c.elapsed)); got != c.want {
 			t.Errorf("%+v: got %t", c, got)

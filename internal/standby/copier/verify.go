@@ -3,7 +3,7 @@ package copier
 import (
 	"cmp"
 	"context"
-	"maps"
+	"crypto/rand"
 	"slices"
 	"time"
 
@@ -18,20 +18,35 @@ import (
 )
 
 const (
-	// verifyTime is how long a request compares, and lookAheadTime how long it then searches for the records that have
-	// replaced those which one side lacks.
-	verifyTime    = 2 * time.Second
-	lookAheadTime = 5 * time.Second
-	maxUnreplaced = 100_000
-	verifyBytes   = 4 << 20
+	// verifyTime is how long a request compares, and searchStepTime how long each then searches for the records that
+	// have replaced those which one side lacks.
+	verifyTime     = 2 * time.Second
+	searchStepTime = 5 * time.Second
+	// resumeTime is how long an unfinished search waits for the next request.
+	resumeTime  = time.Minute
+	verifyBytes = 4 << 20
 )
 
-// A verifier serves one VerifyRequest.
+// A verifier compares the offsets that it gets through in verifyTime, and then explains what one side lacks of them.
 type verifier struct {
 	*comparison
 
 	local  *broker.Partition
+	epoch  model.Epoch
+	from   model.Offset // as it was requested
 	remote *remoteLog
+
+	hasCompared bool
+}
+
+func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, to model.Offset) *verifier {
+	v := &verifier{comparison: c.newComparison(local), local: local, epoch: local.Role().Epoch, from: from}
+	v.remote = remote
+	v.Next = max(from, local.StartOffset())
+	v.To = to
+	v.inStandby.search = newSearch(c.cfg.Codecs, v.readRemote)
+	v.inSource.search = newSearch(c.cfg.Codecs, v.readLocal, v.readRemote)
+	return v
 }
 
 // Verify compares a part of a partition that this broker leads with the source, within the offsets that both have.
@@ -50,29 +65,60 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 		return standbyop.Verification{}, err
 	}
 	defer src.client.Close()
-	id := local.Topic.ID
-	v := verifier{comparison: c.newComparison(local), local: local}
+	v := c.resume(req.Resume)
+	if v == nil || v.local != local || v.epoch != local.Role().Epoch || v.from != req.From {
+		v = c.newVerifier(local, nil, req.From, c.verifiedEnd(local, req.To))
+	}
 	v.remote = &remoteLog{
 		source: src,
 		codecs: c.cfg.Codecs,
 		name:   local.Name(),
-		route:  newRoute(id, mirror.OfTopic(img, id)),
+		route:  newRoute(local.Topic.ID, mirror.OfTopic(img, local.Topic.ID)),
 	}
-	v.unreplaced = map[digest]standbyop.Difference{}
-	v.Next = max(req.From, local.StartOffset())
-	v.To = local.High()
-	if handover := mirror.OfPartition(img, local.ID()).Handover; handover != nil {
-		v.To = min(v.To, handover.End)
-	}
-	if req.To != model.NoOffset {
-		v.To = min(v.To, req.To)
-	}
-	epoch := local.Role().Epoch
-	err = v.run(ctx)
-	if _, leadErr := local.Lead(epoch); leadErr != nil { // the log may have been rewound
+	isDone, err := v.advance(ctx)
+	if _, leadErr := local.Lead(v.epoch); leadErr != nil { // the log may have been rewound
 		return standbyop.Verification{}, notLeader(req)
 	}
-	return v.Verification, err
+	switch {
+	case err != nil:
+		return standbyop.Verification{}, err
+	case isDone:
+		return v.Verification, nil
+	}
+	undecided := standbyop.Verification{Next: req.From, To: v.To}
+	undecided.Resume = c.suspend(v)
+	return undecided, nil
+}
+
+// verifiedEnd returns the end of the copied offsets, or a lower one that was requested.
+func (c *Copier) verifiedEnd(local *broker.Partition, requested model.Offset) model.Offset {
+	end := local.High()
+	if handover := mirror.OfPartition(c.cfg.Broker.Image(), local.ID()).Handover; handover != nil {
+		end = min(end, handover.End)
+	}
+	if requested != model.NoOffset {
+		end = min(end, requested)
+	}
+	return end
+}
+
+// suspend keeps a verifier for the next request, and returns the token for that.
+func (c *Copier) suspend(v *verifier) string {
+	token := rand.Text()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.suspended[token] = v
+	time.AfterFunc(resumeTime, func() { c.resume(token) })
+	return token
+}
+
+// resume takes the verifier that has a token. It returns nil if there is none, and the work must then be done again.
+func (c *Copier) resume(token string) *verifier {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.suspended[token]
+	delete(c.suspended, token)
+	return v
 }
 
 // toVerify returns the partition that a request names.
@@ -101,10 +147,31 @@ func notLeader(req standbyop.VerifyRequest) error {
 	return operation.Errorf(kerr.NotLeaderForPartition, "this broker does not lead %s-%d", req.Topic, req.Partition)
 }
 
-func (v *verifier) run(ctx context.Context) error {
-	from := v.Next
+// advance works for a few seconds. The Verification is valid only when it is done.
+func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
+	if !v.hasCompared {
+		v.hasCompared = true
+		if err := v.compareSome(ctx); err != nil {
+			return false, err
+		}
+	}
+	deadline := time.Now().Add(searchStepTime)
+	for _, s := range []*search{v.inStandby.search, v.inSource.search} {
+		for !s.isDone() {
+			if time.Now().After(deadline) {
+				return false, nil
+			}
+			if err := s.step(ctx); err != nil {
+				return false, err
+			}
+		}
+	}
+	return true, v.reportUnexplained(ctx)
+}
+
+func (v *verifier) compareSome(ctx context.Context) error {
 	deadline := time.Now().Add(verifyTime)
-	for v.Next < v.To && len(v.unreplaced) < maxUnreplaced {
+	for v.Next < v.To && !v.inStandby.search.isFull() && !v.inSource.search.isFull() {
 		got, err := v.readRemote(ctx, v.Next)
 		if err != nil {
 			return err
@@ -123,49 +190,37 @@ func (v *verifier) run(ctx context.Context) error {
 			break
 		}
 	}
-	return v.explainMissing(ctx, from)
+	return nil
 }
 
 func (v *verifier) readRemote(ctx context.Context, from model.Offset) (reading, error) {
 	return v.remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: verifyBytes})
 }
 
-// explainMissing turns each record that one side lacks into a difference, if neither has a later one with its key. If
-// the rest of the logs is too long to search, they all count as compacted.
-func (v *verifier) explainMissing(ctx context.Context, from model.Offset) error {
-	deadline := time.Now().Add(lookAheadTime)
-	goesOn := func() bool { return len(v.unreplaced) > 0 && time.Now().Before(deadline) }
-	for at := max(from, v.local.StartOffset()); at < v.local.Log().EndOffset() && goesOn(); {
-		batches, next, err := readLocal(ctx, v.local, at, readBytes)
-		if err == nil {
-			err = v.replace(slices.DeleteFunc(batches, isCorrupt))
-		}
-		if err != nil {
-			return err
-		}
-		at = next
+func (v *verifier) readLocal(ctx context.Context, from model.Offset) (reading, error) {
+	from = max(from, v.local.StartOffset())
+	got := reading{from: from, next: from, end: v.local.Log().EndOffset()}
+	if from >= got.end {
+		return got, nil
 	}
-	for goesOn() {
-		got, err := v.readRemote(ctx, from)
-		if err == nil {
-			err = v.replace(got.batches)
-		}
-		if err != nil {
-			return err
-		}
-		if from = got.next; from >= got.end {
-			v.reportUnreplaced()
-		}
-	}
-	return nil
+	batches, next, err := readLocal(ctx, v.local, from, readBytes)
+	got.batches = slices.DeleteFunc(batches, isCorrupt)
+	got.next = next
+	return got, err
 }
 
-func (v *verifier) reportUnreplaced() {
-	byOffset := func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) }
-	for _, d := range slices.SortedFunc(maps.Values(v.unreplaced), byOffset) {
-		v.Compacted--
-		v.differ(d)
+// reportUnexplained turns the records that the searches have not explained into differences.
+func (v *verifier) reportUnexplained(ctx context.Context) error {
+	for _, absent := range []absences{v.inStandby, v.inSource} {
+		offsets, err := absent.search.result(ctx)
+		if err != nil {
+			return err
+		}
+		v.Compacted -= int64(len(offsets))
+		for _, offset := range offsets {
+			v.differ(standbyop.Difference{Offset: offset, What: absent.what + ", and compaction does not explain that"})
+		}
 	}
-	slices.SortFunc(v.Differences, byOffset)
-	clear(v.unreplaced)
+	slices.SortFunc(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
+	return nil
 }

@@ -50,16 +50,24 @@ func copiedKeys() []string {
 // equal the default, which can differ between brokers, and can be lowered without a thought of the mirrors.
 func isPinned(key string, configs map[string]string) bool {
 	if key == deleteRetention || key == minLag {
-		return strings.Contains(configs[cleanupPolicy], "compact")
+		return compacts(configs)
 	}
 	return key == cleanupPolicy || key == retentionMs || key == retentionBytes
 }
 
-// TopicConfigs returns the overrides for a new mirror of each topic: the source's effective retention and cleanup,
-// and its other configs where they differ from Ottla's defaults. Sync adds those that differ from this cluster's.
+// Mirror has the settings of a new mirror topic.
+type Mirror struct {
+	// Configs has the overrides: the source's effective retention and cleanup, and its other configs where they differ
+	// from Ottla's defaults. Sync adds those that differ from this cluster's.
+	Configs map[string]string
+	// OwnPolicy is that of mirror.Topic.
+	OwnPolicy bool
+}
+
+// TopicConfigs returns the settings for a new mirror of each topic.
 func TopicConfigs(
 	ctx context.Context, source *kgo.Client, s mirror.Standby, topics []string,
-) (configs map[string]map[string]string, warnings []string, err error) {
+) (mirrors map[string]Mirror, warnings []string, err error) {
 	for _, key := range slices.Sorted(maps.Keys(s.TopicConfigs)) {
 		if err := config.ValidateTopic(key, s.TopicConfigs[key]); err != nil {
 			return nil, nil, fmt.Errorf("the standby's topic configs: %w", err)
@@ -70,7 +78,7 @@ func TopicConfigs(
 		return nil, nil, fmt.Errorf("cannot read the source's topic configs: %w", err)
 	}
 	found := findings{}
-	configs = make(map[string]map[string]string, len(topics))
+	mirrors = make(map[string]Mirror, len(topics))
 	for _, topic := range topics {
 		if described[topic].denied {
 			found.add(topic, deniedConfigs)
@@ -83,9 +91,19 @@ func TopicConfigs(
 			property, _ := config.LookupTopic(key)
 			return !chosen && !isPinned(key, want) && value == property.Default
 		})
-		configs[topic] = want
+		mirrors[topic] = Mirror{Configs: want, OwnPolicy: hasOwnPolicy(described[topic], want)}
 	}
-	return configs, found.messages(), nil
+	return mirrors, found.messages(), nil
+}
+
+// hasOwnPolicy reports whether a source may compact a topic without that the mirror's configs show it.
+func hasOwnPolicy(source description, local map[string]string) bool {
+	_, isKnown := source.values[cleanupPolicy]
+	return !isKnown || compacts(source.values) && !compacts(local)
+}
+
+func compacts(configs map[string]string) bool {
+	return strings.Contains(configs[cleanupPolicy], "compact")
 }
 
 // keepEverything returns the configs that apply where the source's are unknown.
@@ -127,6 +145,7 @@ func translate(topic string, source, chosen map[string]string, found findings) m
 // copyConfigs sets the configs of the mirrors that differ from the source's.
 func (r *run) copyConfigs(ctx context.Context) error {
 	found := findings{}
+	r.summary.OwnPolicy = map[model.UUID]bool{}
 	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
 	for topics := range slices.Chunk(r.followedTopics(found), perRequest) {
 		source, err := describe(ctx, r.Source, topics)
@@ -152,6 +171,10 @@ func (r *run) copyConfigs(ctx context.Context) error {
 		}
 		if err := r.setConfigs(ctx, changes, found); err != nil {
 			return err
+		}
+		for _, topic := range topics {
+			// A policy that has only just been set counts in the next run, when the brokers have it.
+			r.summary.OwnPolicy[r.localIDs[topic]] = hasOwnPolicy(source[topic], local[topic].values)
 		}
 	}
 	return nil

@@ -60,6 +60,8 @@ type Summary struct {
 	ACLs, Quotas, Schemas int
 	// Warnings name what is left out on purpose or for lack of a right, and Problems what has failed.
 	Warnings, Problems []string
+	// OwnPolicy has the mirror.Topic.OwnPolicy of the mirrors whose configs were compared, by their local IDs.
+	OwnPolicy map[model.UUID]bool
 }
 
 // Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected.

@@ -252,7 +252,8 @@ func TestMissingRightsAreWarningsAndDeleteNothing(t *testing.T) {
 		r.expectQuotas(map[string]float64{"alice": 1})
 
 		configs, warnings, err := TopicConfigs(r.Context(), r.Source, r.Standby, r.Topics)
-		if err != nil || configs["t"][retentionMs] != "-1" || configs["t"][retentionBytes] != "-1" {
+		got := configs["t"]
+		if err != nil || got.Configs[retentionMs] != "-1" || got.Configs[retentionBytes] != "-1" || !got.OwnPolicy {
 			r.Errorf("got %v, %v; want unlimited retention", configs, err)
 		}
 		r.expect(warnings, "denies DescribeConfigs", ": t")
@@ -323,7 +324,7 @@ func TestNewMirrorGetsEffectiveConfigs(t *testing.T) {
 			cleanupPolicy: "delete", retentionMs: "3600000000", retentionBytes: "-1",
 			"max.message.bytes": "5000000", "segment.ms": "7",
 		}
-		if err != nil || len(warnings) > 0 || !maps.Equal(configs["t"], want) {
+		if err != nil || len(warnings) > 0 || !maps.Equal(configs["t"].Configs, want) || configs["t"].OwnPolicy {
 			r.Errorf("got %v, %q, %v; want %v", configs, warnings, err, want)
 		}
 		r.Standby.TopicConfigs = map[string]string{"segment.ms": "soon"}
