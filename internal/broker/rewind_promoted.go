@@ -47,7 +47,8 @@ func (b *Broker) serveRewindable(
 		return rewindableResponse{}, kerr.UnknownTopicID
 	}
 	isIntact := p.Role().Dead == nil && !p.damaged()
-	return rewindableResponse{Exact: isIntact && p.RewindFloor() <= req.Offset && req.Offset <= p.Log().EndOffset()}, nil
+	reaches := p.RewindFloor() <= req.Offset && req.Offset <= p.Log().EndOffset()
+	return rewindableResponse{Exact: isIntact && reaches}, nil
 }
 
 // hasBetterReplica reports whether a replica of a promoted partition can be refilled from another. A follower can once

@@ -78,7 +78,10 @@ func TestStoppedTopicThatTheSourceDeletesNeedsOneResync(t *testing.T) {
 }
 
 func TestConnectsOffsetsAreFoundWithoutDescribeConfigs(t *testing.T) {
-	props := memcluster.Props{"authorizer.class.name": config.StandardAuthorizer, "allow.everyone.if.no.acl.found": "true"}
+	props := memcluster.Props{
+		"authorizer.class.name":          config.StandardAuthorizer,
+		"allow.everyone.if.no.acl.found": "true",
+	}
 	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
 		p.A.CreateTopic("positions", 1, memcluster.Props{"cleanup.policy": "compact"})
 		save := func(value string) {

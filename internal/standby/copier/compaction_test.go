@@ -42,8 +42,10 @@ func TestVerifyCountsARecordAsCompactedOnlyWithEvidence(t *testing.T) {
 		source, copy log // each is followed by the same last record
 		different    []model.Offset
 	}{
-		"a source that keeps everything": {configs: unlimited, source: both[1:], copy: both, different: []model.Offset{0}},
-		"an unknown policy":              {configs: unlimited, ownPolicy: true, source: both[1:], copy: both},
+		"a source that keeps everything": {
+			configs: unlimited, source: both[1:], copy: both, different: []model.Offset{0},
+		},
+		"an unknown policy": {configs: unlimited, ownPolicy: true, source: both[1:], copy: both},
 		"a mirror that is not compacted": {
 			configs: unlimited, ownPolicy: true, source: both, copy: both[1:], different: []model.Offset{0},
 		},
@@ -63,7 +65,10 @@ func TestVerifyCountsARecordAsCompactedOnlyWithEvidence(t *testing.T) {
 		},
 		"deleted": {configs: compacted(), copy: log{records(0, "a"), tombstone(1, "a")}},
 		"deleted only at the source": {
-			configs: compacted(), source: log{tombstone(1, "a")}, copy: log{records(0, "a")}, different: []model.Offset{0},
+			configs:   compacted(),
+			source:    log{tombstone(1, "a")},
+			copy:      log{records(0, "a")},
+			different: []model.Offset{0},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
