@@ -28,7 +28,7 @@ import (
 const (
 	mskIAM          = "AWS_MSK_IAM"
 	iamHandler      = ".IAMClientCallbackHandler"
-	iamTokenHandler = ".IAMOAuthBearerLoginCallbackHandler"
+	iamTokenHandler = ".IAMOAuthBearerLoginCallbackHandler" //nolint:gosec // the name of a class
 	iamSessionName  = "aws-msk-iam-auth"
 
 	loginHandlerProperty  = "sasl.login.callback.handler.class"

@@ -267,7 +267,7 @@ func awaitCommits(ctx context.Context, parts []*partition) map[*partition]bool {
 			continue
 		}
 		select {
-		case <-p.progress.committed: // the next write finds the cause of an error
+		case <-p.progress.committed: //nolint:errcheck // the next write finds the cause of an error
 			p.progress.committed = nil
 		case <-ctx.Done():
 			uncommitted[p] = p.local.High() < p.end
