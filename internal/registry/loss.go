@@ -40,6 +40,8 @@ func (s *store) lossLocked() error {
 	var cause error
 	remedy := restoreElsewhere
 	switch lacking := s.assigned.above(s.state.highestID); {
+	case s.readOnly != nil: // the remedies are for the cluster that writes the topic
+		return nil
 	case s.state.marker().lost:
 		cause = &statetopic.LostError{Topic: s.topic, Err: errors.New("another instance has found that")}
 	case len(lacking) > 0:
@@ -70,6 +72,23 @@ func (r *Registry) watch() {
 			r.guard(s)
 		}
 	}
+}
+
+// watchCopy takes the place of watch in a read-only registry.
+func (r *Registry) watchCopy() {
+	s := r.store()
+	<-s.follower.Done()
+	if s.detached() {
+		r.failed <- s.follower.Err()
+	}
+}
+
+// checkWritable returns the response of a read-only registry to a change.
+func (s settings) checkWritable() error {
+	if s.readOnly == nil {
+		return nil
+	}
+	return fail(codeNotPermitted, "The schema registry is read-only: %v", s.readOnly)
 }
 
 func (r *Registry) logLoss(s *store) {
@@ -187,6 +206,9 @@ func (r *Registry) health(q *request) (any, error) {
 
 // restore serves POST /restore, which ends a loss.
 func (r *Registry) restore(q *request) (any, error) {
+	if err := r.settings.checkWritable(); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(q.Context())
 	defer cancel()
 	defer context.AfterFunc(r.running, cancel)()

@@ -47,6 +47,9 @@ type Config struct {
 	Metrics       prometheus.Registerer // may be nil
 	// Waiting, unless it is nil, receives the reason while the registry waits for brokers.
 	Waiting func(error)
+	// ReadOnly, unless it is nil, is why the registry rejects changes. It then creates and writes no topic, and fails if
+	// the schema topic loses records, because it has only a copy of them.
+	ReadOnly error
 }
 
 type settings struct {
@@ -57,6 +60,7 @@ type settings struct {
 	timeout, initTimeout time.Duration
 	mutableMode          bool
 	skipValidation       bool
+	readOnly             error // see Config
 }
 
 func parseSettings(props map[string]string) (settings, error) {
@@ -110,6 +114,7 @@ type Registry struct {
 	running context.Context // ends when the registry closes
 	stop    context.CancelFunc
 	watcher sync.WaitGroup
+	failed  chan error
 
 	mu      sync.Mutex
 	current *store // replaced when a lost topic has been restored
@@ -128,18 +133,26 @@ func Open(ctx context.Context, cfg Config) (*Registry, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.readOnly = cfg.ReadOnly
 	r := &Registry{
+		failed: make(chan error, 1),
 		settings: s,
 		options:  cfg.ClientOptions,
 		waiting:  cfg.Waiting,
 		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 		metrics:  cfg.Metrics,
 	}
-	if r.current, err = r.openStore(ctx, statetopic.Prepare); err != nil {
+	prepare := statetopic.Prepare
+	watch := r.watch
+	if s.readOnly != nil {
+		prepare = statetopic.Check
+		watch = r.watchCopy
+	}
+	if r.current, err = r.openStore(ctx, prepare); err != nil {
 		return nil, fmt.Errorf("schema registry: %w", err)
 	}
 	r.running, r.stop = context.WithCancel(context.Background())
-	r.watcher.Go(r.watch)
+	r.watcher.Go(watch)
 	if err := r.registerMetrics(); err != nil {
 		return nil, errors.Join(err, r.Close(ctx))
 	}
@@ -186,9 +199,9 @@ func (r *Registry) registerMetrics() error {
 // Handler returns the REST interface. The caller listens, and authenticates requests.
 func (r *Registry) Handler() http.Handler { return r.routes() }
 
-// Failed never receives an error. A registry that has lost its topic must keep running, because its
-// memory may have the only copy of the schemas.
-func (r *Registry) Failed() <-chan error { return nil }
+// Failed receives an error only with Config.ReadOnly. Any other registry that has lost its topic must keep running,
+// because its memory may have the only copy of the schemas.
+func (r *Registry) Failed() <-chan error { return r.failed }
 
 // Problem returns an error while the registry cannot use its topic, or that has lost records. It does no I/O.
 func (r *Registry) Problem() error {

@@ -121,7 +121,7 @@ func followStore(
 		Topic:   set.topic,
 		Options: options,
 		Apply:   s.apply,
-		Writes:  true,
+		Writes:  set.readOnly == nil,
 		Log:     log,
 	})
 	if err != nil {
@@ -161,6 +161,9 @@ func (s *store) detached() bool { return statetopic.IsLost(s.follower.Err()) }
 // syncBoth reads the ID topic and then the schema topic to their ends. In this order, a concurrent
 // registration cannot look like a loss. Only openStore and the writer call it.
 func (s *store) syncBoth(ctx context.Context, isolation fetch.Isolation) error {
+	if s.readOnly != nil { // it assigns no ID
+		return s.follower.Sync(ctx, isolation)
+	}
 	assigned, err := s.ids.read(ctx, isolation)
 	if err != nil {
 		return err
@@ -237,6 +240,9 @@ func (s *store) update(ctx context.Context, d decision) (response any, err error
 
 // commit is update for a decision that is known to need the transactional ID.
 func (s *store) commit(ctx context.Context, d decision) (response any, err error) {
+	if err := s.checkWritable(); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
 	defer context.AfterFunc(s.running, cancel)()

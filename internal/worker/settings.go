@@ -262,6 +262,13 @@ func StateTopics(props map[string]string) (configs, offsets store.Topic) {
 	return s.topic("config"), s.topic("offset")
 }
 
+// StateTopicNames returns the names of the config, offsets and status topics of a worker with the given properties.
+func StateTopicNames(props map[string]string) []string {
+	var s settings
+	s.Config, _ = Properties().Parse(props) // Open reports the problems
+	return []string{s.topic("config").Name, s.topic("offset").Name, s.topic("status").Name}
+}
+
 // topic describes the internal topic "config", "offset" or "status". Its default name starts with
 // the group ID, so that two groups on one cluster do not share their state by accident.
 func (s *settings) topic(kind string) store.Topic {

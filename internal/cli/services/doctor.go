@@ -26,6 +26,9 @@ func (services) Diagnose(
 	found := slices.Clone(cluster)
 	c := workerPeer("--connect-url").client(e)
 	all, outage, err := c.statuses(ctx, nil)
+	if err != nil && strings.Contains(err.Error(), pausedPrefix) { // another cluster runs the connectors
+		return found
+	}
 	if err != nil {
 		return append(found, admin.Problem{
 			Level: admin.Bad,

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -175,8 +174,7 @@ func hasTopic(img *image.Image, name string) bool {
 
 // registryHasWork also counts the topic of the highest IDs, from which a registry learns that it has lost its schemas.
 func registryHasWork(img *image.Image, props properties) bool {
-	topic := cmp.Or(props["kafkastore.topic"], "_schemas")
-	return hasTopic(img, topic) || hasTopic(img, model.RegistryIDsPrefix+topic)
+	return slices.ContainsFunc(registryTopics(props), func(topic string) bool { return hasTopic(img, topic) })
 }
 
 func catalogHasWork(img *image.Image, _ properties) bool { return hasTopic(img, model.IcebergTopic) }

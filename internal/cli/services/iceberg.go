@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
@@ -90,7 +91,7 @@ func serveCatalog(ctx context.Context, props properties, access worker.Access, l
 		cfg.URI = catalogURI(address, s.http.URLs()[0], props)
 	}
 	l.embedded = true // a worker in its own process does not wait for the warehouse either
-	err = s.open(ctx, l, func(ctx context.Context, _ func(error)) (backend, error) {
+	err = s.open(ctx, l, l.pauser(props, model.IcebergTopic), func(ctx context.Context, _ func(error)) (backend, error) {
 		return openCatalog(ctx, cfg, access, l)
 	})
 	if err != nil {
@@ -133,10 +134,13 @@ func (c supervisedCatalog) use(ctx context.Context) (*catalog.Catalog, error) {
 	if errors.Is(err, catalog.ErrNoCatalog) {
 		return nil, err
 	}
+	if err == nil {
+		err = now.backend.(*term).pause.Err()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", iceberg.ErrUnavailable, err)
 	}
-	return now.backend.(catalogBackend).Catalog, nil
+	return now.backend.(*term).backend.(catalogBackend).Catalog, nil
 }
 
 func (c supervisedCatalog) Local(ctx context.Context) (iceberg.Catalog, error) {

@@ -71,7 +71,8 @@ func (o *nodeOwners) Verify(signature string, content []byte) (httpauth.Actor, e
 	}
 	key, exists := o.node.Running.Image().ScramUser(name, int8(ownerKeyMechanism))
 	if !exists {
-		return httpauth.Actor{}, fmt.Errorf("the cluster lacks the key of its signature, the SCRAM user %.100q", name)
+		return httpauth.Actor{}, fmt.Errorf("the cluster lacks the key of its signature, the SCRAM user %.100q, "+
+			"which a standby cannot copy from its source", name)
 	}
 	if !hmac.Equal([]byte(mac), []byte(ownerMAC(key, named, content))) {
 		return httpauth.Actor{}, errSignature

@@ -1,12 +1,15 @@
 package services
 
 import (
+	"strings"
+	"cmp"
 	"context"
 	"log/slog"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -59,23 +62,29 @@ func startRegistry(ctx context.Context, raw properties, l launch) (*server, erro
 		return nil, err
 	}
 	opts = append(opts, l.stateOptions(kafka)...)
-	started, err := k.start(
-		ctx,
-		props,
-		l,
-		func(ctx context.Context, _ string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
-			return registry.Open(ctx, registry.Config{
-				Properties:    props,
-				ClientOptions: opts,
-				Log:           l.log,
-				Metrics:       metrics,
-				Waiting:       waiting,
-			})
-		},
-	)
+	cfg := func(metrics prometheus.Registerer) registry.Config {
+		return registry.Config{Properties: props, ClientOptions: opts, Log: l.log, Metrics: metrics}
+	}
+	open := func(ctx context.Context, _ string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
+		own := cfg(metrics)
+		own.Waiting = waiting
+		return registry.Open(ctx, own)
+	}
+	openReader := func(ctx context.Context, metrics prometheus.Registerer, cause error) (backend, error) {
+		own := cfg(metrics)
+		own.ReadOnly = cause
+		return registry.Open(ctx, own)
+	}
+	started, err := k.start(ctx, props, l, registryTopics(props), open, openReader)
 	if err != nil {
 		return nil, err
 	}
 	started.ofNode = l.node != nil && isClientOf(*l.node, kafka)
 	return started, nil
+}
+
+// registryTopics returns the schema topic and the ID topic of a registry.
+func registryTopics(props properties) []string {
+	topic := cmp.Or(strings.TrimSpace(props["kafkastore.topic"]), "_schemas")
+	return []string{topic, model.RegistryIDsPrefix + topic}
 }

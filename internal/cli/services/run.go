@@ -77,7 +77,12 @@ func (s services) run(
 		Version:    cli.Version(),
 		Access:     worker.Access{Unrestricted: true},
 	}
-	tables, err := startOwnCatalog(ctx, resolved, cfg.Access, launch{log: log, s3: h.S3})
+	l := launch{log: log, s3: h.S3}
+	_, offsets := worker.StateTopics(resolved)
+	if err := l.pauser(resolved, offsets.Name).checkNotPaused(ctx); err != nil {
+		return fmt.Errorf("cannot run a connector in this cluster: %w", err)
+	}
+	tables, err := startOwnCatalog(ctx, resolved, cfg.Access, l)
 	if err != nil {
 		return err
 	}

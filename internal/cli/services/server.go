@@ -80,8 +80,14 @@ type launch struct {
 // opener opens a backend whose first listener is at url. waiting is that of attempt, or nil.
 type opener func(ctx context.Context, url string, metrics prometheus.Registerer, waiting func(error)) (backend, error)
 
-// start binds the listeners, opens the backend, and serves it and /metrics. props are resolved.
-func (k kind) start(ctx context.Context, props properties, l launch, open opener) (*server, error) {
+// A readerOpener opens the backend of a paused service; see pauser.
+type readerOpener func(ctx context.Context, metrics prometheus.Registerer, cause error) (backend, error)
+
+// start binds the listeners, opens the backend, and serves it and /metrics. props are resolved. topics have
+// the service's state, and openReader may be nil.
+func (k kind) start(
+	ctx context.Context, props properties, l launch, topics []string, open opener, openReader readerOpener,
+) (*server, error) {
 	log := l.log
 	listeners, err := k.listen(props, l)
 	if err != nil {
@@ -92,7 +98,11 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 	metrics.Collector(own)
 	s := &server{kind: k, http: listeners}
 	url := listeners.URLs()[0]
-	err = s.open(ctx, l, func(ctx context.Context, waiting func(error)) (backend, error) {
+	pauses := l.pauser(props.under(k.clientPrefix), topics...)
+	if openReader != nil {
+		pauses.openReader = func(ctx context.Context, cause error) (backend, error) { return openReader(ctx, own, cause) }
+	}
+	err = s.open(ctx, l, pauses, func(ctx context.Context, waiting func(error)) (backend, error) {
 		return open(ctx, url, own, waiting)
 	})
 	if err != nil {
@@ -114,9 +124,13 @@ func (k kind) start(ctx context.Context, props properties, l launch, open opener
 }
 
 // open opens the backend or, inside a node, leaves that to a supervisor.
-func (s *server) open(ctx context.Context, l launch, open attempt) (err error) {
+func (s *server) open(ctx context.Context, l launch, pauses *pauser, open attempt) error {
+	open = pauses.around(open)
 	if !l.embedded {
-		s.backend, err = open(ctx, nil)
+		first, err := open(ctx, nil)
+		if err == nil {
+			s.backend = superviseTerms(l.log, first, open)
+		}
 		return err
 	}
 	s.supervisor = supervise(l.log, l.demand, open)

@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -103,7 +105,28 @@ func nodeRegistry(s *config.Config, own *server) cli.Endpoint {
 }
 
 // sqlBackend is a runner. It has no REST interface, and retries all failures.
-type sqlBackend struct{ *runner.Runner }
+type sqlBackend struct {
+	*runner.Runner
+	metrics *metric.Registry // has those of the runner as a part; may be nil
+}
+
+const runnerMetrics = "sql runner"
+
+func startRunner(cfg runner.Config) (_ backend, err error) {
+	b := sqlBackend{metrics: cfg.Metrics}
+	if b.metrics != nil {
+		cfg.Metrics = b.metrics.NewPart(runnerMetrics)
+	}
+	b.Runner, err = runner.Start(cfg)
+	return b, err
+}
+
+func (b sqlBackend) Close(ctx context.Context) error {
+	if b.metrics != nil {
+		b.metrics.RemovePart(runnerMetrics)
+	}
+	return b.Runner.Close(ctx)
+}
 
 func (sqlBackend) Handler() http.Handler { return http.NotFoundHandler() }
 func (sqlBackend) Failed() <-chan error  { return nil }
@@ -148,10 +171,8 @@ func startSQL(ctx context.Context, raw properties, l launch) (*server, error) {
 		cancel()
 		return nil, errors.Join(fmt.Errorf("%s: %w", sqlListenerKey, err), s.closeListeners(ctx))
 	}
-	err = s.open(ctx, l, func(context.Context, func(error)) (backend, error) {
-		r, err := runner.Start(cfg)
-		return sqlBackend{r}, err
-	})
+	pauses := l.pauser(props, admin.TopicsOfService(catalog.Topic)...)
+	err = s.open(ctx, l, pauses, func(context.Context, func(error)) (backend, error) { return startRunner(cfg) })
 	if err != nil {
 		cancel()
 		return nil, errors.Join(err, s.closeListeners(ctx))

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -37,10 +38,12 @@ type supervisor struct {
 	running context.Context
 	stop    context.CancelFunc
 	begin   sync.Once     // starts run, unless Close is first
-	tried   chan struct{} // closed after the first attempt, or after startWait
 	done    chan struct{}
+	// failed is nil in a node. In a process of its own, it receives the first failure, which ends the supervisor.
+	failed chan error
 
 	mu      sync.Mutex
+	tried   chan struct{} // closed after the first attempt of the start or of a term, or after startWait
 	current backend      // nil while there is none
 	handler http.Handler // that of current
 	cause   string       // why there is none
@@ -60,13 +63,33 @@ type demand struct {
 	empty func(*http.Request) (reply, bool)
 }
 
+func newSupervisor(log *slog.Logger, open attempt) *supervisor {
+	s := &supervisor{log: log, open: open, tried: make(chan struct{}), done: make(chan struct{})}
+	s.running, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
 // supervise starts at once if d is nil.
 func supervise(log *slog.Logger, d *demand, open attempt) *supervisor {
-	s := &supervisor{log: log, open: open, demand: d, tried: make(chan struct{}), done: make(chan struct{})}
-	s.running, s.stop = context.WithCancel(context.Background())
+	s := newSupervisor(log, open)
+	s.demand = d
 	if d == nil {
 		s.start()
 	}
+	return s
+}
+
+// superviseTerms is for a process of its own, which has opened its first backend, and exits after a failure.
+func superviseTerms(log *slog.Logger, first backend, open attempt) *supervisor {
+	s := newSupervisor(log, func(ctx context.Context, waiting func(error)) (backend, error) {
+		if b := first; b != nil {
+			first = nil
+			return b, nil
+		}
+		return open(ctx, waiting)
+	})
+	s.failed = make(chan error, 1)
+	s.start()
 	return s
 }
 
@@ -106,9 +129,8 @@ func (s *supervisor) isUnused() bool {
 
 func (s *supervisor) run(ctx context.Context) {
 	defer close(s.done)
-	tried := sync.OnceFunc(func() { close(s.tried) })
-	defer tried()
-	defer time.AfterFunc(startWait, tried).Stop()
+	tried := releaseInTime(s.tried)
+	defer func() { tried() }()
 	backoff := retry.Backoff{First: firstBackoff, Max: maxBackoff}
 	for {
 		s.mu.Lock()
@@ -125,9 +147,12 @@ func (s *supervisor) run(ctx context.Context) {
 			case err = <-b.Failed():
 			}
 			// A backend that fails soon after each start is in one long outage.
-			if time.Since(opened) > overdueAfter {
+			if time.Since(opened) > overdueAfter || errors.Is(err, errSwitch) {
 				s.beginOutage()
 				backoff.Reset()
+			}
+			if errors.Is(err, errSwitch) {
+				tried = s.delayRequests()
 			}
 			s.set(nil, nil, err.Error())
 			closing, cancel := context.WithTimeout(ctx, closeTimeout)
@@ -137,13 +162,38 @@ func (s *supervisor) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		if errors.Is(err, errSwitch) {
+			continue
+		}
 		s.set(nil, nil, err.Error())
 		tried()
+		if s.failed != nil {
+			s.failed <- err
+			return
+		}
 		pause := backoff.Next()
 		s.log.Error("the service is unavailable; retrying", "error", err, "backoff", pause.Round(time.Millisecond))
 		if retry.Sleep(ctx, pause) != nil {
 			return
 		}
+	}
+}
+
+// delayRequests makes requests wait as they do for the first start.
+func (s *supervisor) delayRequests() (release func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tried = make(chan struct{})
+	return releaseInTime(s.tried)
+}
+
+// releaseInTime returns the function that closes a channel, and calls it after startWait at the latest.
+func releaseInTime(tried chan struct{}) (release func()) {
+	closeOnce := sync.OnceFunc(func() { close(tried) })
+	timer := time.AfterFunc(startWait, closeOnce)
+	return func() {
+		timer.Stop()
+		closeOnce()
 	}
 }
 
@@ -175,12 +225,13 @@ type supervision struct {
 	handler http.Handler
 	cause   string // why there is none
 	overdue bool   // the outage has lasted too long for a start
+	tried   <-chan struct{}
 }
 
 func (s *supervisor) state() supervision {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := supervision{backend: s.current, handler: s.handler, cause: s.cause}
+	now := supervision{backend: s.current, handler: s.handler, cause: s.cause, tried: s.tried}
 	now.overdue = time.Since(s.down) >= overdueAfter
 	switch elapsed := time.Since(s.attempt); {
 	case s.cause == "":
@@ -202,7 +253,7 @@ func (s *supervisor) use(ctx context.Context) (supervision, error) {
 	}
 	s.start()
 	select {
-	case <-s.tried:
+	case <-s.state().tried:
 	case <-ctx.Done():
 	}
 	now := s.state()
@@ -237,7 +288,7 @@ func (s *supervisor) part(name string) condition.Part {
 		return part
 	}
 	part.Cause = problem.Error()
-	if errors.Is(problem, backupop.ErrRehearsal) {
+	if errors.Is(problem, backupop.ErrRehearsal) || errors.As(problem, new(standbyop.Pause)) {
 		part.State = condition.Paused
 		return part
 	}
@@ -268,7 +319,7 @@ func (s *supervisor) Handler() http.Handler {
 	})
 }
 
-func (s *supervisor) Failed() <-chan error { return nil }
+func (s *supervisor) Failed() <-chan error { return s.failed }
 
 func (s *supervisor) Close(ctx context.Context) error {
 	s.stop()

@@ -101,6 +101,7 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 		ctx,
 		props,
 		l,
+		worker.StateTopicNames(props),
 		func(ctx context.Context, url string, metrics prometheus.Registerer, waiting func(error)) (backend, error) {
 			allowed := access
 			if files != "" {
@@ -123,6 +124,7 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 				IsAnonymous:   anonymousCheck(l.node, props),
 			})
 		},
+		nil,
 	)
 	if err != nil {
 		return nil, errors.Join(err, own.close(ctx))

@@ -158,6 +158,8 @@ type StatesRequest struct {
 // StatesResponse has the topics whose state is not empty, by name.
 type StatesResponse struct {
 	Topics map[string]mirror.Topic `json:"topics,omitempty"`
+	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
+	Awaited map[string]string `json:"awaited,omitempty"`
 }
 
 // VerifyRequest compares a part of a partition with the source. It covers as much as it can in a few seconds.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
@@ -58,6 +59,9 @@ func (c *call) access(ctx context.Context, topic string) (access, error) {
 
 // administer checks that the user may change the catalog, and returns its entries.
 func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
+	if err := c.checkNotPaused(ctx); err != nil {
+		return nil, err
+	}
 	switch a, err := c.access(ctx, catalog.Topic); {
 	case err != nil:
 		return nil, err
@@ -72,6 +76,20 @@ func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
 		return nil, err
 	}
 	return found.Entries(), nil
+}
+
+// checkNotPaused rejects a change of a catalog that belongs to another cluster, before any topic is created or deleted.
+func (c *call) checkNotPaused(ctx context.Context) error {
+	topics := admin.TopicsOfService(catalog.Topic)
+	var states standbyop.StatesResponse
+	err := c.retry(ctx, func() (err error) {
+		states, err = admin.StandbyStates(ctx, admin.AnyBroker(c.client), topics...)
+		return err
+	})
+	if pause := states.Pause(topics).Err(); pause != nil {
+		return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "cannot change views and tables here: %v", pause)
+	}
+	return err
 }
 
 // hidesTables is sql.Options.HidesTables.

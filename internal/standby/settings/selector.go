@@ -3,26 +3,14 @@ package settings
 import (
 	"regexp/syntax"
 	"slices"
-	"strings"
 
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// IsCopyable reports whether a topic can have a mirror. Those that describe their own cluster cannot: Kafka's, Ottla's,
-// MirrorMaker's and the vendors'. Those of the registry, Connect, SQL and the Iceberg catalog can.
-func IsCopyable(topic string) bool {
-	starts := func(prefixes ...string) bool {
-		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(topic, p) })
-	}
-	if topic == model.IcebergTopic || starts(model.RegistryIDsPrefix, "__debezium", "__mongodb_heartbeats") {
-		return true
-	}
-	ofMirrorMaker := starts("mm2") && strings.HasSuffix(topic, ".internal") ||
-		strings.HasSuffix(topic, ".checkpoints.internal")
-	return !ofMirrorMaker && !starts("__", "_confluent", "_redpanda")
-}
+// IsCopyable reports whether a topic can have a mirror.
+func IsCopyable(topic string) bool { return standbyop.IsCopyable(topic) }
 
 // A selector is a filter that can also decide about prefixes.
 type selector struct {

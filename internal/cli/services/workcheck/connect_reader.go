@@ -63,6 +63,10 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 		return nil, nil
 	}
 
+	if pause := at.pauseOf(r.configs.name); pause.Err() != nil {
+		observed := connectCluster{topic: r.configs.name, connectors: r.stored.Connectors()}
+		return observed.pausedFindings(pause), nil
+	}
 	running, err := r.findWorkers(ctx, at)
 	// Kafka Connect's workers do not announce their topics, and the workers of a mirrored topic are in another cluster.
 	isCopy := r.group == "" && isMirrored(r.configs.name, at.hasTopic)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
@@ -47,8 +48,22 @@ func (c connectCluster) findings(now time.Time) (found []finding) {
 			found = append(found, judgeConnector(c.statusOf(connector), connector.Config, now)...)
 		}
 	}
-	found = append(found, c.javaFindings(now)...)
-	if c.topic != defaultConfigTopic { // another group of workers may have the same names
+	return c.qualified(append(found, c.javaFindings(now)...))
+}
+
+// pausedFindings is findings for connectors that another cluster runs.
+func (c connectCluster) pausedFindings(pause standbyop.Pause) (found []finding) {
+	for _, connector := range c.connectors {
+		own := paused(condition.Connector, connector.Name, pause)
+		found = append(found, own)
+		found = append(found, judgeTables(connector.Name, connector.Config, []finding{own}, nil)...)
+	}
+	return c.qualified(found)
+}
+
+// qualified adds the config topic to the names, because another group of workers may have the same ones.
+func (c connectCluster) qualified(found []finding) []finding {
+	if c.topic != defaultConfigTopic {
 		for i := range found {
 			found[i].Name += "@" + c.topic
 		}

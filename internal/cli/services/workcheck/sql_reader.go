@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
 )
@@ -49,6 +50,12 @@ func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _
 	if len(queries) == 0 {
 		r.reports.restart()
 		return nil, nil
+	}
+	if pause := at.pauseOf(catalog.Topic); pause.Err() != nil {
+		for _, q := range queries {
+			found = append(found, paused(condition.View, q.Name, pause))
+		}
+		return found, nil
 	}
 	reports, err := r.readReports(ctx, at)
 	if err != nil {

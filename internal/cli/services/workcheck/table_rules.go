@@ -65,7 +65,7 @@ func judgeWriters(table, connector string, units []finding) finding {
 	}
 	switch worst := slices.MinFunc(units, worstFirst); worst.State {
 	case condition.Paused:
-		return f.with(condition.Paused, "", "")
+		return f.with(condition.Paused, worst.Cause, "")
 	case condition.Failed:
 		f.crashed = worst.crashed
 		return f.failedAfter(worst.grace, "connector "+connector+" does not write it: "+worst.Cause, worst.Fix)

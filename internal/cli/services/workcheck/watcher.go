@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -245,12 +246,20 @@ type watchedTopic struct {
 	reader    reader
 	isForeign bool
 	history   history
+	pause     standbyop.Pause // of the last observation
 
 	failingSince time.Time // zero unless the last observation failed
 	retryAt      time.Time
 }
 
 func (t *watchedTopic) observe(ctx context.Context, at cluster) {
+	if pause := at.pauseOf(t.name); pause != t.pause { // the topic may have been rewound
+		*t = watchedTopic{outcome: t.outcome, purpose: t.purpose, reader: newReader(t.name, t.purpose), pause: pause}
+	}
+	if t.pause.Err() != nil && t.purpose == forLoss { // the cluster that writes the topic reports its problems
+		t.parts = nil
+		return
+	}
 	if time.Now().Before(t.retryAt) {
 		return
 	}

@@ -1,0 +1,43 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// StandbyStates returns what standbys have to do with some topics, or with all if none is named. For a cluster without
+// that feature it is nothing.
+func StandbyStates(ctx context.Context, broker kmsg.Requestor, topics ...string) (standbyop.StatesResponse, error) {
+	req := standbyop.StatesRequest{Topics: topics}
+	resp, err := operation.Call[standbyop.StatesResponse](ctx, broker, standbyop.States, req)
+	if err == nil || errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
+		return resp, nil
+	}
+	return resp, fmt.Errorf("cannot find out which topics are mirrors: %w", err)
+}
+
+// TopicsOfService returns a service's topic together with those that go with it by default. The first is the one that
+// the others are useless without.
+func TopicsOfService(topic string) []string {
+	if schemas := strings.TrimPrefix(topic, model.RegistryIDsPrefix); schemas != topic || topic == "_schemas" {
+		return []string{schemas, model.RegistryIDsPrefix + schemas}
+	}
+	if topic == sqlCatalog || topic == sqlCatalog+"_status" {
+		return []string{sqlCatalog, sqlCatalog + "_status"}
+	}
+	for _, suffix := range []string{"-configs", "-offsets", "-status"} {
+		if group, found := strings.CutSuffix(topic, suffix); found {
+			return []string{group + "-configs", group + "-offsets", group + "-status"}
+		}
+	}
+	return []string{topic}
+}

@@ -1,0 +1,118 @@
+package standbyop
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// StatesIn returns the response to States for some topics, or for all if none is named.
+func StatesIn(img *image.Image, topics []string) StatesResponse {
+	resp := StatesResponse{Topics: map[string]mirror.Topic{}}
+	add := func(t *image.Topic) {
+		if m := mirror.OfTopic(img, t.ID); m.State != "" {
+			resp.Topics[t.Name] = m
+		}
+	}
+	if len(topics) == 0 {
+		for t := range img.Topics() {
+			add(t)
+		}
+		return resp
+	}
+	anyExists := false
+	for _, name := range topics {
+		if t, exists := img.Topic(name); exists {
+			anyExists = true
+			add(t)
+		}
+	}
+	if !anyExists {
+		resp.Awaited = awaited(img, topics)
+	}
+	return resp
+}
+
+// awaited returns the topics that a standby will create as soon as its source has them, with its name.
+func awaited(img *image.Image, topics []string) (found map[string]string) {
+	isIDTopic := func(name string) bool { return strings.HasPrefix(name, model.RegistryIDsPrefix) }
+	for _, name := range mirror.Names(img) {
+		s, _ := mirror.Find(img, name)
+		// Such a standby imports the schemas through the registry, which needs topics of its own for that.
+		importsSchemas := len(s.Registry) > 0 && slices.ContainsFunc(topics, isIDTopic)
+		selects, invalid := s.Topics.Selector() // Create rejects an invalid filter
+		if s.Ended || importsSchemas || invalid != nil {
+			continue
+		}
+		for _, topic := range topics {
+			if selects(topic) && IsCopyable(topic) && !isIDTopic(topic) {
+				if found == nil {
+					found = map[string]string{}
+				}
+				found[topic] = name
+			}
+		}
+	}
+	return found
+}
+
+// IsCopyable reports whether a topic can have a mirror. Those that describe their own cluster cannot: Kafka's, Ottla's,
+// MirrorMaker's and the vendors'. Those of the registry, Connect, SQL and the Iceberg catalog can.
+func IsCopyable(topic string) bool {
+	starts := func(prefixes ...string) bool {
+		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(topic, p) })
+	}
+	if topic == model.IcebergTopic || starts(model.RegistryIDsPrefix, "__debezium", "__mongodb_heartbeats") {
+		return true
+	}
+	ofMirrorMaker := starts("mm2") && strings.HasSuffix(topic, ".internal") ||
+		strings.HasSuffix(topic, ".checkpoints.internal")
+	return !ofMirrorMaker && !starts("__", "_confluent", "_redpanda")
+}
+
+// A Pause is why a service must neither act nor create its topics: its state belongs to another cluster. The zero value
+// means that it may.
+type Pause struct {
+	Topic string
+	// State is empty for a topic that the standby has yet to create.
+	State   mirror.State
+	Standby string
+}
+
+// Pause returns the first reason among the topics of a service, which must be those of the request.
+func (r StatesResponse) Pause(topics []string) Pause {
+	for _, name := range topics {
+		if t := r.Topics[name]; t.State.RejectsWrites() {
+			return Pause{Topic: name, State: t.State, Standby: t.Standby}
+		}
+		if standby := r.Awaited[name]; standby != "" {
+			return Pause{Topic: name, Standby: standby}
+		}
+	}
+	return Pause{}
+}
+
+// Err returns the pause as an error, or nil if there is none.
+func (p Pause) Err() error {
+	if p == (Pause{}) {
+		return nil
+	}
+	return p
+}
+
+func (p Pause) Error() string {
+	switch p.State {
+	case mirror.Mirroring:
+		return fmt.Sprintf("topic %s is a mirror of the standby %s, until `ottla standby promote %[2]s` or "+
+			"`ottla standby failover %[2]s`", p.Topic, p.Standby)
+	case mirror.ReadOnly:
+		return fmt.Sprintf("topic %s is read-only, because another cluster is taking it over; if none does, "+
+			"run `ottla standby release`", p.Topic)
+	}
+	return fmt.Sprintf("the standby %s will copy topic %s once its source has it; for a service of this cluster's "+
+		"own, exclude the service's topics from the standby", p.Standby, p.Topic)
+}
