@@ -27,6 +27,14 @@ type topicState struct {
 	Durability string           `json:"durability"`
 	Tier       []tierRow        `json:"tier,omitempty" show:"rows=tier,uncounted"`
 	Backup     []lastPointRow   `json:"backup,omitempty" show:"rows=backup,uncounted"`
+	Standby []standbyRow `json:"standby,omitempty" show:"rows=standby,uncounted"`
+}
+
+// standbyRow is the state of a topic that rejects records because of a standby.
+type standbyRow struct {
+	State   string          `json:"state"`
+	Since   human.Timestamp `json:"since"`
+	Standby string          `json:"standby,omitempty" show:"if-set"`
 }
 
 type topicPartition struct {
@@ -55,6 +63,8 @@ func newTopicDescribe(h Host, c *cluster) *cobra.Command {
              oldest pending record, state of the uploads, and their last error
   backup     if the cluster has restore points and the topic does not opt out: topic, time and
              age of the last one
+  standby    of a topic that rejects records: topic, mirroring or read-only, since when, and the
+             standby that copies it
 
 Durability describes where a record is stored when a producer with acks=all receives its
 acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all configs.`,
@@ -107,6 +117,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, details kadm.TopicD
 	if err != nil {
 		return nil, err
 	}
+	states := standbyStates(ctx, client, details.Names()...)
 	items := make([]topicState, 0, len(which))
 	for i, t := range details.Sorted() {
 		s := topicState{
@@ -124,6 +135,11 @@ func describeTopics(ctx context.Context, client *kgo.Client, details kadm.TopicD
 				admin.LookupOffset(listed.Starts, t.Topic, p.Partition),
 				admin.LookupOffset(listed.Ends, t.Topic, p.Partition),
 			})
+		}
+		if m, found := states[t.Topic]; found {
+			s.Standby = []standbyRow{
+				{State: string(m.State), Since: human.Timestamp(m.Since.UnixMilli()), Standby: m.Standby},
+			}
 		}
 		items = append(items, s)
 	}

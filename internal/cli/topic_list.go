@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"maps"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -23,6 +25,7 @@ type topicListed struct {
 	Replicas   int        `json:"replicas"` // the replication factor
 	ID         string     `json:"topic_id" show:"wide"`
 	Internal   human.Bool `json:"internal" show:"wide"`
+	State string `json:"state,omitempty" show:"if-set"` // see standbyStates
 }
 
 func newTopicList(h Host, c *cluster) *cobra.Command {
@@ -33,7 +36,8 @@ func newTopicList(h Host, c *cluster) *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List topics",
 		Long: `Lists topics. A table on a terminal hides the internal topics of Kafka, Connect, SQL, the schema
-registry and the Iceberg catalog. A pipe, JSON and YAML also get those of the services, as in Kafka.`,
+registry and the Iceberg catalog. A pipe, JSON and YAML also get those of the services, as in Kafka.
+If a topic is a mirror of a standby, or read-only after a switch-over, a last column shows that.`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted && internal {
@@ -66,6 +70,7 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 		return err
 	}
 	l.markInternal(ctx, client, topics)
+	states := standbyStates(ctx, client)
 	items := []topicListed{}
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {
@@ -83,6 +88,7 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 			Replicas:   t.Partitions.NumReplicas(),
 			ID:         model.UUID(t.ID).String(),
 			Internal:   human.Bool(isInternal),
+			State: string(states[t.Topic].State),
 		})
 	}
 	if err := l.form.Print(l.host.Out, items); err != nil {
@@ -90,6 +96,13 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 	}
 	l.printHidden(len(topics)-len(items), "--internal")
 	return nil
+}
+
+// standbyStates returns those of some topics, or of all, that reject records because of a standby.
+func standbyStates(ctx context.Context, client *kgo.Client, topics ...string) map[string]mirror.Topic {
+	states, _ := admin.StandbyStates(ctx, admin.AnyBroker(client), topics...) // the rest of the output is still useful
+	maps.DeleteFunc(states.Topics, func(_ string, t mirror.Topic) bool { return !t.State.RejectsWrites() })
+	return states.Topics
 }
 
 // isForPeople is false for the output that scripts read, which never changes.

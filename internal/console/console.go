@@ -6,6 +6,7 @@
 package console
 
 import (
+	"ottla.dev/ottla/internal/console/standbys"
 	"ottla.dev/ottla/internal/console/backups"
 	"ottla.dev/ottla/internal/console/brokers"
 	"ottla.dev/ottla/internal/console/connectors"
@@ -38,6 +39,7 @@ func sections() []web.Section {
 		flow.Section(),
 		brokers.Section(),
 		backups.Section(),
+		standbys.Section(),
 		security.Section(),
 	}
 }

@@ -30,7 +30,8 @@ func (c *Client) Diagnose(ctx context.Context, s *Cluster, interval time.Duratio
 		return append(found, disks...), fmt.Errorf("describing log directories: %w", err)
 	}
 	corrupt, err := c.checkCorruption(ctx, s)
-	ofServices := s.withoutReported(slices.Concat(c.checkSchemaTopics(ctx, s), c.checkStateTopics(ctx, s)))
+	own := s.withoutCopiedServices(c.standbyStates(ctx))
+	ofServices := s.withoutReported(slices.Concat(c.checkSchemaTopics(ctx, own), c.checkStateTopics(ctx, own)))
 	found = slices.Concat(found, disks, corrupt, ofServices)
 	if err != nil {
 		return found, err
@@ -260,7 +261,7 @@ func (c *Client) groupProblems(
 		}
 		return c.measurePace(ctx, was, now, interval).problems(now)
 	}
-	if why == "" {
+	if why == "" || c.copiedBy(ctx, now) != "" {
 		return nil
 	}
 	fix := fixExplain(now.Group)

@@ -53,6 +53,9 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 			}
 		}
 	}
+	if standby := c.copiedBy(ctx, second); standby != "" {
+		return []Finding{explainCopiedGroup(standby)}, nil
+	}
 	if second.Type == shareGroup {
 		return c.explainShare(ctx, first, second), nil
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -79,6 +80,9 @@ func (c *Client) explainPartition(ctx context.Context, d kadm.PartitionDetail, n
 	end := LookupOffset(listed.Ends, d.Topic, d.Partition)
 	if stable == nil || end == nil {
 		return nil, fmt.Errorf("cannot list the offsets of %s", name)
+	}
+	if t := c.standbyStates(ctx, d.Topic).Topics[d.Topic]; t.State == mirror.Mirroring && *stable < *end {
+		return []Finding{explainCopiedTransaction(name, *stable, t.Standby)}, nil
 	}
 	scope := make(kadm.TopicsSet)
 	scope.Add(d.Topic, d.Partition)

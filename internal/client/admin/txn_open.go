@@ -33,9 +33,10 @@ func (o *OpenTransaction) compare(b *OpenTransaction) int {
 
 // openTxns queries the partition leaders for open transactions, and the coordinators for the state
 // of each. A transaction may complete between the two queries, so it is reported as hanging only if
-// a second query of the leader still shows it as open.
+// a second query of the leader still shows it as open. Those in mirror topics are left out.
 func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTransaction, error) {
 	open, failed := openProducers(ctx, c.adm, scope)
+	open = c.withoutCopied(ctx, open)
 	if len(open) == 0 {
 		return nil, failed
 	}

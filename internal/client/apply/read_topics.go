@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
@@ -51,6 +52,9 @@ func (r *reader) readTopics(ctx context.Context) error {
 	if err := r.findInternal(ctx, visible); err != nil {
 		return err
 	}
+	if err := r.readMirrors(ctx, visible); err != nil {
+		return err
+	}
 	var described []string
 	for name, topic := range visible {
 		_, wanted := r.want.Topics[name]
@@ -76,6 +80,30 @@ func (r *reader) readTopics(ctx context.Context) error {
 			Config:            overrides(manifest.Key{Kind: manifest.Topics, Name: name}, entries),
 		}
 	})
+}
+
+// readMirrors finds the topics that a standby copies, and the wanted ones that it would.
+func (r *reader) readMirrors(ctx context.Context, visible topicMetadata) error {
+	states, err := admin.StandbyStates(ctx, r.via(r.broker))
+	if err != nil {
+		return err
+	}
+	r.have.Mirrors = map[string]string{}
+	for name, t := range states.Topics {
+		if t.State == mirror.Mirroring {
+			r.have.Mirrors[name] = t.Standby
+		}
+	}
+	missing := slices.DeleteFunc(names(r.want.Topics), func(name string) bool {
+		_, exists := visible[name]
+		return exists
+	})
+	if len(r.have.Mirrors) == 0 || len(missing) == 0 {
+		return nil
+	}
+	states, err = admin.StandbyStates(ctx, r.via(r.broker), missing...)
+	r.have.Awaited = states.Awaited
+	return err
 }
 
 // probeName is a part of a name that no topic has.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -55,7 +56,7 @@ func list(r *web.Request) (*ui.Page, error) {
 			Label:   "topics",
 			URL:     r.URL,
 			Rows:    rows,
-			Columns: columns(&newest),
+			Columns: columns(&newest, inventory.StandbyStates(r)),
 			Prepare: func(shown []row) { newest = newestRecords(r, shown) },
 			Key:     func(t row) string { return t.Name },
 			Text:    func(t row) string { return t.Name },
@@ -96,13 +97,17 @@ func newestRecords(r *web.Request, shown []row) map[string][]inventory.Offset {
 	return newest
 }
 
-func columns(newest *map[string][]inventory.Offset) []ui.Column[row] {
+func columns(newest *map[string][]inventory.Offset, states map[string]mirror.Topic) []ui.Column[row] {
 	return []ui.Column[row]{
 		{
 			Title:   "Topic",
 			Compare: ui.By(func(t row) string { return t.Name }),
 			Cell: func(t row) ui.Node {
-				return []ui.Node{ui.TopicLink(t.Name), ui.If(t.Internal, " ", ui.Badge(ui.Neutral, "Internal"))}
+				return []ui.Node{
+ui.TopicLink(t.Name),
+ui.If(t.Internal, " ", ui.Badge(ui.Neutral, "Internal")),
+ui.If(states[t.Name].State.RejectsWrites(), " ", inventory.StandbyBadge(states[t.Name])),
+}
 			},
 		},
 		{

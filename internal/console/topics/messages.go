@@ -141,6 +141,9 @@ func (q *query) empty() ui.Node {
 			Href:  q.path(),
 		})
 	}
+	if why := q.whyReadOnly(); why != "" {
+		return ui.Empty("send", "No records", ui.E("p", why+"."))
+	}
 	return ui.Empty("send",
 		"No records",
 		ui.E("p", "Produce one here, or from the command line:"),

@@ -83,7 +83,7 @@ func (d *detail) resend() ui.Node {
 		Label:    "Edit and send again",
 		Icon:     "edit",
 		Small:    d.panel,
-		Disabled: d.denied(kmsg.ACLOperationWrite),
+		Disabled: d.cannotChangeRecords(kmsg.ACLOperationWrite),
 		Href:     d.path("produce") + "?copy=" + itoa(d.record.Partition) + "/" + itoa(d.record.Offset),
 	}
 }

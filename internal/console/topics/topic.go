@@ -1,6 +1,8 @@
 package topics
 
 import (
+	"net/http"
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -43,6 +45,22 @@ func (t *topic) path(segments ...any) string {
 
 func (t *topic) denied(op kmsg.ACLOperation) string { return t.r.DeniedOnTopic(t.Name, op) }
 
+// whyReadOnly returns why a standby keeps the topic's records as they are, or "".
+func (t *topic) whyReadOnly() string { return inventory.WhyReadOnly(inventory.StandbyStates(t.r)[t.Name]) }
+
+// cannotChangeRecords is denied for an operation that adds or deletes records.
+func (t *topic) cannotChangeRecords(op kmsg.ACLOperation) string { return cmp.Or(t.whyReadOnly(), t.denied(op)) }
+
+// writable is with for a form or a plan that adds or deletes records.
+func writable[T any](handle func(*topic) (T, error)) func(*web.Request) (T, error) {
+	return with(func(t *topic) (none T, _ error) {
+		if why := t.whyReadOnly(); why != "" {
+			return none, web.Errorf(http.StatusConflict, "%s.", why)
+		}
+		return handle(t)
+	})
+}
+
 // offsets lists one offset of each partition.
 func (t *topic) offsets(timestamp int64) []inventory.Offset {
 	return inventory.ListOffsets(t.r.Ctx, t.r.Kafka, []*inventory.Topic{t.Topic}, timestamp)[t.Name]
@@ -61,19 +79,23 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 		Crumbs:  crumbs(),
 		Refresh: refresh,
 		Body:    body,
-		Badges:  []ui.Node{ui.Badge(t.Health()), ui.If(internal, ui.Badge(ui.Neutral, "Internal"))},
+		Badges:  []ui.Node{
+			ui.Badge(t.Health()),
+			ui.If(internal, ui.Badge(ui.Neutral, "Internal")),
+			inventory.StandbyBadge(inventory.StandbyStates(t.r)[t.Name]),
+		},
 		Actions: []ui.Node{
 			ui.Button{
 				Label:    "Produce",
 				Icon:     "send",
 				Href:     t.path("produce"),
 				Primary:  true,
-				Disabled: t.denied(kmsg.ACLOperationWrite),
+				Disabled: t.cannotChangeRecords(kmsg.ACLOperationWrite),
 			},
 			ui.Button{
 				Label:    "Delete records",
 				Href:     t.path("delete-records"),
-				Disabled: t.denied(kmsg.ACLOperationDelete),
+				Disabled: t.cannotChangeRecords(kmsg.ACLOperationDelete),
 			},
 			ui.Button{
 				Label:    "Delete",

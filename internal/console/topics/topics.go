@@ -48,8 +48,8 @@ func Section() web.Section {
 				Plan: with((*topic).planAddPartitions),
 			})
 			m.Change(one+"/delete-records", web.Change{
-				Form: with((*topic).deleteRecordsForm),
-				Plan: with((*topic).planDeleteRecords),
+				Form: writable((*topic).deleteRecordsForm),
+				Plan: writable((*topic).planDeleteRecords),
 			})
 			m.Change(one+"/delete", web.Change{Plan: with((*topic).planDelete)})
 
@@ -60,7 +60,9 @@ func Section() web.Section {
 			m.Stream("GET "+one+"/search", withQuery((*query).search))
 			m.Stream("GET "+one+"/live", withQuery((*query).live))
 			m.Download("GET "+one+"/export", export)
-			m.Change(one+"/produce", web.Change{Form: with((*topic).produceForm), Plan: with((*topic).planProduce)})
+			m.Change(one+"/produce", web.Change{
+Form: writable((*topic).produceForm), Plan: writable((*topic).planProduce),
+})
 		},
 	}
 }

@@ -77,7 +77,7 @@ func brand() ui.Node {
 func (r *Request) navigation() ui.Node {
 	list := ui.E("ul")
 	for i := range r.server.sections {
-		if s := &r.server.sections[i]; s.Name != "" {
+		if s := &r.server.sections[i]; s.isListed(r) {
 			current := r.section != nil && r.section.Path == s.Path
 			list.Add(ui.E("li", ui.Link(s.Path, ui.If(current, ui.A("aria-current", "page")), ui.Icon(s.Icon), s.Name)))
 		}
@@ -150,7 +150,7 @@ func (s *Server) search(r *Request) (ui.Node, error) {
 	var pages []ui.Ref
 	groups := make([]chan ui.Node, len(s.sections))
 	for i, section := range s.sections {
-		if section.Name != "" {
+		if section.isListed(r) {
 			pages = append(pages, ui.Ref{Label: section.Name, Href: section.Path})
 		}
 		groups[i] = make(chan ui.Node, 1)

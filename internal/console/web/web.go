@@ -60,6 +60,8 @@ type Section struct {
 	Name, Path string // no entry if Name is empty
 	Icon       string // see ui.Icon
 	Routes     func(*Mux)
+	// Listed, if not nil, reports whether the navigation and the search have the entry. It must not wait for long.
+	Listed func(*Request) bool
 	// Names, if not nil, returns the objects of the section for the search over all names.
 	Names func(*Request) ([]ui.Ref, error)
 	// Style and Script are served with those of the frame. Script is a module, and may import ./console.js.
@@ -67,6 +69,8 @@ type Section struct {
 	// Modules are further scripts that Script imports, by their file names, which no other section may use.
 	Modules map[string]string
 }
+
+func (s *Section) isListed(r *Request) bool { return s.Name != "" && (s.Listed == nil || s.Listed(r)) }
 
 // Server is the console's http.Handler.
 type Server struct {

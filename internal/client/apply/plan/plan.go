@@ -31,6 +31,10 @@ type State struct {
 	MayHideTopics bool
 	// Internal says what each internal topic holds. They are neither changed nor deleted.
 	Internal map[string]string
+	// Mirrors has the standby of each mirror topic, which is neither changed nor deleted either.
+	Mirrors map[string]string
+	// Awaited has the standby that selects the name of a wanted topic that is missing.
+	Awaited map[string]string
 	// Passwords has the results of comparing the wanted passwords. A missing one was not compared.
 	Passwords map[Credential]bool
 	// Numbers has the version in the registry of each wanted schema that is registered.

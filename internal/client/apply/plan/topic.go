@@ -50,6 +50,9 @@ func (p *planner) checkCollisions() {
 func (p *planner) createTopic(name string) {
 	want := p.want.Topics[name]
 	c := newChange(manifest.Topics, name, Create, createTopics)
+	if standby := p.have.Awaited[name]; standby != "" {
+		p.note(c.Key, "once it exists here, the standby %s cannot copy a topic with this name", standby)
+	}
 	if want.Partitions > 0 {
 		c.detail("partitions", nil, number(want.Partitions))
 	}
@@ -72,7 +75,8 @@ func (p *planner) updateTopic(name string) {
 			want.ReplicationFactor,
 		)
 	}
-	if want.Partitions > 0 && want.Partitions < have.Partitions {
+	standby, isMirror := p.have.Mirrors[name]
+	if want.Partitions > 0 && want.Partitions < have.Partitions && !isMirror {
 		p.problem(c.Key, "it has %d partitions, and cannot be reduced to %d", have.Partitions, want.Partitions)
 	}
 	if want.Partitions > have.Partitions {
@@ -81,6 +85,11 @@ func (p *planner) updateTopic(name string) {
 	}
 	p.compareConfig(c, want.Config, have.Config)
 	if len(c.Details) == 0 {
+		return
+	}
+	if isMirror {
+		p.note(c.Key, "%s differs, but is not changed: the topic is a mirror, and follows the source of the standby %s",
+			c.Details[0].Property, standby)
 		return
 	}
 	if holds, internal := p.have.Internal[name]; internal {
@@ -109,6 +118,10 @@ func looksInternal(name string) bool {
 func (p *planner) pruneTopic(name string) {
 	c := newChange(manifest.Topics, name, Delete, deleteTopics)
 	if _, internal := p.have.Internal[name]; internal {
+		return
+	}
+	if standby, isMirror := p.have.Mirrors[name]; isMirror {
+		p.note(c.Key, "it is not pruned, because it is a mirror of the standby %s", standby)
 		return
 	}
 	if looksInternal(name) {
