@@ -1,0 +1,137 @@
+package sites_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/test/consoletest"
+	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
+)
+
+const isMirror = "is a mirror of the standby " + name
+
+// startSites returns a source that has done its work on ten lines, and a standby with a checkpoint after that.
+func startSites(t *testing.T, ofStandby ...string) (source, standby *site) {
+	shared := t.TempDir()
+	warehouse := "ottla.iceberg.warehouse=file://" + filepath.Join(shared, "warehouse")
+	must(t, os.Mkdir(filepath.Join(shared, "warehouse"), 0o755))
+	source = startSite(t, shared, warehouse)
+	source.appendLines(1, 10)
+	_, err := source.register("first-value", "a")
+	must(t, err)
+	source.startWork()
+	source.awaitLines(10)
+
+	standby = startSite(t, shared, append(ofStandby, warehouse)...)
+	standby.run("standby", "create", name, "--source", source.Addr, "--execute")
+	standby.awaitCheckpoint()
+	return source, standby
+}
+
+func TestServicesContinueAfterAFailover(t *testing.T) {
+	suite.Slow(t)
+	source, standby := startSites(t)
+	standby.awaitParts(condition.Paused, isMirror, slices.Concat(services(), work())...)
+	checkPausedServices(t, source, standby)
+	checkCommands(t, standby)
+	checkConsole(t, standby)
+
+	standby.awaitCheckpoint()
+	standby.Pause()
+	lostID, err := source.register("lost-value", "c")
+	must(t, err)
+	source.appendLines(11, 20)
+	source.awaitLines(20)
+	source.Kill()
+	standby.Resume()
+	standby.appendLines(21, 30)
+	standby.run("standby", "failover", name, "--execute")
+
+	if id, err := standby.register("first-value", "a"); err != nil || id != 1 {
+		t.Errorf("the first schema has the ID %d, %v", id, err)
+	}
+	if id, err := standby.register("new-value", "d"); err != nil || id <= lostID {
+		t.Errorf("a new schema has the ID %d, %v; the source has assigned %d", id, err, lostID)
+	}
+	// The warehouse knows of commits that the standby lacks.
+	const marker = "_catalog/checkpoint.json"
+	standby.awaitParts(condition.Failed, marker, "service "+condition.CatalogService)
+	must(t, os.Remove(standby.path("warehouse/"+marker)))
+	standby.awaitLines(30)
+	standby.awaitParts(condition.Working, "", slices.Concat(services(), []string{"connector in", "view totals"})...)
+}
+
+func checkPausedServices(t *testing.T, source, standby *site) {
+	id, err := source.register("second-value", "b")
+	must(t, err)
+	standby.Await(t, "the second schema", func() error {
+		return standby.rest(standby.at.Registry).Try("GET", fmt.Sprint("/schemas/ids/", id), nil, nil)
+	})
+	_, err = standby.register("second-value", "b")
+	must(t, err)
+	_, err = standby.register("third-value", "c")
+	mentions(t, err, "42205", isMirror)
+
+	_, err = standby.try("connect", "list")
+	mentions(t, err, isMirror)
+	_, err = standby.try("sql", "DROP MATERIALIZED VIEW totals")
+	mentions(t, err, isMirror)
+	mentions(t, standby.run("sql", "-o", "csv", "SELECT sum(total) FROM totals"), "55")
+	for group := range strings.Lines(standby.run("group", "list")) {
+		mentions(t, group, "Empty")
+	}
+}
+
+func checkCommands(t *testing.T, standby *site) {
+	mentions(t, standby.run("topic", "list"), "mirroring")
+	mentions(t, standby.run("topic", "describe", "lines"), "standby\tlines\tmirroring")
+	report, _ := standby.try("doctor") // the machine may have problems
+	lacks(t, report, "no members", "Connect:", "truncated")
+
+	file := filepath.Join(t.TempDir(), "topics.yaml")
+	must(t, os.WriteFile(file, []byte("topics:\n  lines: {partitions: 7}\n"), 0o644))
+	mentions(t, testbed.Run(t, standby.command("apply", file, "--execute")), "the topic is a mirror")
+}
+
+func checkConsole(t *testing.T, standby *site) {
+	b := consoletest.New(t, []string{standby.Addr}, web.Config{})
+	b.Await("/topics", "Standbys", "lines Mirror")
+	b.Await("/standbys", name, "Checkpoint", "lines", "connect-out", "standby failover "+name)
+	b.Await("/topics/lines/produce", "The topic is a mirror").Lacks("Value format")
+}
+
+func TestServicesFollowASwitchOverAndBack(t *testing.T) {
+	suite.Slow(t)
+	source, standby := startSites(t, "ottla.connect.enable=false")
+	worker := testbed.Start(t, standby.command("connect", "worker", "--set", "listeners=http://"+standby.at.Connect,
+		"--set", "ottla.connect.allowed.paths="+standby.shared))
+	worker.Await(t, "a paused worker", func() error {
+		var health struct{ Status string }
+		err := standby.rest(standby.at.Connect).Try("GET", "/health", nil, &health)
+		if health.Status != "paused" {
+			return fmt.Errorf("its health is %q, %v", health.Status, err)
+		}
+		return nil
+	})
+
+	for round, from := range []*site{source, standby} {
+		to := []*site{standby, source}[round]
+		last := 20 + 10*round
+		to.run("standby", "promote", name, "--execute")
+		from.awaitParts(condition.Paused, isMirror, append(work(), "service registry", "service sql")...)
+		to.appendLines(last-9, last)
+		to.awaitLines(last)
+		_, err := to.register(fmt.Sprint("subject", round), fmt.Sprint("field", round))
+		must(t, err)
+		to.awaitParts(condition.Working, "", append(work(), "service registry", "service sql")...)
+		from.awaitCheckpoint()
+	}
+	lacks(t, source.Output()+standby.Output()+worker.Output(), "lost records", "was truncated or deleted")
+}
