@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/sharegroup"
@@ -303,7 +304,8 @@ func positionsOf(img *image.Image, g *group.Summary) map[model.TopicPartition]in
 	positions := make(map[model.TopicPartition]int64, len(committed))
 	for _, name := range slices.Compact(topics) {
 		t, ok := img.Topic(name)
-		if !ok {
+		// The consumers of a group whose offsets a standby copies are in the source, which reports their lag.
+		if !ok || g.Members == 0 && mirror.OfTopic(img, t.ID).State == mirror.Mirroring {
 			continue
 		}
 		for index := range int32(t.NumPartitions()) {

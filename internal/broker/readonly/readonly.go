@@ -56,23 +56,10 @@ func (s Service) Register(table *operation.Table) {
 func (s Service) states(
 	_ context.Context, caller operation.Caller, req standbyop.StatesRequest,
 ) (standbyop.StatesResponse, error) {
-	img := s.Broker.Image()
-	resp := standbyop.StatesResponse{Topics: map[string]mirror.Topic{}}
-	add := func(t *image.Topic) {
-		if m := mirror.OfTopic(img, t.ID); m.State != "" && caller.MaySee(acl.Describe, acl.Topic, t.Name) {
-			resp.Topics[t.Name] = m
-		}
-	}
-	for _, name := range req.Topics {
-		if t, exists := img.Topic(name); exists {
-			add(t)
-		}
-	}
-	if len(req.Topics) == 0 {
-		for t := range img.Topics() {
-			add(t)
-		}
-	}
+	resp := standbyop.StatesIn(s.Broker.Image(), req.Topics)
+	isHidden := func(topic string) bool { return !caller.MaySee(acl.Describe, acl.Topic, topic) }
+	maps.DeleteFunc(resp.Topics, func(topic string, _ mirror.Topic) bool { return isHidden(topic) })
+	maps.DeleteFunc(resp.Awaited, func(topic, _ string) bool { return isHidden(topic) })
 	return resp, nil
 }
 
