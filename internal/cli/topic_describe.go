@@ -27,7 +27,7 @@ type topicState struct {
 	Durability string           `json:"durability"`
 	Tier       []tierRow        `json:"tier,omitempty" show:"rows=tier,uncounted"`
 	Backup     []lastPointRow   `json:"backup,omitempty" show:"rows=backup,uncounted"`
-	Standby []standbyRow `json:"standby,omitempty" show:"rows=standby,uncounted"`
+	Standby    []standbyRow     `json:"standby,omitempty" show:"rows=standby,uncounted"`
 }
 
 // standbyRow is the state of a topic that rejects records because of a standby.

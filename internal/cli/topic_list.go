@@ -1,20 +1,20 @@
 package cli
 
 import (
-	"maps"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -25,7 +25,7 @@ type topicListed struct {
 	Replicas   int        `json:"replicas"` // the replication factor
 	ID         string     `json:"topic_id" show:"wide"`
 	Internal   human.Bool `json:"internal" show:"wide"`
-	State string `json:"state,omitempty" show:"if-set"` // see standbyStates
+	State      string     `json:"state,omitempty" show:"if-set"` // see standbyStates
 }
 
 func newTopicList(h Host, c *cluster) *cobra.Command {
@@ -88,7 +88,7 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 			Replicas:   t.Partitions.NumReplicas(),
 			ID:         model.UUID(t.ID).String(),
 			Internal:   human.Bool(isInternal),
-			State: string(states[t.Topic].State),
+			State:      string(states[t.Topic].State),
 		})
 	}
 	if err := l.form.Print(l.host.Out, items); err != nil {

@@ -6,7 +6,6 @@
 package console
 
 import (
-	"ottla.dev/ottla/internal/console/standbys"
 	"ottla.dev/ottla/internal/console/backups"
 	"ottla.dev/ottla/internal/console/brokers"
 	"ottla.dev/ottla/internal/console/connectors"
@@ -16,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/query"
 	"ottla.dev/ottla/internal/console/schemas"
 	"ottla.dev/ottla/internal/console/security"
+	"ottla.dev/ottla/internal/console/standbys"
 	"ottla.dev/ottla/internal/console/tables"
 	"ottla.dev/ottla/internal/console/topics"
 	"ottla.dev/ottla/internal/console/transactions"

@@ -135,7 +135,7 @@ func Open(ctx context.Context, cfg Config) (*Registry, error) {
 	}
 	s.readOnly = cfg.ReadOnly
 	r := &Registry{
-		failed: make(chan error, 1),
+		failed:   make(chan error, 1),
 		settings: s,
 		options:  cfg.ClientOptions,
 		waiting:  cfg.Waiting,

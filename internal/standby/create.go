@@ -121,6 +121,8 @@ func (c *creation) check(ctx context.Context) error {
 		return fmt.Errorf("the filter of topics: %w", err)
 	}
 	c.checkFilter(selected)
+	atSource := func(topic string) bool { return len(source.topics[topic].leaders) > 0 }
+	c.plan.Warnings = append(c.plan.Warnings, splitServices(sourceNames(selected), atSource)...)
 	if err := c.planTopics(ctx, selected, all); err != nil {
 		return err
 	}

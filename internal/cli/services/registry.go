@@ -1,19 +1,19 @@
 package services
 
 import (
-	"strings"
 	"cmp"
 	"context"
 	"log/slog"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/registry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )

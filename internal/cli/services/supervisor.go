@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -37,18 +37,18 @@ type supervisor struct {
 
 	running context.Context
 	stop    context.CancelFunc
-	begin   sync.Once     // starts run, unless Close is first
+	begin   sync.Once // starts run, unless Close is first
 	done    chan struct{}
 	// failed is nil in a node. In a process of its own, it receives the first failure, which ends the supervisor.
 	failed chan error
 
 	mu      sync.Mutex
 	tried   chan struct{} // closed after the first attempt of the start or of a term, or after startWait
-	current backend      // nil while there is none
-	handler http.Handler // that of current
-	cause   string       // why there is none
-	attempt time.Time    // when the running attempt began; zero if cause is newer
-	down    time.Time    // when the last outage began; zero while the supervisor is idle
+	current backend       // nil while there is none
+	handler http.Handler  // that of current
+	cause   string        // why there is none
+	attempt time.Time     // when the running attempt began; zero if cause is newer
+	down    time.Time     // when the last outage began; zero while the supervisor is idle
 }
 
 // attempt opens a backend. While it retries by itself, it may report the cause to waiting.

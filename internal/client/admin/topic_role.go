@@ -28,6 +28,7 @@ const (
 	SQLRepartitionTopic
 	TierTopic
 	IcebergTopic
+	CheckpointsTopic
 )
 
 // roleFacts are the texts of a role, as parts of sentences.
@@ -118,6 +119,11 @@ func (r TopicRole) facts() roleFacts {
 			loss:   "the catalog stops, and each table must be registered again",
 			resize: "the catalog no longer starts, because it needs exactly one partition",
 		},
+		CheckpointsTopic: {
+			holds:  "the checkpoints of the cluster's standbys",
+			loss:   "until the next checkpoint, a failover can tear transactions, and copied ACLs are no longer deleted",
+			resize: "the standbys store no checkpoint, because they need exactly one partition",
+		},
 	}[r]
 }
 
@@ -141,6 +147,8 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 		return TierTopic
 	case model.IcebergTopic:
 		return IcebergTopic
+	case model.StandbyTopic:
+		return CheckpointsTopic
 	case "_schemas":
 		return SchemasTopic
 	case "connect-configs":

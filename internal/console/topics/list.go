@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // row is a topic in the list. Its figures are -1 while they are unknown.
@@ -104,10 +104,10 @@ func columns(newest *map[string][]inventory.Offset, states map[string]mirror.Top
 			Compare: ui.By(func(t row) string { return t.Name }),
 			Cell: func(t row) ui.Node {
 				return []ui.Node{
-ui.TopicLink(t.Name),
-ui.If(t.Internal, " ", ui.Badge(ui.Neutral, "Internal")),
-ui.If(states[t.Name].State.RejectsWrites(), " ", inventory.StandbyBadge(states[t.Name])),
-}
+					ui.TopicLink(t.Name),
+					ui.If(t.Internal, " ", ui.Badge(ui.Neutral, "Internal")),
+					ui.If(states[t.Name].State.RejectsWrites(), " ", inventory.StandbyBadge(states[t.Name])),
+				}
 			},
 		},
 		{

@@ -1,9 +1,9 @@
 package topics
 
 import (
-	"net/http"
 	"cmp"
 	"errors"
+	"net/http"
 	"slices"
 	"strconv"
 	"sync"
@@ -46,10 +46,14 @@ func (t *topic) path(segments ...any) string {
 func (t *topic) denied(op kmsg.ACLOperation) string { return t.r.DeniedOnTopic(t.Name, op) }
 
 // whyReadOnly returns why a standby keeps the topic's records as they are, or "".
-func (t *topic) whyReadOnly() string { return inventory.WhyReadOnly(inventory.StandbyStates(t.r)[t.Name]) }
+func (t *topic) whyReadOnly() string {
+	return inventory.WhyReadOnly(inventory.StandbyStates(t.r)[t.Name])
+}
 
 // cannotChangeRecords is denied for an operation that adds or deletes records.
-func (t *topic) cannotChangeRecords(op kmsg.ACLOperation) string { return cmp.Or(t.whyReadOnly(), t.denied(op)) }
+func (t *topic) cannotChangeRecords(op kmsg.ACLOperation) string {
+	return cmp.Or(t.whyReadOnly(), t.denied(op))
+}
 
 // writable is with for a form or a plan that adds or deletes records.
 func writable[T any](handle func(*topic) (T, error)) func(*web.Request) (T, error) {
@@ -79,7 +83,7 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 		Crumbs:  crumbs(),
 		Refresh: refresh,
 		Body:    body,
-		Badges:  []ui.Node{
+		Badges: []ui.Node{
 			ui.Badge(t.Health()),
 			ui.If(internal, ui.Badge(ui.Neutral, "Internal")),
 			inventory.StandbyBadge(inventory.StandbyStates(t.r)[t.Name]),

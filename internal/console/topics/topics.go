@@ -61,8 +61,8 @@ func Section() web.Section {
 			m.Stream("GET "+one+"/live", withQuery((*query).live))
 			m.Download("GET "+one+"/export", export)
 			m.Change(one+"/produce", web.Change{
-Form: writable((*topic).produceForm), Plan: writable((*topic).planProduce),
-})
+				Form: writable((*topic).produceForm), Plan: writable((*topic).planProduce),
+			})
 		},
 	}
 }

@@ -228,7 +228,7 @@ func iconPath(name string) string {
 		"flow":         "M1.5 6h4v4h-4zM10.5 2h4v4h-4zM10.5 10h4v4h-4zM5.5 8H8M10.5 4H8v8h2.5",
 		"brokers":      "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.75h.5M4.5 11.25h.5",
 		"tables":       "M2 2.5h12v11H2zM2 6h12M2 9.75h12M6.5 6v7.5",
-		"standbys": "M1.5 2.5h8v7h-8zM6.5 12v1.5h8v-7H12",
+		"standbys":     "M1.5 2.5h8v7h-8zM6.5 12v1.5h8v-7H12",
 		"backups":      "M1.5 2.5h13v3h-13zM2.5 5.5v8h11v-8M6.5 8.5h3",
 		"security":     "M8 1.5l5.5 2v4c0 3.5-2.5 6-5.5 7c-3-1-5.5-3.5-5.5-7v-4z",
 		"search":       "M7 2.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 0 0 0-9zM10.5 10.5l3.5 3.5",

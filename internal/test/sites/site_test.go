@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
-	"ottla.dev/ottla/internal/client/standbyctl"
 )
 
 // name is that of the standby in all tests.
@@ -78,7 +78,9 @@ func (s *site) run(args ...string) string {
 	return out
 }
 
-func (s *site) rest(address string) testbed.REST { return testbed.REST{TB: s.t, URL: "http://" + address} }
+func (s *site) rest(address string) testbed.REST {
+	return testbed.REST{TB: s.t, URL: "http://" + address}
+}
 
 // register returns the ID of a schema with one field.
 func (s *site) register(subject, field string) (id int, _ error) {

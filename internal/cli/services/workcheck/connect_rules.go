@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/store"
 )
