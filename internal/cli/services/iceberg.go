@@ -91,7 +91,9 @@ func serveCatalog(ctx context.Context, props properties, access worker.Access, l
 		cfg.URI = catalogURI(address, s.http.URLs()[0], props)
 	}
 	l.embedded = true // a worker in its own process does not wait for the warehouse either
-	err = s.open(ctx, l, l.pauser(props, model.IcebergTopic), func(ctx context.Context, _ func(error)) (backend, error) {
+	pauses := l.pauser(props, model.IcebergTopic)
+	pauses.checksItself = true
+	err = s.open(ctx, l, pauses, func(ctx context.Context, _ func(error)) (backend, error) {
 		return openCatalog(ctx, cfg, access, l)
 	})
 	if err != nil {
@@ -133,9 +135,6 @@ func (c supervisedCatalog) use(ctx context.Context) (*catalog.Catalog, error) {
 	now, err := c.supervisor.use(ctx)
 	if errors.Is(err, catalog.ErrNoCatalog) {
 		return nil, err
-	}
-	if err == nil {
-		err = now.backend.(*term).pause.Err()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", iceberg.ErrUnavailable, err)

@@ -18,6 +18,9 @@ import (
 // pausedPrefix starts the message of a paused service's responses.
 const pausedPrefix = "The service is paused: "
 
+// pausedHealth names no topic, because a probe needs no login.
+const pausedHealth = "Another cluster runs the service, until its topics are promoted here."
+
 // errSwitch ends a term. It is no failure: the next one starts at once.
 var errSwitch = errors.New("the service is restarting, because its topics have changed their state in a standby")
 
@@ -27,6 +30,9 @@ type pauser struct {
 	log   *slog.Logger
 	// openReader, unless it is nil, opens a backend that only reads the topics, and rejects changes with the cause.
 	openReader func(ctx context.Context, cause error) (backend, error)
+	// checksItself means that the backend finds a pause by itself before it acts, and so is opened in every term. It is
+	// for one that authenticates its callers, which must not depend on the cluster's state.
+	checksItself bool
 
 	last standbyop.Pause // of the latest term
 }
@@ -46,9 +52,14 @@ func (p *pauser) around(open attempt) attempt {
 func (p *pauser) startTerm(ctx context.Context, open attempt, waiting func(error)) (_ backend, err error) {
 	probe := p.watch.newProbe()
 	t := &term{probe: probe, failed: make(chan error, 1)}
-	if t.pause, err = probe.first(ctx, p.last.Err() != nil, waiting); err != nil {
+	if p.checksItself {
+		t.pause = probe.guess(ctx)
+	} else if t.pause, err = probe.first(ctx, waiting); err != nil {
 		probe.close()
 		return nil, err
+	}
+	if p.last.Err() != nil && t.pause.Err() == nil {
+		probe.awaitBrokers(ctx)
 	}
 	p.note(t.pause)
 
@@ -91,7 +102,7 @@ func (p *pauser) wantsReader(pause standbyop.Pause) bool {
 
 // open returns the backend of a term, or nil if it has none.
 func (p *pauser) open(ctx context.Context, pause standbyop.Pause, open attempt, waiting func(error)) (backend, error) {
-	if pause.Err() == nil {
+	if pause.Err() == nil || p.checksItself {
 		return open(ctx, waiting)
 	}
 	if p.wantsReader(pause) {
@@ -175,7 +186,7 @@ func (t *term) Handler() http.Handler {
 			rest.ServeHTTP(w, r)
 			return
 		}
-		reply{http.StatusOK, map[string]string{"status": "paused", "message": pausedPrefix + t.pause.Error()}}.write(w)
+		reply{http.StatusOK, map[string]string{"status": "paused", "message": pausedHealth}}.write(w)
 	})
 }
 

@@ -99,7 +99,7 @@ func (p *pauseProbe) read(ctx context.Context) (standbyop.Pause, error) {
 }
 
 // first returns the pause with which a term starts. waiting may be nil.
-func (p *pauseProbe) first(ctx context.Context, wasPaused bool, waiting func(error)) (now standbyop.Pause, _ error) {
+func (p *pauseProbe) first(ctx context.Context, waiting func(error)) (now standbyop.Pause, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, firstPauseTimeout)
 	defer cancel()
 	err := statetopic.Retry(ctx, func() (err error) {
@@ -112,10 +112,15 @@ func (p *pauseProbe) first(ctx context.Context, wasPaused bool, waiting func(err
 	if err != nil && ctx.Err() != nil {
 		return now, err
 	}
-	if wasPaused && now.Err() == nil {
-		p.awaitBrokers(ctx)
-	}
 	return now, nil
+}
+
+// guess is first without waiting for a cluster that does not respond.
+func (p *pauseProbe) guess(ctx context.Context) standbyop.Pause {
+	ctx, cancel := context.WithTimeout(ctx, pausePoll)
+	defer cancel()
+	now, _ := p.read(ctx) // awaitChange corrects it
+	return now
 }
 
 // awaitBrokers waits until the brokers that respond know that a pause has ended. One that does not may still serve the
@@ -170,7 +175,7 @@ func (p *pauseProbe) awaitChange(ctx context.Context, from standbyop.Pause) bool
 func (p *pauser) checkNotPaused(ctx context.Context) error {
 	probe := p.watch.newProbe()
 	defer probe.close()
-	now, err := probe.first(ctx, false, nil)
+	now, err := probe.first(ctx, nil)
 	if err != nil {
 		return err
 	}

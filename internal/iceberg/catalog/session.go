@@ -49,7 +49,7 @@ func openSession(
 			s.store.close()
 		}
 	}()
-	if err := checkNoRehearsal(ctx, cfg); err != nil {
+	if err := checkNotCopy(ctx, cfg); err != nil {
 		return nil, err
 	}
 	var known checkpoint
@@ -206,9 +206,9 @@ func (s *session) explainLoss(cause error) error {
 	if s.warehouse != nil {
 		file = s.warehouse.checkpointLocation()
 	}
-	return fmt.Errorf("it has lost records: %w. The tables' files are intact. To continue from what a restored "+
-		"topic has, delete %s. To start again with an empty catalog, delete the topic first, and afterwards register "+
-		"each table's newest metadata file", cause, file)
+	return fmt.Errorf("it has lost records: %w. The tables' files are intact. To continue from what the topic has "+
+		"after a restore or a failover, delete %s. To start again with an empty catalog, delete the topic first, and "+
+		"afterwards register each table's newest metadata file", cause, file)
 }
 
 // leave makes sure that the warehouse knows of every change that the session has seen. If cause shows that the

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/iceberg"
@@ -46,8 +47,8 @@ func clientOptions(cfg Config) []kgo.Opt {
 	})
 }
 
-// checkNoRehearsal keeps the rehearsal of a restore from the warehouse, which is that of the real cluster.
-func checkNoRehearsal(ctx context.Context, cfg Config) error {
+// checkNotCopy keeps the rehearsal of a restore and a standby from the warehouse, which another cluster writes.
+func checkNotCopy(ctx context.Context, cfg Config) error {
 	cl, err := kgo.NewClient(clientOptions(cfg)...)
 	if err != nil {
 		return err
@@ -59,7 +60,12 @@ func checkNoRehearsal(ctx context.Context, cfg Config) error {
 		if errors.Is(result, backupop.ErrRehearsal) {
 			return nil // it is final
 		}
-		return result
+		if result != nil {
+			return result
+		}
+		states, err := admin.StandbyStates(ctx, cl, topic)
+		result = states.Pause([]string{topic}).Err()
+		return err
 	})
 	return cmp.Or(err, result)
 }
