@@ -24,6 +24,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
@@ -208,7 +209,8 @@ func (c *Catalog) Check(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err != nil && (c.problem == nil || c.problem.Error() != err.Error()) {
+	isNews := err != nil && (c.problem == nil || c.problem.Error() != err.Error())
+	if isNews && !errors.As(err, new(standbyop.Pause)) {
 		c.cfg.Log.Error("the Iceberg catalog is unavailable", "error", err)
 	}
 	c.problem = err

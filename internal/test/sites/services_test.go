@@ -96,7 +96,7 @@ func checkCommands(t *testing.T, standby *site) {
 	lacks(t, report, "no members", "Connect:", "truncated")
 
 	file := filepath.Join(t.TempDir(), "topics.yaml")
-	must(t, os.WriteFile(file, []byte("topics:\n  lines: {partitions: 7}\n"), 0o644))
+	must(t, os.WriteFile(file, []byte("topics:\n  - {name: lines, partitions: 7}\n"), 0o644))
 	mentions(t, testbed.Run(t, standby.command("apply", file, "--execute")), "the topic is a mirror")
 }
 
@@ -133,5 +133,6 @@ func TestServicesFollowASwitchOverAndBack(t *testing.T) {
 		to.awaitParts(condition.Working, "", append(work(), "service registry", "service sql")...)
 		from.awaitCheckpoint()
 	}
-	lacks(t, source.Output()+standby.Output()+worker.Output(), "lost records", "was truncated or deleted")
+	_, asStandby, _ := strings.Cut(standby.Output(), isMirror) // until then, it has another cluster's warehouse
+	lacks(t, source.Output()+asStandby+worker.Output(), "lost records", "was truncated or deleted")
 }
