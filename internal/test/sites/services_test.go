@@ -49,6 +49,7 @@ func TestServicesContinueAfterAFailover(t *testing.T) {
 	must(t, err)
 	source.appendLines(11, 20)
 	source.awaitLines(20)
+	source.rest(source.at.Iceberg).Do("GET", "/health", nil, nil) // records the last commit in the warehouse
 	source.Kill()
 	standby.Resume()
 	standby.appendLines(21, 30)
