@@ -45,7 +45,8 @@ func TestServicesArePausedWhileOneOfTheirTopicsIsReadOnly(t *testing.T) {
 	n.execute("CREATE TABLE t (id INT)")
 	noError(t, n.rest(e, "connect").Try("GET", "/connectors", nil, nil))
 	setReadOnly := func(readOnly bool) {
-		req := standbyop.ReadOnlyRequest{Topics: []string{"_schemas", "connect-offsets", "_ottla_sql"}, ReadOnly: readOnly}
+		topics := []string{"_schemas", "connect-offsets", "_ottla_sql"}
+		req := standbyop.ReadOnlyRequest{Topics: topics, ReadOnly: readOnly}
 		_, err := operation.Call[struct{}](t.Context(), n.kafka, standbyop.SetReadOnly, req)
 		noError(t, err)
 	}

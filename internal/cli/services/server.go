@@ -100,7 +100,9 @@ func (k kind) start(
 	url := listeners.URLs()[0]
 	pauses := l.pauser(props.under(k.clientPrefix), topics...)
 	if openReader != nil {
-		pauses.openReader = func(ctx context.Context, cause error) (backend, error) { return openReader(ctx, own, cause) }
+		pauses.openReader = func(ctx context.Context, cause error) (backend, error) {
+			return openReader(ctx, own, cause)
+		}
 	}
 	err = s.open(ctx, l, pauses, func(ctx context.Context, waiting func(error)) (backend, error) {
 		return open(ctx, url, own, waiting)

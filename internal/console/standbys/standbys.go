@@ -144,7 +144,7 @@ func topicTable(r *web.Request, s standbyop.Status) ui.Node {
 				Cell:    func(t row) ui.Node { return ui.TopicLink(t.Name) },
 			},
 			{Title: "State", Cell: func(t row) ui.Node { return string(t.State) }},
-			{Title: "Partitions", Number: true, Wide: true, Cell: func(t row) ui.Node { return ui.Int(t.PartitionCount) }},
+			{Title: "Partitions", Number: true, Cell: func(t row) ui.Node { return ui.Int(t.PartitionCount) }},
 			{Title: "Lag", Number: true, Compare: ui.By(lagOrder), Cell: topicLag},
 			{Title: "Problem", Cell: func(t row) ui.Node { return ui.Prose(topicProblem(t)) }},
 		},

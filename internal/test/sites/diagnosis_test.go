@@ -78,7 +78,8 @@ func TestCopiedGroupsAndTransactionsAreNoFaults(t *testing.T) {
 func TestThePlanWarnsOfAPartOfAService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := startPair(t)
-		for _, topic := range []string{"connect-configs", "connect-offsets", "connect-status", "order-status", "order-offsets"} {
+		topics := []string{"connect-configs", "connect-offsets", "connect-status", "order-status", "order-offsets"}
+		for _, topic := range topics {
 			p.A.CreateTopic(topic, 1, nil)
 		}
 		def := p.B.Standby(name, p.A)

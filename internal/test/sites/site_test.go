@@ -86,7 +86,8 @@ func (s *site) rest(address string) testbed.REST {
 func (s *site) register(subject, field string) (id int, _ error) {
 	schema := fmt.Sprintf(`{"type":"record","name":"R","fields":[{"name":%q,"type":"int"}]}`, field)
 	var resp struct{ ID int }
-	err := s.rest(s.at.Registry).Try("POST", "/subjects/"+subject+"/versions", map[string]string{"schema": schema}, &resp)
+	body := map[string]string{"schema": schema}
+	err := s.rest(s.at.Registry).Try("POST", "/subjects/"+subject+"/versions", body, &resp)
 	return resp.ID, err
 }
 
@@ -136,7 +137,8 @@ func (s *site) startWork() {
 	s.t.Helper()
 	connect := s.rest(s.at.Connect)
 	connect.Put("in", map[string]string{
-		"connector.class": "FileStreamSource", "file": s.path("in"), "topic": "lines", "value.converter": "StringConverter",
+		"connector.class": "FileStreamSource", "file": s.path("in"), "topic": "lines",
+		"value.converter": "StringConverter",
 	})
 	connect.Put("out", map[string]string{
 		"connector.class": "FileStreamSink", "file": s.path("out"), "topics": "lines",
@@ -196,7 +198,8 @@ func (s *site) awaitLines(last int) {
 				return fmt.Errorf("the sink's file lacks line %d", n)
 			}
 		}
-		if view, want := query("SELECT k, lines, total FROM totals ORDER BY k"), query(totals+" ORDER BY k"); view != want {
+		view := query("SELECT k, lines, total FROM totals ORDER BY k")
+		if want := query(totals + " ORDER BY k"); view != want {
 			return fmt.Errorf("the view is %q, and its SELECT %q", view, want)
 		}
 		rows, err := s.tableRows()
