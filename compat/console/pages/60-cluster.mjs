@@ -17,6 +17,11 @@ export default {
     await t.check("backups");
   },
 
+  async standbys(t) {
+    await t.go("/standbys", "No standby");
+    await t.check("standbys-none");
+  },
+
   async security(t, { markup }) {
     await t.go("/security", "No SCRAM users");
     for (const Name of ["alice", markup]) {
