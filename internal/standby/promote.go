@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -285,65 +286,71 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 
 // readFinal compares two readings of the source that are at least quietTime apart. The checkpoints of the background work
 // would also wait for the other topics.
+//
+// Each reading takes many round trips while no client can write. So an earlier request may have made the first one, and
+// a plan for topics that are closed leaves the second one to the execution.
 func (p *promotion) readFinal(ctx context.Context, topics []topic) (
-	now *checkpoint.Checkpoint, waiting []string, err error,
+	_ *checkpoint.Checkpoint, waiting []string, _ error,
 ) {
 	if len(topics) == 0 {
 		return nil, nil, nil
 	}
-	// An earlier request may have made the first reading, and each takes many round trips while no client can write.
 	first := p.observed().quiet
-	hasWaited := first != nil && time.Since(first.Time) >= quietTime
-	if hasWaited {
-		now, waiting, err = p.readAgain(ctx, topics, first)
-	} else {
-		now, err = p.read(ctx, topics)
+	var notBefore time.Time
+	if first != nil && p.req.Execute {
+		notBefore = first.Time.Add(quietTime)
 	}
-	switch {
-	case err != nil:
+	now, err := p.read(ctx, topics, notBefore)
+	if err != nil {
 		return nil, nil, err
-	case !now.Equal(first, idsOf(topics)):
+	}
+	if !now.Equal(first, idsOf(topics)) {
 		first = now
-	case hasWaited:
-		return now, waiting, nil
 	}
-	if err := retry.Sleep(ctx, time.Until(first.Time.Add(quietTime))); err != nil {
-		return nil, nil, err
+	notBefore = first.Time.Add(quietTime)
+	if now.Time.Before(notBefore) && (p.req.Execute || !p.areClosed(ctx, topics, now)) {
+		if now, err = p.read(ctx, topics, notBefore); err != nil {
+			return nil, nil, err
+		}
 	}
-	return p.readAgain(ctx, topics, first)
-}
-
-// readAgain returns the state of some topics at the source, and what shows that it has not been final since an earlier
-// reading.
-func (p *promotion) readAgain(ctx context.Context, topics []topic, first *checkpoint.Checkpoint) (
-	_ *checkpoint.Checkpoint, waiting []string, _ error,
-) {
-	// Before the reading, which then has the last offsets of their members.
-	active, err := checkpoint.ActiveGroups(ctx, p.source, first.GroupsOf(idsOf(topics)))
-	if err != nil {
-		return nil, nil, err
-	}
-	now, err := p.read(ctx, topics)
-	if err != nil {
-		return nil, nil, err
-	}
-	if open := openTransactions(now, topics); len(open) > 0 {
-		waiting = append(waiting, "a transaction is open in "+listed(open))
-	}
-	if len(active) > 0 {
-		waiting = append(waiting, "these groups have members at the source: "+listed(active))
-	}
-	quiet := first
+	waiting = usersOf(now, topics)
 	if changed := where(topics, func(t topic) bool { return !first.Equal(now, []model.UUID{t.id}) }); len(changed) > 0 {
 		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
-		quiet = now
+		first = now
 	}
-	p.observe(func(o *observations) { o.quiet = quiet })
+	p.observe(func(o *observations) { o.quiet = first })
 	return now, waiting, nil
 }
 
+// areClosed reports whether the source has made some topics read-only, and a reading shows nothing that uses them.
+func (p *promotion) areClosed(ctx context.Context, topics []topic, cp *checkpoint.Checkpoint) bool {
+	if len(usersOf(cp, topics)) > 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, quietTime) // a second reading would begin by then
+	defer cancel()
+	req := standbyop.StatesRequest{Topics: namesOf(topics)}
+	states, err := operation.Call[standbyop.StatesResponse](ctx, p.source, standbyop.States, req)
+	isWritable := func(t topic) bool { return states.Topics[t.name].State != mirror.ReadOnly }
+	return err == nil && !slices.ContainsFunc(topics, isWritable)
+}
+
+// usersOf returns the open transactions and the groups with members that some topics have in a reading.
+func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
+	if open := openTransactions(cp, topics); len(open) > 0 {
+		waiting = append(waiting, "a transaction is open in "+listed(open))
+	}
+	if active := cp.ActiveGroupsOf(idsOf(topics)); len(active) > 0 {
+		waiting = append(waiting, "these groups have members at the source: "+listed(active))
+	}
+	return waiting
+}
+
 // read returns the state of some topics at the source, or what that has waited for in vain.
-func (p *promotion) read(ctx context.Context, topics []topic) (*checkpoint.Checkpoint, error) {
+func (p *promotion) read(ctx context.Context, topics []topic, notBefore time.Time) (*checkpoint.Checkpoint, error) {
+	if err := retry.Sleep(ctx, time.Until(notBefore)); err != nil {
+		return nil, err
+	}
 	groups, err := p.def.Groups.Selector()
 	if err != nil {
 		return nil, err

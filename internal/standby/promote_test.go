@@ -88,6 +88,9 @@ func TestSwitchOverFromADistantSourceTakesFewRoundTrips(t *testing.T) {
 		_, err := p.B.Promote(standbyop.PromoteRequest{Name: name})
 		must(t, err)
 		produce(p.A, "orders", 0, "b")
+		readOnly := standbyop.ReadOnlyRequest{Topics: []string{"orders"}, ReadOnly: true}
+		_, err = standbytest.Call[struct{}](p.A, standbyop.SetReadOnly, readOnly)
+		must(t, err)
 
 		stopped := time.Now() // the time is fake
 		plan, err := p.B.Promote(standbyop.PromoteRequest{Name: name})
@@ -96,7 +99,7 @@ func TestSwitchOverFromADistantSourceTakesFewRoundTrips(t *testing.T) {
 		plan, err = p.B.Promote(standbyop.PromoteRequest{Name: name, Execute: true})
 		must(t, err)
 		equal(t, "done", plan.Done, true)
-		if took := time.Since(stopped); took > 3500*time.Millisecond {
+		if took := time.Since(stopped); took > 2300*time.Millisecond {
 			t.Errorf("no cluster accepted writes for %v", took)
 		}
 		equal(t, "records", records(p.B, "orders", 0), "0=a 1=b")

@@ -18,21 +18,10 @@ import (
 // shareType is that of a share group in a listing.
 const shareType = "share"
 
-// ActiveGroups returns those of the groups that have members, sorted.
-func ActiveGroups(ctx context.Context, source *kgo.Client, groups []string) (active []string, _ error) {
-	if len(groups) == 0 {
-		return nil, nil
-	}
-	listed, err := admin.New(source, admin.Options{Timeout: stepTimeout}).ListGroups(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("cannot list the source's groups: %w", err)
-	}
-	for _, g := range listed {
-		if hasMembers(g) && slices.Contains(groups, g.Group) {
-			active = append(active, g.Group)
-		}
-	}
-	return active, nil
+// ActiveGroupsOf returns those of GroupsOf that had members just before ReadWithoutCut read their offsets. So it has the
+// last offsets of the members that the others have had.
+func (c *Checkpoint) ActiveGroupsOf(topics []model.UUID) []string {
+	return slices.DeleteFunc(c.GroupsOf(topics), func(group string) bool { return !c.active[group] })
 }
 
 func hasMembers(g admin.ListedGroup) bool {

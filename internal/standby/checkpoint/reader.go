@@ -80,6 +80,7 @@ func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.active = rd.active
 	c.limitOffsets()
 	return c, nil
 }
@@ -102,6 +103,7 @@ type reading struct {
 	selected func(group string) bool
 	waiting  func(reason string) // may be nil
 	cuts     bool
+	active   map[string]bool // whether each group of the last listing had members
 }
 
 func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
@@ -123,6 +125,10 @@ func (r *reading) listGroups(ctx context.Context) (consumers, shares []string, _
 	listed, err := r.admin.ListGroups(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot list the source's groups: %w", err)
+	}
+	r.active = map[string]bool{}
+	for _, g := range listed {
+		r.active[g.Group] = hasMembers(g)
 	}
 	consumers, shares = splitByType(slices.DeleteFunc(listed, func(g admin.ListedGroup) bool {
 		return !r.selected(g.Group)

@@ -346,11 +346,13 @@ func TestActiveGroupsAreThoseWithMembers(t *testing.T) {
 	inCluster(t, 1, nil, func(t *testing.T, r *rig) {
 		orders := r.topic("orders", 1, nil)
 		r.commit("idle", orders, 0, 0, "")
+		r.commit("busy", orders, 0, 0, "")
 		r.join("busy", orders)
-		r.join("other", orders)
-		active, err := checkpoint.ActiveGroups(r.Context(), r.client, []string{"busy", "idle", "unknown"})
-		if err != nil || !slices.Equal(active, []string{"busy"}) {
-			t.Errorf("got %v, %v", active, err)
+		r.join("other", r.topic("other", 1, nil))
+		c, err := r.reader().ReadWithoutCut(r.Context(), topics(orders), allGroups, nil)
+		r.must(err)
+		if active := c.ActiveGroupsOf(nil); !slices.Equal(active, []string{"busy"}) {
+			t.Errorf("got %v", active)
 		}
 	})
 }
