@@ -20,15 +20,7 @@ import (
 // with the storage plugin of its own tests.
 func TestTieredTools(t *testing.T) {
 	fullOnly(t)
-	kafka := startPeer(t, "kafka", tierProperties(quickIdle,
-		"remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
-		"remote.log.storage.manager.class.path="+testPlugin(t),
-		"rsm.config.dir=(folder)/store",
-		"remote.log.metadata.manager.listener.name=PLAINTEXT",
-		"rlmm.config.remote.log.metadata.topic.replication.factor=1",
-		"rlmm.config.remote.log.metadata.topic.min.isr=1",
-		"rlmm.config.remote.log.metadata.topic.num.partitions=1",
-	)...)
+	kafka := startPeer(t, "kafka", append(tierProperties(quickIdle), kafkaTierProperties(t, "(folder)/store")...)...)
 	ottla := startPeer(t, "ottla", tierProperties(quickIdle, "ottla.tier.url=file://(folder)/store")...)
 	for _, p := range []*peerBroker{kafka, ottla} {
 		fillTiered(t, p.broker)
@@ -145,4 +137,18 @@ func fillTiered(t *testing.T, b *broker) {
 	defer last.Close()
 	check(last.ProduceSync(t.Context(), record(18, 4*valueBytes)).FirstErr())
 	awaitLocalStarts(t, kadm.NewClient(last), map[int32]int64{0: tieredLocalStart - 1})
+}
+
+// kafkaTierProperties make Apache Kafka keep its remote segments in a directory.
+func kafkaTierProperties(t *testing.T, dir string) []string {
+	t.Helper()
+	return []string{
+		"remote.log.storage.manager.class.name=org.apache.kafka.server.log.remote.storage.LocalTieredStorage",
+		"remote.log.storage.manager.class.path=" + testPlugin(t),
+		"rsm.config.dir=" + dir,
+		"remote.log.metadata.manager.listener.name=PLAINTEXT",
+		"rlmm.config.remote.log.metadata.topic.replication.factor=1",
+		"rlmm.config.remote.log.metadata.topic.min.isr=1",
+		"rlmm.config.remote.log.metadata.topic.num.partitions=1",
+	}
 }
