@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 
@@ -64,7 +65,11 @@ func (d *Decoder) decode(c *Cursor, b Batch, from int64) ([]*kgo.Record, error) 
 		DisableCRCValidation: !b.Legacy(),
 	}
 	raw := kmsg.FetchResponseTopicPartition{Partition: c.Partition, RecordBatches: b.Data}
-	decoded, next := kgo.ProcessFetchPartition(opts, &raw, d.decompressor, func(m kgo.FetchBatchMetrics) {
+	decompressor := d.decompressor
+	if b.Legacy() {
+		decompressor = legacyDecompressor{decompressor}
+	}
+	decoded, next := kgo.ProcessFetchPartition(opts, &raw, decompressor, func(m kgo.FetchBatchMetrics) {
 		d.fetched += len(b.Data)
 		d.memory += m.UncompressedBytes + recordMemory*m.NumRecords
 	})
@@ -77,4 +82,21 @@ func (d *Decoder) decode(c *Cursor, b Batch, from int64) ([]*kgo.Record, error) 
 		return nil, fmt.Errorf("%w: it has fewer records than its header declares", batch.ErrCorrupt)
 	}
 	return decoded.Records, nil
+}
+
+// In format v0, Apache Kafka computes the checksum of an LZ4 frame's header over the wrong bytes (KIP-57). The header
+// is always the same, because a broker compresses each message of that format again when it appends it.
+const (
+	lz4HeaderOfV0 = "\x04\x22\x4d\x18\x60\x40\x1a"
+	lz4Header     = "\x04\x22\x4d\x18\x60\x40\x82"
+)
+
+// A legacyDecompressor also accepts the LZ4 frames of format v0.
+type legacyDecompressor struct{ kgo.Decompressor }
+
+func (d legacyDecompressor) Decompress(src []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if blocks, isV0 := bytes.CutPrefix(src, []byte(lz4HeaderOfV0)); isV0 && codec == kgo.CodecLz4 {
+		src = append([]byte(lz4Header), blocks...)
+	}
+	return d.Decompressor.Decompress(src, codec)
 }

@@ -362,6 +362,28 @@ func TestLegacyMessages(t *testing.T) {
 	}
 }
 
+// Apache Kafka gives the LZ4 frames of format v0 a wrong header checksum (KIP-57).
+func TestLZ4InFormatV0(t *testing.T) {
+	message := func(codec batch.Codec, value []byte) []byte {
+		m := kmsg.MessageV0{Attributes: int8(codec), Value: value}
+		data := m.AppendTo(nil)
+		m.MessageSize = int32(len(data) - batch.LengthEnd)
+		m.CRC = int32(crc32.ChecksumIEEE(data[batch.LengthEnd+crc32.Size:]))
+		return m.AppendTo(nil)
+	}
+	const uncompressedBlock = 1 << 31
+	inner := message(batch.None, []byte("old"))
+	frame := []byte("\x04\x22\x4d\x18\x60\x40\x1a")
+	frame = binary.LittleEndian.AppendUint32(frame, uncompressedBlock|uint32(len(inner)))
+	frame = binary.LittleEndian.AppendUint32(append(frame, inner...), 0)
+	r := fetch.Result{Batches: []fetch.Batch{{Data: message(batch.LZ4, frame), Next: 1}}}
+	var got []*kgo.Record
+	fetch.Cluster{}.NewDecoder(1).Decode(&r, func(_ fetch.Kind, records []*kgo.Record) { got = records })
+	if r.Err != nil || len(got) != 1 || string(got[0].Value) != "old" {
+		t.Errorf("got %v, %v", got, r.Err)
+	}
+}
+
 // Three replicas are elected, written and synchronized at random. A reader that undoes what each
 // TruncationError reports must hold a prefix of the leader's log, and undo no more than it must.
 func TestRandomUncleanElections(t *testing.T) {
