@@ -77,8 +77,8 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 	if p.req.Execute {
 		fmt.Fprintf(p.h.Out, "failed over %s; start the applications with this cluster's address\n",
 			promotedCounts(result))
-		fmt.Fprintf(p.h.Out, "when the source is back, keep clients away from it, and run `%s standby failback %s`\n",
-			p.h.ottla(), status.Name)
+		fmt.Fprintf(p.h.Out, "when the source is back, keep clients away from it; if it is Ottla, "+
+			"run `%s standby failback %s`\n", p.h.ottla(), status.Name)
 		return nil
 	}
 	printFailoverChoices(p.h.Out, status, result.PromotePlan)

@@ -93,14 +93,14 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	}
 	defer closeClient()
 	if p.pair.Source == nil && p.req.Execute && !status.Definition.Ended {
-		printHowToStopWrites(p.h.Err)
+		printHowToStopWrites(p.h.Err, status.Source)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
 	if err != nil && !(result.Done && p.req.Execute) {
 		return p.explain(err, "nothing has been promoted")
 	}
-	if printErr := p.print(result, err == nil); printErr != nil || err == nil {
+	if printErr := p.print(result, status.Source, err == nil); printErr != nil || err == nil {
 		return printErr
 	}
 	return p.explain(err, "the topics are promoted")
@@ -136,11 +136,12 @@ func (p *standbyPromotion) connect(ctx context.Context, status standbyop.Status)
 	return func() {}, nil
 }
 
-func printHowToStopWrites(w io.Writer) {
+func printHowToStopWrites(w io.Writer, source string) {
 	fmt.Fprintln(
 		w, "this command does not stop writes to the source: stop the producers, or add this ACL there for each topic:",
 	)
-	fmt.Fprintln(w, "  ottla acl add --deny --principal 'User:*' --operation write --topic TOPIC")
+	fmt.Fprintf(w, "  ottla acl add --deny --principal 'User:*' --operation write --topic TOPIC -b %s\n", source)
+	fmt.Fprintln(w, "on a topic that has no ACL yet, that also denies reads; see docs/users/standby.md")
 }
 
 // explain adds the remedy to an error of a promotion. outcome is how far that has come.
@@ -176,7 +177,7 @@ func stateOfPromoted(t standbyop.PromotedTopic) string {
 	return "mirroring"
 }
 
-func (p *standbyPromotion) print(result standbyctl.Promotion, complete bool) error {
+func (p *standbyPromotion) print(result standbyctl.Promotion, source string, complete bool) error {
 	if !p.req.Execute {
 		defer printDryRun(p.h)
 	}
@@ -201,7 +202,7 @@ func (p *standbyPromotion) print(result standbyctl.Promotion, complete bool) err
 	if result.StopsWrites {
 		fmt.Fprintln(w, "would make the topics read-only in the source")
 	} else if !result.Done {
-		printHowToStopWrites(w)
+		printHowToStopWrites(w, source)
 	}
 	for _, reason := range result.Waiting {
 		fmt.Fprintf(w, "would wait: %s\n", output.Escape(reason))

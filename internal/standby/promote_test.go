@@ -287,7 +287,7 @@ func TestFailbackAdoptsWhatIsEqual(t *testing.T) {
 		promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
 		produce(p.B, "orders", 0, "c")
 		p.Cut(false)
-		handover := awaitState(p.B, condition.Degraded, "1 offsets of orders").Topics[0].Partitions[0].Handover
+		handover := awaitState(p.B, condition.Degraded, "1 offset of orders").Topics[0].Partitions[0].Handover
 
 		back := standbyop.CreateRequest{
 			Standby: p.A.Standby(name, p.B),

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (
@@ -438,16 +439,16 @@ func (s situation) laterWriteFindings() (found []finding) {
 		if count == 0 {
 			continue
 		}
+		offsets := human.Count(count, "offset", "offsets") + " of " + t.name
 		f := finding{
 			state: condition.Degraded,
-			cause: fmt.Sprintf("the source has got %d offsets of %s since its promotion, which this cluster lacks",
-				count, t.name),
-			fix: "move the source's producers here, and copy those records; then delete the standby",
+			cause: "the source has written " + offsets + " since its promotion, which this cluster lacks",
+			fix:   "move the source's producers here, and copy those records; then delete the standby",
 		}
 		if t.Failover {
-			f.cause = fmt.Sprintf("the source has %d offsets of %s that were not copied before the failover",
-				count, t.name)
-			f.fix = fmt.Sprintf("`ottla standby failback %s` saves them to a file", s.def.Name)
+			f.cause = "the source has " + offsets + " that had not been copied before the failover"
+			f.fix = fmt.Sprintf("if the source is Ottla, `ottla standby failback %s` saves them to a file; otherwise read "+
+				"them there, from the offsets that `ottla standby status %[1]s --partitions` shows", s.def.Name)
 		}
 		found = append(found, f)
 	}
