@@ -91,6 +91,9 @@ func (c movingClient) mustRead(t *testing.T, b *broker, topic, group string, off
 	}
 }
 
+// deny is followed by a topic in the arguments of the guide's ACL.
+const deny = " --deny --principal User:* --operation write --topic "
+
 // A Deny ACL stops the producers at Apache Kafka, and all applications continue at the promoted standby: idempotent
 // producers, transactional copiers in the middle of their input, and Kafka Streams with its state.
 func TestSwitchOverFromKafka(t *testing.T) {
@@ -98,12 +101,16 @@ func TestSwitchOverFromKafka(t *testing.T) {
 	secured := []string{withAuthorizer, "allow.everyone.if.no.acl.found=true"}
 	source := newBrokerOf(t, "kafka", append(secured, smallCleaner)...)
 	m := mirroredPair{source, newBrokerOf(t, "ottla", secured...)}
-	source.command(t, 0, "acl add --principal User:* --operation all --topic *")
 	for name := range movingClients(t) {
 		source.createTopic(t, name, 1)
 		source.createTopic(t, name+"-copy", 1)
 	}
 	counter := newWordCounter(t, source)
+	// As the guide warns, the first ACL of a topic ends the access that everybody had.
+	source.command(t, 0, "acl add"+deny+"words")
+	source.awaitOutput(t, 1, "consume words --end")
+	source.command(t, 0, "acl remove"+deny+"words")
+	source.command(t, 0, "acl add --principal User:* --operation all --topic *")
 	m.standby.command(t, 0, "standby create kafka --execute --source "+source.Addr)
 	counter.start(t, source)
 	counter.count(t, source)
@@ -113,12 +120,13 @@ func TestSwitchOverFromKafka(t *testing.T) {
 	eachClient(t, "copy", func(t *testing.T, name string, c movingClient) {
 		c.copier.run(t, "copy", source.Addr, name, name, name, name+"-copy", strconv.Itoa(copiedFirst))
 	})
-	mustContain(t, m.standby.command(t, 0, "standby promote kafka"), "have members at the source: counter")
+	plan := m.standby.command(t, 0, "standby promote kafka")
+	mustContain(t, plan, "have members at the source: counter", "--topic TOPIC -b "+source.Addr)
 	counter.send(t, source) // it stops while it processes these
 	counter.stop()
 	counter.send(t, source)
-	source.command(t, 0, "acl add --deny --principal User:* --operation write --topic *")
-	m.standby.command(t, 0, "standby promote kafka --execute --wait 2m")
+	source.command(t, 0, "acl add"+deny+"*")
+	m.standby.command(t, 0, "standby promote kafka --execute")
 
 	counter.start(t, m.standby)
 	eachClient(t, "continue", func(t *testing.T, name string, c movingClient) {
@@ -138,7 +146,7 @@ func TestSwitchOverFromKafka(t *testing.T) {
 	counter.stop()
 
 	m.standby.command(t, 0, "standby status kafka")
-	source.command(t, 0, "acl remove --deny --principal User:* --operation write --topic *")
+	source.command(t, 0, "acl remove"+deny+"*")
 	wait.For(t, "the end of the denial", func() error {
 		forgotten := newClient(t, source.Addr, kgo.DefaultProduceTopic("words"))
 		defer forgotten.Close()
@@ -165,7 +173,7 @@ func (m mirroredPair) writeUntilDenied(t *testing.T, least int64) map[string]int
 			written[name] = next
 		})
 		wait.Until(t, "records", func() bool { return endOffsets(t, m.source.Addr, name)[0] >= least })
-		m.source.command(t, 0, "acl add --deny --principal User:* --operation write --topic "+name)
+		m.source.command(t, 0, "acl add"+deny+name)
 	})
 	return written
 }
@@ -391,7 +399,8 @@ func (franzMover) read(t *testing.T, addr, topic, group string, count, offset in
 	if offset == fromGroup {
 		opts = append(opts, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
 	} else {
-		opts = append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}}))
+		from := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}}
+		opts = append(opts, kgo.ConsumePartitions(from))
 	}
 	cl := newClient(t, addr, opts...)
 	defer cl.Close()

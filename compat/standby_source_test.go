@@ -85,7 +85,7 @@ func TestStandbyOfKafkaWithZooKeeper(t *testing.T) {
 			m.mustFindAChangedBatch(t)
 			m.mustStopAtARecreatedTopic(t)
 
-			m.standby.command(t, 0, "standby promote kafka --execute --wait 1m")
+			m.standby.command(t, 0, "standby promote kafka --execute")
 			for _, b := range []*broker{source, m.standby} {
 				produceSome(t, b, "codec-none", 2000, 1, kgo.NoCompression())
 			}
@@ -137,8 +137,8 @@ sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule require
 func newZooKeeperSource(t *testing.T, extra ...string) *broker {
 	t.Helper()
 	server := func(class, properties string) []string {
-		return append(javaClass{jars: jars(t, "kafka_2.13", zooKeeperVersion), own: t.TempDir(), name: class}.process(t),
-			properties)
+		main := javaClass{jars: jars(t, "kafka_2.13", zooKeeperVersion), own: t.TempDir(), name: class}
+		return append(main.process(t), properties)
 	}
 	zk := process.NewNode(t.TempDir(), testbed.FreeAddr(t))
 	host, port, _ := strings.Cut(zk.Addr, ":")
@@ -349,6 +349,7 @@ func changeValue(t *testing.T, segment []byte, text string) int64 {
 func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
 	t.Helper()
 	const topic = "recreated"
+	const stall = 3 * time.Second // after a shorter one, the copy of a source before Kafka 3.1 is not compared again
 	m.standby.awaitOutput(t, 0, "standby status kafka")
 	adm := m.source.adminClient(t)
 	m.standby.Pause()
@@ -360,6 +361,7 @@ func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
 		return err
 	})
 	produceWords(t, m.source, topic, "a second and longer life")
+	time.Sleep(stall)
 	m.standby.Resume()
 	m.standby.awaitOutput(t, problemCode, "standby status kafka", topic+":0\tstopped")
 	if kept := readPartition(t, m.standby, topic); len(kept) != 2 || string(kept[0].Value) != "first" {

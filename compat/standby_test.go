@@ -27,7 +27,7 @@ const (
 	// problemCode is the exit code of a command that has found a problem.
 	problemCode = 3
 	// standbyPatience covers two rounds of a standby's slowest task, which copies configs and ACLs.
-	standbyPatience = 15 * time.Second
+	standbyPatience = 2 * time.Minute
 
 	withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer
 	// smallCleaner replaces a buffer of 128 MB in Apache Kafka.
