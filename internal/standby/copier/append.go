@@ -94,6 +94,7 @@ func (n *lane) write(p *partition, next *plan) error {
 		return paused(err)
 	}
 	p.end = next.end
+	p.progress.hasGrown = true
 	p.progress.committed = copied.Committed
 	size := 0
 	for _, b := range next.batches {

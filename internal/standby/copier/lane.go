@@ -38,6 +38,9 @@ const (
 	backlogWait = 100 * time.Millisecond
 	tailWait    = 500 * time.Millisecond
 
+	// maxUnwatched is more than the time between two fetches of a lane that is not stalled.
+	maxUnwatched = slowFetch + 2*tailWait
+
 	maxBacklogPartitions = 1000 // in a request
 	// maxBehind is how many responses in a row may lack records before a partition leaves the tail.
 	maxBehind = 3
@@ -86,6 +89,7 @@ func (n *lane) lastResponse() time.Time {
 func (n *lane) run(ctx context.Context) {
 	defer n.setBusy(false)
 	for ctx.Err() == nil {
+		n.parkUnwatched()
 		n.admit()
 		n.setBusy(len(n.parts) > 0)
 		var err error
@@ -113,6 +117,23 @@ func (n *lane) setBusy(isBusy bool) {
 		lanes.Add(-1)
 	}
 	n.isBusy = isBusy
+}
+
+// parkUnwatched has partitions checked again if their topic may have been replaced. A fetch by name shows that only
+// while the topic is missing, and afterwards would append the new topic's records to those of the old one.
+func (n *lane) parkUnwatched() {
+	if !n.source.fetchesByName.Load() || time.Since(n.lastResponse()) < maxUnwatched {
+		return
+	}
+	for _, p := range n.parts {
+		seen := p.read()
+		// A slow backlog must get beyond the batch that it has compared.
+		hasMoved := p.progress.hasGrown || p.progress.isAtEnd
+		if p.phase == copying && hasMoved && time.Since(seen.lastSeen()) >= maxUnwatched {
+			p.uncheck()
+			n.park(p, nil)
+		}
+	}
 }
 
 // admit takes the partitions that have arrived, and releases those that the link wants back.

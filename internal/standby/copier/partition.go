@@ -56,6 +56,8 @@ type progress struct {
 	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
 	isAtEnd bool
 	behind  int
+	// hasGrown means that the log has got batches since it was compared with the source.
+	hasGrown bool
 	// isNew means that the log has never had a record, so it has not missed those that the source has deleted.
 	isNew bool
 	// start is the source's log start, if this log has yet to be raised to it, and otherwise 0.

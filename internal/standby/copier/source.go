@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,6 +23,8 @@ const (
 	requestTimeout = 10 * time.Second
 	// maxResponse is the most that franz-go allows. A response has its first batch whatever the size.
 	maxResponse = 1 << 30
+	// firstFetchByID is the first version of Fetch with topic IDs.
+	firstFetchByID = 13
 )
 
 // errOtherCluster means that another cluster responds at an address of the source.
@@ -34,6 +37,8 @@ type source struct {
 
 	client *kgo.Client
 	id     model.ClusterID
+	// fetchesByName means that a fetch has named its topics without their IDs, as all do before Kafka 3.1.
+	fetchesByName atomic.Bool
 
 	mu sync.Mutex
 	// connects counts the connections to each broker, and checked has that count as of the last check of its cluster.
@@ -98,6 +103,9 @@ func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 		return nil, err
 	}
 	s := b.source
+	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && fetched.Version < firstFetchByID {
+		s.fetchesByName.Store(true)
+	}
 	s.mu.Lock()
 	connects := s.connects[b.id]
 	isChecked := s.checked[b.id] == connects
