@@ -65,6 +65,19 @@ func TestStandbyFollowsRecordsOffsetsAndTopics(t *testing.T) {
 	})
 }
 
+func TestCreationNeedsNoRoundTripForEachTopic(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		for i := range 50 {
+			p.A.CreateTopic(fmt.Sprint("topic", i), 1, nil)
+		}
+		p.SetDelay(100 * time.Millisecond)
+		plan, err := p.B.Create(standbyop.CreateRequest{Standby: p.B.Standby(name, p.A)})
+		must(t, err)
+		equal(t, "problems", fmt.Sprint(plan.Problems), "[]")
+		equal(t, "topics", len(plan.Topics), 50)
+	})
+}
+
 func TestCreationChecksRightsAndFiltersFirst(t *testing.T) {
 	props := memcluster.Props{
 		"authorizer.class.name":          "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

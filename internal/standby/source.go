@@ -220,16 +220,20 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 	var fetching sync.WaitGroup
 	for leader, requests := range byLeader {
 		fetching.Go(func() {
-			opts := fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: 1}
-			results := fetch.Via(source).Fetch(ctx, leader, requests, opts)
+			// Unlike Cluster.Fetch, a session spends no round trips on explaining each offset that is out of range.
+			session := fetch.Via(source).NewSession(leader)
+			for _, r := range requests {
+				session.Set(r)
+			}
+			results, err := session.Fetch(ctx, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: 1})
 			mu.Lock()
 			defer mu.Unlock()
-			for i, r := range results {
-				switch {
-				case errclass.Denied(r.Err):
-					denied[requests[i].Cursor.Topic] = r.Err
-				case errors.As(r.Err, new(*fetch.RequestError)):
-					failure = fmt.Errorf("cannot fetch from broker %d of the source: %w", leader, r.Err)
+			if err != nil && !errors.Is(err, fetch.ErrThrottled) {
+				failure = fmt.Errorf("cannot fetch from broker %d of the source: %w", leader, err)
+			}
+			for _, r := range results {
+				if errclass.Denied(r.Err) {
+					denied[r.Cursor.Topic] = r.Err
 				}
 			}
 		})
