@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 
@@ -44,23 +45,30 @@ func (g *Rig) Start(ctx context.Context, kind, dir string, settings ...string) (
 
 // StartAll is like Start, but starts a cluster with one node per directory.
 func (g *Rig) StartAll(ctx context.Context, kind string, dirs []string, settings ...string) ([]*Broker, error) {
+	return g.StartEach(ctx, kind, dirs, func(*process.Node) []string { return settings })
+}
+
+// StartEach is like StartAll, with a function that returns the settings of each node.
+func (g *Rig) StartEach(
+	ctx context.Context, kind string, dirs []string, settings func(*process.Node) []string,
+) ([]*Broker, error) {
 	cluster, err := process.NewCluster(dirs...)
 	if err != nil {
 		return nil, err
 	}
-	err = cluster.Configure(append([]string{
+	defaults := []string{
 		fmt.Sprint("offsets.topic.replication.factor=", len(dirs)),
 		"log.retention.ms=-1",
 		"auto.create.topics.enable=false",
 		fmt.Sprint("transaction.state.log.replication.factor=", len(dirs)),
 		"transaction.state.log.min.isr=1",
 		"log.flush.interval.messages=9223372036854775807", // no fsync on either broker, which is Kafka's default
-	}, settings...)...)
-	if err != nil {
-		return nil, err
 	}
 	var all []*Broker
 	for _, n := range cluster {
+		if err := n.Configure(cluster.Membership(n, slices.Concat(defaults, settings(n))...)...); err != nil {
+			return nil, err
+		}
 		if err := g.prepare(ctx, kind, n); err != nil {
 			return nil, err
 		}
