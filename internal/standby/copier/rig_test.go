@@ -153,6 +153,7 @@ type rig struct {
 	saved   atomic.Pointer[copier.Saved]
 	copiers map[int32]*copier.Copier
 	stop    func()
+	options []kgo.Opt // of the copiers' clients
 }
 
 // withRig runs a test with two clusters of one node, which both have the topic.
@@ -208,6 +209,7 @@ func (r *rig) create() {
 }
 
 func (r *rig) connect(_ mirror.Standby, opts ...kgo.Opt) (*kgo.Client, error) {
+	opts = append(opts, r.options...)
 	var seeds []string
 	for _, n := range r.src.Nodes {
 		seeds = append(seeds, n.BrokerAddr())
