@@ -254,6 +254,9 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return writeDenied(topic, p.newTopic, err)
 	}
+	if errors.Is(err, kerr.PolicyViolation) {
+		return explainReadOnly(ctx, p.client, topic, err)
+	}
 	if errors.Is(err, kgo.ErrRecordTimeout) {
 		return fmt.Errorf("topic %s: %w; run `ottla doctor` to look for the cause", topic, err)
 	}

@@ -95,10 +95,15 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	if printErr := b.print(result, err == nil); printErr != nil {
 		return errors.Join(err, printErr)
 	}
-	return b.explain(result, err)
+	if errors.As(err, new(*standbyctl.OtherClusterError)) {
+		return fmt.Errorf("%w\nCorrect the address with --source. If the source has lost its data, make the new "+
+			"cluster a standby of this one: run `%s standby create %s --source %s --execute` there, and later "+
+			"`%[2]s standby promote %[3]s`", err, b.h.ottla(), b.pair.Name, b.pair.DefaultReverse[bootstrapServers])
+	}
+	return b.explain(result, status.Source, err)
 }
 
-func (b *standbyFailback) explain(result standbyctl.Failback, err error) error {
+func (b *standbyFailback) explain(result standbyctl.Failback, source string, err error) error {
 	var reverse *standbyctl.ReverseError
 	switch {
 	case !errors.As(err, &reverse):
@@ -114,7 +119,9 @@ func (b *standbyFailback) explain(result standbyctl.Failback, err error) error {
 	case reverse.Unreachable:
 		return fmt.Errorf("%w\nPass the address and a login for this cluster with --reverse-config", err)
 	}
-	return withProblems(b.h, fmt.Errorf("%w\nCorrect that, or leave topics out with --exclude-topics", err))
+	return withProblems(b.h, fmt.Errorf(
+		"%w\nCorrect that here or in the source, %s, or leave topics out with --exclude-topics", err, source,
+	))
 }
 
 // failbackOutput is the output of `standby failback` in other formats than text.

@@ -2,8 +2,10 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,19 +20,36 @@ until ottla standby failback saves it. If the source still works, use ottla stan
 
 Groups continue at the offsets of the last checkpoint. If that is one instant of an Ottla source, the
 topics return to it, so every transaction is whole; --keep-all keeps the later records instead.
-Otherwise all copied records stay, and a transaction can be torn.
+Otherwise all copied records stay, and a transaction can be torn. If the copy went on for more than
+30 seconds after the checkpoint, you must choose: --keep-all, or --to-checkpoint.
 
 New records get offsets far beyond those that the source can have used, so that a reader that keeps
 its position elsewhere skips none of them. --reuse-offsets leaves no such gap.`
 
+// maxHeldBack is how long after its checkpoint records may have been copied that a failover discards by default. When
+// a source is lost, the copy and the checkpoints end within seconds of each other.
+const maxHeldBack = 30 * time.Second
+
 func newStandbyFailover(h Host, c *cluster) *cobra.Command {
 	p := &standbyPromotion{h: h, cluster: c, req: standbyop.PromoteRequest{Failover: true}}
+	var toCheckpoint bool
 	cmd := p.command(&cobra.Command{
 		Use:     "failover NAME",
 		Short:   "Take over from a source that is lost",
 		Long:    standbyFailoverLong,
 		Example: "  ottla standby failover main\n  ottla standby failover main --execute",
-	}, p.failover)
+	}, func(ctx context.Context, status standbyop.Status) error {
+		if toCheckpoint && p.req.KeepAll {
+			return usageError{errors.New("--to-checkpoint excludes --keep-all")}
+		}
+		if !toCheckpoint && !p.req.KeepAll {
+			p.req.MaxHeldBackMs = maxHeldBack.Milliseconds()
+		}
+		return p.failover(ctx, status)
+	})
+	cmd.Flags().BoolVar(
+		&toCheckpoint, "to-checkpoint", false, "discard the records after the checkpoint, even if it was held back",
+	)
 	cmd.Flags().BoolVar(
 		&p.req.KeepAll, "keep-all", false, "keep the records after the checkpoint, even of torn transactions",
 	)
@@ -48,16 +67,61 @@ type failoverRow struct {
 }
 
 func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status) error {
+	if status.ResponseAgeMs != nil && countMirrors(status) > 0 {
+		warning(p.h.Err, "the source responded %s ago, and after a failover both clusters accept writes; "+
+			"if it still works, use `%s standby promote %s`",
+			wholeSeconds(*status.ResponseAgeMs), p.h.ottla(), status.Name)
+	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
 	if err != nil {
+		printDiscarded(p.h.Err, result.PromotePlan) // only the wait for the leaders may have failed
 		return err
 	}
 	if !p.req.Execute {
 		defer printDryRun(p.h)
 	}
-	if !p.form.IsText() {
-		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
+	if p.form.IsText() {
+		err = p.printFailover(status, result)
+	} else {
+		err = p.form.Print(p.h.Out, []standbyctl.Promotion{result})
+	}
+	if err != nil || p.req.Execute {
+		return err
+	}
+	return p.checkHeldBack(result.PromotePlan)
+}
+
+// checkHeldBack returns an error for a plan whose execution the standby would reject.
+func (p *standbyPromotion) checkHeldBack(plan standbyop.PromotePlan) error {
+	for _, t := range plan.Topics {
+		if p.req.MaxHeldBackMs > 0 && t.HeldBackMs > p.req.MaxHeldBackMs {
+			return exitError{3, fmt.Errorf("the checkpoint was held back while the copy of %s went on for %s; "+
+				"choose --keep-all or --to-checkpoint", t.Name, wholeSeconds(t.HeldBackMs))}
+		}
+	}
+	return nil
+}
+
+// printDiscarded lists what the promoted topics of a plan have lost, and reports whether that is anything.
+func printDiscarded(w io.Writer, plan standbyop.PromotePlan) (found bool) {
+	for _, t := range plan.Topics {
+		if t.Promoted && t.Discarded > 0 {
+			found = true
+			fmt.Fprintf(w, "discarded %s of %s, copied after the checkpoint\n",
+				human.Count(t.Discarded, "offset", "offsets"), t.Name)
+		}
+	}
+	return found
+}
+
+func (p *standbyPromotion) printFailover(status standbyop.Status, result standbyctl.Promotion) error {
+	if earlier := p.promotedEarlier(status, result); earlier != "" {
+		fmt.Fprintf(p.h.Out, "nothing was changed: %s\n", earlier)
+		if status.Fix != "" {
+			printWarnings(p.h, []string{status.Cause + "; " + status.Fix})
+		}
+		return nil
 	}
 	rows := make([]failoverRow, len(result.Topics))
 	for i, t := range result.Topics {
@@ -75,6 +139,9 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 		return err
 	}
 	if p.req.Execute {
+		if !printDiscarded(p.h.Out, result.PromotePlan) {
+			fmt.Fprintln(p.h.Out, "discarded no copied records")
+		}
 		fmt.Fprintf(p.h.Out, "failed over %s; start the applications with this cluster's address\n",
 			promotedCounts(result))
 		fmt.Fprintf(p.h.Out, "when the source is back, keep clients away from it; if it is Ottla, "+
@@ -107,7 +174,7 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		)
 		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
 	case status.Checkpoint == nil:
-		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and groups have no offsets")
+		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
 	default:
 		fmt.Fprintf(
 			w,
@@ -118,10 +185,12 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 			fmt.Fprintln(w, "without --keep-all they would be discarded, and transactions would stay whole")
 		}
 	}
-	if status.Lag != nil {
-		fmt.Fprintf(w, "at its last response, the source had %s more; if it still works, promote instead\n",
-			human.Count(*status.Lag, "offset", "offsets"))
-	} else {
+	switch {
+	case status.Lag != nil:
+		fmt.Fprintf(w, "at its last response, the source had %s more\n", human.Count(*status.Lag, "offset", "offsets"))
+	case status.ResponseAgeMs != nil:
+		fmt.Fprintln(w, "some partitions are not being copied, so it is unknown how many more records the source has")
+	default:
 		fmt.Fprintln(w, "the source does not respond, so it is unknown how many more records it has")
 	}
 	if next > 0 {

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/standbyctl"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -100,7 +102,7 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	if err != nil && !(result.Done && p.req.Execute) {
 		return p.explain(err, "nothing has been promoted")
 	}
-	if printErr := p.print(result, status.Source, err == nil); printErr != nil || err == nil {
+	if printErr := p.print(status, result, err == nil); printErr != nil || err == nil {
 		return printErr
 	}
 	return p.explain(err, "the topics are promoted")
@@ -177,7 +179,7 @@ func stateOfPromoted(t standbyop.PromotedTopic) string {
 	return "mirroring"
 }
 
-func (p *standbyPromotion) print(result standbyctl.Promotion, source string, complete bool) error {
+func (p *standbyPromotion) print(status standbyop.Status, result standbyctl.Promotion, complete bool) error {
 	if !p.req.Execute {
 		defer printDryRun(p.h)
 	}
@@ -186,7 +188,11 @@ func (p *standbyPromotion) print(result standbyctl.Promotion, source string, com
 	}
 	w := p.h.Out
 	if p.req.Execute {
-		fmt.Fprintf(w, "promoted %s; start the applications with this cluster's address\n", promotedCounts(result))
+		if earlier := p.promotedEarlier(status, result); earlier != "" {
+			fmt.Fprintln(w, earlier)
+		} else {
+			fmt.Fprintf(w, "promoted %s; start the applications with this cluster's address\n", promotedCounts(result))
+		}
 		if result.Reverses && complete {
 			fmt.Fprintln(w, "the source is now the standby of this cluster")
 		}
@@ -202,7 +208,7 @@ func (p *standbyPromotion) print(result standbyctl.Promotion, source string, com
 	if result.StopsWrites {
 		fmt.Fprintln(w, "would make the topics read-only in the source")
 	} else if !result.Done {
-		printHowToStopWrites(w, source)
+		printHowToStopWrites(w, status.Source)
 	}
 	for _, reason := range result.Waiting {
 		fmt.Fprintf(w, "would wait: %s\n", output.Escape(reason))
@@ -217,4 +223,30 @@ func (p *standbyPromotion) print(result standbyctl.Promotion, source string, com
 func promotedCounts(result standbyctl.Promotion) string {
 	return fmt.Sprintf("%s with the offsets of %s", human.Count(len(result.Topics), "topic", "topics"),
 		human.Count(len(result.Groups), "group", "groups"))
+}
+
+// promotedEarlier describes a run that has found nothing to promote, or returns "". before is the status at its start.
+func (p *standbyPromotion) promotedEarlier(before standbyop.Status, result standbyctl.Promotion) string {
+	if !before.Definition.Ended && len(p.req.Topics) == 0 {
+		return ""
+	}
+	if len(result.Topics) == 0 {
+		return fmt.Sprintf("standby %s has ended, and has handed its topics over or lost them; see `%s standby status`",
+			before.Name, p.h.ottla())
+	}
+	topics := map[string]standbyop.TopicStatus{}
+	for _, t := range before.Topics {
+		topics[t.Name] = t
+	}
+	var since time.Time
+	for _, planned := range result.Topics {
+		t := topics[planned.Name]
+		if t.State != mirror.Promoted {
+			return ""
+		}
+		if t.Since.After(since) {
+			since = t.Since
+		}
+	}
+	return "the topics have been promoted in this cluster since " + since.UTC().Format(time.RFC3339)
 }

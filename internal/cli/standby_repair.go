@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -79,17 +80,21 @@ func printResync(h Host, f form, plan standbyop.ResyncPlan, executed bool) error
 func newStandbyDelete(h Host, c *cluster) *cobra.Command {
 	var f form
 	var req standbyop.DeleteRequest
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a standby and its login to the source",
 		Long: `Promoted topics stay, but later writes to the source are no longer reported, and ottla standby failback
 needs the standby. Mirror topics must be promoted first, or deleted with --delete-topics. The source
-is not changed.`,
+is not changed. After a failover, the command asks for confirmation, or in a script needs --yes.`,
 		Example: "  ottla standby delete main --execute",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+				if err := guardFailback(ctx, h, standby, req.Name, req.Execute && !yes); err != nil {
+					return err
+				}
 				plan, err := standby.Delete(ctx, req)
 				if err != nil {
 					return err
@@ -110,9 +115,27 @@ is not changed.`,
 		},
 	}
 	cmd.Flags().BoolVar(&req.DeleteTopics, "delete-topics", false, "also delete the mirror topics")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation of giving up the failback")
 	executeFlag(cmd, &req.Execute)
 	f.flag(cmd)
 	return cmd
+}
+
+// guardFailback warns if the deletion of a standby rules out a failback, and returns nil if the command may go on.
+func guardFailback(ctx context.Context, h Host, standby *standbyctl.Cluster, name string, ask bool) error {
+	status, err := standby.Status(ctx, name)
+	if err != nil || !slices.ContainsFunc(status.Topics, func(t standbyop.TopicStatus) bool { return t.Failover }) {
+		return err
+	}
+	warning(h.Err, "standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
+		"source has, nor return the topics there", name, h.ottla())
+	switch {
+	case !ask:
+		return nil
+	case h.interactive():
+		return confirm(ctx, h.In, h.Err)
+	}
+	return errors.New("nothing was changed; add --yes to give up the failback")
 }
 
 func newStandbyRelease(h Host, c *cluster) *cobra.Command {

@@ -109,6 +109,7 @@ func printStandby(w io.Writer, s standbyop.Status) {
 	line("cause", s.Cause)
 	line("fix", s.Fix)
 	line("source", s.Source)
+	line("filters", describeFilters(s.Definition))
 	mirrors := countMirrors(s)
 	line("topics", fmt.Sprintf("%d mirrored, %d promoted", mirrors, len(s.Topics)-mirrors))
 	if !s.Definition.Ended {
@@ -127,6 +128,27 @@ func printStandby(w io.Writer, s standbyop.Status) {
 	}
 }
 
+// describeFilters returns the flags of `standby create` that limit what a standby copies.
+func describeFilters(d mirror.Standby) string {
+	var flags []string
+	add := func(flag string, patterns []string) {
+		for _, pattern := range patterns {
+			flags = append(flags, flag, human.ShellWord(pattern))
+		}
+	}
+	add("--topics", d.Topics.Include)
+	add("--exclude-topics", d.Topics.Exclude)
+	add("--groups", d.Groups.Include)
+	add("--exclude-groups", d.Groups.Exclude)
+	if d.NoACLs {
+		flags = append(flags, "--no-acls")
+	}
+	if d.NoQuotas {
+		flags = append(flags, "--no-quotas")
+	}
+	return strings.Join(flags, " ")
+}
+
 func describeCheckpoint(c *standbyop.Checkpoint) string {
 	switch {
 	case c == nil:
@@ -140,7 +162,11 @@ func describeCheckpoint(c *standbyop.Checkpoint) string {
 }
 
 func checkpointAge(c *standbyop.Checkpoint) string {
-	return (time.Duration(c.AgeMs) * time.Millisecond).Round(time.Second).String()
+	return wholeSeconds(c.AgeMs)
+}
+
+func wholeSeconds(millis int64) string {
+	return (time.Duration(millis) * time.Millisecond).Round(time.Second).String()
 }
 
 func offsetsOrUnknown(n *int64) string {

@@ -47,8 +47,12 @@ func (g *topicGuard) check(ctx context.Context, h Host, c *cluster, change admin
 		risks, err = a.TopicRisks(ctx, change, topics...)
 		return err
 	})
-	if err != nil || len(risks) == 0 {
+	if err != nil {
 		return err
+	}
+	warnOfCopiedConfigs(ctx, h, c, change.Configs, topics)
+	if len(risks) == 0 {
+		return nil
 	}
 	for _, risk := range risks {
 		if risk.Resize && !g.internal {

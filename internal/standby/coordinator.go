@@ -66,6 +66,8 @@ type observations struct {
 	doubts map[model.UUID]time.Time
 	// laterWrites has the offsets that the source has beyond the handovers of promoted topics.
 	laterWrites map[model.UUID]int64
+	// overtaken has the source's state of the promoted topics that it has promoted later than this cluster.
+	overtaken map[model.UUID]mirror.Topic
 
 	polled   polled
 	polledAt time.Time

@@ -126,6 +126,7 @@ func (c *creation) check(ctx context.Context) error {
 	if err := c.planTopics(ctx, selected, all); err != nil {
 		return err
 	}
+	c.checkSkipped()
 	if err := c.validate(ctx); err != nil {
 		return err
 	}
@@ -178,6 +179,26 @@ func (c *creation) checkFilter(selected []sourceTopic) {
 			c.problems[name] = "it cannot be adopted, because the source lacks it or the filter leaves it out"
 		}
 	}
+}
+
+// checkSkipped explains why promoted topics are not copied. A standby does not start with only those.
+func (c *creation) checkSkipped() {
+	var skipped []string
+	for _, t := range c.plan.Topics {
+		if t.Action == actionSkip {
+			skipped = append(skipped, t.Name)
+		}
+	}
+	if len(skipped) == 0 {
+		return
+	}
+	note := c.warnf
+	starts := !c.plan.Exists || c.stored.Ended
+	if starts && len(skipped) == len(c.plan.Topics) {
+		note = c.problemf
+	}
+	note("these topics are not copied, because they have been promoted here: %s; "+
+		"`ottla standby failback` returns them to the source, or delete them here to copy them again", listed(skipped))
 }
 
 func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all polled) error {

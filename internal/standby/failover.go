@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -45,6 +46,9 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		order, err := f.plan(&plan)
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
 		if err != nil || !p.req.Execute {
+			return err
+		}
+		if err := f.checkHeldBack(plan); err != nil {
 			return err
 		}
 		return p.execute(ctx, &plan, f.offsetsFor(order), order)
@@ -189,6 +193,10 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 	leader := f.polled.leaders[p.id]
 	saved, _ := entryOf(f.last, p.id)
 	planned.BeyondCheckpoint += p.gaps.Count(int64(max(saved.End, leader.Start)), int64(leader.High))
+	if discarded := p.gaps.Count(int64(max(h.End, leader.Start)), int64(leader.High)); discarded > 0 {
+		planned.Discarded += discarded
+		planned.HeldBackMs = max(planned.HeldBackMs, f.lastCopied(p).Sub(f.last.Time).Milliseconds())
+	}
 	if h.Next > h.End {
 		planned.NextOffset = h.Next
 	}
@@ -197,12 +205,43 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 	}
 }
 
+// lastCopied returns when a partition got its last records. A leader that has copied none goes by their timestamp.
+func (f failover) lastCopied(p partition) time.Time {
+	if appended := f.polled.reports[p.id].Appended; !appended.IsZero() {
+		return appended
+	}
+	return f.polled.leaders[p.id].Written
+}
+
+// checkHeldBack rejects a plan that discards more than the last moments of the source.
+func (f failover) checkHeldBack(plan standbyop.PromotePlan) error {
+	var late []string
+	var discarded int64
+	for _, t := range plan.Topics {
+		discarded += t.Discarded
+		if f.req.MaxHeldBackMs > 0 && t.HeldBackMs > f.req.MaxHeldBackMs {
+			late = append(late, t.Name)
+		}
+	}
+	if len(late) == 0 {
+		return nil
+	}
+	return invalidf("nothing was changed: the checkpoint was held back while the copy of %s went on, so a return to "+
+		"it discards %d offsets; pass --keep-all to keep them, or --to-checkpoint to keep transactions whole",
+		listed(late), discarded)
+}
+
 func (f failover) warnings(torn []topic, unreachable []string) (warnings []string) {
 	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
+	if adopted := where(uncovered, func(t topic) bool { return t.Adopted }); len(adopted) > 0 {
+		warnf("there is no checkpoint since this cluster became the standby of these topics, so they keep what was "+
+			"copied, and groups keep the offsets that they have here: %s", listed(namesOf(adopted)))
+		uncovered = where(uncovered, func(t topic) bool { return !t.Adopted })
+	}
 	switch {
 	case len(uncovered) == 0:
-	case f.last == nil:
+	case f.last == nil && !slices.ContainsFunc(f.topics, func(t topic) bool { return t.Adopted }):
 		warnf("the first copy is incomplete: topics may lack any number of records, no group has offsets, " +
 			"and the offsets of connectors may be ahead of their records")
 	default:

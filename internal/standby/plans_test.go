@@ -291,3 +291,11 @@ func TestStatusIsWorkingOnlyWithoutProblems(t *testing.T) {
 		}
 	}
 }
+
+func TestAFailoverRightAfterASwitchOverDoesNotDenyTheOffsetsOfGroups(t *testing.T) {
+	w := newWorld(func(w *world) { w.topic.Adopted = true })
+	warnings := failover{topics: []topic{w.topic}, polled: w.polled()}.warnings(nil, nil)
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "no checkpoint since") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}

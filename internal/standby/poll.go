@@ -59,6 +59,8 @@ type replica struct {
 	Stable        model.Offset `json:"stable,omitempty"`
 	High          model.Offset `json:"high,omitempty"`
 	End           model.Offset `json:"end,omitempty"`
+	// Written is the timestamp of the log's last records, or zero.
+	Written time.Time `json:"written,omitzero"`
 }
 
 func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollRequest) (resp pollResponse, _ error) {
@@ -113,6 +115,9 @@ func describeReplica(p *broker.Partition) replica {
 	r.Stable = p.Stable()
 	r.High = p.High()
 	r.End = p.Log().EndOffset()
+	if millis, found := p.Log().LastTimestamp(); found {
+		r.Written = time.UnixMilli(min(millis, time.Now().UnixMilli()))
+	}
 	r.Leads = p.Role().Epoch == role.Epoch
 	return r
 }

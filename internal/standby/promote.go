@@ -185,7 +185,7 @@ func (p *promotion) warnings() (warnings []string) {
 func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan, err error) {
 	if stop := firstStop(where(p.chosen, topic.isFollowing)); stop != "" {
 		return plan, invalidf("%s; run `ottla standby resync` to follow the source, "+
-			"or `ottla standby failover` to keep the copy", stop)
+			"or `ottla standby failover --keep-all` to keep the copy", stop)
 	}
 	source, err := p.borrowSource(ctx, p.def)
 	if err != nil {

@@ -71,6 +71,7 @@ func Start(cfg Config) *Service {
 	s.handleOperations()
 	s.registerMetrics()
 	cfg.Node.AddParts(s.parts)
+	cfg.Node.AddParts(s.readOnlyParts)
 	cfg.Node.WatchMetadata(s.metadataChanged)
 	return s
 }

@@ -183,6 +183,9 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 			NotInstant: s.last.NotInstant,
 		}
 	}
+	if s.source == nil && !s.surveyed.IsZero() {
+		status.ResponseAgeMs = new(max(0, s.now.Sub(s.surveyed).Milliseconds()))
+	}
 	if s.copies() && (s.last == nil || s.age() > lateAfter) {
 		status.HeldBy = s.obstacle()
 	}
@@ -333,7 +336,8 @@ func (s situation) copyFindings() (found []finding) {
 	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
 	if stop := firstStop(where(s.topics, topic.isFollowing)); stop != "" {
 		fix := fmt.Sprintf("this cluster may have the only copy of some records: "+
-			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s` keeps them", s.def.Name)
+			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s --keep-all` keeps them",
+			s.def.Name)
 		found = append(found, finding{state: condition.Failed, cause: stop, fix: fix})
 	}
 	isStale := s.age() > staleAfter
@@ -435,6 +439,10 @@ func inexactProblem(topics []topic) string {
 
 func (s situation) laterWriteFindings() (found []finding) {
 	for _, t := range where(s.topics, topic.isPromoted) {
+		if theirs, isOvertaken := s.overtaken[t.id]; isOvertaken {
+			found = append(found, overtakenFinding(t, theirs))
+			continue
+		}
 		count := s.laterWrites[t.id]
 		if count == 0 {
 			continue
@@ -453,6 +461,16 @@ func (s situation) laterWriteFindings() (found []finding) {
 		found = append(found, f)
 	}
 	return found
+}
+
+func overtakenFinding(t topic, theirs mirror.Topic) finding {
+	return finding{
+		state: condition.Degraded,
+		cause: fmt.Sprintf("the other cluster has promoted %s later than this one, at %s, and both accept writes",
+			t.name, theirs.Since.UTC().Format(time.RFC3339)),
+		fix: fmt.Sprintf("keep clients away from this cluster, and run `ottla standby failback %s` on the other one",
+			cmp.Or(theirs.Standby, "NAME")),
+	}
 }
 
 func groupProblem(g standbyop.GroupStatus) string {

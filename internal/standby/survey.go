@@ -136,7 +136,7 @@ func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem
 	case ours.isPromoted() && (ours.Standby == standby || ours.id == theirs.id):
 		return actionSkip, ""
 	}
-	return "", "this cluster has a topic with this name; delete it, or exclude it from the standby"
+	return "", "both clusters have a topic with this name; delete one of the two, or exclude it from the standby"
 }
 
 func topicNamed(img *image.Image, name string) *topic {
@@ -284,9 +284,14 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 	}
 	before := w.observed().laterWrites
 	counts := map[model.UUID]int64{}
+	overtaken := map[model.UUID]mirror.Topic{}
 	for _, t := range promoted {
-		if states.Topics[t.name].State == mirror.Mirroring {
+		theirs := states.Topics[t.name]
+		if theirs.State == mirror.Mirroring {
 			continue
+		}
+		if theirs.State == mirror.Promoted && theirs.Since.After(t.Since) {
+			overtaken[t.id] = theirs
 		}
 		count, complete := laterWrites(t, bounds{ends: ends}, gaps)
 		if !complete {
@@ -294,7 +299,10 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 		}
 		counts[t.id] = count
 	}
-	w.observe(func(o *observations) { o.laterWrites = counts })
+	w.observe(func(o *observations) {
+		o.laterWrites = counts
+		o.overtaken = overtaken
+	})
 }
 
 func laterWrites(t topic, source bounds, gaps gap.Topics) (count int64, complete bool) {

@@ -238,6 +238,12 @@ func (r *promotion) execute(ctx context.Context) error {
 
 // update keeps the plan that was executed, since later ones only tell whether the partitions accept writes.
 func (r *promotion) update(plan standbyop.PromotePlan) {
+	// If the response to the execution was lost, its repetition has found nothing left to discard.
+	if plan.Checkpoint.IsZero() && len(plan.Topics) == len(r.plan.Topics) {
+		for i, before := range r.plan.Topics {
+			plan.Topics[i].Discarded = before.Discarded
+		}
+	}
 	if len(r.unpromoted()) > 0 || len(plan.Topics) != len(r.plan.Topics) {
 		r.plan = plan
 	}

@@ -54,6 +54,17 @@ func (c *Cluster) side(ctx context.Context) (side, error) {
 	return s, nil
 }
 
+// OtherClusterError means that the address of a source is wrong, or that the source has been formatted again.
+type OtherClusterError struct {
+	Standby   string
+	Want, Got model.ClusterID
+}
+
+func (e *OtherClusterError) Error() string {
+	return fmt.Sprintf("the source of standby %s is cluster %s, but the address leads to cluster %s",
+		e.Standby, e.Want, e.Got)
+}
+
 func (p *Pair) survey(ctx context.Context) (s survey, err error) {
 	if s.status, err = p.Standby.status(ctx, standbyop.StatusRequest{Name: p.Name, Partitions: true}); err != nil {
 		return s, err
@@ -72,8 +83,7 @@ func (p *Pair) survey(ctx context.Context) (s survey, err error) {
 		return s, err
 	}
 	if want := s.status.Definition.SourceID; s.there.id != want {
-		return s, fmt.Errorf("the source of standby %s is cluster %s, but the address leads to cluster %s",
-			p.Name, want, s.there.id)
+		return s, &OtherClusterError{Standby: p.Name, Want: want, Got: s.there.id}
 	}
 	if p.NoReverse {
 		return s, nil

@@ -74,6 +74,8 @@ type PromoteRequest struct {
 	Failover bool `json:"failover,omitempty"`
 	// KeepAll makes a failover keep all copied records, instead of returning to the last instant.
 	KeepAll bool `json:"keep_all,omitempty"`
+	// MaxHeldBackMs, if it is positive, rejects the execution of a failover in which a topic has a greater HeldBackMs.
+	MaxHeldBackMs int64 `json:"max_held_back_ms,omitempty"`
 	// ReuseOffsets makes a failover leave no gap.
 	ReuseOffsets bool `json:"reuse_offsets,omitempty"`
 	Execute      bool `json:"execute,omitempty"`
@@ -102,6 +104,10 @@ type PromotedTopic struct {
 	Promoted   bool   `json:"promoted,omitempty"`
 	// BeyondCheckpoint is the number of copied offsets after the checkpoint. A return to an instant discards them.
 	BeyondCheckpoint int64 `json:"beyond_checkpoint"`
+	// Discarded is the number of copied offsets that a failover removes.
+	Discarded int64 `json:"discarded,omitempty"`
+	// HeldBackMs is how long after the checkpoint the last of those was copied.
+	HeldBackMs int64 `json:"held_back_ms,omitempty"`
 	// Torn means that the topic may have a part of a transaction without the rest, or lack one. It is known only from
 	// the copied records, so if any topic is torn, the others that do not return to an instant may lack a part too.
 	Torn bool `json:"torn,omitempty"`

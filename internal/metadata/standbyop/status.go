@@ -29,6 +29,8 @@ type Status struct {
 	Fix   string          `json:"fix,omitempty"`
 
 	Source string `json:"source"` // its bootstrap.servers
+	// ResponseAgeMs is how long ago the source has responded to a check. It is nil if the last check has failed.
+	ResponseAgeMs *int64 `json:"response_age_ms,omitempty"`
 	// Definition has no client properties.
 	Definition mirror.Standby `json:"definition"`
 	// Checkpoint is nil before the first one.

@@ -96,6 +96,7 @@ func (n *lane) write(p *partition, next *plan) error {
 	p.end = next.end
 	p.progress.hasGrown = true
 	p.progress.committed = copied.Committed
+	p.publish(func(s *status) { s.appended = time.Now() })
 	size := 0
 	for _, b := range next.batches {
 		size += len(b)

@@ -26,6 +26,8 @@ type Report struct {
 	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
+	// Appended is when this leader has last copied records, or zero.
+	Appended time.Time `json:"appended,omitzero"`
 	// Validated means that the log has been compared with the source in this leader epoch. Nothing counts as copied
 	// without it.
 	Validated bool   `json:"validated"`
@@ -38,6 +40,7 @@ type status struct {
 	validated bool
 	validFrom model.Offset
 	problem   string
+	appended  time.Time
 
 	sourceEnd model.Offset
 	seen      time.Time // when the source had that end
@@ -96,6 +99,7 @@ func (p *partition) report(now time.Time) Report {
 		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
 	}
 	r.ValidFrom = s.validFrom
+	r.Appended = s.appended
 	r.Validated = s.validated
 	return r
 }

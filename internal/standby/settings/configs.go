@@ -46,6 +46,9 @@ func copiedKeys() []string {
 	}
 }
 
+// IsCopiedConfig reports whether a mirror topic follows a config of its source, unless the standby has its own value.
+func IsCopiedConfig(key string) bool { return slices.Contains(copiedKeys(), key) }
+
 // isPinned reports whether a config decides which records are deleted. A mirror has those as overrides even if they
 // equal the default, which can differ between brokers, and can be lowered without a thought of the mirrors.
 func isPinned(key string, configs map[string]string) bool {

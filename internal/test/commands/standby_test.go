@@ -207,7 +207,7 @@ func TestTheStandbyPageSurvivesTheLossOfARegion(t *testing.T) {
 		r.A.Start(r.A.Nodes...)
 		printed += r.followPage(section(t, page, "Fail back", "Switch over on purpose"), addresses)
 		shows(t, page, printed, "would return to the checkpoint", "the source does not respond, so it is unknown",
-			"saved 3 records in ", "the source has the topics again")
+			"discarded no copied records", "saved 3 records in ", "the source has the topics again")
 		r.must("produce orders"+east, "1005")
 
 		r.followPage(section(t, page, "Switch over on purpose", "Options"), addresses)
