@@ -70,9 +70,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 			"offset", to,
 			"end", p.Log().EndOffset(),
 		)
-		if err = p.Log().Truncate(it.epoch, to); err == nil {
-			p.lowerHigh()
-		}
+		err = f.truncate(it, to)
 	case err == nil:
 		f.followOffsets(it, rp)
 		it.behind = model.Offset(rp.HighWatermark) > p.Log().EndOffset()

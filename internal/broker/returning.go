@@ -80,17 +80,35 @@ func hasGap(data []byte, next model.Offset) bool {
 	return false
 }
 
+// truncate removes the follower's records from an offset on. After an unclean election, compaction may have replaced
+// earlier records with those, and only the leader still has them.
+func (f *fetcher) truncate(it *followed, to model.Offset) error {
+	log := it.p.Log()
+	if it.p.Topic.Settings().Compact && log.StartOffset() < to && to < log.CleanedOffset() {
+		return f.discard(it, log.StartOffset(), "it has been compacted with records that the leader lacks")
+	}
+	if err := log.Truncate(it.epoch, to); err != nil {
+		return err
+	}
+	it.p.lowerHigh()
+	return nil
+}
+
 // startOver discards the follower's log, so that it copies the leader's from the given offset.
 func (f *fetcher) startOver(it *followed, leaderStart model.Offset) error {
+	const why = "the replica was away for longer than delete.retention.ms and may have missed tombstones"
+	return f.discard(it, leaderStart, why)
+}
+
+func (f *fetcher) discard(it *followed, start model.Offset, why string) error {
 	p := it.p
 	f.b.cfg.Log.Warn(
-		"discarding a compacted log to copy it again, because the replica was away for longer than "+
-			"delete.retention.ms and may have missed tombstones",
+		"discarding a compacted log to copy it again, because "+why,
 		"partition", p.Name().String(),
 		"leader", f.leader,
 		"end", p.Log().EndOffset(),
 	)
-	if err := p.Log().Restart(it.epoch, leaderStart); err != nil {
+	if err := p.Log().Restart(it.epoch, start); err != nil {
 		return err
 	}
 	p.behindSince.Store(fromScratch)
