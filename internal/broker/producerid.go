@@ -27,6 +27,7 @@ func (b *Broker) NewProducerID(ctx context.Context) (int64, error) {
 	ids := &b.ids
 	for {
 		ids.mu.Lock()
+		ids.dropBelow(b.Image().NextProducerID() - leapedIDs)
 		if ids.next == ids.end && ids.spareLen > 0 {
 			ids.next = ids.spare
 			ids.end = ids.spare + ids.spareLen
@@ -56,6 +57,19 @@ func (b *Broker) NewProducerID(ctx context.Context) (int64, error) {
 		if err != nil {
 			return 0, err
 		}
+	}
+}
+
+// leapedIDs is how far the cluster's counter is beyond a block only if a promotion has raised it.
+const leapedIDs = 1 << 32
+
+// dropBelow gives up the blocks from before a promotion, whose IDs the source's producers may have.
+func (ids *producerIDs) dropBelow(lowest int64) {
+	if ids.next < lowest {
+		ids.next = ids.end
+	}
+	if ids.spare < lowest {
+		ids.spareLen = 0
 	}
 }
 
