@@ -95,6 +95,9 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
 			return outdated(reason)
 		}
+		if err := w.claimOffsets(ctx, topics); err != nil {
+			return err
+		}
 		w.observe(func(o *observations) {
 			if !o.saving {
 				o.applied = cmp.Or(o.applied, w.store.Last(w.name))
@@ -295,6 +298,19 @@ func (w *work) apply(ctx context.Context, cp *checkpoint.Checkpoint) error {
 		})
 	}
 	return err
+}
+
+// claimOffsets hands over to the standby what groups have in the adopted topics that no checkpoint has covered yet.
+func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
+	adopted := where(topics, func(t topic) bool {
+		_, isCovered := entryOf(w.store.Last(w.name), model.TopicIDPartition{ID: t.id})
+		return t.isMirror() && t.Adopted && !isCovered
+	})
+	groups, err := w.def.Groups.Selector()
+	if err != nil || len(adopted) == 0 {
+		return err
+	}
+	return w.current.applier(w.name).Claim(ctx, forCheckpoint(adopted), groups)
 }
 
 // commitOffsets leaves out the topics that are no mirrors. The caller has the turn.

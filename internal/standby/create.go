@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
@@ -360,6 +361,9 @@ func (c *creation) execute(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := c.lowerOffsets(ctx); err != nil {
+		return fmt.Errorf("moving back the offsets of groups: %w", err)
+	}
 	change := c.adopted
 	change.Define = &c.def
 	if err := c.change(ctx, change); err != nil {
@@ -374,6 +378,28 @@ func (c *creation) execute(ctx context.Context) error {
 		c.problemf("topic %s: %s", name, c.problems[name])
 	}
 	return err
+}
+
+// lowerOffsets keeps the offsets of groups from being ahead of what an adoption leaves of the records.
+func (c *creation) lowerOffsets(ctx context.Context) error {
+	groups, err := c.def.Groups.Selector()
+	if err != nil || len(c.adopted.Adopt) == 0 {
+		return err
+	}
+	img := c.broker.Image()
+	var topics []topic
+	for _, id := range c.adopted.Adopt {
+		if t, found := img.TopicByID(id); found {
+			topics = append(topics, topicOf(img, t))
+		}
+	}
+	// The group coordinator accepts the offsets of the usual client only for mirrors.
+	local, err := kgo.NewClient(c.localOptions()...)
+	if err != nil {
+		return err
+	}
+	defer local.Close()
+	return checkpoint.LowerOffsets(ctx, local, forCheckpoint(topics), groups, endsAfter(c.adopted))
 }
 
 // discardCheckpoint removes the checkpoint, but not the list of the settings that the standby has created.

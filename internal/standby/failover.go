@@ -251,6 +251,9 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	if stop := firstStop(where(f.topics, topic.isFollowing)); stop != "" {
 		warnf("%s", stop)
 	}
+	if isVoided(f.last) {
+		warnf("the copy after a resync is incomplete: its topics may lack any number of records")
+	}
 	if len(unreachable) > 0 {
 		warnf("the offsets of connectors in %s may be ahead of their records", listed(unreachable))
 	}

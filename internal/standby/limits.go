@@ -63,15 +63,17 @@ func (s *Service) setLimits(current *session) {
 	}
 }
 
-// rewindLimit returns the offset to which a failover to a checkpoint, which may be nil, rewinds a partition.
+// rewindLimit returns the offset below which a failover to a checkpoint, which may be nil, changes nothing in a
+// partition. That is the start of the transactions that are open where it rewinds to: it may abort one that the copy
+// has since seen committed, and neither compaction nor an upload can be undone.
 func rewindLimit(cp *checkpoint.Checkpoint, id model.TopicIDPartition) model.Offset {
 	p, found := entryOf(cp, id)
 	_, hasTopic := entryOf(cp, model.TopicIDPartition{ID: id.ID})
 	switch {
 	case hasTopic && cp.Instant:
-		return p.End // 0 for a partition that was added after the instant
+		return min(p.Stable, p.End) // 0 for a partition that was added after the instant
 	case found && p.Keep != model.NoOffset:
-		return p.Keep
+		return min(p.Stable, p.Keep)
 	}
 	return noLimit
 }

@@ -180,10 +180,10 @@ func TestRewindLimits(t *testing.T) {
 		rewindLimit(ordered, id),
 		rewindLimit(connect.checkpoint(), id),
 	}
-	if want := []model.Offset{noLimit, 80, 0, noLimit, noLimit, 60}; fmt.Sprint(got) != fmt.Sprint(want) {
+	if want := []model.Offset{noLimit, 70, 0, noLimit, noLimit, 60}; fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("limits %v, want %v", got, want)
 	}
-	if holds := holdsFor(instant, ordered).Holds; len(holds) != 1 || holds[0].Limit != 80 {
+	if holds := holdsFor(instant, ordered).Holds; len(holds) != 1 || holds[0].Limit != 70 {
 		t.Errorf("the first instant holds %v", holds)
 	}
 	if holds := holdsFor(instant, instant).Holds; len(holds) != 0 {

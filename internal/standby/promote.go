@@ -235,6 +235,9 @@ func (p *promotion) execute(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, order mirror.Promotion,
 ) error {
 	if cp != nil {
+		if err := p.claimOffsets(ctx, p.reread(p.chosen)); err != nil {
+			return err
+		}
 		// Another request may have promoted some meanwhile, and their groups may have moved on.
 		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))
 		if err != nil {
@@ -313,13 +316,30 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 			return nil, nil, err
 		}
 	}
-	waiting = usersOf(now, topics)
+	if waiting, err = p.formerMembers(ctx, now, topics); err != nil {
+		return nil, nil, err
+	}
+	waiting = append(usersOf(now, topics), waiting...)
 	if changed := where(topics, func(t topic) bool { return !first.Equal(now, []model.UUID{t.id}) }); len(changed) > 0 {
 		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
 		first = now
 	}
 	p.observe(func(o *observations) { o.quiet = first })
 	return now, waiting, nil
+}
+
+// formerMembers returns what to wait for if groups of adopted topics have members here. Those may be left from before a
+// failover, with offsets of records that the adoption has discarded.
+func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) ([]string, error) {
+	adopted := where(topics, func(t topic) bool { return t.Adopted })
+	if len(adopted) == 0 {
+		return nil, nil
+	}
+	stale, err := checkpoint.ActiveGroups(ctx, p.local, cp.GroupsOf(idsOf(adopted)))
+	if len(stale) > 0 {
+		return []string{"these groups have members in the standby: " + listed(stale)}, nil
+	}
+	return nil, err
 }
 
 // areClosed reports whether the source has made some topics read-only, and a reading shows nothing that uses them.

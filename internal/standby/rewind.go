@@ -190,13 +190,18 @@ func (w *work) void(ctx context.Context, change mirror.Change) error {
 	return w.apply(ctx, voided)
 }
 
-// rewound returns what is left of a checkpoint after a change that rewinds partitions and drops topics.
-func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkpoint {
+// endsAfter returns where a change makes logs end.
+func endsAfter(change mirror.Change) map[model.TopicIDPartition]model.Offset {
 	ends := map[model.TopicIDPartition]model.Offset{}
 	for _, r := range change.Rewinds {
 		ends[r.TopicIDPartition] = r.Offset
 	}
-	left := withOffsetsBelow(cp, ends)
+	return ends
+}
+
+// rewound returns what is left of a checkpoint after a change that rewinds partitions and drops topics.
+func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkpoint {
+	left := withOffsetsBelow(cp, endsAfter(change))
 	left.Partitions = maps.Clone(cp.Partitions)
 	loses := false
 	for _, r := range change.Rewinds {
@@ -222,9 +227,14 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 			return p.ID == id
 		})
 	}
-	if loses && left.Instant {
+	if loses {
 		left.Instant = false
-		left.NotInstant = "a resync has discarded some of its records"
+		left.NotInstant = discardedByResync
 	}
 	return left
 }
+
+const discardedByResync = "a resync has discarded some of its records"
+
+// isVoided reports whether the standby no longer has all of a checkpoint, which may be nil.
+func isVoided(cp *checkpoint.Checkpoint) bool { return cp != nil && cp.NotInstant == discardedByResync }

@@ -327,6 +327,8 @@ func (s situation) progress() finding {
 		return finding{state: condition.Idle}
 	case s.last == nil:
 		return finding{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
+	case isVoided(s.last):
+		return finding{state: condition.Starting, cause: "the copy after a resync is under way: " + s.obstacle()}
 	}
 	return finding{state: condition.Working}
 }

@@ -130,6 +130,7 @@ func forCheckpoint(topics []topic) []checkpoint.Topic {
 			ID:         t.id,
 			OwnID:      t.OwnID,
 			OwnPolicy:  t.OwnPolicy,
+			Adopted:    t.Adopted,
 			Partitions: int32(len(t.partitions)),
 		}
 	})

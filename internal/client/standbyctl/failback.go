@@ -177,7 +177,9 @@ func (p *Pair) reverse(ctx context.Context, s *survey, r *reversal, saver Saver)
 		Execute: true,
 	}
 	for _, l := range logs {
-		req.Adopt[l.Topic] = append(req.Adopt[l.Topic], model.Offset(l.agreed))
+		// The transactions that are open at the handover can have another outcome here, on which compaction and uploads
+		// may have relied.
+		req.Adopt[l.Topic] = append(req.Adopt[l.Topic], min(model.Offset(l.agreed), l.handover.Stable))
 	}
 	if _, err := p.Source.Create(ctx, req); err != nil {
 		return &ReverseError{Err: err}

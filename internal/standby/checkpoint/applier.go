@@ -83,8 +83,10 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 		return !found
 	})
 	names := map[model.UUID]string{}
+	byID := map[model.UUID]Topic{}
 	for _, t := range covered {
 		names[t.ID] = t.Name
+		byID[t.ID] = t
 	}
 	groups := slices.AppendSeq(slices.Collect(maps.Keys(c.Groups)), maps.Keys(a.ledger.written))
 	slices.Sort(groups)
@@ -95,7 +97,7 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 	}
 	changes := make([]*groupChange, len(groups))
 	for i, name := range groups {
-		changes[i] = a.plan(name, c.Groups[name], local, names)
+		changes[i] = a.plan(name, c.Groups[name], local, byID)
 	}
 	// An offset is in the ledger before it is written. If the ledger cannot be saved, current offsets still matter more.
 	saveErr := a.ledger.save(ctx)
@@ -139,7 +141,7 @@ func (a *Applier) readLocal(ctx context.Context, sorted []string, topics topicSe
 }
 
 // plan returns the change of a group in the topics, and brings the ledger up to date for it.
-func (a *Applier) plan(name string, source Group, local localGroups, topics map[model.UUID]string) *groupChange {
+func (a *Applier) plan(name string, source Group, local localGroups, topics map[model.UUID]Topic) *groupChange {
 	listed, exists := local.listed[name]
 	change := &groupChange{
 		name:   name,
@@ -159,7 +161,8 @@ func (a *Applier) plan(name string, source Group, local localGroups, topics map[
 		has, found := present[id]
 		isOwn := found && (written == model.NoOffset || written == has.Offset)
 		switch {
-		case topics[id.ID] == "":
+		case topics[id.ID].Name == "":
+		case errors.Is(change.err, errMembers) && topics[id.ID].Adopted: // they may be left from before the adoption
 		case errors.Is(change.err, errMembers), !wanted && !isOwn: // from now on, the offsets are the members'
 			a.ledger.forget(name, id)
 		case !wanted:
@@ -168,7 +171,7 @@ func (a *Applier) plan(name string, source Group, local localGroups, topics map[
 	}
 	renew := !change.share && time.Since(a.renewed[name]) > renewalInterval
 	for id, offset := range source.Offsets {
-		if topics[id.ID] == "" {
+		if topics[id.ID].Name == "" {
 			continue
 		}
 		change.partitions++

@@ -76,6 +76,8 @@ type Topic struct {
 	// OwnPolicy means that the source may not reveal whether it compacts the topic.
 	OwnPolicy  bool
 	Partitions int32
+	// Adopted means that the topic has been an ordinary one in the standby.
+	Adopted bool
 }
 
 // Equal reports whether two checkpoints have the same records and group offsets in the topics; nil means all.

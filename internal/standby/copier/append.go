@@ -2,6 +2,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -226,7 +227,13 @@ func (n *lane) addHiddenMarkers(ctx context.Context, p *partition, next *plan, h
 		return nil
 	}
 	for _, txn := range open {
-		commit, err := outcomeOf(ctx, n.link.remoteLog(p), txn, p.end)
+		remote := n.link.remoteLog(p)
+		commit, err := outcomeOf(ctx, remote, txn, p.end)
+		if errors.Is(err, errNoRecords) {
+			if err = requireMarkerAt(ctx, remote, txn, gapEnd); err == nil {
+				continue
+			}
+		}
 		if err != nil {
 			return err
 		}
@@ -234,6 +241,34 @@ func (n *lane) addHiddenMarkers(ctx context.Context, p *partition, next *plan, h
 	}
 	return nil
 }
+
+// errNoRecords means that compaction or retention has removed a transaction's records from the source.
+var errNoRecords = errors.New("the source has no record of the transaction")
+
+// requireMarkerAt stops the copy unless a transaction's marker is among those that a failover writes after its gap.
+func requireMarkerAt(ctx context.Context, remote *remoteLog, txn producer.Info, gapEnd model.Offset) error {
+	for from := gapEnd; ; {
+		got, err := remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadUncommitted})
+		if err != nil {
+			return err
+		}
+		for _, b := range got.batches {
+			if copiedProducer(b) != mirror.CopiedProducerID(txn.Producer.ID) {
+				continue
+			}
+			if b.Control() && b.Count() > 0 {
+				return nil
+			}
+			return missingMarker(txn.TxnStart)
+		}
+		if got.next <= from || slices.ContainsFunc(got.batches, hasData) {
+			return missingMarker(txn.TxnStart)
+		}
+		from = got.next
+	}
+}
+
+func hasData(b batch.Batch) bool { return !b.Control() && b.Count() > 0 }
 
 // outcomeOf reports whether the source has committed a transaction that is open at an offset.
 func outcomeOf(ctx context.Context, remote *remoteLog, txn producer.Info, openAt model.Offset) (bool, error) {
@@ -254,5 +289,5 @@ func outcomeOf(ctx context.Context, remote *remoteLog, txn producer.Info, openAt
 		}
 		from = got.next
 	}
-	return false, missingMarker(txn.TxnStart)
+	return false, errNoRecords
 }

@@ -1,0 +1,203 @@
+package standby_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/standbyctl"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/standbytest"
+)
+
+// adoptOrders makes A the standby of B, which has taken over the topic orders in a failover.
+func adoptOrders(p *standbytest.Pair) {
+	end := p.B.Status(name).Topics[0].Partitions[0].Handover.End
+	p.A.SetReadOnly("orders")
+	p.A.MustCreate(standbyop.CreateRequest{
+		Standby: p.A.Standby(name, p.B),
+		Adopt:   map[string][]model.Offset{"orders": {end}},
+	})
+}
+
+func TestProducersAfterAFailoverGetNoIDOfTheSource(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		newID := func(s *standbytest.Site) int64 {
+			id, _, err := producer(s).ProducerID(s.Context())
+			must(t, err)
+			return id
+		}
+		p.A.CreateTopic("orders", 1, nil)
+		p.B.Follow(name, p.A)
+		newID(p.B) // its broker now has a block of IDs
+		promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+		equal(t, "the ID is beyond the source's", newID(p.B) > p.A.Running().Image().NextProducerID()+1<<30, true)
+	})
+}
+
+func TestFailbackOfAnOpenTransactionWhoseRecordsWereCompacted(t *testing.T) {
+	props := memcluster.Props{"log.roll.ms": "1000", "log.cleaner.backoff.ms": "1000"}
+	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"})
+		write := func(s *standbytest.Site, client *kgo.Client, value string) {
+			must(
+				t,
+				client.ProduceSync(s.Context(), &kgo.Record{
+					Topic: "orders",
+					Key:   []byte(value),
+					Value: []byte(value),
+				}).FirstErr(),
+			)
+		}
+		open := producer(p.A, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+		must(t, open.BeginTransaction())
+		write(p.A, open, "open")
+		p.B.Follow(name, p.A)
+		p.B.AwaitCheckpoint(name)
+		promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+		must(t, open.EndTransaction(p.A.Context(), kgo.TryAbort))
+		for _, value := range []string{"a", "b"} {
+			write(p.B, producer(p.B), value)
+			pass(20 * time.Second)
+		}
+		adoptOrders(p)
+		p.A.AwaitCheckpoint(name)
+		equal(t, "records", records(p.A, "orders", 0), "far=a far=b")
+	})
+}
+
+// loseAfterCommits leaves A with offsets that B, which has taken over, lacks: "known" has an earlier one there, and
+// "new" has none.
+func loseAfterCommits(p *standbytest.Pair) {
+	p.A.CreateTopic("orders", 1, nil)
+	produce(p.A, "orders", 0, "a", "b")
+	commit(p.A, "known", "orders", 1)
+	p.B.Follow(name, p.A)
+	p.B.AwaitCheckpoint(name)
+	promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+	produce(p.A, "orders", 0, "unreplicated")
+	commit(p.A, "known", "orders", 3)
+	commit(p.A, "new", "orders", 3)
+}
+
+func TestAdoptionDiscardsTheOffsetsOfTheDiscardedHistory(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		loseAfterCommits(p)
+		adoptOrders(p)
+		equal(t, "the offset is ahead of the records", committed(p.A, "known", "orders") > 2, false)
+		p.A.AwaitCheckpoint(name)
+		equal(t, "known", committed(p.A, "known", "orders"), 1)
+		equal(t, "new", committed(p.A, "new", "orders"), -1)
+	})
+}
+
+func TestSwitchBackWaitsForTheMembersOfTheFormerSource(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		loseAfterCommits(p)
+		var members []*kgo.Client
+		for _, group := range []string{"known", "new"} {
+			members = append(members, p.A.Client(
+				kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+			))
+		}
+		pass(5 * time.Second)
+		adoptOrders(p)
+		p.A.AwaitCheckpoint(name)
+		waitsFor(p.A, "members in the standby: known")
+		for _, member := range members {
+			member.Close()
+		}
+		promoteInTime(p.A, standbyop.PromoteRequest{})
+		equal(t, "known", committed(p.A, "known", "orders"), 1)
+		equal(t, "new", committed(p.A, "new", "orders"), -1)
+	})
+}
+
+func TestFailoverAbortsATransactionWithoutLosingWhatItHadReplaced(t *testing.T) {
+	props := memcluster.Props{"log.roll.ms": "100", "log.cleaner.backoff.ms": "500", "log.initial.task.delay.ms": "0"}
+	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"})
+		write := func(client *kgo.Client, value string) {
+			record := &kgo.Record{Topic: "orders", Key: []byte("key"), Value: []byte(value)}
+			must(t, client.ProduceSync(p.A.Context(), record).FirstErr())
+		}
+		write(producer(p.A), "old")
+		open := producer(p.A, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+		must(t, open.BeginTransaction())
+		write(open, "new")
+		p.B.Follow(name, p.A)
+		p.B.AwaitCheckpoint(name)
+		p.B.AwaitCheckpoint(name) // the next one is now some seconds away
+		must(t, open.EndTransaction(p.A.Context(), kgo.TryCommit))
+		pass(500 * time.Millisecond)
+		p.Cut(true)
+		pass(time.Minute)
+		equal(t, "instant", promoteInTime(p.B, standbyop.PromoteRequest{Failover: true}).Instant, true)
+		equal(t, "records", records(p.B, "orders", 0), "0=old")
+	})
+}
+
+type noSaver struct{}
+
+func (noSaver) Add(*kgo.Record) error { return nil }
+func (noSaver) Commit() error         { return nil }
+
+func TestFailbackHidesAnUploadedRecordThatTheFailoverHasAborted(t *testing.T) {
+	props := memcluster.Props{
+		"log.roll.ms":                         "1000",
+		"log.initial.task.delay.ms":           "0",
+		"log.retention.check.interval.ms":     "1000",
+		"ottla.tier.url":                      "s3://bucket",
+		"remote.log.storage.system.enable":    "true",
+		"remote.log.manager.task.interval.ms": "1000",
+	}
+	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, memcluster.Props{"remote.storage.enable": "true", "local.retention.ms": "20000"})
+		open := begin(p.A, "open", "open", "orders")
+		p.B.Follow(name, p.A)
+		p.B.AwaitCheckpoint(name)
+		promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+		must(t, open.EndTransaction(p.A.Context(), kgo.TryCommit))
+		pass(2 * time.Second)
+		produce(p.A, "orders", 0, "unreplicated")
+		pass(3 * time.Second)
+		pair := standbyctl.Pair{
+			Name:    name,
+			Standby: standbyctl.New(p.B.Client(), admin.Options{}),
+			Source:  standbyctl.New(p.A.Client(), admin.Options{}),
+			Reverse: p.A.Standby(name, p.B).Client,
+			Wait:    time.Minute,
+		}
+		_, err := pair.Failback(p.A.Context(), standbyctl.FailbackRequest{
+			NoSwitch: true,
+			Saver:    noSaver{},
+			Execute:  true,
+		})
+		must(t, err)
+		produce(p.B, "orders", 0, "new")
+		pass(time.Minute)
+		equal(t, "records", records(p.A, "orders", 0), "far=new")
+	})
+}
+
+func TestStandbyIsNotWorkingUntilAResyncHasCopiedEverything(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, nil)
+		produce(p.A, "orders", 0, "a")
+		p.B.Follow(name, p.A)
+		p.B.AwaitCheckpoint(name)
+		awaitState(p.B, condition.Working, "")
+		_, err := p.B.Resync(standbyop.ResyncRequest{Name: name, All: true, Execute: true})
+		must(t, err)
+		equal(t, "state", p.B.Status(name).State, condition.Starting)
+		plan, err := p.B.Promote(standbyop.PromoteRequest{Name: name, Failover: true})
+		must(t, err)
+		mentions(t, "warnings", plan.Warnings, "after a resync is incomplete")
+		awaitState(p.B, condition.Working, "")
+	})
+}
