@@ -48,6 +48,11 @@ step_clusters() {
 
 step_disasters() { histories ./internal/test/disaster '^TestDisasters$' 5000; }
 
+step_standbys() {
+  local overlay
+  overlay=$(go -C tools run ./seeded) && histories ./internal/test/standbysim '^TestStandbys$' 2000 -overlay "$overlay"
+}
+
 step_migrations() {
   local -x OTTLA_SEEDS=${OTTLA_SEEDS:-200}
   local rc=0
