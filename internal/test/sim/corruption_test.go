@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/seed"
 )
 
@@ -25,7 +26,7 @@ type scenario struct {
 }
 
 func runScenario(t *testing.T, props map[string]string, run func(s *scenario)) {
-	inSeededBubble(t, seed.One(), func(t *testing.T) {
+	bubble.Run(t, seed.One(), func(t *testing.T) {
 		s := &scenario{p: part{"p", 0}}
 		for n := uint64(1); s.world == nil || len(s.hosts) != 4 || s.hosts[0].broker(); n++ {
 			s.world = newWorld(t, n)

@@ -2,55 +2,27 @@ package sim
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
 )
 
-// seededGoTest is the command that runs tests on the seeded runtime, from the repository's root.
-const seededGoTest = `go test -overlay "$(go -C tools run ./seeded)"`
-
-// seedable is implemented by *testing.T on the seeded runtime of tools/seeded.
-type seedable interface{ SeedNextBubble(seed uint64) }
-
-// seedsRepeat reports whether a seed determines a run completely. Under the race detector it does
-// not, because sync.Pool drops items at random.
-func seedsRepeat(t *testing.T) bool {
-	_, ok := any(t).(seedable)
-	return ok && !suite.Race
-}
-
-// inSeededBubble runs f in a synctest bubble, and derives as much of its randomness from seed as the
-// runtime allows.
-func inSeededBubble(t *testing.T, seed uint64, f func(*testing.T)) {
-	cryptotest.SetGlobalRandom(t, seed)
-	// A node sizes its buffers by the memory limit, so GOMEMLIMIT would change the run.
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
-	if seedsRepeat(t) {
-		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-		any(t).(seedable).SeedNextBubble(seed)
-	}
-	synctest.Test(t, f)
-}
-
 func requireSeededRuntime(t *testing.T) {
 	t.Helper()
-	if !seedsRepeat(t) {
-		t.Skipf("needs the seeded runtime, without -race: %s ./internal/test/sim", seededGoTest)
+	if !bubble.Repeats(t) {
+		t.Skipf("needs the seeded runtime, without -race: %s ./internal/test/sim", bubble.GoTest)
 	}
 }
 
@@ -195,7 +167,10 @@ func TestTheSeedDecidesEachChoiceOfTheRuntime(t *testing.T) {
 	for name, choose := range choices {
 		t.Run(name, func(t *testing.T) {
 			run := func(seed uint64) (order []int) {
-				inSeededBubble(t, seed, func(*testing.T) { order = choose() })
+				bubble.Run(t, seed, func(*testing.T) {
+					order = choose()
+					synctest.Wait()
+				})
 				return order
 			}
 			if !slices.Equal(run(1), run(1)) {

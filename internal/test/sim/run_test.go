@@ -11,14 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
-)
 
-const (
-	// maxRunTime is the limit for one simulation, in fake time.
-	maxRunTime = 20 * time.Minute
-	// maxFreeze is the limit for one second of fake time, in real time.
-	maxFreeze = 20 * time.Second
+	"ottla.dev/ottla/internal/test/bubble"
 )
 
 // runSeeds calls simulate with a new world for each seed, in a subtest.
@@ -30,21 +24,22 @@ func runSeeds(t *testing.T, seeds []uint64, simulate func(*world)) {
 	test := t.Name()
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r := &seedRun{test: test, seed: seed, repeats: seedsRepeat(t)}
+			r := &seedRun{test: test, seed: seed, repeats: bubble.Repeats(t)}
 			defer r.report(t)
-			defer r.startWatchdog()()
-			inSeededBubble(t, seed, func(t *testing.T) { r.run(t, simulate) })
+			r.watchdog.Abort = r.abort
+			defer r.watchdog.Start()()
+			bubble.Run(t, seed, func(t *testing.T) { r.run(t, simulate) })
 		})
 	}
 }
 
 // seedRun is one simulation, as seen from outside its bubble.
 type seedRun struct {
-	test    string
-	seed    uint64
-	repeats bool // the seed determines the run completely
-	log     atomic.Pointer[journal]
-	seconds atomic.Int64 // of fake time
+	test     string
+	seed     uint64
+	repeats  bool // the seed determines the run completely
+	log      atomic.Pointer[journal]
+	watchdog bubble.Watchdog
 }
 
 // run runs the simulation inside the bubble, and stops the nodes afterwards.
@@ -53,7 +48,7 @@ func (r *seedRun) run(t *testing.T, simulate func(*world)) {
 	r.log.Store(w.log)
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	go r.countSeconds(ctx)
+	go r.watchdog.Count(ctx)
 	w.admin = w.client(context.Background(), "admin")
 	defer w.admin.close()
 	simulate(w)
@@ -67,46 +62,6 @@ func (r *seedRun) run(t *testing.T, simulate func(*world)) {
 	if t.Failed() {
 		w.noteRecords()
 	}
-}
-
-// countSeconds counts fake time until ctx ends, and aborts a simulation that does not finish.
-func (r *seedRun) countSeconds(ctx context.Context) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		if time.Duration(r.seconds.Add(1))*time.Second > maxRunTime {
-			r.abort("S8: the simulation is stuck")
-		}
-	}
-}
-
-// startWatchdog aborts the simulation if its fake time stands still. It must be called outside the
-// bubble, so that it runs in real time.
-func (r *seedRun) startWatchdog() (stop func()) {
-	ctx, stop := context.WithCancel(context.Background())
-	go func() {
-		var seen int64
-		var frozen time.Duration // a sum of polls, so that a suspended process does not count as frozen
-		for frozen < maxFreeze {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(time.Second):
-			}
-			frozen += time.Second
-			if now := r.seconds.Load(); now != seen {
-				seen = now
-				frozen = 0
-			}
-		}
-		r.abort("fake time stands still: a goroutine spins, or waits for a sync.Mutex that is held across I/O")
-	}()
-	return stop
 }
 
 // abort ends the process with the stacks of all goroutines.
@@ -135,13 +90,13 @@ func (r *seedRun) report(t *testing.T) {
 func (r *seedRun) howToRepeat() string {
 	if r.repeats {
 		return fmt.Sprintf("to repeat this run exactly:\nOTTLA_SEED=%d %s -run '^%s$' ./internal/test/sim",
-			r.seed, seededGoTest, r.test)
+			r.seed, bubble.GoTest, r.test)
 	}
 	return fmt.Sprintf("keep the journal: this run was not on the seeded runtime, so it cannot be repeated exactly. "+
 		"To try its seed many times:\nOTTLA_SEED=%[1]d go test -run '^%[3]s$' -count 200 -failfast ./internal/test/sim\n"+
 		"To search for a failure that repeats:\n"+
 		"OTTLA_SEED=%[1]d OTTLA_SEEDS=200 %[2]s -run '^%[3]s$' -timeout 1h -failfast ./internal/test/sim",
-		r.seed, seededGoTest, r.test)
+		r.seed, bubble.GoTest, r.test)
 }
 
 func (r *seedRun) journalPath() string { return path.Join(os.TempDir(), journalName(r.test, r.seed)) }
