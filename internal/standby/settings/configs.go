@@ -43,6 +43,7 @@ func copiedKeys() []string {
 		deleteRetention, minLag, "max.compaction.lag.ms", "min.cleanable.dirty.ratio",
 		"max.message.bytes", "max.decompressed.message.bytes", "segment.bytes", "segment.ms", "compression.type",
 		"message.timestamp.type", maxBefore, maxAfter,
+		"errors.deadletterqueue.group.enable",
 	}
 }
 
@@ -225,7 +226,7 @@ func (r *run) setConfigs(ctx context.Context, changes map[string]map[string]stri
 	return nil
 }
 
-// A description has the configs of a topic. It is empty if the topic does not exist, or the request was denied.
+// A description has the configs of a topic or a group. It is empty if that does not exist, or the request was denied.
 type description struct {
 	values     map[string]string // the effective ones
 	overridden map[string]bool
@@ -244,13 +245,19 @@ func (d description) lacking(want map[string]string) map[string]string {
 }
 
 func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
-	all := make(map[string]description, len(topics))
-	for batch := range slices.Chunk(topics, perRequest) {
+	return describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, append(copiedKeys(), maxDifference))
+}
+
+// describeAll describes topics or groups. Without keys, it describes all their configs.
+func describeAll(
+	ctx context.Context, client *kgo.Client, of kmsg.ConfigResourceType, names, keys []string,
+) (map[string]description, error) {
+	all := make(map[string]description, len(names))
+	for batch := range slices.Chunk(names, perRequest) {
 		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, topic := range batch {
+		for _, name := range batch {
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-				ConfigNames: append(copiedKeys(), maxDifference),
+				ResourceType: of, ResourceName: name, ConfigNames: keys,
 			})
 		}
 		step, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -260,11 +267,11 @@ func describe(ctx context.Context, client *kgo.Client, topics []string) (map[str
 			return nil, err
 		}
 		if len(resp.Resources) != len(batch) {
-			return nil, fmt.Errorf("the response has %d of %d topics", len(resp.Resources), len(batch))
+			return nil, fmt.Errorf("the response has %d of %d results", len(resp.Resources), len(batch))
 		}
 		for _, result := range resp.Resources {
 			if all[result.ResourceName], err = descriptionOf(result); err != nil {
-				return nil, admin.TopicError(result.ResourceName, err)
+				return nil, fmt.Errorf("%s: %w", result.ResourceName, err)
 			}
 		}
 	}
@@ -280,7 +287,8 @@ func descriptionOf(result kmsg.DescribeConfigsResponseResource) (description, er
 	for _, entry := range result.Configs {
 		if entry.Value != nil {
 			d.values[entry.Name] = *entry.Value
-			d.overridden[entry.Name] = entry.Source == kmsg.ConfigSourceDynamicTopicConfig
+			d.overridden[entry.Name] = entry.Source == kmsg.ConfigSourceDynamicTopicConfig ||
+				entry.Source == kmsg.ConfigSourceGroupConfig
 		}
 	}
 	return d, err
@@ -288,22 +296,36 @@ func descriptionOf(result kmsg.DescribeConfigsResponseResource) (description, er
 
 // alter sets configs, and returns the errors by topic.
 func alter(ctx context.Context, client *kgo.Client, changes map[string]map[string]string) (map[string]error, error) {
+	values := map[string]map[string]*string{}
+	for topic, configs := range changes {
+		values[topic] = map[string]*string{}
+		for key, value := range configs {
+			values[topic][key] = &value
+		}
+	}
+	return alterAll(ctx, client, kmsg.ConfigResourceTypeTopic, values)
+}
+
+// alterAll is alter for topics or groups. A nil value removes an override.
+func alterAll(
+	ctx context.Context, client *kgo.Client, of kmsg.ConfigResourceType, changes map[string]map[string]*string,
+) (map[string]error, error) {
 	rejected := map[string]error{}
 	if len(changes) == 0 {
 		return rejected, nil
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	for topic, configs := range changes {
-		resource := kmsg.IncrementalAlterConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic,
-		}
+	for name, configs := range changes {
+		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: of, ResourceName: name}
 		for key, value := range configs {
-			resource.Configs = append(resource.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{
-				Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value,
-			})
+			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: value}
+			if value == nil {
+				change.Op = kmsg.IncrementalAlterConfigOpDelete
+			}
+			resource.Configs = append(resource.Configs, change)
 		}
 		req.Resources = append(req.Resources, resource)
-		rejected[topic] = admin.ErrNoResult
+		rejected[name] = admin.ErrNoResult
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -31,6 +31,7 @@ const (
 	topicKind        kind = "topics"
 	aclKind          kind = "acls"
 	quotaKind        kind = "quotas"
+	groupConfigKind  kind = "group_configs"
 	schemaKind       kind = "schemas"
 	schemaConfigKind kind = "schema_configs"
 )

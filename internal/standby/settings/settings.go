@@ -1,5 +1,5 @@
-// Package settings copies to a standby what its source has besides records and offsets: topic configs, ACLs, quotas,
-// and the schemas of a registry whose topic cannot be mirrored.
+// Package settings copies to a standby what its source has besides records and offsets: topic and group configs, ACLs,
+// quotas, and the schemas of a registry whose topic cannot be mirrored.
 //
 // Each part reads both clusters and changes what differs, so a run that fails is finished by the next one. Three rules
 // protect what the standby's own administrators have set up, and what may be the only copy:
@@ -109,6 +109,7 @@ func (r *run) all(ctx context.Context) (_ Summary, err error) {
 		copy    func(context.Context) error
 	}{
 		{"topic configs", true, r.copyConfigs},
+		{"group configs", true, r.copyGroupConfigs},
 		{"ACLs", !r.Standby.NoACLs, r.copyACLs},
 		{"quotas", !r.Standby.NoQuotas, r.copyQuotas},
 		{"schemas", len(r.Standby.Registry) > 0, r.copySchemas},

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -312,6 +313,44 @@ func TestQuotasFollowTheSourceUnlessTheyAreTheStandbysOwn(t *testing.T) {
 		r.setQuota(r.source, "own", 0)
 		r.sync()
 		r.expectQuotas(map[string]float64{"changed": 3, "own": 2, admin.DefaultEntity: 1})
+	})
+}
+
+func TestGroupConfigsFollowTheSourceButKeepLocalOnes(t *testing.T) {
+	withRig(t, nil, nil, func(r *rig) {
+		const key = "share.auto.offset.reset"
+		groups := []string{"changed", "excluded", "own", "removed"}
+		set := func(client *kgo.Client, group string, value *string) {
+			changes := map[string]map[string]*string{group: {key: value}}
+			rejected, err := alterAll(r.Context(), client, kmsg.ConfigResourceTypeGroupConfig, changes)
+			r.must(errors.Join(err, rejected[group]))
+		}
+		expect := func(want string) {
+			r.Helper()
+			described, err := describeAll(r.Context(), r.Local, kmsg.ConfigResourceTypeGroupConfig, groups, nil)
+			r.must(err)
+			var got []string
+			for _, group := range groups {
+				if described[group].overridden[key] {
+					got = append(got, group+"="+described[group].values[key])
+				}
+			}
+			if strings.Join(got, " ") != want {
+				r.Errorf("got %q, want %q", got, want)
+			}
+		}
+		r.Standby.Groups.Exclude = []string{"excluded"}
+		for _, group := range groups {
+			set(r.Source, group, new("earliest"))
+		}
+		set(r.Local, "own", new("latest"))
+		r.expect(r.sync().Warnings, "has its own values: own")
+		expect("changed=earliest own=latest removed=earliest")
+		set(r.Source, "changed", new("latest"))
+		set(r.Source, "removed", nil)
+		set(r.Source, "own", nil)
+		r.sync()
+		expect("changed=latest own=latest")
 	})
 }
 

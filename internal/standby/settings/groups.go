@@ -1,0 +1,143 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/config"
+)
+
+// A groupConfig includes the value, so a config that an administrator changes here is no longer the standby's.
+type groupConfig struct{ group, key, value string }
+
+func (c groupConfig) ledgerKey() []any { return []any{c.group, c.key, c.value} }
+
+// copyGroupConfigs copies the overrides of the selected groups. They decide, for example, whether a share group reads
+// aborted records, and where its rejected ones go.
+func (r *run) copyGroupConfigs(ctx context.Context) error {
+	groups, err := r.configurableGroups(ctx)
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
+	}
+	source, err := describeAll(ctx, r.Source, kmsg.ConfigResourceTypeGroupConfig, groups, nil)
+	if errclass.Unsupported(err) {
+		r.warn("group configs are not copied, because the source does not describe them")
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
+	}
+	local, err := describeAll(ctx, r.Local, kmsg.ConfigResourceTypeGroupConfig, groups, nil)
+	if err != nil {
+		return fmt.Errorf("this cluster: %w", err)
+	}
+	found := findings{}
+	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
+	changes := map[string]map[string]*string{}
+	for _, group := range groups {
+		if source[group].denied {
+			found.add(group, "the source denies DescribeConfigs on these groups, so their configs are not copied")
+		} else if change := r.compareGroup(group, source[group], local[group], found); len(change) > 0 {
+			changes[group] = change
+		}
+	}
+	if r.dry || len(changes) == 0 {
+		return nil
+	}
+	if err := r.ledger.save(ctx); err != nil {
+		return err
+	}
+	rejected, err := alterAll(ctx, r.Local, kmsg.ConfigResourceTypeGroupConfig, changes)
+	if err != nil {
+		return err
+	}
+	for group, change := range changes {
+		if rejected[group] != nil {
+			r.problem("cannot copy the configs of group %s: %v", group, rejected[group])
+			continue
+		}
+		r.Log.Info("copied group configs", "group", group, "keys", slices.Sorted(maps.Keys(change)))
+		for key := range change {
+			if local[group].overridden[key] {
+				r.ledger.remove(groupConfigKind, groupConfig{group, key, local[group].values[key]})
+			}
+		}
+	}
+	return nil
+}
+
+// compareGroup returns the configs of a group to set, and with nil values those to remove. It adds the first to the
+// ledger.
+func (r *run) compareGroup(group string, source, local description, found findings) map[string]*string {
+	change := map[string]*string{}
+	isOurs := func(key string) bool {
+		return r.ledger.has(groupConfigKind, groupConfig{group, key, local.values[key]})
+	}
+	for key, value := range source.values {
+		_, isKnown := config.LookupGroup(key)
+		switch {
+		case !source.overridden[key] || local.values[key] == value && local.overridden[key]:
+		case !isKnown:
+			found.add(group, "%s is not copied to these groups, because Ottla does not have it", key)
+		case local.overridden[key] && !isOurs(key):
+			found.add(group, "%s is not copied to these groups, because this cluster has its own values", key)
+		default:
+			change[key] = &value
+			r.ledger.add(groupConfigKind, groupConfig{group, key, value})
+		}
+	}
+	for key, isSet := range local.overridden {
+		// Nothing shows which configs the groups of promoted topics need.
+		if isSet && !source.overridden[key] && isOurs(key) && len(r.promoted) == 0 {
+			change[key] = nil
+		}
+	}
+	return change
+}
+
+// configurableGroups returns the selected groups of the source that have configs, or are of a type that can.
+func (r *run) configurableGroups(ctx context.Context) (groups []string, _ error) {
+	selects, err := r.Standby.Groups.Selector()
+	if err != nil {
+		return nil, err
+	}
+	listed, err := adminOf(r.Source).ListGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range listed {
+		if g.Type == "share" || g.Type == "consumer" || g.Type == "streams" {
+			groups = append(groups, g.Group)
+		}
+	}
+	groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Source))
+	if len(r.ledger.created[groupConfigKind]) > 0 { // the source may have removed all configs of a group
+		groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Local))
+	}
+	groups = slices.DeleteFunc(groups, func(group string) bool { return !selects(group) })
+	slices.Sort(groups)
+	return slices.Compact(groups), nil
+}
+
+// groupsWithConfigs returns none if a cluster does not support or allow the request. It is needed only for groups that
+// have never had a member.
+func groupsWithConfigs(ctx context.Context, client *kgo.Client) (groups []string) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	req := kmsg.NewPtrListConfigResourcesRequest()
+	req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil || resp.Version == 0 { // version 0 lists subscriptions to client metrics
+		return nil
+	}
+	for _, resource := range resp.ConfigResources {
+		groups = append(groups, resource.Name)
+	}
+	return groups
+}
