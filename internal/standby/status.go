@@ -355,6 +355,12 @@ func (s situation) copyFindings() (found []finding) {
 	case s.source != nil:
 		fix := fmt.Sprintf("restore the connection to the source; if that is lost, run `ottla standby failover %s`",
 			s.def.Name)
+		if errors.Is(s.source, errOtherCluster) {
+			fix = fmt.Sprintf("if the source was restored, this cluster may have later records: "+
+				"`ottla standby failover %[1]s --keep-all` keeps them, "+
+				"and `ottla standby delete %[1]s --delete-topics` "+
+				"makes way for a new standby; otherwise correct the address", s.def.Name)
+		}
 		found = append(found, finding{state: state, cause: s.source.Error() + "; " + ago, fix: fix})
 	case s.storeProblem != "" && isStale:
 		found = append(found, finding{state: state, cause: s.storeProblem, fix: "see the broker's log"})
@@ -375,6 +381,7 @@ func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []findin
 	}
 	for i, t := range s.topics {
 		switch {
+		case s.skipped[t.name] == undeleted: // reported below
 		case t.isMirror() && t.isOrphan():
 			degraded("the source has deleted the topic "+t.name+", whose copy is kept",
 				fmt.Sprintf("`ottla standby resync %s` deletes it here too; a promotion keeps it", s.def.Name))

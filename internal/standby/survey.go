@@ -26,6 +26,7 @@ const (
 	partitionsPerChange = 2000
 
 	readDenied = "the source denies the right Read on it"
+	undeleted  = "the source has undeleted it; `ottla standby resync` continues the copy"
 )
 
 // The actions of standbyop.PlannedTopic.
@@ -129,6 +130,8 @@ func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem
 		return actionCreate, ""
 	case ours.isMirror() && ours.Standby != standby:
 		return "", "the standby " + ours.Standby + " copies a topic with this name"
+	case ours.isMirror() && ours.isOrphan() && ours.id == theirs.id:
+		return "", undeleted
 	case ours.isMirror() && ours.isOrphan():
 		return "", "the copy of a deleted topic has this name here; `ottla standby resync` replaces it"
 	case ours.isMirror():
