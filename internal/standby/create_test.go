@@ -97,7 +97,7 @@ func TestCreationChecksRightsAndFiltersFirst(t *testing.T) {
 			`"ordres" selects no topic`:  func(s *mirror.Standby) { s.Topics.Include = []string{"orders", "ordres"} },
 			`"billing" selects no group`: func(s *mirror.Standby) { s.Groups.Include = []string{"billing"} },
 			"the filter of topics":       func(s *mirror.Standby) { s.Topics.Include = []string{"("} },
-			"taken: this cluster has":    func(s *mirror.Standby) { s.Topics.Include = []string{"orders", "taken"} },
+			"taken: both clusters have":  func(s *mirror.Standby) { s.Topics.Include = []string{"orders", "taken"} },
 			"secret: the source denies":  func(s *mirror.Standby) { s.Topics.Include = []string{"orders", "secret"} },
 			"the ID of this cluster":     func(s *mirror.Standby) { s.Client = p.B.Standby(name, p.B).Client },
 			"cannot reach the source":    func(s *mirror.Standby) { s.Client["bootstrap.servers"] = "a1:1" },
