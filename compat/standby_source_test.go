@@ -353,6 +353,7 @@ func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
 	m.standby.awaitOutput(t, 0, "standby status kafka")
 	adm := m.source.adminClient(t)
 	m.standby.Pause()
+	paused := time.Now()
 	if _, err := adm.DeleteTopic(t.Context(), topic); err != nil {
 		t.Fatal(err)
 	}
@@ -361,7 +362,7 @@ func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
 		return err
 	})
 	produceWords(t, m.source, topic, "a second and longer life")
-	time.Sleep(stall)
+	wait.Until(t, "the pause to count as a stall", func() bool { return time.Since(paused) > stall })
 	m.standby.Resume()
 	m.standby.awaitOutput(t, problemCode, "standby status kafka", topic+":0\tstopped")
 	if kept := readPartition(t, m.standby, topic); len(kept) != 2 || string(kept[0].Value) != "first" {
