@@ -70,7 +70,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 			"offset", to,
 			"end", p.Log().EndOffset(),
 		)
-		err = f.truncate(it, to)
+		err = f.truncate(it, to, model.Offset(rp.LogStartOffset))
 	case err == nil:
 		f.followOffsets(it, rp)
 		it.behind = model.Offset(rp.HighWatermark) > p.Log().EndOffset()

@@ -81,11 +81,15 @@ func hasGap(data []byte, next model.Offset) bool {
 }
 
 // truncate removes the follower's records from an offset on. After an unclean election, compaction may have replaced
-// earlier records with those, and only the leader still has them.
-func (f *fetcher) truncate(it *followed, to model.Offset) error {
+// earlier records with those, and only the leader still has them. leaderStart is negative if it is unknown.
+func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	log := it.p.Log()
 	if it.p.Topic.Settings().Compact && log.StartOffset() < to && to < log.CleanedOffset() {
-		return f.discard(it, log.StartOffset(), "it has been compacted with records that the leader lacks")
+		start := log.StartOffset()
+		if leaderStart >= 0 { // the leader may have missed a DeleteRecords that has put the local start inside a batch
+			start = min(start, leaderStart)
+		}
+		return f.discard(it, start, "it has been compacted with records that the leader lacks")
 	}
 	if err := log.Truncate(it.epoch, to); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package standbysim
 
 import (
+	"cmp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,16 +15,28 @@ import (
 )
 
 func TestAFormerLeaderGetsBackWhatItHadCompactedWithLostRecords(t *testing.T) {
+	t.Run("with the same log start", func(t *testing.T) { formerLeaderReturns(t, 0) })
+	t.Run("with its own log start inside a batch", func(t *testing.T) { formerLeaderReturns(t, 1) })
+}
+
+// formerLeaderReturns has the first leader delete the records below start, of which its successor never learns.
+func formerLeaderReturns(t *testing.T, start int64) {
+	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := memcluster.Start(t, 3, memcluster.Props{
 			"default.replication.factor": "2", "min.insync.replicas": "1", "auto.leader.rebalance.enable": "false",
 			"log.roll.ms": "1000", "log.cleaner.backoff.ms": "1000", "log.initial.task.delay.ms": "0",
 		})
-		c.CreateTopic(table, 1, topicKind{compacted: true}.configs())
-		client := c.Client(kgo.DisableIdempotentWrite())
-		write := func(key, value string) {
-			if err := client.ProduceSync(c.Context(), newRecord(partition{Topic: table}, key, value)).
-				FirstErr(); err != nil {
+		configs := topicKind{compacted: true}.configs()
+		configs["cleanup.policy"] = "compact,delete"
+		c.CreateTopic(table, 1, configs)
+		client := c.Client(kgo.DisableIdempotentWrite(), kgo.ProducerLinger(time.Second))
+		write := func(key, value string, otherKeys ...string) {
+			batch := []*kgo.Record{newRecord(partition{Topic: table}, key, value)}
+			for _, other := range otherKeys {
+				batch = append(batch, newRecord(partition{Topic: table}, other, value))
+			}
+			if err := client.ProduceSync(c.Context(), batch...).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
 			elapse(3 * time.Second)
@@ -35,8 +48,14 @@ func TestAFormerLeaderGetsBackWhatItHadCompactedWithLostRecords(t *testing.T) {
 				follower = c.Node(int32(id))
 			}
 		}
-		write("key", "kept")
+		write("key", "kept", "second", "third")
 		c.Stop(follower)
+		var below kadm.Offsets
+		below.AddOffset(table, 0, start, -1)
+		deleted, err := kadm.NewClient(client).DeleteRecords(c.Context(), below)
+		if err := cmp.Or(err, deleted.Error()); err != nil {
+			t.Fatal(err)
+		}
 		write("key", "lost")
 		write("other", "lost")
 		write("other", "lost")
