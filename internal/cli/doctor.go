@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -117,7 +118,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		checked = "connectors, " + checked
 	}
 	found = append(found, machine.Problems...)
-	sortBy(found, func(a, b admin.Problem) int { return cmp.Compare(a.Level, b.Level) })
+	sorting.By(found, func(a, b admin.Problem) int { return cmp.Compare(a.Level, b.Level) })
 	if len(found) == 0 && f.form.IsText() {
 		fmt.Fprintln(h.Out, h.wording().Pick("no problems found", "all is well"))
 	} else if err := printProblems(h.Out, f.form, found); err != nil {

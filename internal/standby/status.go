@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -314,7 +315,7 @@ func (s situation) findings(topics []standbyop.TopicStatus) []finding {
 	rank := func(f finding) int {
 		return slices.Index([]condition.State{condition.Degraded, condition.Failed}, f.state)
 	}
-	slices.SortStableFunc(found, func(a, b finding) int { return rank(b) - rank(a) })
+	sorting.By(found, func(a, b finding) int { return rank(b) - rank(a) })
 	return found
 }
 

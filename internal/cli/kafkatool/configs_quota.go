@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -128,7 +129,7 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 	}
 	for _, q := range quotas {
 		var owners, values []string
-		slices.SortFunc(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int {
+		sorting.By(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int {
 			return strings.Compare(b.Type, a.Type)
 		})
 		for _, part := range q.Entity {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // The functions in this file send raw requests, because kadm does not support the User resource type.
@@ -72,7 +73,7 @@ func ListACLsVia(ctx context.Context, via kmsg.Requestor) (all []acl.Binding, er
 			})
 		}
 	}
-	sortBy(all, acl.Compare)
+	sorting.By(all, acl.Compare)
 	return all, nil
 }
 

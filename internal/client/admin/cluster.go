@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -136,7 +137,7 @@ func (s *Cluster) AssumeFenced(word string) {
 		}
 	}
 	s.Brokers = append(s.Brokers, b)
-	sortBy(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
+	sorting.By(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
 }
 
 // ParseBrokerIDs parses broker IDs and checks that each belongs to a registered broker.

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // DescribeCluster reads the state of the cluster. Parts that need the active controller or a
@@ -149,7 +150,7 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hide
 		}
 		brokers = append(brokers, st)
 	}
-	sortBy(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	sorting.By(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	const fencedSince = 2
 	return brokers, resp.Version < fencedSince, nil
 }
@@ -320,5 +321,5 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 			contact: v.LastFetchTimestamp,
 		})
 	}
-	sortBy(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
+	sorting.By(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Quorum is the state of the replicas of the metadata log, as its leader sees it.
@@ -84,7 +85,7 @@ func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
 		q.Replicas = append(q.Replicas, r)
 	}
 	roles := []string{RoleLeader, RoleFollower, RoleObserver}
-	sortBy(q.Replicas, func(a, b QuorumReplica) int {
+	sorting.By(q.Replicas, func(a, b QuorumReplica) int {
 		return cmp.Or(slices.Index(roles, a.Role)-slices.Index(roles, b.Role), cmp.Compare(a.ID, b.ID))
 	})
 	for i := range q.Replicas {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -118,7 +119,7 @@ func openProducers(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) 
 			}
 		}
 	}
-	sortBy(open, func(a, b OpenTransaction) int { return a.compare(&b) })
+	sorting.By(open, func(a, b OpenTransaction) int { return a.compare(&b) })
 	return open, errors.Join(errs...)
 }
 

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -221,6 +222,6 @@ func (v *verifier) reportUnexplained(ctx context.Context) error {
 			v.differ(standbyop.Difference{Offset: offset, What: absent.what + ", and compaction does not explain that"})
 		}
 	}
-	slices.SortFunc(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
+	sorting.By(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
 	return nil
 }

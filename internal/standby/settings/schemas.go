@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -213,7 +214,7 @@ func (s schemaRun) erase(ctx context.Context, v version) error {
 func inAnyOrder(
 	ctx context.Context, pending []version, failed findings, change func(context.Context, version) error,
 ) error {
-	slices.SortFunc(pending, func(a, b version) int {
+	sorting.By(pending, func(a, b version) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subject, b.Subject))
 	})
 	for {

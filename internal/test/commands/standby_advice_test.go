@@ -30,7 +30,7 @@ func (r regions) holdBackCheckpoints() {
 	settle()
 	r.must("topic create other"+east, "")
 	r.Cut(false)
-	time.Sleep(time.Minute)
+	elapse(time.Minute)
 }
 
 func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
@@ -41,7 +41,7 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 			if err := r.A.Client().ProduceSync(t.Context(), late).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(10 * time.Second)
+			elapse(10 * time.Second)
 			r.expect("standby status dr"+west, 3, "failover dr --keep-all` keeps them")
 			r.expect("standby failover dr"+west, 3, "choose --keep-all or --to-checkpoint",
 				"both clusters accept writes", "some partitions are not being copied")
@@ -55,10 +55,10 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 		inRegions(t, func(_ *testing.T, r regions) {
 			r.holdBackCheckpoints()
 			r.must("produce orders"+east, "late\nlater\n")
-			time.Sleep(10 * time.Second)
+			elapse(10 * time.Second)
 			r.B.Stop(r.B.Nodes...)
 			r.B.Start(r.B.Nodes...)
-			time.Sleep(10 * time.Second)
+			elapse(10 * time.Second)
 			r.expect(failover+west, 1, "--to-checkpoint")
 			r.expect(failover+" --to-checkpoint"+west, 0, "discarded 2 offsets of orders")
 			r.equal("orders", r.committed("orders", west))
@@ -71,9 +71,9 @@ func TestAFailoverFromALostSourceNeedsNoFlag(t *testing.T) {
 		r.follow()
 		r.B.AwaitCheckpoint("dr")
 		r.must("produce orders"+east, "last")
-		time.Sleep(time.Second)
+		elapse(time.Second)
 		r.Cut(true)
-		time.Sleep(5 * time.Minute)
+		elapse(5 * time.Minute)
 		r.omits("standby failover dr"+west, "both clusters accept writes")
 		r.expect(failover+west, 0, "discarded 1 offset of orders", "start the applications")
 		r.expect(failover+west, 0, "nothing was changed: the topics have been promoted in this cluster since 2000-")
@@ -90,7 +90,7 @@ func TestTopicsThatStayReadOnlyAreAProblem(t *testing.T) {
 	inRegions(t, func(_ *testing.T, r regions) {
 		r.A.SetReadOnly("orders")
 		r.omits("cluster health"+east, "read-only")
-		time.Sleep(2 * time.Minute)
+		elapse(2 * time.Minute)
 		for _, command := range []string{"cluster health", "doctor"} {
 			r.expect(command+east, 0, "read-only for more than a minute: orders", "ottla standby release")
 		}
@@ -107,7 +107,7 @@ func TestAClusterThatWasPromotedEarlierPointsToTheOther(t *testing.T) {
 		r.omits(failover+east, "start the applications", "failed over")
 		r.B.AwaitCheckpoint("dr")
 		r.must(failover+west, "")
-		time.Sleep(time.Minute)
+		elapse(time.Minute)
 		r.expect("standby status"+east, 3, "promoted orders later", "failback dr` on the other one")
 
 		r.must("produce clash"+east, "east")
