@@ -42,12 +42,13 @@ func TestATableSinkStartsOnlyOnACompleteTopic(t *testing.T) {
 				return tableSink{env.Connector}, nil
 			},
 		}}})
-	put := func(name, topic string, more ...string) {
-		w.Put(name, with(props{
+	config := func(topic string, more ...string) props {
+		return with(props{
 			"connector.class": "test.TableSink", "topics": topic,
 			"key.converter": "StringConverter", "value.converter": "StringConverter",
-		}, more...))
+		}, more...)
 	}
+	put := func(name, topic string, more ...string) { w.Put(name, config(topic, more...)) }
 	awaitRecords := func(name string, n int64) {
 		awaitStatus(w, name, func(s worker.Status) bool { return s.Total().Records == n })
 	}
@@ -71,7 +72,8 @@ func TestATableSinkStartsOnlyOnACompleteTopic(t *testing.T) {
 	_, err = admin.DeleteRecords(t.Context(), before)
 	equal(t, err, nil)
 	put("early", "events", "errors.log.enable", "true") // restarts it
-	put("tardy", "events")
+	// Put would wait for RUNNING, which this task shows only until its first record.
+	w.Do("PUT", "/connectors/tardy/config", config("events"), nil)
 	put("waiting", "expired")
 	put("partial", "events", "ottla.allow.partial.table", "true")
 	put("log", "events")
