@@ -91,7 +91,7 @@ func (p *proxy) forward(to, from net.Conn, ended chan<- struct{}) {
 		}
 	}()
 	for c := range inFlight {
-		time.Sleep(time.Until(c.due))
+		_ = retry.Sleep(context.Background(), time.Until(c.due)) // the delay is at most half a round trip
 		if !p.isCut.Load() {
 			_, _ = to.Write(c.data) // the other direction notices a closed connection
 		}
