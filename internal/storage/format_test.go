@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -221,9 +222,10 @@ func TestTxnIndexBytes(t *testing.T) {
 
 func TestSegmentsRollByTimeAndSize(t *testing.T) {
 	mem := vfs.NewMem()
-	now := time.UnixMilli(1_000_000)
+	var now atomic.Int64 // the goroutines that sync read it too
+	now.Store(1_000_000)
 	c := testLogDirConfig(mem)
-	c.Now = func() time.Time { return now }
+	c.Now = func() time.Time { return time.UnixMilli(now.Load()) }
 	f, err := OpenLogDir(c)
 	if err != nil {
 		t.Fatal(err)
@@ -243,7 +245,7 @@ func TestSegmentsRollByTimeAndSize(t *testing.T) {
 		t.Errorf("segments %v", got)
 	}
 	lead(t, l, plain(1, -1, "no time")) // a batch without a timestamp counts as old, never as new
-	now = now.Add(time.Hour)
+	now.Add(time.Hour.Milliseconds())
 	lead(t, l, plain(1, -1, "no time"))
 	if got := bases(); !slices.Equal(got, []model.Offset{0, 3, 5}) {
 		t.Errorf("segments %v", got)
@@ -252,7 +254,7 @@ func TestSegmentsRollByTimeAndSize(t *testing.T) {
 		t.Fatal(err)
 	}
 	lead(t, l, plain(1, -5, "no time"))
-	now = now.Add(time.Second)
+	now.Add(time.Second.Milliseconds())
 	lead(t, l, plain(1, -5, "no time")) // rolls by wall clock time
 	if got := bases(); !slices.Equal(got, []model.Offset{100, 101}) {
 		t.Errorf("segments %v", got)
