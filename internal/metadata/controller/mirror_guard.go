@@ -7,8 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/trash"
 )
 
 // This file has what Kafka's requests must observe in a cluster with standbys (package mirror).
@@ -41,7 +43,7 @@ func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
 	return nil
 }
 
-// forgetMirror removes the state of a topic that is being deleted, so that it comes back as an ordinary one.
+// forgetMirror removes the state of a topic that is being deleted. keepDeleted keeps what can come back.
 func forgetMirror(img *image.Image, edit *mirror.Edit, t *image.Topic) {
 	if mirror.OfTopic(img, t.ID).State == "" && len(mirror.Names(img)) == 0 {
 		return
@@ -52,6 +54,27 @@ func forgetMirror(img *image.Image, edit *mirror.Edit, t *image.Topic) {
 		highest = max(highest, p.LeaderEpoch, model.Epoch(p.PartitionEpoch))
 	}
 	edit.RaiseFirstEpoch(highest + 1)
+}
+
+// restoreRole returns the records that give an undeleted topic the state that it had as a promoted or read-only one.
+func restoreRole(img *image.Image, entry trash.Entry, name string, partitions int) ([]record.Metadata, *apiError) {
+	edit := mirror.NewEdit(img)
+	edit.RestoreRole(entry.ID, entry.Role(), name != entry.Name)
+	needsSupport := edit.Topic(entry.ID).State.RejectsWrites()
+	for index := range int32(partitions) {
+		if edit.Partition(model.TopicIDPartition{ID: entry.ID, Partition: index}).Rewind != nil {
+			needsSupport = true
+		}
+	}
+	if ids := brokersWithout(img, mirror.Feature); needsSupport && len(ids) > 0 {
+		return nil, reject(
+			kerr.InvalidRequest,
+			"brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
+				"ignore that the topic is read-only or is being promoted; upgrade or unregister them first",
+			ids,
+		)
+	}
+	return edit.Records(), nil
 }
 
 // checkMirrorSupport keeps Apache Kafka and earlier releases out while they would ignore a state or an order.

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"encoding/json"
 	"reflect"
 	"slices"
@@ -346,29 +347,87 @@ func TestBrokerWithoutTheFeatureStaysOut(t *testing.T) {
 	w.rejects(define, kerr.InvalidRequest, "ottla migrate finish")
 }
 
-func TestUndeletedTopicIsOrdinary(t *testing.T) {
+func TestReleaseKeepsTheTimeOfThePromotion(t *testing.T) {
+	w := newStandbyWorld(t)
 	ids := []model.UUID{ordersID}
-	for name, changes := range map[string][]mirror.Change{
-		"dropped":   {rewinding(0, 3, false), {Drop: ids}},
-		"promoted":  {promoting(3, 3)},
-		"read-only": {promoting(3, 3), {Remove: true, ReadOnly: ids}},
+	w.accepts(promoting(3, 3))
+	promoted := mirror.OfTopic(w.img, ordersID)
+	w.accepts(mirror.Change{ReadOnly: ids})
+	w.accepts(mirror.Change{Writable: ids})
+	w.equal(mirror.OfTopic(w.img, ordersID), promoted)
+
+	// An earlier release has made it read-only.
+	edit := mirror.NewEdit(w.img)
+	edit.SetTopic(ordersID, mirror.Topic{State: mirror.ReadOnly, Standby: "dr", Since: w.now})
+	if err := w.commit(Result{Records: edit.Records()}); err != nil {
+		t.Fatal(err)
+	}
+	w.accepts(mirror.Change{Writable: ids})
+	standby, _ := mirror.Find(w.img, "dr")
+	w.equal(mirror.OfTopic(w.img, ordersID).Since, standby.Created)
+}
+
+// undelete brings orders back from all of its replicas.
+func (w standbyWorld) undelete(name string) mirror.ChangeResult {
+	entry, _ := trash.Find(w.img, ordersID)
+	req := &trash.Undelete{Name: name, Deleted: entry.Deleted}
+	for b := range w.img.Brokers() {
+		copies := []trash.Copy{{Partition: 0}, {Partition: 1}}
+		req.Holders = append(req.Holders, trash.Holder{Broker: b.ID, Epoch: b.Epoch, Copies: copies})
+	}
+	result, _ := w.send(trash.ChangeTag, trash.Change{ID: ordersID, Undelete: req})
+	return result
+}
+
+func TestUndeletedTopicKeepsItsRoleUnlessItWasAMirror(t *testing.T) {
+	ids := []model.UUID{ordersID}
+	promoted := []mirror.Change{promoting(3, 3)}
+	for name, c := range map[string]struct {
+		before    []mirror.Change
+		meanwhile mirror.Change
+		as        string
+		state     mirror.State
+		standby   string
+	}{
+		"dropped":   {before: []mirror.Change{rewinding(0, 3, false), {Drop: ids}}},
+		"promoted":  {before: promoted, state: mirror.Promoted, standby: "dr"},
+		"read-only": {before: []mirror.Change{promoting(3, 3), {ReadOnly: ids}}, state: mirror.ReadOnly, standby: "dr"},
+		"renamed":   {before: promoted, as: "old", state: mirror.Promoted},
+		"removed":   {before: promoted, meanwhile: mirror.Change{Remove: true}, state: mirror.Promoted},
+		"another source": {
+			before:    promoted,
+			meanwhile: mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "north"}},
+			state:     mirror.Promoted,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newStandbyWorld(t)
-			for _, change := range changes {
+			for _, change := range c.before {
 				w.accepts(change)
 			}
+			stored := w.stored()
 			w.play(t, "delete orders")
-			if !trash.Kept(w.img, ordersID) {
-				t.Error("the topic cannot be undeleted")
-			}
 			for res := range w.img.Configs() {
 				if _, ok := mirror.TopicOfResource(res); ok {
 					t.Errorf("%v remains", res)
 				}
 			}
+			w.accepts(c.meanwhile)
+			w.equal(w.undelete(cmp.Or(c.as, "orders")), mirror.ChangeResult{})
+			w.equal(mirror.OfTopic(w.img, ordersID).State, c.state)
+			w.equal(mirror.OfTopic(w.img, ordersID).Standby, c.standby)
+			w.equal(w.stored(), stored)
 		})
 	}
+}
+
+func TestReadOnlyTopicDoesNotComeBackToABrokerWithoutTheFeature(t *testing.T) {
+	w := newStandbyWorld(t)
+	w.accepts(promoting(3, 3))
+	w.accepts(mirror.Change{ReadOnly: []model.UUID{ordersID}})
+	w.play(t, "delete orders")
+	w.responds("register 4", "NONE")
+	w.equal(strings.Contains(w.undelete("orders").Message, "brokers [4]"), true)
 }
 
 func TestMirrorWithTheIDOfADeletedTopicDiscardsItsLogs(t *testing.T) {

@@ -3,6 +3,7 @@ package controller
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -254,6 +255,7 @@ func (m *mirrorChange) readOnly() *apiError {
 			return e
 		}
 		if state := m.edit.Topic(id); !state.State.RejectsWrites() {
+			state.PromotedAt = state.Since // zero for an ordinary topic
 			state.State = mirror.ReadOnly
 			state.Since = m.env.Now.UTC()
 			m.edit.SetTopic(id, state)
@@ -275,8 +277,19 @@ func (m *mirrorChange) writable() *apiError {
 		if m.edit.Partition(model.TopicIDPartition{ID: id}).Handover != nil {
 			state.State = mirror.Promoted
 		}
-		state.Since = m.env.Now.UTC()
+		state.Since = promotionTime(m.env.Image, state)
+		state.PromotedAt = time.Time{}
 		m.edit.SetTopic(id, state)
 	}
 	return nil
+}
+
+// promotionTime returns when a read-only topic was promoted. If an earlier release has dropped that, it returns a time
+// before the promotion, because one after it could make a stale cluster count as the current one.
+func promotionTime(img *image.Image, state mirror.Topic) time.Time {
+	if !state.PromotedAt.IsZero() {
+		return state.PromotedAt
+	}
+	s, _ := mirror.Find(img, state.Standby)
+	return s.Created
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
@@ -39,7 +40,7 @@ func (c *Controller) keepDeleted(env Env, t *image.Topic) []record.Metadata {
 		return nil
 	}
 	c.trashAt = sooner(c.trashAt, env.Now.Add(min(period, trashSweepMax)))
-	return trash.Keep(env.Image, t, env.Now, period)
+	return append(trash.Keep(env.Image, t, env.Now, period), trash.KeepRole(t.ID, mirror.RoleOf(env.Image, t.ID))...)
 }
 
 // withoutUndelete returns a running broker that would discard a deleted topic's offsets and the outcomes
@@ -155,12 +156,16 @@ func (c *Controller) undelete(
 	if err != nil {
 		return nil, reject(kerr.ReplicaNotAvailable, "%v", err)
 	}
+	recs, e := restoreRole(img, entry, req.Name, len(partitions)) // first, so that no broker sees the topic without it
+	if e != nil {
+		return nil, e
+	}
 	result.Warnings = plan.Warnings
 
 	topic := record.NewTopicRecord()
 	topic.Name = req.Name
 	topic.TopicID = entry.ID
-	recs := []record.Metadata{topic}
+	recs = append(recs, topic)
 	configs := entry.Configs()
 	res := image.ConfigResource{Type: image.TopicConfig, Name: req.Name}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {

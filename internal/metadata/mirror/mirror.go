@@ -85,8 +85,11 @@ type Topic struct {
 	OwnPolicy bool `json:"own_policy,omitempty"`
 	// Adopted means that the topic had records before it became a mirror.
 	Adopted bool `json:"adopted,omitempty"`
-	// Since is when the topic got its state.
+	// Since is when the topic got its state. For a promoted topic that is the time of the promotion, also if it has
+	// been read-only in between: of two clusters that have promoted it, the later one has the current records.
 	Since time.Time `json:"since"`
+	// PromotedAt keeps that time while a promoted topic is read-only. Earlier releases neither set nor keep it.
+	PromotedAt time.Time `json:"promoted_at,omitzero"`
 	// Failover means that a promoted topic has not waited for the source.
 	Failover bool `json:"failover,omitempty"`
 }

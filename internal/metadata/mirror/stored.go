@@ -26,6 +26,7 @@ const (
 	topicKey      = "ottla.mirror"
 	partitionKey  = "ottla.partition." // followed by an index
 	firstEpochKey = "ottla.first.epoch"
+	sourceKey     = "ottla.source" // only in a role
 
 	// pieceMark separates a key from the number of a further piece of its value.
 	pieceMark = "+"
@@ -202,6 +203,32 @@ func (e *Edit) SetTopic(id model.UUID, t Topic) {
 
 // RemoveTopic removes all that is stored about a topic and its partitions.
 func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicPrefix + id.String())) }
+
+// RoleOf returns what a topic that is being deleted needs to come back as a promoted or read-only one, or nil.
+func RoleOf(img *image.Image, id model.UUID) map[string]string {
+	t := OfTopic(img, id)
+	if t.State != Promoted && t.State != ReadOnly {
+		return nil
+	}
+	role := maps.Clone(img.Config(resource(topicPrefix + id.String())))
+	if s, found := Find(img, t.Standby); found {
+		role[sourceKey] = string(s.SourceID)
+	}
+	return role
+}
+
+// RestoreRole gives a topic the result of RoleOf. The topic leaves its standby if it has another name now, or if the
+// standby has been deleted or has got another source meanwhile.
+func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) {
+	configs := e.configs(topicPrefix + id.String())
+	maps.Copy(configs, role)
+	delete(configs, sourceKey)
+	t := e.Topic(id)
+	if s, found := Find(e.img, t.Standby); renamed || !found || string(s.SourceID) != role[sourceKey] {
+		t.Standby = ""
+		e.SetTopic(id, t)
+	}
+}
 
 // RaiseFirstEpoch raises FirstEpoch, unless it is higher.
 func (e *Edit) RaiseFirstEpoch(to model.Epoch) {

@@ -36,6 +36,16 @@ func Keep(img *image.Image, t *image.Topic, now time.Time, period time.Duration)
 	return replace(t.ID, img.Config(resource(t.ID)), values)
 }
 
+// KeepRole returns the records that add a topic's relation to another cluster (package mirror) to a new entry. As part
+// of the entry it ends with that, whichever release removes it.
+func KeepRole(id model.UUID, role map[string]string) []record.Metadata {
+	values := make(map[string]string, len(role))
+	for key, value := range role {
+		values[rolePrefix+key] = value
+	}
+	return replace(id, nil, values)
+}
+
 func layoutOf(t *image.Topic) layout {
 	l := layout{Version: layoutVersion}
 	for _, p := range t.Partitions() {
@@ -63,7 +73,9 @@ func (e Entry) Remove() []record.Metadata { return replace(e.ID, e.values, nil) 
 // Restore returns the records that mark the entry as restored under a name.
 func (e Entry) Restore(name string, now time.Time) []record.Metadata {
 	values := maps.Clone(e.values)
-	maps.DeleteFunc(values, func(key, _ string) bool { return strings.HasPrefix(key, configPrefix) })
+	maps.DeleteFunc(values, func(key, _ string) bool {
+		return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, rolePrefix)
+	})
 	values[restoredKey] = name
 	values[deadlineKey] = millis(now.Add(restoredPeriod))
 	return replace(e.ID, e.values, values)

@@ -45,6 +45,7 @@ const (
 	configPrefix     = "ottla.config."     // followed by the key of a topic config
 	partitionsPrefix = "ottla.partitions." // followed by the number of a piece of the JSON
 	outcomePrefix    = "ottla.txn."        // followed by a producer ID
+	rolePrefix       = "ottla.role."       // followed by a key of package mirror
 )
 
 // layoutVersion is the version of the JSON under partitionsPrefix.
@@ -161,14 +162,19 @@ func Changed(d *image.Delta) bool {
 }
 
 // Configs returns the topic's config overrides at the deletion. A restored entry has none.
-func (e Entry) Configs() map[string]string {
-	configs := make(map[string]string)
+func (e Entry) Configs() map[string]string { return e.valuesUnder(configPrefix) }
+
+// Role returns what KeepRole has stored. A restored entry has nothing.
+func (e Entry) Role() map[string]string { return e.valuesUnder(rolePrefix) }
+
+func (e Entry) valuesUnder(prefix string) map[string]string {
+	found := make(map[string]string)
 	for key, value := range e.values {
-		if name, ok := strings.CutPrefix(key, configPrefix); ok {
-			configs[name] = value
+		if name, ok := strings.CutPrefix(key, prefix); ok {
+			found[name] = value
 		}
 	}
-	return configs
+	return found
 }
 
 // Partitions decodes the topic's partitions, in the order of their numbers.
