@@ -25,7 +25,8 @@ ${env:PASSWORD} are resolved on this machine, and PEM files are sent along. Each
 other file, such as a JKS truststore, at the same path.
 
 Running the command again replaces the standby's settings, so repeat those that are to stay. Without
---source and --source-config, it keeps its connections to the source and the registries.
+--source and --source-config, it keeps its connections to the source and the registries. --login-only
+replaces just the connection to the source, also after a promotion, and keeps all other settings.
 
 A schema registry's topic is copied like any other. For a hosted registry, --source-registry copies
 the schemas and their IDs to --target-registry. --registry-config has basic.auth.user.info and ssl.*
@@ -38,8 +39,9 @@ type standbyCreation struct {
 	definition                                     mirror.Standby
 	source, sourceConfig                           string
 	sourceRegistry, targetRegistry, registryConfig string
+	storedSource                                   string // the address that --login-only keeps by default
 	topicConfigs                                   []string
-	execute, noWait                                bool
+	execute, noWait, loginOnly                     bool
 }
 
 func newStandbyCreate(h Host, c *cluster) *cobra.Command {
@@ -52,6 +54,9 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
   ottla standby create main --source kafka-1:9093 --source-config reader.properties --topics 'orders.*' --execute`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if s.loginOnly {
+				return s.renewLogin(cmd, c, args[0])
+			}
 			if err := s.define(args[0]); err != nil {
 				return err
 			}
@@ -76,6 +81,7 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
 	flags.StringVar(&s.targetRegistry, "target-registry", "", "`URL` of this cluster's schema registry, for that copy")
 	flags.StringVar(&s.registryConfig, "registry-config", "", "properties `file` with the logins of both registries")
 	flags.BoolVar(&s.noWait, "no-wait", false, "do not wait for the first checkpoint")
+	flags.BoolVar(&s.loginOnly, "login-only", false, "change only --source and --source-config of an existing standby")
 	executeFlag(cmd, &s.execute)
 	s.form.flag(cmd)
 	return cmd
@@ -114,7 +120,7 @@ func (s *standbyCreation) client() (props map[string]string, err error) {
 			return nil, err
 		}
 	}
-	s.source = cmp.Or(s.source, props[bootstrapServers])
+	s.source = cmp.Or(s.source, props[bootstrapServers], s.storedSource)
 	if s.source == "" {
 		return nil, usageError{errors.New("--source is required, since --source-config has no bootstrap.servers")}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -89,6 +90,10 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	b.req.Saver = &b.file
 	result, err := b.pair.Failback(ctx, b.req)
 	progress.end()
+	if len(result.Excluded) > 0 {
+		warning(b.h.Err, "these promoted topics are excluded, and stay as they are in both clusters: %s",
+			strings.Join(result.Excluded, ", "))
+	}
 	if result.Switch != nil {
 		printWarnings(b.h, result.Switch.Warnings)
 	}

@@ -202,6 +202,9 @@ func mirrorRows(s standbyop.Status) (rows []mirrorRow) {
 		if t.LaterWrites > 0 && row.Note == "" {
 			row.Note = "only the source has " + human.Count(t.LaterWrites, "later offset", "later offsets")
 		}
+		if t.LaterWritesUnknown != "" && row.Note == "" {
+			row.Note = "later writes to the source are unknown"
+		}
 		rows = append(rows, row)
 		for _, p := range t.Partitions {
 			rows = append(rows, mirrorPartitionRow(t, p))

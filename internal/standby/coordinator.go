@@ -64,10 +64,8 @@ type observations struct {
 	skipped map[string]string
 	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
 	doubts map[model.UUID]time.Time
-	// laterWrites has the offsets that the source has beyond the handovers of promoted topics.
-	laterWrites map[model.UUID]int64
-	// overtaken has the source's state of the promoted topics that it has promoted later than this cluster.
-	overtaken map[model.UUID]mirror.Topic
+	// later has what the source has done with the promoted topics since their handovers.
+	later map[model.UUID]laterUse
 
 	polled   polled
 	polledAt time.Time

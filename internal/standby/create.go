@@ -67,9 +67,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	if err := c.check(ctx); err != nil {
 		c.problemf("%v", err)
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
-		c.problemf("topic %s: %s", name, c.problems[name])
-	}
+	c.reportTopics()
 	if !req.Execute || len(c.plan.Problems) > 0 {
 		return c.plan, nil
 	}
@@ -102,6 +100,22 @@ func (c *creation) warnf(format string, args ...any) {
 	c.plan.Warnings = append(c.plan.Warnings, fmt.Sprintf(format, args...))
 }
 
+// reportTopics moves the problems of single topics to the plan. It skips those topics if they are optional.
+func (c *creation) reportTopics() {
+	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
+		if !slices.Contains(c.req.Optional, name) {
+			c.problemf("topic %s: %s", name, c.problems[name])
+			continue
+		}
+		c.warnf("topic %s: %s", name, c.problems[name])
+		c.created = slices.DeleteFunc(c.created, func(t mirror.NewTopic) bool { return t.Name == name })
+		if i := slices.IndexFunc(c.plan.Topics, func(t standbyop.PlannedTopic) bool { return t.Name == name }); i >= 0 {
+			c.plan.Topics[i].Action = actionSkip
+		}
+	}
+	clear(c.problems)
+}
+
 // check fills in the plan. Its error is a problem after which it cannot go on.
 func (c *creation) check(ctx context.Context) error {
 	source, err := describeSource(ctx, c.source)
@@ -117,7 +131,8 @@ func (c *creation) check(ctx context.Context) error {
 	for _, id := range slices.Sorted(maps.Keys(all.failed)) {
 		c.problemf("%s", brokerProblem(id, all.failed[id]))
 	}
-	selected, err := selection(source, c.def.Topics)
+	// A mirror goes on when the filter stops selecting it, so its failback must not depend on that either.
+	selected, err := selection(source, c.def.Topics, slices.Collect(maps.Keys(c.req.Adopt))...)
 	if err != nil {
 		return fmt.Errorf("the filter of topics: %w", err)
 	}
@@ -177,7 +192,7 @@ func (c *creation) checkFilter(selected []sourceTopic) {
 	}
 	for name := range c.req.Adopt {
 		if !slices.Contains(names, name) {
-			c.problems[name] = "it cannot be adopted, because the source lacks it or the filter leaves it out"
+			c.problems[name] = "it cannot be adopted, because the source lacks it"
 		}
 	}
 }
@@ -199,7 +214,8 @@ func (c *creation) checkSkipped() {
 		note = c.problemf
 	}
 	note("these topics are not copied, because they have been promoted here: %s; "+
-		"`ottla standby failback` returns them to the source, or delete them here to copy them again", listed(skipped))
+		"`ottla standby failback` returns them to the source, or delete them here to copy them again; "+
+		"--login-only changes the login and nothing else", listed(skipped))
 }
 
 func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all polled) error {
@@ -374,9 +390,7 @@ func (c *creation) execute(ctx context.Context) error {
 		return nil
 	}
 	err := c.createTopics(ctx, mirror.Change{}, c.created, c.problems)
-	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
-		c.problemf("topic %s: %s", name, c.problems[name])
-	}
+	c.reportTopics()
 	return err
 }
 

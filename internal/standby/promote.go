@@ -193,8 +193,14 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	}
 	p.source = source.client
 	p.reader = source.reader
+	checkOrigin := p.startOriginCheck(ctx)
 	final, waiting, err := p.awaitSource(ctx)
+	rejection, checkErr := checkOrigin()
+	err = cmp.Or(err, checkErr)
 	defer p.returnSource(source, err == nil)
+	if rejection != "" {
+		return plan, invalidf("%s", rejection)
+	}
 	if err != nil {
 		waiting = append(waiting, err.Error())
 	}

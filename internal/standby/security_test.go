@@ -109,6 +109,7 @@ func TestSecuredClustersNeedOnlyTheDocumentedRights(t *testing.T) {
 		readOnly := standbyop.ReadOnlyRequest{Topics: []string{"orders"}, ReadOnly: true}
 		for op, req := range map[string]any{
 			standbyop.Create:      create(passwordOf("copier")),
+			standbyop.Login:       create(passwordOf("copier")),
 			standbyop.Promote:     failover,
 			standbyop.Resync:      standbyop.ResyncRequest{Name: name, All: true, Execute: true},
 			standbyop.Delete:      standbyop.DeleteRequest{Name: name, DeleteTopics: true, Execute: true},

@@ -33,6 +33,7 @@ func (s *Service) handleOperations() {
 	operation.Handle(table, standbyop.Verify, acl.Describe, s.verify)
 	handle(s, standbyop.Describe, acl.Describe, s.describe)
 	handle(s, standbyop.Create, acl.Alter, s.create)
+	handle(s, standbyop.Login, acl.Alter, s.login)
 	handle(s, standbyop.Promote, acl.Alter, s.promote)
 	handle(s, standbyop.Resync, acl.Alter, s.resync)
 	handle(s, standbyop.Delete, acl.Alter, s.delete)

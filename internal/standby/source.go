@@ -32,6 +32,9 @@ const (
 	sourceTimeout = 8 * time.Second
 )
 
+// errNoResponse means that a source has not responded to a request, or to a part of it.
+var errNoResponse = errors.New("no response")
+
 // errOtherCluster means that the address of a source leads to another cluster than before.
 var errOtherCluster = errors.New("another cluster responds at the source's address")
 
@@ -136,7 +139,7 @@ func describeSource(ctx context.Context, source *kgo.Client, names ...string) (s
 	}
 	resp, err := req.RequestWith(ctx, source)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return sourceMetadata{}, fmt.Errorf("cannot reach the source: no response within %v", sourceTimeout)
+		return sourceMetadata{}, fmt.Errorf("cannot reach the source: %w within %v", errNoResponse, sourceTimeout)
 	}
 	if err != nil {
 		return sourceMetadata{}, fmt.Errorf("cannot reach the source: %w", err)
@@ -195,7 +198,7 @@ func (t sourceTopic) isDeleted() bool { return errors.Is(t.err, kerr.UnknownTopi
 // replaces reports whether the source's topic is another one than that from which a topic was copied.
 func (t sourceTopic) replaces(copied topic) bool {
 	otherID := !copied.OwnID && t.id != model.ZeroUUID && t.id != copied.id
-	return t.err == nil && (otherID || len(t.leaders) < len(copied.partitions))
+	return t.err == nil && (otherID || len(t.leaders) < copied.numCopied())
 }
 
 // unreadable fetches each topic once, and returns the errors of those that the client may not read. No other request
@@ -259,7 +262,7 @@ func listedOffset(all kadm.ListedOffsets, topic string, index int32) (model.Offs
 	found, isListed := all.Lookup(topic, index)
 	switch {
 	case !isListed:
-		return 0, fmt.Errorf("the source does not report the offsets of %s-%d", topic, index)
+		return 0, fmt.Errorf("the source does not report the offsets of %s-%d: %w", topic, index, errNoResponse)
 	case found.Err != nil:
 		return 0, fmt.Errorf("the source does not report the offsets of %s-%d: %w", topic, index, found.Err)
 	}

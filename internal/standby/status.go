@@ -17,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/sorting"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 const (
@@ -90,7 +89,8 @@ func (s *Service) registerMetrics() {
 	stopped := c.Gauge("ottla_standby_stopped_partitions",
 		"Number of a standby's partitions that have stopped.", "standby")
 	later := c.Gauge("ottla_standby_later_writes",
-		"Number of offsets that the source has beyond the copies of a standby's promoted topics.", "standby")
+		"Number of offsets that the source has beyond the copies of a standby's promoted topics; NaN if unknown.",
+		"standby")
 	c.Register(func(scrape metric.Scrape) {
 		for _, status := range s.statuses() {
 			m := measure(status, time.Now())
@@ -129,6 +129,10 @@ func measure(status standbyop.Status, now time.Time) measurements {
 			}
 		}
 		m.copies = m.copies || t.State == mirror.Mirroring && !isOrphan
+	}
+	isUncounted := func(t standbyop.TopicStatus) bool { return t.LaterWritesUnknown != "" }
+	if m.laterWrites == 0 && slices.ContainsFunc(status.Topics, isUncounted) {
+		m.laterWrites = math.NaN()
 	}
 	return m
 }
@@ -209,7 +213,7 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 			status.Warnings = append(status.Warnings, f.cause)
 		}
 	}
-	status.Warnings = distinct(status.Warnings, missedWarnings(s.topics), s.settings.Warnings)
+	status.Warnings = distinct(status.Warnings, s.uncountedWarnings(), missedWarnings(s.topics), s.settings.Warnings)
 	return status
 }
 
@@ -250,7 +254,8 @@ func (s situation) describeTopic(t topic, allPartitions bool) standbyop.TopicSta
 	if t.isMirror() {
 		status.Lag = new(int64(0))
 	} else {
-		status.LaterWrites = s.laterWrites[t.id]
+		status.LaterWrites = s.later[t.id].writes
+		status.LaterWritesUnknown = textOf(s.whyUncounted(t))
 	}
 	for _, p := range t.partitions {
 		described := s.describePartition(t, p)
@@ -303,7 +308,7 @@ type finding struct {
 
 // findings returns at least one, the worst first.
 func (s situation) findings(topics []standbyop.TopicStatus) []finding {
-	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings())
+	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings(), s.uncountedFindings())
 	if s.def.Ended {
 		found = append(found, s.settingsFindings()...)
 		found = append(found, finding{state: condition.Idle})
@@ -445,42 +450,6 @@ func inexactProblem(topics []topic) string {
 	}
 	return "no replica of " + listed(inexact) + " could return to the end of the promotion, because of compaction or " +
 		"local retention; keys that the source wrote again after it may be missing, and transactions may be torn"
-}
-
-func (s situation) laterWriteFindings() (found []finding) {
-	for _, t := range where(s.topics, topic.isPromoted) {
-		if theirs, isOvertaken := s.overtaken[t.id]; isOvertaken {
-			found = append(found, overtakenFinding(t, theirs))
-			continue
-		}
-		count := s.laterWrites[t.id]
-		if count == 0 {
-			continue
-		}
-		offsets := human.Count(count, "offset", "offsets") + " of " + t.name
-		f := finding{
-			state: condition.Degraded,
-			cause: "the source has written " + offsets + " since its promotion, which this cluster lacks",
-			fix:   "move the source's producers here, and copy those records; then delete the standby",
-		}
-		if t.Failover {
-			f.cause = "the source has " + offsets + " that had not been copied before the failover"
-			f.fix = fmt.Sprintf("if the source is Ottla, `ottla standby failback %s` saves them to a file; otherwise read "+
-				"them there, from the offsets that `ottla standby status %[1]s --partitions` shows", s.def.Name)
-		}
-		found = append(found, f)
-	}
-	return found
-}
-
-func overtakenFinding(t topic, theirs mirror.Topic) finding {
-	return finding{
-		state: condition.Degraded,
-		cause: fmt.Sprintf("the other cluster has promoted %s later than this one, at %s, and both accept writes",
-			t.name, theirs.Since.UTC().Format(time.RFC3339)),
-		fix: fmt.Sprintf("keep clients away from this cluster, and run `ottla standby failback %s` on the other one",
-			cmp.Or(theirs.Standby, "NAME")),
-	}
 }
 
 func groupProblem(g standbyop.GroupStatus) string {

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/errclass"
-	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -34,7 +32,7 @@ const (
 	actionCreate = "create"
 	actionKeep   = "keep"
 	actionAdopt  = "adopt"
-	actionSkip   = "skip"
+	actionSkip   = standbyop.ActionSkip
 )
 
 // survey compares the topics of both clusters once. It adds topics and partitions, stops the mirrors of lost topics, and
@@ -107,15 +105,16 @@ func planStops(
 	return stops, doubts
 }
 
-// selection returns the topics of a source that a filter selects, in the order of their names.
-func selection(source sourceMetadata, filter mirror.Filter) (selected []sourceTopic, _ error) {
+// selection returns the topics of a source that a filter selects, and some others, in the order of their names.
+func selection(source sourceMetadata, filter mirror.Filter, also ...string) (selected []sourceTopic, _ error) {
 	matches, err := filter.Selector()
 	if err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(source.topics)) {
 		t := source.topics[name]
-		if t.err == nil && len(t.leaders) > 0 && settings.IsCopyable(name) && matches(name) {
+		if t.err == nil && len(t.leaders) > 0 && settings.IsCopyable(name) &&
+			(matches(name) || slices.Contains(also, name)) {
 			selected = append(selected, t)
 		}
 	}
@@ -259,66 +258,4 @@ func (c *coordinator) createTopics(
 // isRejection reports whether the controller has rejected a change for what it contains.
 func isRejection(err error) bool {
 	return errors.As(err, new(*operation.Error)) && !errclass.Transient(err)
-}
-
-// countLaterWrites finds the offsets that the source has beyond the copies of promoted topics. It keeps the last count
-// of a topic about which the source does not respond.
-func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, promoted []topic) {
-	promoted = where(promoted, func(t topic) bool {
-		theirs := source.topics[t.name]
-		return theirs.err == nil && !theirs.replaces(t)
-	})
-	var states standbyop.StatesResponse
-	var err error
-	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
-	defer cancel()
-	// The ends come first: a source that becomes a mirror in between must not be taken to have written.
-	ends := listBounds(ctx, w.source, namesOf(promoted)).ends
-	if len(promoted) > 0 {
-		req := standbyop.StatesRequest{Topics: namesOf(promoted)}
-		states, err = operation.Call[standbyop.StatesResponse](ctx, w.source, standbyop.States, req)
-	}
-	if err != nil && !errors.Is(err, operation.ErrUnsupported) && !errclass.Unsupported(err) {
-		return
-	}
-	gaps, err := fetch.GapsBelow(ctx, w.source, ends)
-	if err != nil {
-		return
-	}
-	before := w.observed().laterWrites
-	counts := map[model.UUID]int64{}
-	overtaken := map[model.UUID]mirror.Topic{}
-	for _, t := range promoted {
-		theirs := states.Topics[t.name]
-		if theirs.State == mirror.Mirroring {
-			continue
-		}
-		if theirs.State == mirror.Promoted && theirs.Since.After(t.Since) {
-			overtaken[t.id] = theirs
-		}
-		count, complete := laterWrites(t, bounds{ends: ends}, gaps)
-		if !complete {
-			count = max(count, before[t.id])
-		}
-		counts[t.id] = count
-	}
-	w.observe(func(o *observations) {
-		o.laterWrites = counts
-		o.overtaken = overtaken
-	})
-}
-
-func laterWrites(t topic, source bounds, gaps gap.Topics) (count int64, complete bool) {
-	complete = true
-	for _, p := range t.partitions {
-		end, err := listedOffset(source.ends, t.name, p.id.Partition)
-		switch {
-		case p.Handover == nil: // it was added after the promotion
-		case err != nil:
-			complete = false
-		default:
-			count += gaps.Of(t.name, p.id.Partition).Count(int64(p.Handover.End), int64(end))
-		}
-	}
-	return count, complete
 }

@@ -75,6 +75,15 @@ func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
 // isFollowing reports whether the topic belongs in checkpoints.
 func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
 
+// numCopied returns the number of partitions, without those that were added after the topic's promotion.
+func (t topic) numCopied() int {
+	added := slices.IndexFunc(t.partitions, func(p partition) bool { return p.Handover == nil })
+	if t.isPromoted() && added >= 0 {
+		return added
+	}
+	return len(t.partitions)
+}
+
 func (t topic) hasStop(cause mirror.Cause) bool {
 	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil && p.Stop.Cause == cause })
 }

@@ -58,7 +58,12 @@ func (s Service) states(
 ) (standbyop.StatesResponse, error) {
 	resp := standbyop.StatesIn(s.Broker.Image(), req.Topics)
 	isHidden := func(topic string) bool { return !caller.MaySee(acl.Describe, acl.Topic, topic) }
-	maps.DeleteFunc(resp.Topics, func(topic string, _ mirror.Topic) bool { return isHidden(topic) })
+	for topic := range resp.Topics {
+		if isHidden(topic) {
+			delete(resp.Topics, topic)
+			delete(resp.Sources, topic)
+		}
+	}
 	maps.DeleteFunc(resp.Awaited, func(topic, _ string) bool { return isHidden(topic) })
 	return resp, nil
 }

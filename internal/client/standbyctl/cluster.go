@@ -101,7 +101,16 @@ func (e ProblemsError) Error() string {
 
 // Create plans or creates a standby. If the plan has problems, it is returned with a ProblemsError.
 func (c *Cluster) Create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
-	plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, standbyop.Create, req)
+	return c.define(ctx, standbyop.Create, req)
+}
+
+// Login is like Create, but replaces only the client properties of a standby.
+func (c *Cluster) Login(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	return c.define(ctx, standbyop.Login, req)
+}
+
+func (c *Cluster) define(ctx context.Context, op string, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
 	if err == nil && len(plan.Problems) > 0 {
 		err = ProblemsError(plan.Problems)
 	}
@@ -179,6 +188,25 @@ func (c *Cluster) SetReadOnly(ctx context.Context, topics []string, readOnly boo
 	req := standbyop.ReadOnlyRequest{Topics: topics, ReadOnly: readOnly}
 	_, err := call[struct{}](ctx, c, WorkTime, standbyop.SetReadOnly, req)
 	return err
+}
+
+// withoutDeleted removes the topics that the cluster reports as missing from a list. If it does not respond, the request
+// that uses the list reports that.
+func (c *Cluster) withoutDeleted(ctx context.Context, topics []string) []string {
+	if len(topics) == 0 {
+		return nil // the request would be for all topics
+	}
+	meta, err := c.metadata(ctx, topics...)
+	if err != nil {
+		return topics
+	}
+	deleted := map[string]bool{}
+	for _, t := range meta.Topics {
+		if t.Topic != nil && t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+			deleted[*t.Topic] = true
+		}
+	}
+	return slices.DeleteFunc(topics, func(name string) bool { return deleted[name] })
 }
 
 // Brokers returns the cluster's ID and its brokers.

@@ -36,6 +36,8 @@ type Failback struct {
 	Topics []ReversedTopic `json:"topics"`
 	// Needed is false if this cluster has no promoted topic to return.
 	Needed bool `json:"needed"`
+	// Excluded has the promoted topics that are not returned, because a filter excludes them.
+	Excluded []string `json:"excluded,omitempty"`
 	// Switch is the result of the switch-over, if it has been tried.
 	Switch *Promotion `json:"switch,omitempty"`
 }
@@ -52,6 +54,7 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 		return result, err
 	}
 	result.Topics = append([]ReversedTopic{}, r.topics...)
+	result.Excluded = r.excluded
 	result.Needed = r.pending || len(r.named(Follow)) > 0 || s.isSwitchingBack()
 	if !result.Needed {
 		return result, nil
@@ -96,12 +99,14 @@ func (s *survey) isSwitchingBack() bool {
 	return false
 }
 
-func (p *Pair) withLogin(d mirror.Standby, s *survey) mirror.Standby {
+// reverseRequest returns the request for the opposite standby, without the offsets of the topics to adopt.
+func (p *Pair) reverseRequest(s *survey, r *reversal) standbyop.CreateRequest {
+	d := r.definition
 	d.Client = p.Reverse
 	if d.Client == nil && s.opposite == nil {
 		d.Client = p.DefaultReverse
 	}
-	return d
+	return standbyop.CreateRequest{Standby: d, Adopt: map[string][]model.Offset{}, Optional: r.optional}
 }
 
 // planReverse returns what would keep a reversal from succeeding.
@@ -127,7 +132,7 @@ const (
 
 // checkReverse plans the opposite standby, as if nothing of the topics to rewind could be kept.
 func (p *Pair) checkReverse(ctx context.Context, s *survey, r *reversal, check scrutiny) error {
-	req := standbyop.CreateRequest{Standby: p.withLogin(r.definition, s), Adopt: map[string][]model.Offset{}}
+	req := p.reverseRequest(s, r)
 	for _, t := range r.topics {
 		if t.Action == Rewind {
 			req.Adopt[t.Name] = make([]model.Offset, t.SourcePartitions)
@@ -171,18 +176,21 @@ func (p *Pair) reverse(ctx context.Context, s *survey, r *reversal, saver Saver)
 	}
 
 	p.Observe.report(Progress{Step: Adopt})
-	req := standbyop.CreateRequest{
-		Standby: p.withLogin(r.definition, s),
-		Adopt:   map[string][]model.Offset{},
-		Execute: true,
-	}
+	req := p.reverseRequest(s, r)
+	req.Execute = true
 	for _, l := range logs {
 		// The transactions that are open at the handover can have another outcome here, on which compaction and uploads
 		// may have relied.
 		req.Adopt[l.Topic] = append(req.Adopt[l.Topic], min(model.Offset(l.agreed), l.handover.Stable))
 	}
-	if _, err := p.Source.Create(ctx, req); err != nil {
+	plan, err := p.Source.Create(ctx, req)
+	if err != nil {
 		return &ReverseError{Err: err}
+	}
+	for _, t := range plan.Topics {
+		if t.Action == standbyop.ActionSkip && slices.Contains(r.optional, t.Name) {
+			r.skipped = append(r.skipped, t.Name)
+		}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -94,7 +95,7 @@ func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (resul
 		return result, run.undo(context.WithoutCancel(ctx), err)
 	}
 	if result.Reverses {
-		return result, p.reverseAfterPromotion(ctx)
+		return result, p.reverseAfterPromotion(ctx, &result)
 	}
 	return result, nil
 }
@@ -188,8 +189,11 @@ func (r *promotion) await(ctx context.Context) error {
 // stopWrites also covers the topics that have become mirrors since the last call.
 func (r *promotion) stopWrites(ctx context.Context) error {
 	names := slices.DeleteFunc(r.unpromoted(), func(name string) bool { return slices.Contains(r.readOnly, name) })
-	if !r.stopsWrites || len(names) == 0 {
+	if !r.stopsWrites {
 		return nil
+	}
+	if names = r.Source.withoutDeleted(ctx, names); len(names) == 0 {
+		return ctx.Err()
 	}
 	r.Observe.report(Progress{Step: StopWrites})
 	r.readOnly = append(r.readOnly, names...)
@@ -266,6 +270,7 @@ func (r *promotion) undo(ctx context.Context, cause error) error {
 		names = slices.DeleteFunc(names, func(name string) bool { return states[name].State == mirror.Promoted })
 	}
 	r.Observe.report(Progress{Step: AllowWrites})
+	names = r.Source.withoutDeleted(ctx, names)
 	if err := r.Source.SetReadOnly(ctx, names, false); err != nil {
 		return &StillReadOnlyError{Topics: names, Err: errors.Join(cause, err)}
 	}
@@ -273,7 +278,7 @@ func (r *promotion) undo(ctx context.Context, cause error) error {
 }
 
 // reverseAfterPromotion discards no record: the source has been read-only since before the copy ended.
-func (p *Pair) reverseAfterPromotion(ctx context.Context) error {
+func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion) error {
 	s, err := p.survey(ctx)
 	if err != nil {
 		return err
@@ -286,5 +291,13 @@ func (p *Pair) reverseAfterPromotion(ctx context.Context) error {
 		return fmt.Errorf("topic %s accepts writes in the source; run `ottla standby failback %s --no-switch`",
 			name, p.Name)
 	}
-	return p.reverse(ctx, &s, &r, refusal{p.Name})
+	// The source cannot copy a topic that it has deleted while it can still undelete that. The others must not wait.
+	r.optional = r.named(CopyWhole)
+	err = p.reverse(ctx, &s, &r, refusal{p.Name})
+	if len(r.skipped) > 0 {
+		result.Warnings = append(result.Warnings, fmt.Sprintf(
+			"the source does not copy these topics yet: %s; `ottla standby status %s` there shows why",
+			strings.Join(r.skipped, ", "), p.Name))
+	}
+	return err
 }

@@ -182,6 +182,10 @@ type reversal struct {
 	conflicts []string
 	// pending is false if the former source follows all promoted topics.
 	pending bool
+	// excluded has the promoted topics that a filter leaves out.
+	excluded []string
+	// optional has the topics whose problems must not stop it, and skipped those of them that have had one.
+	optional, skipped []string
 }
 
 func (r *reversal) named(action Action) (names []string) {
@@ -201,13 +205,21 @@ func (s *survey) reversal(exclude []string) (r reversal, _ error) {
 	if err != nil {
 		return r, err
 	}
+	wanted, err := mirror.Filter{Exclude: exclude}.Selector()
+	if err != nil {
+		return r, err
+	}
 	ended := s.status.Definition.Ended
 	for _, name := range s.names() {
 		here, isHere := s.here.topics[name]
 		promoted := here.State == mirror.Promoted && here.Standby == s.status.Name
 		// The standbys decide which of the topics with such a name belong to a cluster itself.
 		ordinary := ended && !here.State.RejectsWrites() && !strings.HasPrefix(name, "_")
-		if !selects(name) || !promoted && !ordinary {
+		selected := selects(name) || promoted && wanted(name) && s.wasCopiedUnselected(name)
+		if promoted && !selected {
+			r.excluded = append(r.excluded, name)
+		}
+		if !selected || !promoted && !ordinary {
 			continue
 		}
 		action, conflict := s.action(name, isHere, promoted)
@@ -231,6 +243,13 @@ func (s *survey) reversal(exclude []string) (r reversal, _ error) {
 	widens := ended && len(copied) > 0 && s.isOppositePartial(copied) && !isPartial(r.definition, copied)
 	r.pending = r.pending || widens
 	return r, err
+}
+
+// wasCopiedUnselected reports whether a promoted topic that the filter excludes has the source's current history. A
+// mirror goes on when a new filter excludes it. But a topic that was promoted before the standby last started is one that
+// a failback has left out.
+func (s *survey) wasCopiedUnselected(name string) bool {
+	return s.isShared(name) && !s.here.topics[name].Since.Before(s.status.Definition.Created)
 }
 
 // isPartial reports whether a standby is what the promotion of only some topics creates in the opposite direction.
@@ -289,7 +308,10 @@ func (s *survey) reverseDefinition(filter mirror.Filter, topics []string) (mirro
 		return d, err
 	}
 	// After a failover of some topics, the standby of the others takes them back.
-	selectsAll := !slices.ContainsFunc(topics, func(name string) bool { return !selects(name) })
+	// Only a filter that promotions have built up grows: a topic that both clusters have is adopted without it.
+	grows := s.opposite.NoACLs && s.opposite.NoQuotas
+	needsFilter := func(name string) bool { return !selects(name) && (grows || !s.isShared(name)) }
+	selectsAll := !slices.ContainsFunc(topics, needsFilter)
 	if selectsAll && !s.opposite.Ended && !s.isOppositePartial(topics) {
 		d.Topics = s.opposite.Topics
 		d.Groups = s.opposite.Groups

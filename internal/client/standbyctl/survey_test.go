@@ -104,3 +104,14 @@ func TestTopicsReturnToAStandbyThatHasKeptOthers(t *testing.T) {
 		t.Errorf("got %+v", r)
 	}
 }
+
+func TestAnExcludedMirrorReturnsWithoutChangingTheFilterOfTheOthers(t *testing.T) {
+	s := surveyOf(true,
+		map[string]topic{"a": inState(mirror.Promoted, 3)},
+		map[string]topic{"a": inState(mirror.ReadOnly, 2)})
+	s.status.Definition = mirror.Standby{Name: "main", Topics: only([]string{"a"}), NoACLs: true, Ended: true}
+	s.opposite = &mirror.Standby{Name: "main", Topics: mirror.Filter{Exclude: []string{"a"}}}
+	if r := planned(t, s); !reflect.DeepEqual(r.definition, *s.opposite) {
+		t.Errorf("got %+v", r)
+	}
+}

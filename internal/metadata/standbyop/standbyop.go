@@ -17,6 +17,8 @@ const (
 	Promote = "standby.promote" // PromoteRequest, PromotePlan
 	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
 	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
+	// Login replaces only the client properties of a standby, which may have ended.
+	Login = "standby.login" // CreateRequest with a name and those, CreatePlan without topics and groups
 	// SetReadOnly is for the source of a switch-over. It returns when all leaders obey the new state.
 	SetReadOnly = "standby.readonly" // ReadOnlyRequest, empty
 )
@@ -35,8 +37,11 @@ const (
 type CreateRequest struct {
 	Standby mirror.Standby `json:"standby"`
 	// Adopt has, for read-only topics that become mirrors, the offset below which each partition equals the source.
-	Adopt   map[string][]model.Offset `json:"adopt,omitempty"`
-	Execute bool                      `json:"execute,omitempty"`
+	// The filter need not select them.
+	Adopt map[string][]model.Offset `json:"adopt,omitempty"`
+	// Optional has topics whose problems do not stop the request. The standby reports those, and tries again.
+	Optional []string `json:"optional,omitempty"`
+	Execute  bool     `json:"execute,omitempty"`
 }
 
 // CreatePlan is not executed if it has problems.
@@ -57,13 +62,17 @@ type CreatePlan struct {
 type PlannedTopic struct {
 	Name       string `json:"name"`
 	Partitions int32  `json:"partitions"`
-	// Action is "create", "keep" for one that is a mirror already, "adopt", or "skip" for a promoted one.
+	// Action is "create", "keep" for one that is a mirror already, "adopt", or "skip" for a promoted one, and for
+	// an optional one that has a problem.
 	Action string `json:"action"`
 	// Offsets is how many are to be copied.
 	Offsets int64 `json:"offsets"`
 	// Recopied has the partitions of an adopted topic that are copied from their start.
 	Recopied []int32 `json:"recopied,omitempty"`
 }
+
+// ActionSkip is the PlannedTopic.Action of a topic that is not copied.
+const ActionSkip = "skip"
 
 // PromoteRequest makes mirror topics ordinary ones. Unless it is a failover, it is executed only if nothing remains to
 // wait for, so the caller repeats it until it is done.
@@ -164,6 +173,8 @@ type StatesRequest struct {
 // StatesResponse has the topics whose state is not empty, by name.
 type StatesResponse struct {
 	Topics map[string]mirror.Topic `json:"topics,omitempty"`
+	// Sources has the cluster that each mirror among them copies. Earlier releases leave it out.
+	Sources map[string]model.ClusterID `json:"sources,omitempty"`
 	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
 	Awaited map[string]string `json:"awaited,omitempty"`
 }

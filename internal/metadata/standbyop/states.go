@@ -12,11 +12,21 @@ import (
 
 // StatesIn returns the response to States for some topics, or for all if none is named.
 func StatesIn(img *image.Image, topics []string) StatesResponse {
-	resp := StatesResponse{Topics: map[string]mirror.Topic{}}
+	resp := StatesResponse{Topics: map[string]mirror.Topic{}, Sources: map[string]model.ClusterID{}}
+	byStandby := map[string]model.ClusterID{}
 	add := func(t *image.Topic) {
-		if m := mirror.OfTopic(img, t.ID); m.State != "" {
+		m := mirror.OfTopic(img, t.ID)
+		if m.State != "" {
 			resp.Topics[t.Name] = m
 		}
+		if m.State != mirror.Mirroring {
+			return
+		}
+		if byStandby[m.Standby] == "" {
+			s, _ := mirror.Find(img, m.Standby)
+			byStandby[m.Standby] = s.SourceID
+		}
+		resp.Sources[t.Name] = byStandby[m.Standby]
 	}
 	if len(topics) == 0 {
 		for t := range img.Topics() {

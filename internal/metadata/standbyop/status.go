@@ -64,9 +64,11 @@ type TopicStatus struct {
 	PartitionCount int32        `json:"partition_count"`
 	Lag            *int64       `json:"lag"`
 	// LaterWrites is the number of offsets that the source has beyond the end of a promoted topic's copy.
-	LaterWrites int64             `json:"later_writes,omitempty"`
-	Problem     string            `json:"problem,omitempty"`
-	Partitions  []PartitionStatus `json:"partitions,omitempty"`
+	LaterWrites int64 `json:"later_writes,omitempty"`
+	// LaterWritesUnknown is why there may be more of those: the last check has not counted them.
+	LaterWritesUnknown string            `json:"later_writes_unknown,omitempty"`
+	Problem            string            `json:"problem,omitempty"`
+	Partitions         []PartitionStatus `json:"partitions,omitempty"`
 }
 
 // PartitionStatus describes a partition. An offset that is unknown is model.NoOffset.

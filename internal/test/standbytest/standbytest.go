@@ -117,6 +117,15 @@ func (p *Pair) Start() {
 	p.B.Start(p.B.Nodes...)
 }
 
+// StartThird starts a further cluster of one node, c1. Its links are neither delayed nor cut.
+func (p *Pair) StartThird(t *testing.T, props memcluster.Props) *Site {
+	t.Helper()
+	c := newSite(t, p.A.Net, "c", 1, props)
+	c.Seed = p.B.Seed + 1
+	c.Start(c.Nodes...)
+	return c
+}
+
 // SetDelay sets the time that data takes from one cluster to the other, also on the connections that exist.
 func (p *Pair) SetDelay(oneWay time.Duration) { p.delay.Store(int64(oneWay)) }
 

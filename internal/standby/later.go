@@ -1,0 +1,203 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file watches what the source does with topics that this cluster has promoted, and reports it.
+
+var errUnchecked = errors.New("the source has yet to be checked")
+
+// laterUse is what the source has done with a topic since its handover.
+type laterUse struct {
+	// writes is the number of offsets beyond the handover.
+	writes int64
+	// overtaken is the source's state of the topic, if it has promoted that later than this cluster.
+	overtaken *mirror.Topic
+	// third is the cluster from which the source copies the topic, unless that is this one.
+	third model.ClusterID
+	// unknown is why the last check has failed. The other fields may then be outdated.
+	unknown error
+}
+
+// countLaterWrites finds the laterUse of promoted topics. It keeps the last findings of a topic about which the source
+// does not respond.
+func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, promoted []topic) {
+	isGone := func(t topic) bool { return source.topics[t.name].isDeleted() || source.topics[t.name].replaces(t) }
+	present := where(promoted, func(t topic) bool { return source.topics[t.name].err == nil && !isGone(t) })
+	bounded, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	// The ends come first: a source that becomes a mirror in between must not be taken to have written.
+	ends := listBounds(bounded, w.source, namesOf(present)).ends
+	states, statesErr := statesAt(bounded, w.source, present)
+	gaps, gapsErr := fetch.GapsBelow(bounded, w.source, ends)
+	if ctx.Err() != nil {
+		return
+	}
+	before := w.observed().later
+	found := map[model.UUID]laterUse{}
+	for _, t := range promoted {
+		var use laterUse
+		theirs := states.Topics[t.name]
+		// An earlier release does not name the cluster that it copies. Usually that is this one.
+		if copied := states.Sources[t.name]; copied != w.cfg.Node.ClusterID() {
+			use.third = copied
+		}
+		switch err := cmp.Or(source.topics[t.name].err, statesErr, gapsErr); {
+		case isGone(t):
+		case err != nil:
+			use = before[t.id]
+			use.unknown = fmt.Errorf("the source does not report them: %w", err)
+		case theirs.State == mirror.Mirroring && use.third == "":
+		default:
+			if theirs.State == mirror.Promoted && theirs.Since.After(t.Since) {
+				use.overtaken = &theirs
+			}
+			use.writes, use.unknown = laterWrites(t, source.topics[t.name], ends, gaps)
+			if use.unknown != nil {
+				use.writes = max(use.writes, before[t.id].writes)
+			}
+		}
+		found[t.id] = use
+	}
+	w.observe(func(o *observations) { o.later = found })
+}
+
+// laterWrites counts in the partitions of the source, since either cluster may have added some. With an error, the count
+// lacks some partitions.
+func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.Topics) (count int64, failure error) {
+	handovers := int32(t.numCopied())
+	for index := range int32(len(theirs.leaders)) {
+		var copied model.Offset
+		if index < handovers {
+			copied = t.partitions[index].Handover.End
+		}
+		end, err := listedOffset(ends, t.name, index)
+		if err != nil {
+			failure = err
+			continue
+		}
+		count += gaps.Of(t.name, index).Count(int64(copied), int64(end))
+	}
+	return count, failure
+}
+
+func (s situation) laterWriteFindings() (found []finding) {
+	for _, t := range where(s.topics, topic.isPromoted) {
+		switch use := s.later[t.id]; {
+		case use.overtaken != nil:
+			found = append(found, overtakenFinding(t, *use.overtaken))
+		case use.third != "":
+			found = append(found, s.thirdClusterFinding(t, use.third))
+		case use.writes > 0:
+			found = append(found, s.writesFinding(t, use.writes))
+		}
+	}
+	return found
+}
+
+func (s situation) writesFinding(t topic, count int64) finding {
+	offsets := human.Count(count, "offset", "offsets") + " of " + t.name
+	f := finding{
+		state: condition.Degraded,
+		cause: "the source has written " + offsets + " since its promotion, which this cluster lacks",
+		fix:   "move the source's producers here, and copy those records; then delete the standby",
+	}
+	if t.Failover {
+		f.cause = "the source has " + offsets + " that had not been copied before the failover"
+		f.fix = fmt.Sprintf("if the source is Ottla, `ottla standby failback %s` saves them to a file; otherwise read "+
+			"them there, from the offsets that `ottla standby status %[1]s --partitions` shows", s.def.Name)
+	}
+	return f
+}
+
+func overtakenFinding(t topic, theirs mirror.Topic) finding {
+	return finding{
+		state: condition.Degraded,
+		cause: fmt.Sprintf("the other cluster has promoted %s later than this one, at %s, and both accept writes",
+			t.name, theirs.Since.UTC().Format(time.RFC3339)),
+		fix: fmt.Sprintf("keep clients away from this cluster, and run `ottla standby failback %s` on the other one",
+			cmp.Or(theirs.Standby, "NAME")),
+	}
+}
+
+func (s situation) thirdClusterFinding(t topic, third model.ClusterID) finding {
+	return finding{
+		state: condition.Degraded,
+		cause: fmt.Sprintf("the source copies %s from a third cluster, %s, so both that and this one may accept writes",
+			t.name, third),
+		fix: fmt.Sprintf(
+			"keep clients away from one of the two, and copy the records that only it has, from the offsets "+
+				"that `ottla standby status %s --partitions` shows; then delete the standby",
+			s.def.Name,
+		),
+	}
+}
+
+// whyUncounted returns why the later writes to a promoted topic are unknown, or nil.
+func (s situation) whyUncounted(t topic) error {
+	use, checked := s.later[t.id]
+	if !checked {
+		return cmp.Or(s.source, errUnchecked)
+	}
+	return cmp.Or(s.source, use.unknown)
+}
+
+// uncounted describes the promoted topics whose later writes are unknown, with a line for each reason that is selected.
+func (s situation) uncounted(selects func(error) bool) (lines []string) {
+	byReason := map[string][]string{}
+	for _, t := range where(s.topics, topic.isPromoted) {
+		if err := s.whyUncounted(t); err != nil && selects(err) {
+			byReason[err.Error()] = append(byReason[err.Error()], t.name)
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		lines = append(lines, fmt.Sprintf("the source's later writes to %s are unknown: %s",
+			listed(byReason[reason]), reason))
+	}
+	return lines
+}
+
+// uncountedWarnings returns the reasons that are no problem: a source is shut down after a move, and is lost before a
+// failover.
+func (s situation) uncountedWarnings() []string { return s.uncounted(isUnavailable) }
+
+// uncountedFindings returns the other reasons. The source is running then, and may be getting records.
+func (s situation) uncountedFindings() (found []finding) {
+	fix := fmt.Sprintf("restore the standby's rights, or renew its login with `ottla standby create %s --login-only "+
+		"--source-config FILE`; delete the standby only if no producer can use the source", s.def.Name)
+	for _, cause := range s.uncounted(func(err error) bool { return !isUnavailable(err) }) {
+		found = append(found, finding{state: condition.Degraded, cause: cause, fix: fix})
+	}
+	return found
+}
+
+// isUnavailable reports whether a source, or a part of it, is not running or not reachable. It is false if the standby
+// cannot log in, for which there is no list of errors: tokens, certificates and files fail in their own ways.
+func isUnavailable(err error) bool {
+	var network *net.OpError
+	isTLSAlert := errors.As(err, &network) && network.Op == "remote error"
+	if isTLSAlert || errclass.Untrusted(err) {
+		return false
+	}
+	isSilent := errclass.Is(err, errUnchecked, errNoResponse, errOtherCluster, context.DeadlineExceeded)
+	isDown := network != nil || errclass.Disconnected(err) || errclass.BrokerDown(err) || errclass.Unlisted(err)
+	return isSilent || isDown || errclass.Retriable(err)
+}

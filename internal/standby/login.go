@@ -1,0 +1,62 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// login is the handler of standbyop.Login.
+func (s *Service) login(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	plan := standbyop.CreatePlan{Exists: true, Topics: []standbyop.PlannedTopic{}, Groups: []string{}}
+	c, stored, err := s.find(req.Standby.Name)
+	if err != nil {
+		return plan, err
+	}
+	def := stored
+	def.Client = req.Standby.Client
+	source, closeSource, err := s.connectUntil(ctx, def)
+	if err != nil {
+		return plan, invalidf("%v", err)
+	}
+	defer closeSource()
+	plan.SourceID = def.SourceID
+	plan.Problems = loginProblems(ctx, source, def, c.topics())
+	if !req.Execute || len(plan.Problems) > 0 {
+		return plan, nil
+	}
+	return plan, c.intervene(ctx, stored, func(ctx context.Context) error {
+		return c.change(ctx, mirror.Change{Define: &def})
+	})
+}
+
+// loginProblems returns why a client of the source cannot copy the mirrors among some topics, or watch the others.
+func loginProblems(ctx context.Context, source *kgo.Client, def mirror.Standby, topics []topic) (problems []string) {
+	described, err := describeSourceOf(ctx, source, def, topics)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	var copied []sourceTopic
+	for _, t := range where(topics, topic.isFollowing) {
+		copied = append(copied, described.topics[t.name])
+	}
+	denied, err := unreadable(ctx, source, copied)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	for _, t := range topics {
+		switch {
+		case t.isOrphan(): // its ACLs may be gone too
+		case denied[t.name] != nil:
+			problems = append(problems, fmt.Sprintf("topic %s: %s", t.name, readDenied))
+		case errclass.Denied(described.topics[t.name].err):
+			problems = append(problems, fmt.Sprintf("topic %s: the source denies the right Describe on it", t.name))
+		}
+	}
+	return problems
+}

@@ -1,0 +1,80 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// This file has what a switch-over cannot see in its readings of the source: that a topic's records come from elsewhere.
+
+// statesAt returns the states that some topics have in a source, which are empty unless that is Ottla.
+func statesAt(ctx context.Context, source *kgo.Client, topics []topic) (states standbyop.StatesResponse, err error) {
+	if len(topics) == 0 {
+		return states, nil // the request would be for all topics
+	}
+	req := standbyop.StatesRequest{Topics: namesOf(topics)}
+	states, err = operation.Call[standbyop.StatesResponse](ctx, source, standbyop.States, req)
+	if errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
+		return states, nil
+	}
+	return states, err
+}
+
+// startOriginCheck runs checkOrigin while the caller reads the source, so that it adds no round trip. The returned
+// function waits for the result.
+func (p *promotion) startOriginCheck(ctx context.Context) func() (rejection string, _ error) {
+	var rejection string
+	var err error
+	mirrors := p.mirrors()
+	check := startTask(ctx, func(ctx context.Context) { rejection, err = p.checkOrigin(ctx, mirrors) })
+	return func() (string, error) {
+		<-check.done
+		check.cancel()
+		return rejection, err
+	}
+}
+
+// checkOrigin returns why mirrors may lack records, however quiet the source is, or "".
+func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	states, err := statesAt(ctx, w.source, mirrors)
+	if err != nil {
+		return "", fmt.Errorf("the source does not report the states of its topics: %w", err)
+	}
+	// A broker of the source may not have seen yet that it has stopped copying this cluster.
+	relayed := where(mirrors, func(t topic) bool {
+		return states.Topics[t.name].State == mirror.Mirroring && states.Sources[t.name] != w.cfg.Node.ClusterID()
+	})
+	if len(relayed) > 0 {
+		return fmt.Sprintf("the source copies %s from another cluster, whose writes a switch-over cannot stop; "+
+			"promote the topics in the source first, or if that cluster is lost, run `ottla standby failover`",
+			listed(namesOf(relayed))), nil
+	}
+
+	orphans := where(mirrors, topic.isOrphan)
+	if len(orphans) == 0 {
+		return "", nil
+	}
+	source, err := describeSource(ctx, w.source, namesOf(orphans)...)
+	if err != nil {
+		return "", err
+	}
+	back := where(orphans, func(t topic) bool {
+		theirs := source.topics[t.name]
+		return !theirs.isDeleted() && !errclass.Denied(theirs.err) // the ACLs of a deleted topic may be gone too
+	})
+	if len(back) > 0 {
+		return fmt.Sprintf("the source has %s again, but the copy stopped at the deletion; run `ottla standby resync` "+
+			"to follow the source, or `ottla standby failover --keep-all` to keep the copy", listed(namesOf(back))), nil
+	}
+	return "", nil
+}
