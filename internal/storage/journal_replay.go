@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -187,7 +188,7 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 			r.Corrupt[name] = d
 		}
 	}
-	slices.SortFunc(files, func(a, b vfs.File) int { return cmp.Compare(sequence[a], sequence[b]) })
+	sorting.By(files, func(a, b vfs.File) int { return cmp.Compare(sequence[a], sequence[b]) })
 	return files, found, nil
 }
 

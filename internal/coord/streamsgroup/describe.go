@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // describe handles StreamsGroupDescribe for one group.
@@ -56,7 +57,7 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 			}
 			out = append(out, info)
 		}
-		slices.SortFunc(out, func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
+		sorting.By(out, func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
 		return out
 	}
 	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{
@@ -72,7 +73,7 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 			RepartitionSourceTopics: infos(s.RepartitionSourceTopics),
 		})
 	}
-	slices.SortFunc(out.Subtopologies, func(a, b kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) int {
+	sorting.By(out.Subtopologies, func(a, b kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) int {
 		return strings.Compare(a.SubtopologyID, b.SubtopologyID)
 	})
 	return out

@@ -3,6 +3,8 @@ package condition
 import (
 	"cmp"
 	"slices"
+
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Entry is a part of a cluster, with the nodes that report it in that state.
@@ -57,7 +59,7 @@ func Merge(reports []Report) (entries []Entry) {
 	}
 
 	kinds := PartKinds()
-	slices.SortStableFunc(entries, func(a, b Entry) int {
+	sorting.By(entries, func(a, b Entry) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	return entries

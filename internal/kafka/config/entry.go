@@ -1,8 +1,9 @@
 package config
 
 import (
-	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Entry is one config in a DescribeConfigs or CreateTopics response.
@@ -135,7 +136,7 @@ func (c *Config) ClusterEntries() []Entry {
 			entries = append(entries, unknownEntry(name, SourceDefaultBroker))
 		}
 	}
-	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
+	sorting.By(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // TaskKey is the broker config that holds a broker's rebalance task: TaskFill or TaskDrain.
@@ -108,7 +109,7 @@ func newPlan(seats []Broker, parts []Placement) *plan {
 	for _, s := range seats {
 		p.racks[s.ID] = s.Rack
 	}
-	p.brokers = slices.Concat(p.absent(seats), slices.SortedFunc(slices.Values(seats), byID))
+	p.brokers = slices.Concat(p.absent(seats), sorting.Collect(slices.Values(seats), byID))
 	for i, part := range parts {
 		p.replicas[i] = slices.Clone(part.Replicas)
 		for j, id := range part.Replicas {
@@ -148,7 +149,7 @@ func (p *plan) absent(seats []Broker) (out []Broker) {
 		}
 		p.parts[i].Fixed = part.Fixed || takers < gone
 	}
-	slices.SortFunc(out, byID)
+	sorting.By(out, byID)
 	return out
 }
 

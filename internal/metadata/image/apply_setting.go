@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 func (b *builder) setBroker(next *Broker) {
@@ -149,7 +150,7 @@ func (b *builder) removeScram(r *record.RemoveUserScramCredentialRecord) error {
 // not depend on their order in the record.
 func (b *builder) setQuota(r *record.ClientQuotaRecord) {
 	kept := *r
-	kept.Entity = slices.SortedFunc(slices.Values(r.Entity), func(x, y record.EntityData) int {
+	kept.Entity = sorting.Collect(slices.Values(r.Entity), func(x, y record.EntityData) int {
 		return cmp.Compare(x.EntityType, y.EntityType)
 	})
 	key := quotaKeyOf(&kept)

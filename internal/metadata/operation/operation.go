@@ -65,33 +65,39 @@ func Call[Response any](
 	ctx context.Context, to kmsg.Requestor, name string, req any, attachment ...[]byte,
 ) (Response, error) {
 	var result Response
+	err := call(ctx, to, name, req, attachment, &result)
+	return result, err
+}
+
+// call is the part of Call that is not compiled again for each type of response.
+func call(ctx context.Context, to kmsg.Requestor, name string, req any, attachment [][]byte, result any) error {
 	body, err := json.Marshal(req)
 	if err != nil {
-		return result, fmt.Errorf("encoding the request %s: %w", name, err)
+		return fmt.Errorf("encoding the request %s: %w", name, err)
 	}
 	value, err := json.Marshal(request{Name: name, Body: body})
 	if err != nil {
-		return result, fmt.Errorf("encoding the request %s: %w", name, err)
+		return fmt.Errorf("encoding the request %s: %w", name, err)
 	}
 	reply, err := send(ctx, to, value, attachment)
 	if err != nil {
-		return result, err
+		return err
 	}
 	value, ok := Tagged(&reply.UnknownTags)
 	if !ok {
-		return result, fmt.Errorf("%w: it is Apache Kafka or an earlier release of Ottla", ErrUnsupported)
+		return fmt.Errorf("%w: it is Apache Kafka or an earlier release of Ottla", ErrUnsupported)
 	}
 	var resp response
 	if err := json.Unmarshal(value, &resp); err != nil {
-		return result, fmt.Errorf("decoding the response to %s: %w", name, err)
+		return fmt.Errorf("decoding the response to %s: %w", name, err)
 	}
 	if resp.Error != nil {
-		return result, resp.Error
+		return resp.Error
 	}
-	if err := json.Unmarshal(resp.Body, &result); err != nil {
-		return result, fmt.Errorf("decoding the response to %s: %w", name, err)
+	if err := json.Unmarshal(resp.Body, result); err != nil {
+		return fmt.Errorf("decoding the response to %s: %w", name, err)
 	}
-	return result, nil
+	return nil
 }
 
 // Tagged returns the value of feature.OperationTag.

@@ -71,24 +71,36 @@ type handler struct {
 func Handle[Request, Response any](
 	t *Table, name string, right acl.Operation, serve func(context.Context, Caller, Request) (Response, error),
 ) {
+	t.add(name, handler{
+		right: right,
+		serve: func(ctx context.Context, caller Caller, body json.RawMessage, attachment []byte) (any, error) {
+			var req Request
+			if err := decodeRequest(name, body, attachment, &req); err != nil {
+				return nil, err
+			}
+			return serve(ctx, caller, req)
+		},
+	})
+}
+
+// add and decodeRequest are the parts of Handle that are not compiled again for each type of request.
+func (t *Table) add(name string, h handler) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.handlers == nil {
 		t.handlers = make(map[string]handler)
 	}
-	t.handlers[name] = handler{
-		right: right,
-		serve: func(ctx context.Context, caller Caller, body json.RawMessage, attachment []byte) (any, error) {
-			var req Request
-			if err := json.Unmarshal(body, &req); err != nil {
-				return nil, Errorf(kerr.InvalidRequest, "malformed request %s: %v", name, err)
-			}
-			if attacher, ok := any(&req).(Attacher); ok && attachment != nil {
-				attacher.Attach(attachment)
-			}
-			return serve(ctx, caller, req)
-		},
+	t.handlers[name] = h
+}
+
+func decodeRequest(name string, body json.RawMessage, attachment []byte, req any) error {
+	if err := json.Unmarshal(body, req); err != nil {
+		return Errorf(kerr.InvalidRequest, "malformed request %s: %v", name, err)
 	}
+	if attacher, ok := req.(Attacher); ok && attachment != nil {
+		attacher.Attach(attachment)
+	}
+	return nil
 }
 
 // Serve runs the request in a value of feature.OperationTag, and returns the value for the response.

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // ErrNotVoter is returned when the other controllers have a quorum in which this node's directory
@@ -73,7 +74,7 @@ func form(
 ) (voters []Voter, cluster model.ClusterID, err error) {
 	incomplete := time.Now() // when a controller last did not respond
 	static = slices.Clone(static)
-	slices.SortFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
+	sorting.By(static, func(a, b Voter) int { return int(a.ID - b.ID) })
 	notice := time.Now()
 	backoff := retry.Backoff{First: formPause, Max: formMaxPause}
 	for {

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Overlay is a copy-on-write layer over a base file system, which it never modifies. Writes,
@@ -507,7 +509,7 @@ func (o *Overlay) Changes(dir string) ([]Changed, error) {
 			list = append(list, c)
 		}
 	}
-	slices.SortFunc(list, func(a, b Changed) int { return cmp.Compare(a.Path, b.Path) })
+	sorting.By(list, func(a, b Changed) int { return cmp.Compare(a.Path, b.Path) })
 	return list, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // diagnose calls read, and returns the cause if its object is damaged. Any other failure is an error.
@@ -102,7 +103,7 @@ func (r *Reader) Contents(
 			damage = lost
 		}
 	}
-	slices.SortFunc(all, func(a, b Partition) int {
+	sorting.By(all, func(a, b Partition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 	})
 	return all, damage, nil

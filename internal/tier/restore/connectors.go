@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -51,7 +52,7 @@ func (p *Plan) Connectors(ctx context.Context) (all []Connector, failed error) {
 		}
 		all = slices.AppendSeq(all, maps.Values(configs.byName))
 	}
-	slices.SortFunc(all, func(a, b Connector) int { return strings.Compare(a.Name, b.Name) })
+	sorting.By(all, func(a, b Connector) int { return strings.Compare(a.Name, b.Name) })
 	return all, failed
 }
 

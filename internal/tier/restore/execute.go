@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -230,7 +231,7 @@ type replica struct {
 func (w *writer) spread(dirs []*storage.LogDir) ([]*replica, error) {
 	const emptyLogBytes = 16 << 10 // the blocks of a partition's directory and files
 	parts := w.local()
-	slices.SortStableFunc(parts, func(a, b Partition) int { return cmp.Compare(w.CopyBytes(b), w.CopyBytes(a)) })
+	sorting.By(parts, func(a, b Partition) int { return cmp.Compare(w.CopyBytes(b), w.CopyBytes(a)) })
 	var replicas []*replica
 	assigned := make([]int64, len(dirs))
 	needed := make([]int64, len(dirs))
