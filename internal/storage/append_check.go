@@ -1,0 +1,103 @@
+package storage
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/storage/producer"
+)
+
+// This file decides whether a log accepts an append.
+
+// check validates everything about an append except the producer state.
+func (l *Log) check(a *Append) error {
+	if err := l.usable(); err != nil {
+		return err
+	}
+	b := a.Batch
+	if len(b) < batch.HeaderSize || int64(b.Length())+batch.LengthEnd != int64(len(b)) || b.Magic() != 2 ||
+		b.LastOffsetDelta() < 0 {
+		return fmt.Errorf("%w: %d bytes", ErrInvalid, len(b))
+	}
+	switch size := int64(len(b)); {
+	case a.Replica:
+		if a.prev != nil && a.prev.Err != nil {
+			return a.prev.Err
+		}
+		if a.Epoch < l.term {
+			return fmt.Errorf("%w: replicated in epoch %d, current epoch is %d", ErrFenced, a.Epoch, l.term)
+		}
+		if a.FetchOffset > l.writer.next {
+			return fmt.Errorf("%w: fetched at offset %d, but the log was truncated to %d",
+				ErrFenced, a.FetchOffset, l.writer.next)
+		}
+		if base := b.BaseOffset(); base < l.writer.next {
+			return fmt.Errorf("%w: batch base offset is %d, log end offset is %d", ErrOffset, base, l.writer.next)
+		}
+		return nil // a follower accepts any batch size from its leader, regardless of segment.bytes
+	case a.Copied:
+		return l.checkCopied(a)
+	case size > int64(l.cfg.SegmentBytes):
+		return fmt.Errorf("%w: %d bytes, segment.bytes is %d", ErrTooLarge, size, l.cfg.SegmentBytes)
+	case a.Epoch != l.leader:
+		return fmt.Errorf("%w: append in epoch %d, current leader epoch is %d", ErrFenced, a.Epoch, l.leader)
+	case l.cfg.MaxMessageBytes > 0 && size > int64(l.cfg.MaxMessageBytes) && !b.Control():
+		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrMessageTooLarge, size, l.cfg.MaxMessageBytes)
+	}
+	return nil
+}
+
+// checkCopied is the part of check for a copied batch.
+func (l *Log) checkCopied(a *Append) error {
+	switch {
+	case a.prev != nil && a.prev.Err != nil:
+		return a.prev.Err
+	case a.Epoch != l.leader:
+		return fmt.Errorf("%w: copied in epoch %d, current leader epoch is %d", ErrFenced, a.Epoch, l.leader)
+	case !Continues(l.writer.next, a.Batch):
+		return fmt.Errorf("%w: batch base offset is %d, log end offset is %d",
+			ErrOffset, a.Batch.BaseOffset(), l.writer.next)
+	}
+	return nil
+}
+
+// checkProducer validates an append against the producer state. The check does not need offsets,
+// which a leader assigns later.
+func (l *Log) checkProducer(a *Append) error {
+	b := a.Batch
+	if l.noProducers || b.Producer().ID < 0 || a.Replica || a.Copied {
+		return nil
+	}
+	if !b.Control() {
+		if a.Coordinated {
+			return l.producers.CheckEpoch(b.Producer())
+		}
+		if dup, ok := l.producers.Duplicate(b); ok {
+			a.Duplicate = true
+			a.Base = dup.Base
+			a.End = dup.End
+			a.AppendTime = dup.Timestamp
+			return nil
+		}
+		if a.Verify && b.Transactional() {
+			if err := l.producers.CheckGuard(b, &a.Guard, a.Bumps, l.disk.now().UnixMilli()); err != nil {
+				return err
+			}
+		}
+		if a.AfterGap && !l.producers.Knows(b.Producer().ID) {
+			return fmt.Errorf("%w: an earlier batch of producer %d is missing", producer.ErrSequence, b.Producer().ID)
+		}
+		return l.producers.Check(b)
+	}
+	if kind, epoch, ok := l.marker(b); ok && kind <= batch.Commit {
+		return l.producers.CheckMarker(b.Producer(), epoch, a.TxnVersion)
+	}
+	return nil
+}
+
+// marker parses the control record of a batch. coordinatorEpoch is set for a transaction marker. ok
+// is false if the batch has no valid control record.
+func (l *Log) marker(b batch.Batch) (kind batch.ControlType, coordinatorEpoch int32, ok bool) {
+	return format.ParseMarker(l.disk.codecs, b)
+}
