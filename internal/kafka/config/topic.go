@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 )
 
@@ -240,32 +239,6 @@ func ValidateTopic(key, val string) error {
 	}
 	if p.Status == Rejected && !p.isDefault(v) {
 		return &ValueError{Key: key, Value: val, Want: "rejected: " + p.Why}
-	}
-	return nil
-}
-
-// ValidateTopicSet validates all overrides of a topic, individually and against each other.
-func (c *Config) ValidateTopicSet(overrides map[string]string) error {
-	var errs []error
-	for _, p := range topicTable().rows { // table order keeps the error text deterministic
-		if val, ok := overrides[p.Name]; ok {
-			errs = append(errs, ValidateTopic(p.Name, val))
-		}
-	}
-	for key, val := range overrides {
-		if _, ok := LookupTopic(key); !ok {
-			errs = append(errs, ValidateTopic(key, val))
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	t := c.Topic(overrides)
-	if t.MinCompactionLagMs > t.MaxCompactionLagMs {
-		return &ValueError{
-			Key: "min.compaction.lag.ms", Value: strconv.FormatInt(t.MinCompactionLagMs, 10),
-			Want: fmt.Sprintf("must not exceed max.compaction.lag.ms=%d", t.MaxCompactionLagMs),
-		}
 	}
 	return nil
 }

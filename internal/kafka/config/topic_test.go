@@ -138,27 +138,6 @@ func TestValidateTopicMatchesKafka(t *testing.T) {
 	}
 }
 
-func TestTopicConfigsAreValidatedTogether(t *testing.T) {
-	c := mustLoad(t, Default())
-	if err := c.ValidateTopicSet(map[string]string{
-		"min.compaction.lag.ms": "10", "max.compaction.lag.ms": "5",
-	}); err == nil ||
-		!strings.Contains(err.Error(), "must not exceed max.compaction.lag.ms=5") {
-		t.Error(err)
-	}
-	if err := c.ValidateTopicSet(map[string]string{
-		"min.compaction.lag.ms": "5", "max.compaction.lag.ms": "5", "segment.bytes": "2000000",
-	}); err != nil {
-		t.Error(err)
-	}
-	err := c.ValidateTopicSet(map[string]string{"segment.bytes": "1", "no.such": "x", "retention.ms": "y"})
-	for _, want := range []string{"segment.bytes=1", "no.such", "retention.ms=y"} {
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q is missing in %v", want, err)
-		}
-	}
-}
-
 func TestTopicWithoutOverridesCostsNoAllocation(t *testing.T) {
 	c := mustLoad(t, Default())
 	var sink Topic
