@@ -63,8 +63,7 @@ func (k *upsertTask) loss(
 	if err != nil {
 		return "", fmt.Errorf("cannot check whether compaction has removed tombstones from %s: %w", gap.Topic, err)
 	}
-	// A tombstone stays for delete.retention.ms after the compaction that removes the key's earlier records.
-	if !topic.Compacts || time.Since(caughtUp) <= topic.DeleteRetention {
+	if !topic.MayHaveRemovedTombstones(caughtUp, time.Now()) {
 		return "", nil
 	}
 	return fmt.Sprintf("compaction may have removed tombstones from %s, because the sink last had all records at "+

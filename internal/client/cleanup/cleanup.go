@@ -31,6 +31,15 @@ type Config struct {
 // IsCurrent reports whether the config is recent enough to be used. The zero value is not.
 func (c Config) IsCurrent() bool { return time.Since(c.ReadAt) < lifetime }
 
+// MayHaveRemovedTombstones reports whether a gap in the offsets may have had a tombstone that a reader needs. complete
+// is the last time at which the reader had all records of the partition, or none.
+//
+// A gap does not show what it had. But a tombstone stays for delete.retention.ms after the compaction that removes the
+// earlier records of its key, so any gap is harmless for that long.
+func (c Config) MayHaveRemovedTombstones(complete, now time.Time) bool {
+	return c.Compacts && now.Sub(complete) > c.DeleteRetention
+}
+
 // Describe reads the config of a topic, which requires the permission DescribeConfigs on it.
 func Describe(ctx context.Context, admin *kadm.Client, topic string) (Config, error) {
 	described, err := admin.DescribeTopicConfigs(ctx, topic)

@@ -26,10 +26,9 @@ const (
 
 // A tombstoneWatch warns if compaction may have removed a tombstone whose row the sink has written.
 //
-// A gap does not show what it had. But a tombstone stays for delete.retention.ms after the compaction that removes the
-// earlier records of its key. So a gap is harmless for that long after a time at which the sink either had all records
-// of the partition, or none. The watch learns such times by listing the partitions' ends, and keeps the latest in the
-// ledger. It is guarded by sink.mu.
+// That depends on the last time at which the sink either had all records of the partition, or none; see package
+// cleanup. The watch learns such times by listing the partitions' ends, and keeps the latest in the ledger. It is
+// guarded by sink.mu.
 type tombstoneWatch struct {
 	audit  *audit
 	tables connect.TableSink
@@ -111,7 +110,7 @@ func (w *tombstoneWatch) check(ctx context.Context, tp connect.TopicPartition, f
 			continue
 		}
 		topic := w.compactionOf(ctx, tp.Topic)
-		if !topic.Compacts || now.Sub(c.at) <= topic.DeleteRetention || w.audit.losses.has(tp, lossCompacted) {
+		if !topic.MayHaveRemovedTombstones(c.at, now) || w.audit.losses.has(tp, lossCompacted) {
 			return nil
 		}
 		if topic.assumed && isAbortMarker(r) { // nothing suggests that the topic is compacted
