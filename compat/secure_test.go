@@ -183,7 +183,7 @@ func (s *secureBroker) authCases(client string) []authCase {
 		for i := 0; i < len(args); i += 2 {
 			w.args[args[i]] = args[i+1]
 		}
-		w.args["patience"] = map[bool]string{true: "60", false: "5"}[in] // in seconds
+		w.args["timeout"] = map[bool]string{true: "60", false: "5"}[in] // in seconds
 		if strings.HasSuffix(protocol, "SSL") && w.args["ca"] == "" {
 			w.args["ca"] = ca
 		}
@@ -305,11 +305,11 @@ func TestClientsOverTLSAndSASL(t *testing.T) {
 		})
 		group.run("kcat", func(t *testing.T) {
 			for password, in := range map[string]bool{"wonder land": true, "wonderland": false} {
-				patience := map[bool]string{true: "60", false: "5"}[in]
+				timeout := map[bool]string{true: "60", false: "5"}[in]
 				out, err := try(
 					testbed.Program(t, "kcat"),
 					"-L",
-					"-m", patience,
+					"-m", timeout,
 					"-b", s.addrs["SECRET"],
 					"-X", "security.protocol=SASL_SSL",
 					"-X", "ssl.ca.location="+s.tls+"/ca.pem",
@@ -409,14 +409,14 @@ func franzSecure(t *testing.T, c map[string]string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	patience, err := time.ParseDuration(c["patience"] + "s")
+	timeout, err := time.ParseDuration(c["timeout"] + "s")
 	if err != nil {
 		t.Fatal(err)
 	}
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(c["name"]),
-		kgo.RecordDeliveryTimeout(patience),
-		kgo.RetryTimeout(patience),
+		kgo.RecordDeliveryTimeout(timeout),
+		kgo.RetryTimeout(timeout),
 		kgo.ConsumeTopics(c["name"]),
 		kgo.FetchMaxWait(50 * time.Millisecond),
 	}

@@ -199,11 +199,11 @@ func newCounts(t *testing.T, b *broker) *counts {
 // previous count of the same word.
 func (c *counts) await(t *testing.T, n int, apps []*streamsApp) {
 	t.Helper()
-	patience := 2 * time.Minute
+	timeout := 2 * time.Minute
 	if c.kind == "kafka" {
-		patience *= 2 // this broker takes longer to recover
+		timeout *= 2 // this broker takes longer to recover
 	}
-	for deadline := time.Now().Add(patience); c.seen < n; {
+	for deadline := time.Now().Add(timeout); c.seen < n; {
 		c.poll(t)
 		for _, a := range apps {
 			text, err := os.ReadFile(a.Log)
@@ -222,7 +222,7 @@ func (c *counts) await(t *testing.T, n int, apps []*streamsApp) {
 			if hanging := c.explain(t); c.kind == "kafka" && len(hanging) > 0 {
 				t.Skipf("Apache Kafka has transactions that nobody will end: %s", strings.Join(hanging, ", "))
 			}
-			t.Fatalf("%d counts of %d after %v", c.seen, n, patience)
+			t.Fatalf("%d counts of %d after %v", c.seen, n, timeout)
 		}
 	}
 }

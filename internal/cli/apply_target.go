@@ -54,8 +54,8 @@ func (t *applyTarget) flags(cmd *cobra.Command) {
 func (t *applyTarget) registry() Endpoint { return t.endpoint(t.registryURL, "OTTLA_REGISTRY_URL") }
 func (t *applyTarget) worker() Endpoint   { return t.endpoint(t.connectURL, "OTTLA_CONNECT_URL") }
 
-// timeoutsOfPatience is how many times --timeout a change may take to become visible.
-const timeoutsOfPatience = 4
+// stallTimeoutFactor is how many times --timeout a change may take to become visible.
+const stallTimeoutFactor = 4
 
 // open returns the cluster, whose client the caller must close.
 func (t *applyTarget) open(h Host) (*apply.Cluster, error) {
@@ -64,7 +64,7 @@ func (t *applyTarget) open(h Host) (*apply.Cluster, error) {
 		return nil, err
 	}
 	file := t.resolved.Load()
-	c := &apply.Cluster{Client: client, Timeout: t.timeout, Patience: timeoutsOfPatience * t.timeout}
+	c := &apply.Cluster{Client: client, Timeout: t.timeout, StallTimeout: stallTimeoutFactor * t.timeout}
 	c.Principal, c.Login = identity(file.props)
 	if config.UsesSASL(securityProtocol(file.props)) {
 		c.ConnectAs = func(mechanism sasl.Mechanism) (*kgo.Client, error) { return t.connectAs(file, mechanism) }

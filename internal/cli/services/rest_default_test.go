@@ -88,7 +88,7 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 		noError(t, cmd.ParseFlags(args))
 		return c
 	}
-	patient := func(cmd *cobra.Command) *rest {
+	withLongTimeout := func(cmd *cobra.Command) *rest {
 		c := restFlags(cmd)
 		c.clusterTimeout = wait.Limit
 		return c
@@ -107,9 +107,9 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 	t.Setenv("OTTLA_BOOTSTRAP_SERVER", down)
 	expect(command(restFlags), nil, "")
 	t.Setenv("OTTLA_BOOTSTRAP_SERVER", broker)
-	expect(command(patient), nil, "belongs to cluster other")
+	expect(command(withLongTimeout), nil, "belongs to cluster other")
 
-	c := command(patient, "-b", broker)
+	c := command(withLongTimeout, "-b", broker)
 	failing.Store(true)
 	expect(c, nil, "")
 	failing.Store(false)

@@ -208,7 +208,7 @@ func TestGroupFindings(t *testing.T) {
 }
 
 func TestAMemberGetsOneVerdictOnItsLatePartitions(t *testing.T) {
-	late := verdict{progress: notDue, waited: 20 * time.Second, patience: 30 * time.Second, usual: 5 * time.Second}
+	late := verdict{progress: notDue, waited: 20 * time.Second, timeout: 30 * time.Second, usual: 5 * time.Second}
 	overdue := late
 	overdue.progress = stalled
 	g := Group{State: "Stable", Type: classicGroup, Members: []Member{

@@ -14,11 +14,11 @@ import (
 const (
 	// keptCommits is the number of recent commits from which a partition's usual interval is taken.
 	keptCommits = 32
-	// minPatience is three times the default of auto.commit.interval.ms.
-	minPatience = 15 * time.Second
-	// defaultPatience applies without a history. It exceeds the longest common default, the minute of
+	// minStallTimeout is three times the default of auto.commit.interval.ms.
+	minStallTimeout = 15 * time.Second
+	// defaultStallTimeout applies without a history. It exceeds the longest common default, the minute of
 	// Connect's offset.flush.interval.ms.
-	defaultPatience = 75 * time.Second
+	defaultStallTimeout = 75 * time.Second
 	// maxPause limits the effect of one long pause, which may only be a time without records.
 	maxPause = 5 * time.Minute
 	// keptRecent is the least number of a group's latest commits that a history keeps for group_pace.go.
@@ -76,9 +76,9 @@ func (h *commitHistory) covers(tp model.TopicPartition) bool {
 	return c != nil && len(c.times) == keptCommits && (c.changed || c.times[keptCommits-1].Sub(c.advanced) > 3*maxPause)
 }
 
-// patience returns how long records may wait for a commit, and the usual time between commits, which
+// stallTimeout returns how long records may wait for a commit, and the usual time between commits, which
 // is 0 if it is unknown.
-func (h *commitHistory) patience(c *partitionCommits) (patience, usual time.Duration) {
+func (h *commitHistory) stallTimeout(c *partitionCommits) (timeout, usual time.Duration) {
 	var gaps []time.Duration
 	for i := 1; i < len(c.times); i++ {
 		// A gap with a rebalance in it may be the time for which the consumers were stopped.
@@ -88,19 +88,19 @@ func (h *commitHistory) patience(c *partitionCommits) (patience, usual time.Dura
 		}
 	}
 	if len(gaps) == 0 {
-		return defaultPatience, 0
+		return defaultStallTimeout, 0
 	}
 	slices.Sort(gaps)
 	usual = gaps[len(gaps)/2]
-	patience = max(minPatience, 3*usual, min(2*gaps[len(gaps)-1], maxPause))
+	timeout = max(minStallTimeout, 3*usual, min(2*gaps[len(gaps)-1], maxPause))
 	if len(gaps) == 1 {
-		patience = max(patience, defaultPatience)
+		timeout = max(timeout, defaultStallTimeout)
 	}
-	return patience, usual
+	return timeout, usual
 }
 
 // isLate reports whether a wait has outlasted two of a group's usual commit intervals. That may be long before
-// its patience ends, but the group's earlier pace may no longer describe it.
+// its timeout ends, but the group's earlier pace may no longer describe it.
 func isLate(waited, usual time.Duration) bool { return usual > 0 && waited > max(minDelay, 2*usual) }
 
 // membersSince returns when the current members got their chance to consume: the last rebalance or,
@@ -143,7 +143,7 @@ const (
 type verdict struct {
 	progress progress
 	waited   time.Duration // a lower bound for how long records have waited
-	patience time.Duration
+	timeout  time.Duration
 	usual    time.Duration // the usual time between commits; 0 if unknown
 	// doubtful is set for a stall that rests on a record timestamp from long before the last commit.
 	// The record may be part of a backlog, or may have just arrived with the time of an old event.
@@ -154,7 +154,7 @@ type verdict struct {
 func (v verdict) mayBeStalled() bool { return v.progress == notDue && isLate(v.waited, v.usual) }
 
 func (s standstill) judge() verdict {
-	v := verdict{progress: notDue, waited: s.observed, patience: defaultPatience}
+	v := verdict{progress: notDue, waited: s.observed, timeout: defaultStallTimeout}
 	if s.observed == 0 || s.nextKnown && s.next.IsZero() { // the record has just arrived, or is only a marker
 		return v
 	}
@@ -164,13 +164,13 @@ func (s standstill) judge() verdict {
 	since := s.next
 	if s.history != nil {
 		commits := deref(s.history.partitions[s.partition])
-		v.patience, v.usual = s.history.patience(&commits)
+		v.timeout, v.usual = s.history.stallTimeout(&commits)
 		if !commits.advanced.IsZero() && commits.offset != s.committed { // it has committed since the second sample
 			return v
 		}
-		v.doubtful = s.observed < v.patience && s.next.Before(commits.advanced.Add(-v.patience))
+		v.doubtful = s.observed < v.timeout && s.next.Before(commits.advanced.Add(-v.timeout))
 		since = slices.MaxFunc(
-			[]time.Time{since, commits.advanced, s.history.membersSince(v.patience)}, time.Time.Compare,
+			[]time.Time{since, commits.advanced, s.history.membersSince(v.timeout)}, time.Time.Compare,
 		)
 	}
 	complete := s.history != nil && s.nextKnown
@@ -178,9 +178,9 @@ func (s standstill) judge() verdict {
 		v.waited = max(v.waited, s.now.Sub(since))
 	}
 	switch {
-	case v.waited >= v.patience:
+	case v.waited >= v.timeout:
 		v.progress = stalled
-	case !complete && s.now.Sub(since) >= v.patience:
+	case !complete && s.now.Sub(since) >= v.timeout:
 		v.progress = undecided
 	}
 	return v

@@ -117,16 +117,16 @@ func (c *Client) paceFromHistory(
 	if err != nil {
 		return report, false
 	}
-	patience, usual := history.patience(new(deref(history.partitions[worst])))
+	timeout, usual := history.stallTimeout(new(deref(history.partitions[worst])))
 	times, ok := history.paceTimes()
 	if !ok {
 		return report, false
 	}
 	silence := now.Sub(times[2])
-	if silence > max(patience, maxPause) { // so old a pace explains nothing
+	if silence > max(timeout, maxPause) { // so old a pace explains nothing
 		return report, false
 	}
-	late := isLate(silence, usual) || silence > patience
+	late := isLate(silence, usual) || silence > timeout
 	var points [3]checkpoint
 	for i, t := range times {
 		if points[i], err = c.checkpointAt(ctx, g, history, t); err != nil {

@@ -95,13 +95,13 @@ func (c *Client) judgeStalls(
 		s := &standstills[i]
 		s.now = at
 		s.next, s.nextKnown = times[positions[i]]
-		if s.next.Sub(at) > minPatience { // from a wrong clock, so the record may be of any age
+		if s.next.Sub(at) > minStallTimeout { // from a wrong clock, so the record may be of any age
 			s.next = time.UnixMilli(0)
 		}
 		if !s.nextKnown {
 			report.missing = errors.New("its next record cannot be read")
 		}
-		if !s.nextKnown || !s.next.IsZero() && max(s.observed, at.Sub(s.next)) >= minPatience {
+		if !s.nextKnown || !s.next.IsZero() && max(s.observed, at.Sub(s.next)) >= minStallTimeout {
 			needHistory = append(needHistory, s.partition)
 		}
 	}
@@ -122,7 +122,7 @@ func (c *Client) judgeStalls(
 }
 
 // alignByMember counts the late partitions of a stalled member as stalled too. Each partition has its own
-// patience, so those of a frozen member would otherwise get different verdicts for a while.
+// timeout, so those of a frozen member would otherwise get different verdicts for a while.
 func (r stallReport) alignByMember(g *Group) {
 	stalledMembers := make(map[string]bool)
 	for _, p := range g.Partitions {
@@ -179,7 +179,7 @@ func (c *Client) recheckDoubtful(
 }
 
 // shareStall is Group.stuck for a share group, which has no commits to judge by. A worker may take
-// its time over a record, so finishing none counts only once the oldest has waited defaultPatience.
+// its time over a record, so finishing none counts only once the oldest has waited defaultStallTimeout.
 func (c *Client) shareStall(ctx context.Context, was, now *Group) string {
 	why := now.stuck(was)
 	if why == "" || now.State != "Stable" {
@@ -190,7 +190,7 @@ func (c *Client) shareStall(ctx context.Context, was, now *Group) string {
 	times := c.RecordTimes(ctx, positions)
 	overdue := slices.ContainsFunc(positions, func(p Position) bool {
 		written, known := times[p]
-		return !known || !written.IsZero() && at.Sub(written) >= defaultPatience
+		return !known || !written.IsZero() && at.Sub(written) >= defaultStallTimeout
 	})
 	if !overdue {
 		return ""
@@ -308,7 +308,7 @@ func (r stallReport) lateFindings(g *Group) (found []Finding) {
 			found = append(found, Finding{
 				fmt.Sprintf("Member %s is behind on %s. It may be stalled: it %s.", m.name(), late, longest.overdue()),
 				fmt.Sprintf("check again in %v; until then it may only be a pause",
-					max(time.Second, (longest.patience-longest.waited).Round(time.Second))),
+					max(time.Second, (longest.timeout-longest.waited).Round(time.Second))),
 			})
 		}
 	}
@@ -338,7 +338,7 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 			"",
 		}
 	case v.progress == notDue:
-		return Finding{fmt.Sprintf("%s. A commit is not overdue yet; check again in %v.", state, minPatience), ""}
+		return Finding{fmt.Sprintf("%s. A commit is not overdue yet; check again in %v.", state, minStallTimeout), ""}
 	case p.Committed == nil:
 		return Finding{
 			state + ".",

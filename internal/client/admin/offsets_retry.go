@@ -12,8 +12,8 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
-// displayPatience limits the retries for an offset that a command can also show as unknown.
-const displayPatience = 2 * time.Second
+// displayTimeout limits the retries for an offset that a command can also show as unknown.
+const displayTimeout = 2 * time.Second
 
 // awaitOffsets is ListEach for a caller that needs the offsets of the partitions in scope. It retries
 // until all of them are known or have a permanent error. A topic without partitions in scope stands
@@ -34,11 +34,11 @@ func awaitOffsets(ctx context.Context, list ListFunc, scope kadm.TopicsSet) (kad
 // It is for callers that can do without some offsets. It retries briefly for a partition whose leader
 // has just changed, and not at all for one without a leader.
 func ListEach(ctx context.Context, list ListFunc, topics []string) (kadm.ListedOffsets, error) {
-	patience := displayPatience
+	timeout := displayTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/probeShare) // the caller has further requests to make
+		timeout = min(timeout, time.Until(deadline)/probeShare) // the caller has further requests to make
 	}
-	retries, cancel := context.WithTimeout(ctx, patience)
+	retries, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	hasLeader := func(o kadm.ListedOffset) bool { return !errors.Is(o.Err, kerr.LeaderNotAvailable) }
 	return retryWhile(retries,

@@ -48,8 +48,8 @@ type Cluster struct {
 	Client *kgo.Client
 	// Timeout limits each request.
 	Timeout time.Duration
-	// Patience limits how long a step may make no progress, as while a broker lags or a quota throttles it.
-	Patience time.Duration
+	// StallTimeout limits how long a step may make no progress, as while a broker lags or a quota throttles it.
+	StallTimeout time.Duration
 
 	// Principal and Login are those of plan.Access.
 	Principal string

@@ -55,9 +55,9 @@ func (r *Run) addNote(key manifest.Key, format string, a ...any) {
 	r.Notes = append(r.Notes, plan.Note{Key: key, Text: fmt.Sprintf(format, a...)})
 }
 
-// await returns the changes that a broker still does not show at the end of the patience.
+// await returns the changes that a broker still does not show at the end of the stall timeout.
 func (r *Run) await(ctx context.Context, broker int32, changes []*plan.Change) (pending failures, err error) {
-	poll(ctx, r.cluster.Patience, func() bool {
+	poll(ctx, r.cluster.StallTimeout, func() bool {
 		pending, err = r.invisible(ctx, broker, changes)
 		if err != nil {
 			stopped := broker != anyBroker && (errors.As(err, new(*errclass.DownError)) || errclass.Unlisted(err))
@@ -106,7 +106,7 @@ func (r *Run) invisible(ctx context.Context, broker int32, changes []*plan.Chang
 			}
 		}
 		if cause != nil {
-			pending[change] = fmt.Errorf("the change was accepted, but after %v %w", r.cluster.Patience, cause)
+			pending[change] = fmt.Errorf("the change was accepted, but after %v %w", r.cluster.StallTimeout, cause)
 		}
 	}
 	return pending, nil

@@ -17,7 +17,7 @@ import (
 // worker returns a client of Connect that repeats a request while the workers rebalance.
 func (c *Cluster) worker() restclient.Connect {
 	call := func(ctx context.Context, method, path string, body, result any) (header http.Header, err error) {
-		poll(ctx, c.Patience, func() bool {
+		poll(ctx, c.StallTimeout, func() bool {
 			header, err = c.Connect(ctx, method, path, body, result)
 			return !restclient.IsRebalancing(err)
 		})

@@ -26,10 +26,10 @@ func secured(more memcluster.Props) memcluster.Props {
 
 func target(nodes *memcluster.Cluster) *apply.Cluster {
 	return &apply.Cluster{
-		Client:    nodes.Client(),
-		Timeout:   time.Minute,
-		Patience:  time.Minute,
-		Principal: "User:ANONYMOUS",
+		Client:       nodes.Client(),
+		Timeout:      time.Minute,
+		StallTimeout: time.Minute,
+		Principal:    "User:ANONYMOUS",
 	}
 }
 

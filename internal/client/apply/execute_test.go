@@ -65,7 +65,7 @@ func TestEveryBrokerShowsAChangeAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer client.Close()
-		clusters = append(clusters, &apply.Cluster{Client: client, Timeout: time.Minute, Patience: time.Minute})
+		clusters = append(clusters, &apply.Cluster{Client: client, Timeout: time.Minute, StallTimeout: time.Minute})
 	}
 	for round := 1; round <= 3; round++ {
 		text := fmt.Sprintf(`
@@ -141,7 +141,7 @@ func slowWorker(delay time.Duration) restclient.Call {
 func TestALateChangeSucceedsAndALostOneFails(t *testing.T) {
 	for delay, want := range map[time.Duration]apply.Status{50 * time.Second: apply.Done, time.Hour: apply.Failed} {
 		synctest.Test(t, func(t *testing.T) {
-			cluster := &apply.Cluster{Connect: slowWorker(delay), Patience: time.Minute}
+			cluster := &apply.Cluster{Connect: slowWorker(delay), StallTimeout: time.Minute}
 			run := prepare(t, cluster, "connectors: [{name: c, config: {connector.class: C}}]")
 			if got := run.Execute(t.Context())[run.Changes[0]]; got.Status != want {
 				t.Errorf("with a delay of %v: %v", delay, got)

@@ -129,7 +129,7 @@ func (w *writer) sendBatch(ctx context.Context, batch []*plan.Change, send reque
 	}
 	for pending := len(batch) + 1; len(batch) > 0 && len(batch) < pending && ctx.Err() == nil; {
 		pending = len(batch)
-		poll(ctx, w.Patience, func() bool {
+		poll(ctx, w.StallTimeout, func() bool {
 			results, err := send(ctx, batch)
 			batch = slices.DeleteFunc(slices.Clone(batch), func(change *plan.Change) bool {
 				result, ok := results[change.Name]

@@ -53,9 +53,9 @@ func TestScansWaitForMemory(t *testing.T) {
 		must(holder.Exec(t.Context(), fmt.Sprintf("DECLARE c%d CURSOR FOR SELECT id FROM t ORDER BY id DESC", i)))
 	}
 	wait.Until(t, "the cursors to start", func() bool { return f.server.MemoryInUse() >= memory })
-	impatient := connect(t, urlOf(f.server))
-	must(impatient.Exec(t.Context(), "SET statement_timeout = 200"))
-	if _, err := impatient.Exec(t.Context(), "SELECT count(*) FROM t"); !strings.Contains(fmt.Sprint(err), "57014") {
+	withTimeout := connect(t, urlOf(f.server))
+	must(withTimeout.Exec(t.Context(), "SET statement_timeout = 200"))
+	if _, err := withTimeout.Exec(t.Context(), "SELECT count(*) FROM t"); !strings.Contains(fmt.Sprint(err), "57014") {
 		t.Errorf("a scan beyond the budget got the error %v", err)
 	}
 

@@ -20,8 +20,8 @@ import (
 // partBytes is the smallest part that S3 accepts.
 const partBytes = 5 << 20
 
-// impatient suits tests without stalls.
-var impatient = objstore.Policy{Timeout: time.Minute, Retries: 2, Backoff: time.Millisecond}
+// quickRetries suits tests without stalls.
+var quickRetries = objstore.Policy{Timeout: time.Minute, Retries: 2, Backoff: time.Millisecond}
 
 func openS3(t *testing.T, server testbed.S3, url string, policy objstore.Policy) objstore.Store {
 	t.Helper()
@@ -77,7 +77,7 @@ func TestS3OutlastsAFaultInEveryRequest(t *testing.T) {
 
 func TestS3RemovesUnfinishedUploads(t *testing.T) {
 	proxy := startProxy(t)
-	store := openS3(t, proxy.S3, "s3://bucket", impatient)
+	store := openS3(t, proxy.S3, "s3://bucket", quickRetries)
 	aborts := 0
 	failPut := func(abort testbed.Fault) {
 		proxy.Inject(func(r *http.Request) testbed.Fault {
@@ -121,7 +121,7 @@ func TestS3DeletesOneByOneIfItMust(t *testing.T) {
 		}
 		return testbed.NoFault
 	})
-	store := openS3(t, proxy.S3, "s3://bucket", impatient)
+	store := openS3(t, proxy.S3, "s3://bucket", quickRetries)
 	for range 2 {
 		check(t, objstore.PutBytes(t.Context(), store, "a", nil))
 		check(t, store.Delete(t.Context(), "missing", "a"))
@@ -149,7 +149,7 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 		server := proxy.S3
 		url := "s3://bucket"
 		change(&server, &url)
-		store := openS3(t, server, url, impatient)
+		store := openS3(t, server, url, quickRetries)
 		wantError(t, objstore.Probe(t.Context(), store), want)
 		_, err := store.Stat(t.Context(), "k")
 		wantError(t, err, want)

@@ -188,10 +188,10 @@ func (u *upload) sendPart(ctx context.Context, number int, offset, length int64)
 }
 
 func (u *upload) complete(ctx context.Context, parts []minio.CompletePart) error {
-	patient := u.policy
-	patient.Timeout *= completionTimeouts
+	policy := u.policy
+	policy.Timeout *= completionTimeouts
 	err := u.create(minio.PutObjectOptions{}, func(options minio.PutObjectOptions) error {
-		_, err := Request(ctx, patient, u.keys, func(ctx context.Context) (minio.UploadInfo, error) {
+		_, err := Request(ctx, policy, u.keys, func(ctx context.Context) (minio.UploadInfo, error) {
 			return u.client.CompleteMultipartUpload(ctx, u.name, u.key, u.id, parts, options)
 		})
 		return err
