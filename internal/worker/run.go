@@ -52,6 +52,9 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	if err := connect.Errors(p.Problems); err != nil {
 		return fmt.Errorf("invalid connector config: %w", err)
 	}
+	if !p.IsSink() {
+		defer rt.keepWitnessWithoutGroup(ctx, p)()
+	}
 	if err := task.Protect(func() error { return rt.startingOffsets(ctx, p) }); err != nil {
 		return fmt.Errorf("cannot reset the offsets: %s", p.redact(err.Error()))
 	}

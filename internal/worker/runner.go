@@ -296,7 +296,7 @@ func (r *runner) runPrepared(
 	if p.IsSink() {
 		cfg.Shared, release, err = rt.shared(p, cfg.Consumer)
 	} else {
-		cfg.Offsets, release, err = rt.sourceOffsets(ctx, p)
+		cfg.Offsets, release, err = rt.witnessedOffsets(ctx, p)
 	}
 	if err != nil {
 		return err

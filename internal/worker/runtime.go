@@ -31,6 +31,8 @@ type runtime struct {
 	options  []kgo.Opt // of the worker's own clients
 	offsets  *store.Offsets
 	resting  sharedPool
+	// witnesses is the status topic of a Worker, or what Run has in its place. It may be nil.
+	witnesses *store.Statuses
 }
 
 // openRuntime checks the worker's properties and opens its offsets topic. inGroup is false for Run.

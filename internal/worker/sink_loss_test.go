@@ -73,7 +73,12 @@ func lossTestWith(t *testing.T, nodes int, more memcluster.Props, run func(*loss
 
 func (r *lossRig) startWorker() {
 	var err error
-	r.worker, err = worker.Open(r.Context(), worker.Config{
+	r.worker, err = worker.Open(r.Context(), r.workerConfig())
+	r.check(err)
+}
+
+func (r *lossRig) workerConfig() worker.Config {
+	return worker.Config{
 		Properties: props{
 			"bootstrap.servers":            r.cluster.Nodes[0].BrokerAddr(),
 			"key.converter":                "StringConverter",
@@ -92,6 +97,9 @@ func (r *lossRig) startWorker() {
 				return lossySink{rig: r, task: task, keepsTable: env.Config.Bool("table")}, nil
 			},
 		}, {
+			Class:  "test.OnceConnector",
+			Source: emitOnce,
+		}, {
 			Class:    "test.RemoteConnector",
 			Connects: true,
 			Source: func(ctx context.Context, _ connect.Env, task connect.SourceTask) error {
@@ -103,8 +111,7 @@ func (r *lossRig) startWorker() {
 		}}}),
 		Log:           slog.New(slog.NewTextHandler(r.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		ClientOptions: r.cluster.Client().Opts(),
-	})
-	r.check(err)
+	}
 }
 
 // pass lets fake time pass.
@@ -165,7 +172,8 @@ func (r *lossRig) check(err error) {
 func (r *lossRig) call(method, path string, body any) []byte {
 	r.Helper()
 	text, _ := json.Marshal(body)
-	req := httptest.NewRequest(method, "http://localhost/connectors/c/"+path, strings.NewReader(string(text)))
+	url := strings.TrimSuffix("http://localhost/connectors/c/"+path, "/")
+	req := httptest.NewRequest(method, url, strings.NewReader(string(text)))
 	req.Header.Set("Content-Type", "application/json")
 	resp := httptest.NewRecorder()
 	r.worker.Handler().ServeHTTP(resp, req)

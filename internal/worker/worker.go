@@ -200,6 +200,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		return err
 	}
 	w.closers = append(w.closers, w.statuses.Close)
+	w.witnesses = w.statuses
 	w.closers = slices.Insert(w.closers, 0, w.configs.KeepWitness(w.statuses), w.offsets.KeepWitness(w.statuses))
 	if w.closers, err = w.register(w.closers, w.runners); err != nil {
 		return err

@@ -47,6 +47,7 @@ type Follower struct {
 
 	reading, access Outage
 	deniedWriter    atomic.Pointer[Writer] // set while the ACLs deny its transactional ID
+	loggedGap       atomic.Pointer[Gap]
 
 	mu         sync.Mutex
 	partitions map[int32]progress // includes fetch.NoPartition while the topic has not been found

@@ -207,14 +207,22 @@ func (f *Follower) Gap() *Gap {
 	return f.evidence.marks.Gap(f.cfg.Topic, f.evidence.unread)
 }
 
+// logGap logs the result of Gap, once.
+func (f *Follower) logGap() {
+	gap := f.Gap()
+	if gap == nil {
+		return
+	}
+	if logged := f.loggedGap.Swap(gap); logged == nil || *logged != *gap {
+		f.log.Warn("a service's topic has lost records", "topic", f.cfg.Topic, "error", gap.String())
+	}
+}
+
 // watch calls inspect until ctx ends.
 func (f *Follower) watch(ctx context.Context) {
-	var logged Gap
 	for {
-		err := f.inspect(ctx) // handle logs that the topic cannot be read
-		if gap := f.Gap(); err == nil && gap != nil && *gap != logged {
-			logged = *gap
-			f.log.Warn("a service's topic has lost records", "topic", f.cfg.Topic, "error", gap.String())
+		if f.inspect(ctx) == nil { // handle logs that the topic cannot be read
+			f.logGap()
 		}
 		pause := verifyInterval
 		if problem := f.Problem(); problem != nil && !errclass.Denied(problem) { // the brokers log each denial

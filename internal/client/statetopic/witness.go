@@ -20,8 +20,10 @@ import (
 const (
 	// witnessInterval is the shortest time between two writes of a witness.
 	witnessInterval = 5 * time.Second
-	// lastWriteTimeout limits the write with which an instance stops.
+	// lastWriteTimeout limits the write with which an instance stops, and the read before it.
 	lastWriteTimeout = time.Second
+	// compareTimeout limits the wait of CheckAndKeepWitness. The comparison goes on after it.
+	compareTimeout = 10 * time.Second
 )
 
 // A WitnessStore is a place outside a topic that keeps a small JSON object for later instances.
@@ -53,11 +55,38 @@ type lastRecord struct {
 //
 // stop writes the witness a last time. It must be called while the store is still open.
 func (f *Follower) KeepWitness(store WitnessStore) (stop func()) {
+	_, stop = f.startKeeper(store)
+	return stop
+}
+
+// CheckAndKeepWitness is KeepWitness for an instance that may stop at once, such as a source that soon finishes. It
+// waits for the comparison and logs a gap, and stop first reads what the instance has written.
+func (f *Follower) CheckAndKeepWitness(ctx context.Context, store WitnessStore) (stop func()) {
+	compared, stopKeeper := f.startKeeper(store)
+	limited, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	select {
+	case <-compared:
+		if f.Verify(limited) == nil {
+			f.logGap()
+		}
+	case <-limited.Done():
+	}
+	return func() {
+		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastWriteTimeout)
+		defer cancel()
+		_ = f.Sync(limited, fetch.ReadCommitted) // otherwise the witness is older, but still true
+		stopKeeper()
+	}
+}
+
+// startKeeper closes compared when the comparison has succeeded or failed.
+func (f *Follower) startKeeper(store WitnessStore) (compared <-chan struct{}, stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
-	k := &witnessKeeper{Follower: f, store: store}
+	k := &witnessKeeper{Follower: f, store: store, compared: make(chan struct{})}
 	var running sync.WaitGroup
 	running.Go(func() { k.keep(ctx) })
-	return func() {
+	return k.compared, func() {
 		cancel()
 		running.Wait()
 	}
@@ -66,12 +95,15 @@ func (f *Follower) KeepWitness(store WitnessStore) (stop func()) {
 type witnessKeeper struct {
 	*Follower
 	store     WitnessStore
+	compared  chan struct{}
 	clusterID string
 	stored    []byte
 }
 
 func (k *witnessKeeper) keep(ctx context.Context) {
-	if err := Retry(ctx, func() error { return k.compare(ctx) }); err != nil {
+	err := Retry(ctx, func() error { return k.compare(ctx) })
+	close(k.compared)
+	if err != nil {
 		if ctx.Err() == nil && k.Err() == nil {
 			k.log.Warn("cannot check whether a service's topic has lost records while no instance ran",
 				"topic", k.cfg.Topic, "error", err)

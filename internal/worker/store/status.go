@@ -118,6 +118,9 @@ func (s *Statuses) apply(r *kgo.Record) {
 	}
 	if strings.HasPrefix(string(r.Key), keyWitness) {
 		s.witnesses[string(r.Key)] = slices.Clone(r.Value)
+		if r.Value == nil {
+			delete(s.witnesses, string(r.Key))
+		}
 		return
 	}
 	if s.applyVerify(r) {

@@ -2,17 +2,58 @@ package store
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// keyWitness is the prefix of the keys in the status topic whose value is the witness of another topic.
-const keyWitness = "status-witness-"
+const (
+	// keyWitness is the prefix of the keys in the status topic whose value is the witness of another topic.
+	keyWitness = "status-witness-"
+	// ownerSeparator follows the topic in such a key if it is a connector's own. No topic has a colon in its name.
+	ownerSeparator = ":connector-"
+)
 
 // KeepWitness reports the records that the topic has lost while no worker ran, for which it keeps a witness in the
 // status topic. stop must be called before that is closed.
 func (l *log) KeepWitness(in *Statuses) (stop func()) {
 	return l.follower.KeepWitness(witnessStore{statuses: in, key: keyWitness + l.topic})
+}
+
+// CheckAndKeepWitness is KeepWitness for the time in which a source runs, which may be short. A connector's own topic
+// has a witness for each connector, because equal names may mean topics of different clusters.
+func (o *Offsets) CheckAndKeepWitness(ctx context.Context, in *Statuses, connector string) (stop func()) {
+	key := keyWitness + o.topic
+	if o.parent != nil {
+		key += ownerSeparator + connector
+	}
+	return o.follower.CheckAndKeepWitness(ctx, witnessStore{statuses: in, key: key})
+}
+
+// WitnessOwners returns the connectors that have the witness of an own topic.
+func (s *Statuses) WitnessOwners() (connectors []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for key := range s.witnesses {
+		if _, connector, isOwn := strings.Cut(key, ownerSeparator); isOwn {
+			connectors = append(connectors, connector)
+		}
+	}
+	return connectors
+}
+
+// DeleteWitnesses deletes the witnesses of the own topics of connectors.
+func (s *Statuses) DeleteWitnesses(ctx context.Context, connectors []string) error {
+	var batch Batch
+	s.mu.Lock()
+	for key := range s.witnesses {
+		if _, connector, isOwn := strings.Cut(key, ownerSeparator); isOwn && slices.Contains(connectors, connector) {
+			batch.add(key, nil)
+		}
+	}
+	s.mu.Unlock()
+	return s.write(ctx, batch.records...)
 }
 
 // witnessStore is a statetopic.WitnessStore.

@@ -1,0 +1,68 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// A witness shows that an offsets topic has lost records while no source ran; see docs/formats/state.md.
+
+const (
+	// witnessTopicSuffix makes the name of the topic for the witnesses of Run from that of the offsets topic.
+	witnessTopicSuffix = "-witness"
+	// witnessTopicTimeout limits how long Run tries to open that topic.
+	witnessTopicTimeout = 10 * time.Second
+)
+
+// keepWitnessWithoutGroup keeps the witness of the offsets topic for Run. That cannot use the status topic, whose
+// records tell a worker that the config topic has existed. A check that can only warn does not stop the connector.
+func (rt *runtime) keepWitnessWithoutGroup(ctx context.Context, p *prepared) (stop func()) {
+	topic := rt.ownTopic("offset", false)
+	topic.Name += witnessTopicSuffix
+	topic.Partitions = 1
+	limited, cancel := context.WithTimeout(ctx, witnessTopicTimeout)
+	defer cancel()
+	witnesses, err := store.OpenStatuses(limited, rt.options, topic)
+	if err != nil {
+		if ctx.Err() == nil {
+			rt.log.Warn("cannot check whether the offsets topic has lost records while no connector ran", "error", err)
+		}
+		return func() {}
+	}
+	rt.witnesses = witnesses
+	stopKeeping := rt.offsets.CheckAndKeepWitness(ctx, witnesses, p.name)
+	return func() {
+		stopKeeping()
+		witnesses.Close()
+	}
+}
+
+// witnessedOffsets is sourceOffsets for a task, which keeps the witness of its connector's own topic.
+func (rt *runtime) witnessedOffsets(ctx context.Context, p *prepared) (_ *store.Offsets, release func(), _ error) {
+	offsets, closeOffsets, err := rt.sourceOffsets(ctx, p)
+	if err != nil || offsets == rt.offsets || rt.witnesses == nil {
+		return offsets, closeOffsets, err
+	}
+	stopKeeping := offsets.CheckAndKeepWitness(ctx, rt.witnesses, p.name)
+	return offsets, func() {
+		stopKeeping()
+		closeOffsets()
+	}, nil
+}
+
+// deleteOrphanedWitnesses deletes those of deleted connectors, whose topics may now be deleted too. The request that
+// deletes a connector cannot do that, because its tasks write the witness when they stop.
+func (w *Worker) deleteOrphanedWitnesses(ctx context.Context) error {
+	exists := func(connector string) bool {
+		_, found := w.configs.Get(connector)
+		return found
+	}
+	orphans := slices.DeleteFunc(w.statuses.WitnessOwners(), exists)
+	if len(orphans) == 0 || w.configs.Sync(ctx) != nil { // this worker may not have read of a new connector yet
+		return nil
+	}
+	return w.statuses.DeleteWitnesses(ctx, slices.DeleteFunc(orphans, exists))
+}
