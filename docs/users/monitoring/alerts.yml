@@ -234,7 +234,12 @@ groups:
       - alert: OttlaGroupBehind
         # The lag of a working group rises between its commits, so compare its lowest values.
         # A group that has never committed may store its offsets elsewhere, and is left out.
-        expr: 'sum by (group) (min_over_time(ottla_group_lag[15m])) > 100000 and sum by (group) (min_over_time(ottla_group_lag[15m])) > sum by (group) (min_over_time(ottla_group_lag[15m] offset 15m)) and on (group) ottla_group_committed_offset'
+        # When its coordinator moves, a group's series continue with another instance, so this rule and the next
+        # one first merge those of all instances.
+        expr: |
+          sum by (group) (min by (group, topic) (min_over_time(ottla_group_lag[15m]))) > 100000
+            > sum by (group) (min by (group, topic) (min_over_time(ottla_group_lag[15m] offset 15m)))
+            and on (group) ottla_group_committed_offset
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -245,11 +250,13 @@ groups:
         # in the last 4 hours. A group that commits more rarely gets 3 hours.
         expr: |
           (
-            ottla_group_lag > (ottla_group_lag offset 10m > 0)
-              and changes(ottla_group_committed_offset[10m]) == 0
-              and changes(ottla_group_committed_offset[4h]) >= 80
-            or ottla_group_lag > (ottla_group_lag offset 3h > 0)
-              and changes(ottla_group_committed_offset[3h]) == 0
+            max by (group, topic) (ottla_group_lag) > max by (group, topic) (ottla_group_lag offset 10m > 0)
+              and max by (group, topic) (ottla_group_committed_offset)
+                == max by (group, topic) (ottla_group_committed_offset offset 10m)
+              and sum by (group, topic) (changes(ottla_group_committed_offset[4h])) >= 80
+            or max by (group, topic) (ottla_group_lag) > max by (group, topic) (ottla_group_lag offset 3h > 0)
+              and max by (group, topic) (ottla_group_committed_offset)
+                == max by (group, topic) (ottla_group_committed_offset offset 3h)
           ) and on (group) ottla_group_members
         for: 1m
         labels: {severity: warning}

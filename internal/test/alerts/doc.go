@@ -1,0 +1,2 @@
+// Package alerts tests the alert rules of the manual with Prometheus's promtool.
+package alerts
