@@ -99,7 +99,7 @@ func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
 		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid array %q: expected a form such as '{1,2}'",
 			e.val.S)
 	}
-	return typed(constant(v, e.span), value.ArrayOf(element.Unsized()))
+	return b.withDocuments(typed(constant(v, e.span), value.ArrayOf(element.Unsized())), e)
 }
 
 // containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.

@@ -134,6 +134,9 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	for i, t := range resolved.Literals {
 		args[i] = b.coerce(args[i], t)
 	}
+	if resolved.Result.Element() == value.TypeJSON() {
+		args = each(args, b.asElement)
+	}
 	if slices.Contains([]string{"&", "|", "#"}, op) && isNarrow(args[0].typ) && isNarrow(args[1].typ) {
 		return args, commonType(args)
 	}

@@ -31,6 +31,29 @@ func (b *binder) unspelled(e *expr) *expr {
 	return b.applyTyped(function.NormalJSON, e.typ, e.span, e)
 }
 
+// asElement prepares a value of the type json for a json[]. Other expressions are unchanged.
+func (b *binder) asElement(e *expr) *expr {
+	if e.typ != value.TypeJSON() {
+		return e
+	}
+	return b.applyTyped(function.JSONElement, e.typ, e.span, e)
+}
+
+// withDocuments parses the elements of a literal such as '{1,null}' if its type is an array of JSON. Its reader has
+// left them as text.
+func (b *binder) withDocuments(array, written *expr) *expr {
+	isBraced := strings.HasPrefix(strings.TrimSpace(written.val.S), "{")
+	if !array.typ.Element().IsJSON() || !isBraced || written.val.Kind != value.Text {
+		return array
+	}
+	documents, ok := value.ParseElements(array.val)
+	if !ok {
+		return b.failAs(sqlstate.InvalidTextRepresentation, written.span, "invalid %s %.60q", array.typ, written.val.S)
+	}
+	array.val = documents
+	return array
+}
+
 // documentOrder returns an expression that is equal and sorts as a document does.
 func (b *binder) documentOrder(e *expr) *expr {
 	return b.applyTyped(function.JSONOrder, value.TypeBytea(), e.span, b.coerce(e, value.TypeJSONB()))

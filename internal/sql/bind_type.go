@@ -66,8 +66,6 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		arg = b.timeWord(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
-	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.only(isDeclared):
-		to = value.TypeWidenedInteger() // a field without a schema has no range that integer could state
 	}
 	return b.castAt(arg, to, e.Span)
 }
@@ -163,7 +161,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	typed := constant(v, e.span)
 	typed.typ = to.Unsized()
 	typed.param = e.param
-	return typed
+	return b.withDocuments(typed, e)
 }
 
 // readLiteral is for a caller that only asks whether the literal is valid, which is the same in every zone.

@@ -9,10 +9,11 @@ import (
 
 // A release stored these operations under the names that now lack the suffix.
 func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
-	data := topics{"t": jsonTopic(`{"o":{"a":null,"b":[1, 2]},"n":2000000000,"day":"2026-03-01"}`)}
+	data := topics{"t": jsonTopic(`{"o":{"a":null,"b":[1, 2]},"n":2000000000,"day":"2026-03-01","s":" {} "}`)}
 	for _, c := range []struct{ item, now, released string }{
 		{`o->'a' IS NULL`, `false`, `true`},
 		{`length(day::text) * 2000000000`, `null`, `20000000000`},
+		{`ARRAY[s::text]::json[]::text`, `"{\" {} \"}"`, `"{\"{}\"}"`},
 		{`o->>'b'`, `"[1, 2]"`, `"[1,2]"`},
 		{`to_char(n::float8 / 3, 'FM999999999.00000000')`, `"666666666.666667"`, `"666666666.66666700"`},
 		{`to_date(day, 'YYYY - MM - DD')`, `"2026-03-01"`, `null`},
@@ -20,7 +21,8 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 		v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+c.item+" AS a FROM t")
 		must(t, err)
 		released := v
-		released.Plan = []byte(strings.NewReplacer(` 2"`, `"`, ` within integer"`, `"`).Replace(string(v.Plan)))
+		suffixes := strings.NewReplacer(` 2"`, `"`, ` 3"`, `"`, ` within integer"`, `"`)
+		released.Plan = []byte(suffixes.Replace(string(v.Plan)))
 		for want, v := range map[string]view{c.now: v, c.released: released} {
 			d := v.start(t, driver.Config{})
 			write(t, d, "t", data["t"][0])

@@ -140,6 +140,8 @@ func (s *scan) prune(needed []*column) []*column {
 		isDocument := func(c *column) bool { return c.pseudo == "" && c.typ.IsJSON() }
 		s.table.Documents = s.table.Debezium && slices.ContainsFunc(s.layout, isDocument)
 		s.table.Spelled = s.table.Debezium && s.readsSpelling()
+		isJSONArray := func(c *column) bool { return c.spelled.Kind == value.Array }
+		s.table.SpelledElements = s.table.Debezium && slices.ContainsFunc(s.layout, isJSONArray)
 		s.layout = withColumns(s.layout, ref(s.pseudoColumn(faultColumn), s.span))
 	}
 	return s.layout

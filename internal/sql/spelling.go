@@ -135,7 +135,7 @@ func outlinedElements(array value.Value, outlines string) value.Value {
 	for it := array.Items(); it.Next(); {
 		var outline string
 		outline, outlines, _ = strings.Cut(outlines, outlineSeparator)
-		elements = append(elements, outlined(it, outline))
+		elements = append(elements, outlined(it, outline).AsElement())
 	}
 	return value.ArrayFrom(elements)
 }

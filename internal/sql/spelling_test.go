@@ -54,9 +54,9 @@ func TestViewsKeepTheSpellingOfJSON(t *testing.T) {
 func TestViewKeepsTheSpellingInArraysOfJSON(t *testing.T) {
 	data, tables := spelledTable(t, `{"a" : 1}`)
 	tables = addView(t, data, tables, "v",
-		`SELECT id, ARRAY[s::json, NULL, 'null'::json, ' "\u0041"'::json, '[ ]'::json] AS a FROM t`)
+		`SELECT id, ARRAY[s::json, NULL, 'null'::json, ' "\u0041"'::json, ' [ ] '::json] AS a FROM t`)
 	got := setup{tables: tables}.must(t, data, "SELECT e::text FROM v, unnest(a) e")
-	if want := `"{\"a\" : 1}"; null; "null"; " \"\\u0041\""; "[ ]"`; got.String() != want {
+	if want := `"{\"a\" : 1}"; null; "null"; " \"\\u0041\""; " [ ] "`; got.String() != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
@@ -94,6 +94,22 @@ func TestChangeEventsKeepTheSpellingOfJSON(t *testing.T) {
 			if got != quoted(text) {
 				t.Errorf("%s: got %s", line, got)
 			}
+		}
+	}
+}
+
+func TestChangeEventsKeepTheSpellingInArraysOfJSON(t *testing.T) {
+	const field = `{"field":"docs","type":"array","optional":true,` +
+		`"items":{"type":"string","optional":true,"name":"io.debezium.data.Json"}}`
+	const row = `{"id":1,"docs":[" {\"a\" : 1} ",null,"null","1e3 "]}`
+	for _, line := range []string{eventWithSchema(1, field, "c", row), event(1, "c", "null", row)} {
+		data := topics{"t": keyedTopic(line)}
+		table, _, err := createTable(t, data,
+			"CREATE TABLE t (id int PRIMARY KEY, docs json[]) WITH (format = 'debezium')")
+		must(t, err)
+		got, _ := tableRows(t, data, table, "SELECT docs::text AS a FROM t", rand.New(rand.NewPCG(1, 1)))
+		if want := quoted(`{" {\"a\" : 1} ",NULL,"null","1e3 "}`); got != want {
+			t.Errorf("%s\n got %s\nwant %s", line, got, want)
 		}
 	}
 }

@@ -127,6 +127,10 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 	case kind == value.Bytea && v.Kind == value.Text:
 		data, err := base64.StdEncoding.DecodeString(v.S)
 		return value.Binary(view(data)), err
+	case kind == value.Array && c.spelled && v.Kind == value.Array && !enc.hasSchema:
+		if parsed, ok := c.parseSpelled(v); ok {
+			return parsed, nil
+		}
 	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf && enc.logical == ""):
 		parse := value.ParseJSON
 		if enc.documents {
@@ -159,6 +163,17 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 		return v, nil
 	}
 	return decode.Logical("io.debezium." + logical).Convert(v)
+}
+
+// parseSpelled reads a column of json or json[] from the string, or the strings, that a change event has for it.
+func (c *typedColumn) parseSpelled(v value.Value) (value.Value, bool) {
+	if c.typ.Kind != value.Array {
+		return value.ParseDocument(v.S, c.typ)
+	}
+	if v.Kind != value.Array {
+		return v, false
+	}
+	return value.ParseElements(v)
 }
 
 func (c *typedColumn) inMilliseconds() bool {

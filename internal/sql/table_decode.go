@@ -37,6 +37,8 @@ type rowFormat struct {
 	Documents bool `json:"documents,omitempty"`
 	// Spelled means that a column of json has the text that its change events have in a string.
 	Spelled bool `json:"spelled,omitempty"`
+	// SpelledElements means the same for the elements of a json[].
+	SpelledElements bool `json:"spelled_elements,omitempty"`
 }
 
 // UnmarshalJSON rejects what this release does not know.
@@ -91,6 +93,9 @@ func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tabl
 		t.byName[c.Name] = len(t.columns)
 		typ, _ := value.ParseType(c.Type) // binding, or UnmarshalJSON, has checked it
 		spelled := f.Spelled && canBeSpelled(c, f.PrimaryKey)
+		if typ.Kind == value.Array {
+			spelled = spelled && f.SpelledElements
+		}
 		t.columns = append(t.columns, typedColumn{TableColumn: c, typ: typ, inferred: f.Inferred, spelled: spelled})
 	}
 	t.unchanged, _ = change.ParsePlaceholder(cmp.Or(f.Placeholder, change.DefaultPlaceholder))

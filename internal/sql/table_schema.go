@@ -13,6 +13,8 @@ import (
 // written is what the schema of a record shows of a column.
 type written struct {
 	name string // of the field's schema; "" if it has none
+	// elementName is that of the schema of an array's elements.
+	elementName string
 	// lack is the reason why the column is unknown, and not NULL, in a record of this schema.
 	lack error
 }
@@ -29,8 +31,12 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 	}
 	fields := make([]int, len(row.Fields)) // the column of each field, or -1
 	for i, f := range row.Fields {
-		if fields[i], _ = t.columnNamed(f.Name); fields[i] >= 0 {
-			t.written[fields[i]].name = f.Schema.Name
+		if fields[i], _ = t.columnNamed(f.Name); fields[i] < 0 {
+			continue
+		}
+		t.written[fields[i]].name = f.Schema.Name
+		if f.Schema.Elem != nil {
+			t.written[fields[i]].elementName = f.Schema.Elem.Name
 		}
 	}
 	for i, c := range t.columns {
@@ -59,7 +65,11 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 			t.cells[column].IsNull()
 	}
 	isSpelled := func(column int) bool {
-		return t.columns[column].spelled && t.written[column].name == decode.DebeziumJSON
+		name := t.written[column].name
+		if t.columns[column].typ.Kind == value.Array {
+			name = t.written[column].elementName
+		}
+		return t.columns[column].spelled && name == decode.DebeziumJSON
 	}
 	hasDoubt := false
 	hasSpelled := false
@@ -82,7 +92,7 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 		switch {
 		case i < 0:
 		case isSpelled(i):
-			if document, ok := value.ParseDocument(it.Value().S, value.TypeJSON()); ok {
+			if document, ok := t.columns[i].parseSpelled(it.Value()); ok {
 				t.cells[i] = document
 			}
 		case inDoubt(i) && strings.TrimSpace(it.Value().S) == "null":

@@ -57,6 +57,29 @@ func ParseDocument(text string, t Type) (Value, bool) {
 	return v, ok
 }
 
+// AsElement returns a value of the type json that keeps the spaces around it when it is put into an array. A scalar
+// does so anyway.
+func (v Value) AsElement() Value {
+	if (v.Kind != Array && v.Kind != Object) || len(trimSpace(v.S)) == len(v.S) {
+		return v
+	}
+	return Value{Kind: v.Kind, extra: keepsSpaces, S: string(AppendJSONText(nil, v))}
+}
+
+// ParseElements reads an array of texts as a json[].
+func ParseElements(texts Value) (Value, bool) {
+	var all []Value
+	for it := texts.Items(); it.Next(); {
+		text := it.Value()
+		document, ok := ParseDocument(text.S, TypeJSON())
+		if !text.IsNull() && (!ok || text.Kind != Text) {
+			return Value{}, false
+		}
+		all = append(all, document.AsElement())
+	}
+	return ArrayFrom(all), true
+}
+
 // documentOf is fromJSON for a document.
 func documentOf(raw string) Value {
 	v := fromJSON(raw)
@@ -119,7 +142,7 @@ func (v Value) SortedMembers() []Member {
 // AppendItem appends v as an item of a document. Unlike AppendTyped, it writes NULL and JSON's null alike.
 func AppendItem(dst []byte, v Value) []byte {
 	switch v.Kind {
-	case Verbatim:
+	case Verbatim, Array, Object:
 		return append(dst, v.S...)
 	case Double:
 		return AppendRecordJSON(dst, v)

@@ -24,7 +24,7 @@ func Append(dst []byte, v Value) []byte {
 	switch {
 	case v.Kind == Null:
 		return append(dst, byte(Null))
-	case v.Kind.usesText():
+	case v.Kind.usesText() && v.extra == 0:
 		return appendSized(append(dst, byte(v.Kind)), v.S)
 	case v.extra == 0 && v.S == "":
 		return binary.AppendVarint(append(dst, byte(v.Kind)), v.N)
@@ -100,6 +100,8 @@ func cutFull(kind Kind, data string) (v Value, rest string, ok bool) {
 	switch kind {
 	case Double:
 		ok = extra == realDouble || extra == writtenDouble
+	case Array, Object:
+		ok = extra == keepsSpaces
 	case Numeric:
 		ok = extra >= 0 && v.Scale() <= MaxDigits
 	case Timestamp, Interval:

@@ -30,6 +30,9 @@ const (
 func AppendTyped(dst []byte, v Value) []byte {
 	switch v.Kind {
 	case Array, Object:
+		if v.extra == keepsSpaces {
+			return AppendQuoted(append(dst, '@', tagDocument), v.S)
+		}
 		return append(dst, v.S...)
 	case Double:
 		if v.IsReal() {
@@ -86,7 +89,7 @@ func fromTagged(raw string) Value {
 		return RestoreKind(text, realName)
 	case tagDocument:
 		if v, ok := ParseDocument(text.S, TypeJSON()); ok {
-			return v
+			return v.AsElement()
 		}
 	case tagDouble:
 		kind = Double

@@ -57,7 +57,7 @@ func (k Kind) String() string {
 //	Text                                                                 valid UTF-8
 //	Bytea                                                                any bytes
 //	UUID                                                                 its text, in lower case
-//	Array, Object                                                        validated typed JSON
+//	Array, Object                                 keepsSpaces, or 0      validated typed JSON
 //	Verbatim                                                             validated JSON
 //
 // The compiler keeps a struct in registers only if it has at most four fields and four words.
@@ -79,6 +79,9 @@ const (
 	// realDouble is a float32.
 	realDouble
 )
+
+// keepsSpaces marks an array or object that has spaces around it, and keeps them as an element. See Value.AsElement.
+const keepsSpaces = 1
 
 // Row is the values of a row's columns.
 type Row = []Value

@@ -192,6 +192,7 @@ const (
 	ParseElements = "parse json elements"
 	NormalJSON    = "normal json"   // the cast of json to jsonb
 	JSONElements  = "json elements" // the cast of jsonb[] to json[]
+	JSONElement   = "json element"  // see value.Value.AsElement
 	JSONText      = "json text"
 	JSONBText     = "jsonb text"
 	PlainJSON     = "plain json" // see value.Value.Plain
@@ -214,6 +215,7 @@ func jsonConversions() []Signature {
 		{Name: ParseElements, Params: params{Array}, Returns: "json[]", Run: parseElements},
 		conversion(NormalJSON, "jsonb", value.Value.Normal),
 		conversion(JSONElements, "json[]", elementsAsJSON),
+		conversion(JSONElement, "json", value.Value.AsElement),
 		conversion(JSONText, "text", text(asJSON)),
 		conversion(JSONBText, "text", text(asJSONB)),
 		conversion(PlainJSON, "", value.Value.Plain),
@@ -233,15 +235,11 @@ func parseDocument(t value.Type) Implementation {
 }
 
 func parseElements(a []value.Value) (value.Value, error) {
-	all := elements(a[0])
-	for i, text := range all {
-		document, ok := value.ParseDocument(text.S, value.TypeJSON())
-		if !text.IsNull() && (!ok || text.Kind != value.Text) {
-			return value.Value{}, value.ErrCast
-		}
-		all[i] = document
+	documents, err := checked(value.ParseElements(a[0]))
+	if err != nil {
+		return documents, err
 	}
-	return makeArray(all)
+	return container(documents.S)
 }
 
 func elementsAsJSON(array value.Value) value.Value {

@@ -182,7 +182,7 @@ func (r *arrayReader) appendDimension(dst []byte, lengths []int) []byte {
 		if len(lengths) > 1 {
 			dst = r.appendDimension(dst, lengths[1:])
 		} else {
-			dst = value.AppendTyped(dst, r.nextElement())
+			dst = value.AppendTyped(dst, r.nextElement().AsElement())
 		}
 		if r.err == nil {
 			r.err = CheckGrowth(r.size, len(dst))

@@ -116,7 +116,7 @@ func appendElements(dst []byte, items value.Value, t Type, sent int) (_ []byte, 
 			dst, err = appendElements(dst, item, t, sent)
 		} else {
 			item, err = parseElement(item, t)
-			dst = value.AppendTyped(dst, item)
+			dst = value.AppendTyped(dst, item.AsElement())
 		}
 		if err == nil {
 			err = CheckGrowth(sent, len(dst))

@@ -57,3 +57,7 @@ SELECT key, value FROM spelled, json_each_text(j) WHERE id = 1;
 SELECT e::text FROM spelled, json_array_elements(j->'a') e;
 SELECT json_build_object('k', j->'s')::text, jsonb_build_array(j->'s')::text, json_strip_nulls(j)::text FROM spelled WHERE id = 1;
 SELECT (j#>'{}')::text, j#>>'{}' FROM spelled;
+SELECT ARRAY[' {"a": 1} '::json, ' [1]', '2 ', '{}']::text, ('{" {} "," [ ] ",NULL}'::json[])::text, to_json(ARRAY[' {} '::json])::text;
+SELECT array_agg((' ' || raw::text)::json ORDER BY id)::text, (array_agg((raw::text || ' ')::json ORDER BY id))[2]::text FROM orders;
+SELECT (a || ' [2] '::json)::text, (a || a)::text, (a || '{" {} ",3}')::text, a[1:1]::text, (a[1]->'a')::text, a::jsonb[]::text FROM (SELECT ARRAY[' {"a": [1] } '::json] AS a) q;
+SELECT e::text, json_typeof(e), (json_build_array(e)->0)::text FROM unnest(array_fill(' [] '::json, ARRAY[2])) e;
