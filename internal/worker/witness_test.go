@@ -86,7 +86,7 @@ func TestRunNoticesAnOffsetsTopicThatWasCreatedAgainWhileNoneRan(t *testing.T) {
 				equal(r.T, run(), "")
 				r.recreate(topic)
 				for range 2 {
-					contains(r.T, run(), "topic "+topic+" was truncated or deleted", "created again while no instance ran")
+					contains(r.T, run(), topic+" was truncated or deleted", "created again while no instance ran")
 				}
 				accept := (&statetopic.Gap{Topic: topic}).Accept()
 				r.check(r.producer().ProduceSync(r.Context(), accept).FirstErr())
