@@ -123,7 +123,7 @@ type state struct {
 	guids     map[string][]*version
 	outlines  map[outline][]*version
 	highestID highestIDs
-	firstID   int                // the lowest ID to assign; lower ones may have been assigned before a restore of the cluster
+	firstID   int                // the lowest ID to assign; lower ones may have been assigned before a restore or a failover
 	configs   map[string]members // by subject; "" is global
 	modes     map[string]members
 	// spellings are the other bytes under which other registries have written the value of a key.

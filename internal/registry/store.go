@@ -34,6 +34,7 @@ type store struct {
 	follower  *statetopic.Follower
 	writer    *statetopic.Writer
 	ids       *idTopic
+	admin     *kgo.Client
 	running   context.Context // ends when the store closes
 	stop      context.CancelFunc
 	growing   sync.WaitGroup
@@ -60,7 +61,6 @@ func (r *Registry) openStore(ctx context.Context, prepare preparation) (*store, 
 	if err != nil {
 		return nil, err
 	}
-	defer admin.Close()
 	spec := statetopic.Spec{
 		Name:          r.settings.topic,
 		Ordered:       true,
@@ -72,20 +72,18 @@ func (r *Registry) openStore(ctx context.Context, prepare preparation) (*store, 
 		Waiting:       r.waiting,
 	}
 	var topic statetopic.Info
-	var firstID int
 	err = statetopic.Retry(ctx, func() (err error) {
-		if topic, err = prepare(ctx, admin, spec); err != nil {
-			return err
-		}
-		firstID, err = fetch.FirstSchemaID(ctx, admin)
+		topic, err = prepare(ctx, admin, spec)
 		return err
 	})
 	if err != nil {
+		admin.Close()
 		return nil, err
 	}
 
-	s, err := followStore(r.settings, topic, firstID, options, r.log)
+	s, err := followStore(r.settings, topic, admin, options, r.log)
 	if err != nil {
+		admin.Close()
 		return nil, err
 	}
 	if err := statetopic.Retry(ctx, func() error { return s.syncBoth(ctx, fetch.ReadCommitted) }); err != nil {
@@ -100,16 +98,16 @@ func (r *Registry) openStore(ctx context.Context, prepare preparation) (*store, 
 }
 
 func followStore(
-	set settings, topic statetopic.Info, firstID int, options []kgo.Opt, log *slog.Logger,
+	set settings, topic statetopic.Info, admin *kgo.Client, options []kgo.Opt, log *slog.Logger,
 ) (_ *store, err error) {
 	s := &store{
 		settings:  set,
 		log:       log,
 		clusterID: topic.ClusterID,
+		admin:     admin,
 		state:     newState(set.level),
 		assigned:  highestIDs{},
 	}
-	s.state.firstID = firstID
 	available := min(cmp.Or(set.replicas, statetopic.UsualReplicas), topic.Brokers)
 	s.ids = &idTopic{
 		name:     model.RegistryIDsPrefix + set.topic,
@@ -140,9 +138,7 @@ func followStore(
 func (s *store) apply(records []*kgo.Record) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.state.readers.Load() > 0 {
-		s.state = s.state.clone()
-	}
+	s.unshareLocked()
 	for _, r := range records {
 		if statetopic.IsMark(r) {
 			continue
@@ -151,6 +147,13 @@ func (s *store) apply(records []*kgo.Record) {
 			s.log.Warn("skipping an invalid record of the schema topic",
 				"topic", s.topic, "offset", r.Offset, "error", err)
 		}
+	}
+}
+
+// unshareLocked lets the state be changed without an effect on the snapshots.
+func (s *store) unshareLocked() {
+	if s.state.readers.Load() > 0 {
+		s.state = s.state.clone()
 	}
 }
 
@@ -171,10 +174,19 @@ func (s *store) syncBoth(ctx context.Context, isolation fetch.Isolation) error {
 	if err := s.follower.Sync(ctx, isolation); err != nil {
 		return err
 	}
+	// A failover raises the first ID while a registry that imports the source's schemas keeps running.
+	firstID, err := fetch.FirstSchemaID(ctx, s.admin)
+	if err != nil {
+		return err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.assigned = maps.Clone(s.assigned) // snapshots share it
 	s.assigned.raise(assigned)
+	if firstID > s.state.firstID && !s.detached() {
+		s.unshareLocked()
+		s.state.firstID = firstID
+	}
 	return nil
 }
 
@@ -280,6 +292,7 @@ func (s *store) highestAfter(records []*kgo.Record) highestIDs {
 func (s *store) close(ctx context.Context) error {
 	s.stop()
 	s.follower.Close()
+	s.admin.Close()
 	s.growing.Wait()
 	if err := s.writer.Close(ctx); err != nil {
 		return err
