@@ -81,6 +81,7 @@ type observations struct {
 	synced      bool
 	settings    settings.Summary
 	settingsErr error
+	syncs       syncs
 
 	// quiet is the first of the equal states of the source that promotions have read.
 	quiet *checkpoint.Checkpoint
@@ -310,7 +311,7 @@ func (w *work) followSettings(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "cannot copy the settings of a standby's source"}
 	for ctx.Err() == nil {
 		round, cancel := w.untilInterrupted(ctx)
-		_, err := w.syncSettings(round)
+		err := w.syncSettings(round)
 		failures.note(round, err)
 		cancel()
 		pause := settingsInterval
@@ -322,24 +323,26 @@ func (w *work) followSettings(ctx context.Context) {
 }
 
 // syncSettings copies configs, ACLs, quotas and schemas once.
-func (w *work) syncSettings(ctx context.Context) (summary settings.Summary, err error) {
+func (w *work) syncSettings(ctx context.Context) error {
 	if err := w.syncing.take(ctx); err != nil {
-		return summary, err
+		return err
 	}
 	defer w.syncing.release()
 	bounded, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
-	summary, err = w.copySettings(bounded)
+	w.observe(func(o *observations) { o.syncs.begin() })
+	summary, err := w.copySettings(bounded)
 	if ctx.Err() == nil {
 		w.observe(func(o *observations) {
 			o.synced = true
+			o.syncs.ended = o.syncs.begun
 			o.settingsErr = err
 			if err == nil {
 				o.settings = summary
 			}
 		})
 	}
-	return summary, err
+	return err
 }
 
 func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
@@ -348,7 +351,9 @@ func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
 		return settings.Summary{}, err
 	}
 	mirrors := where(w.topics(), topic.isMirror)
-	summary, err := settings.Sync(ctx, w.settingsConfig(mirrors))
+	cfg := w.settingsConfig(mirrors)
+	cfg.Progress = w.noteProgress
+	summary, err := settings.Sync(ctx, cfg)
 	var change mirror.Change
 	for _, t := range mirrors {
 		if own, compared := summary.OwnPolicy[t.id]; compared && own != t.OwnPolicy {
@@ -369,6 +374,8 @@ func (w *work) settingsConfig(mirrors []topic) settings.Config {
 		Topics:  namesOf(mirrors),
 		FS:      w.cfg.FS,
 		Log:     w.log,
+
+		Transport: w.cfg.Registries,
 	}
 	if w.store != nil {
 		cfg.Store = w.store.Settings(w.name)
@@ -381,11 +388,16 @@ func (w *work) finishSchemas(ctx context.Context) error {
 	if len(w.def.Registry) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	bounded, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	if err := w.syncing.take(ctx); err != nil {
+	cfg := w.settingsConfig(nil)
+	if err := w.syncing.take(bounded); err != nil {
+		// The background work may have done it, and now be waiting for a source that is lost.
+		if importing, unknown := settings.IsImporting(ctx, cfg); unknown == nil && !importing {
+			return nil
+		}
 		return err
 	}
 	defer w.syncing.release()
-	return settings.FinishSchemas(ctx, w.settingsConfig(nil))
+	return settings.FinishSchemas(bounded, cfg)
 }

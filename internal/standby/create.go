@@ -38,7 +38,7 @@ type creation struct {
 // create is the handler of standbyop.Create.
 func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
 	stored, exists := mirror.Find(s.broker.Image(), req.Standby.Name)
-	def := definitionOf(req.Standby, stored, time.Now())
+	def := definitionOf(req, stored, time.Now())
 	source, closeSource, err := s.connectUntil(ctx, def)
 	if err != nil {
 		return standbyop.CreatePlan{}, invalidf("%v", err)
@@ -68,26 +68,61 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 		c.problemf("%v", err)
 	}
 	c.reportTopics()
-	if !req.Execute || len(c.plan.Problems) > 0 {
-		return c.plan, nil
+	dropsRegistry := len(stored.Registry) > 0 && len(def.Registry) == 0
+	if dropsRegistry {
+		c.warnf("the standby stops copying the source's schema registry, so later records can lack their schemas here; " +
+			"to go on, repeat --source-registry and --target-registry")
 	}
-	err = c.intervene(ctx, stored, c.execute)
+	switch {
+	case !req.Execute || len(c.plan.Problems) > 0:
+	case dropsRegistry:
+		err = c.executeWithoutRegistry(ctx)
+	default:
+		err = c.intervene(ctx, stored, c.execute)
+	}
 	return c.plan, err
 }
 
+// executeWithoutRegistry ends IMPORT mode while the registry's address is still stored, and keeps the background work
+// from starting that again before the definition has changed.
+func (c *creation) executeWithoutRegistry(ctx context.Context) error {
+	if !c.stored.Ended { // mirrored records can have IDs that the registry lacks, and must not assign
+		order := mirror.Promotion{FirstSchemaID: c.unusedSchemaID()}
+		raise := func(ctx context.Context) error { return c.change(ctx, mirror.Change{Promote: &order}) }
+		if err := c.writeFor(ctx, c.stored, raise); err != nil {
+			return err
+		}
+	}
+	c.interrupt()
+	if err := c.syncing.take(ctx); err != nil {
+		return err
+	}
+	defer c.syncing.release()
+	cfg := c.settingsConfig(nil)
+	cfg.Standby = c.stored
+	finishing, cancel := context.WithTimeout(ctx, sourceTimeout)
+	defer cancel()
+	if err := settings.FinishSchemas(finishing, cfg); err != nil {
+		c.warnf("%v; set the mode READWRITE with PUT /mode, also for each copied context", err)
+	}
+	return c.intervene(ctx, c.stored, c.execute)
+}
+
 // definitionOf returns the definition that a request asks for, without the source's ID. stored may be zero.
-func definitionOf(requested, stored mirror.Standby, now time.Time) mirror.Standby {
-	def := requested
+func definitionOf(req standbyop.CreateRequest, stored mirror.Standby, now time.Time) mirror.Standby {
+	def := req.Standby
 	def.Ended = false
 	def.Created = now
 	if stored.Name != "" && !stored.Ended {
 		def.Created = stored.Created
 	}
+	// A request that names the source replaces all connections, unless it is from a failback, which knows no registry.
+	keepsRegistry := len(def.Client) == 0 || len(req.Adopt) > 0
+	if len(def.Registry) == 0 && keepsRegistry {
+		def.Registry = stored.Registry
+	}
 	if len(def.Client) == 0 {
 		def.Client = stored.Client
-	}
-	if len(def.Registry) == 0 {
-		def.Registry = stored.Registry
 	}
 	return def
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -104,7 +103,7 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	if problem := inexactProblem(p.reread(p.chosen)); problem != "" {
 		plan.Warnings = append(plan.Warnings, problem)
 	}
-	if p.ends() && p.req.Execute {
+	if !p.leavesMirrors() && p.req.Execute {
 		if err := p.finishSchemas(ctx); err != nil {
 			plan.Warnings = append(plan.Warnings,
 				fmt.Sprintf("the schema registry rejects new schemas until it has left IMPORT mode: %v", err))
@@ -178,6 +177,7 @@ func (p *promotion) warnings() (warnings []string) {
 		warnings = append(warnings, "the source has deleted these topics, which keep what was copied: "+
 			listed(namesOf(orphans)))
 	}
+	warnings = append(warnings, p.importWarnings()...)
 	return distinct(warnings, missedWarnings(p.mirrors()), seen.settings.Problems, seen.settings.Warnings)
 }
 
@@ -224,6 +224,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	if order.FirstSchemaID, err = fetch.FirstSchemaID(ctx, p.source); err != nil {
 		return plan, err
 	}
+	order.FirstSchemaID = p.lowestSchemaID(order.FirstSchemaID)
 	err = p.intervene(ctx, p.def, func(ctx context.Context) error {
 		// A log may have been rewound since the poll.
 		if _, plan.Waiting = planSwitchOver(
@@ -272,23 +273,13 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 		return nil, nil, err
 	}
 	topics := where(p.chosen, topic.isFollowing)
-	// The last records may need a schema, and their clients an ACL, that the last synchronization has not seen.
-	var syncErr error
-	var syncing sync.WaitGroup
-	if p.req.Execute {
-		syncing.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, 2*sourceTimeout)
-			defer cancel()
-			_, syncErr = p.syncSettings(ctx)
-		})
-	}
+	p.beginLastSync(topics)
 	final, waiting, err := p.readFinal(ctx, topics)
-	syncing.Wait()
-	switch {
-	case err != nil || len(waiting) > 0:
+	if err == nil && len(waiting) == 0 {
+		waiting = p.awaitLastSync(ctx, final, topics)
+	}
+	if err != nil || len(waiting) > 0 {
 		return final, waiting, err
-	case syncErr != nil:
-		return final, nil, fmt.Errorf("the settings have not been copied: %w", syncErr)
 	}
 	return final, nil, p.confirm(ctx, topics, p.req.Topics)
 }

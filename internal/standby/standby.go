@@ -12,6 +12,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -40,7 +41,9 @@ type Config struct {
 	FS vfs.FS
 	// Dial connects to sources. If it is nil, the system's network is used.
 	Dial client.Dial
-	Log  *slog.Logger
+	// Registries, unless it is nil, replaces the connections to schema registries.
+	Registries http.RoundTripper
+	Log        *slog.Logger
 }
 
 // Service is the part of a broker that runs standbys. It is safe for concurrent use.

@@ -18,7 +18,18 @@ func (b aclItem) ledgerKey() []any {
 	return []any{int(b.Type), b.Name, int(b.Pattern), b.Principal, b.Host, int(b.Operation), int(b.Permission)}
 }
 
-func (r *run) copyACLs(ctx context.Context) (err error) {
+// A harmlessError is a failure that leaves clients with fewer rights than they should have, and none with more.
+type harmlessError struct{ error }
+
+func (r *run) copyACLs(ctx context.Context) error {
+	err := r.followACLs(ctx)
+	if err != nil && !errors.As(err, new(harmlessError)) {
+		r.block("ACLs", err.Error(), "with --no-acls")
+	}
+	return err
+}
+
+func (r *run) followACLs(ctx context.Context) (err error) {
 	s := scope{mirrors: r.Topics, own: r.own, promoted: r.promoted}
 	if s.topics, err = newSelector(r.Standby.Topics); err != nil {
 		return err
@@ -36,7 +47,7 @@ func (r *run) copyACLs(ctx context.Context) (err error) {
 		return r.explainUnreadACLs(err, isOpen)
 	}
 
-	want, administrative := s.choose(source)
+	want, administrative, stops := s.choose(source)
 	if isOpen {
 		r.warn("ACLs are not copied, and every client of this cluster can read the mirror topics: %v",
 			admin.ErrNoAuthorizer)
@@ -49,7 +60,12 @@ func (r *run) copyACLs(ctx context.Context) (err error) {
 	r.warnOf("these ACLs are not copied, because they are for administrators", sentences(administrative))
 	r.warnOf("these copied ACLs also apply to topics of this cluster that are not mirrors",
 		sentences(filter(want, func(b acl.Binding) bool { return appliesToAny(b, r.own) })))
-	r.checkLogins(ctx, want)
+	r.warnOf("these ACLs are not copied, because they look like the stop of producers for a switch-over; "+
+		"add those here that must stay after a promotion", sentences(stops))
+	r.warnOf("these copied ACLs stop all producers here too, also after a promotion",
+		sentences(filter(want, deniesAllProducers)))
+	r.checkPrincipals(want)
+	r.checkLogins(ctx, filter(want, isForUser))
 	return r.changeACLs(ctx, s, want, local)
 }
 
@@ -58,30 +74,23 @@ func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 	switch {
 	case errclass.Denied(err):
 		r.warn("ACLs are not copied, because the source denies Describe on the cluster")
-	case !errors.Is(err, admin.ErrNoAuthorizer) && !errclass.Unsupported(err):
+	case errors.Is(err, admin.ErrNoAuthorizer) || errclass.Unsupported(err):
+		if !isOpen {
+			r.warn("the source has no authorizer, but this cluster has one: create ACLs for the source's clients here")
+		}
+	case isOpen: // none would be copied
+		return harmlessError{fmt.Errorf("the source: %w", err)}
+	default:
 		return fmt.Errorf("the source: %w", err)
-	case !isOpen:
-		r.warn("the source has no authorizer, but this cluster has one: create ACLs for the source's clients here")
 	}
 	return nil
 }
 
 func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding) error {
 	exists := setOf(local)
-	isWanted := setOf(want)
-	isNeeded := s.neededByPromoted(local)
 	missing := filter(want, func(b acl.Binding) bool { return !exists[b] })
 	created := filter(local, func(b acl.Binding) bool { return r.ledger.has(aclKind, aclItem(b)) })
-	var stale, kept []acl.Binding
-	for _, b := range created {
-		switch {
-		case isWanted[b], s.namesOwnTopic(b):
-		case isNeeded(b):
-			kept = append(kept, b)
-		default:
-			stale = append(stale, b)
-		}
-	}
+	stale, kept := s.retire(created, want, local)
 	r.warnOf("these ACLs are no longer copied from the source, but stay because promoted topics may need them",
 		sentences(kept))
 	if r.dry {
@@ -95,7 +104,6 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 
 	// At no time may a principal have a right that it has neither before nor after the change.
 	a := adminOf(r.Local)
-	isDenial := func(b acl.Binding) bool { return b.Permission == acl.Deny }
 	absent, denyErr := r.applyACLs(ctx, "copied an ACL", a.CreateACLs, filter(missing, isDenial))
 	_, allowErr := r.applyACLs(ctx, "copied an ACL", a.CreateACLs, filter(missing, func(b acl.Binding) bool {
 		return !isDenial(b) && !slices.ContainsFunc(absent, func(denial acl.Binding) bool { return limits(denial, b) })
@@ -107,13 +115,19 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 		}
 		return done, err
 	}
-	_, err := r.applyACLs(ctx, "deleted a copied ACL", remove,
+	_, revokeErr := r.applyACLs(ctx, "deleted a copied ACL", remove,
 		filter(stale, func(b acl.Binding) bool { return !isDenial(b) }))
-	if err == nil && denyErr == nil {
-		_, err = r.applyACLs(ctx, "deleted a copied ACL", remove, filter(stale, isDenial))
+	if denyErr != nil || revokeErr != nil {
+		return errors.Join(denyErr, allowErr, revokeErr)
 	}
-	return errors.Join(denyErr, allowErr, err)
+	_, liftErr := r.applyACLs(ctx, "deleted a copied ACL", remove, filter(stale, isDenial))
+	if err := errors.Join(allowErr, liftErr); err != nil {
+		return harmlessError{err}
+	}
+	return nil
 }
+
+func isDenial(b acl.Binding) bool { return b.Permission == acl.Deny }
 
 // applyACLs creates or deletes ACLs, and returns those for which that has failed, with the error of one request.
 func (r *run) applyACLs(
@@ -132,6 +146,16 @@ func (r *run) applyACLs(
 		failed = append(failed, filter(batch, func(b acl.Binding) bool { return !isDone[b] })...)
 	}
 	return failed, failure
+}
+
+// checkPrincipals lists the ACLs for roles and groups, whose members no request returns.
+func (r *run) checkPrincipals(copied []acl.Binding) {
+	const noEffect = "have no effect here, because Ottla has only principals of the type User"
+	unmatched := filter(copied, func(b acl.Binding) bool { return !isForUser(b) })
+	r.warnOf("these denials "+noEffect+"; deny the same to each member, who otherwise has more rights than at the source",
+		sentences(filter(unmatched, isDenial)))
+	r.warnOf("these ACLs "+noEffect+"; allow the same to each member",
+		sentences(slices.DeleteFunc(unmatched, isDenial)))
 }
 
 // checkLogins lists the principals without a password. No request returns one, so they cannot be copied.

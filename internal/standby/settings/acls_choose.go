@@ -13,12 +13,12 @@ type scope struct {
 	mirrors, own, promoted []string
 }
 
-// choose returns the source's ACLs that are copied, and those that would make a principal an administrator here.
-func (s scope) choose(source []acl.Binding) (copied, administrative []acl.Binding) {
+// choose returns the source's ACLs that are copied, those that would make a principal an administrator here, and those
+// that are left out because they look like the stop of a switch-over.
+func (s scope) choose(source []acl.Binding) (copied, administrative, stops []acl.Binding) {
 	var otherDenials []acl.Binding
 	for _, b := range source {
 		switch {
-		case stopsWrites(b):
 		case isAdministrative(b):
 			administrative = append(administrative, b)
 		case s.includes(b):
@@ -34,13 +34,21 @@ func (s scope) choose(source []acl.Binding) (copied, administrative []acl.Bindin
 			copied = append(copied, denial)
 		}
 	}
-	return copied, administrative
+	stops = filter(copied, stopsWrites)
+	return slices.DeleteFunc(copied, stopsWrites), administrative, stops
 }
 
 // stopsWrites reports whether an ACL is the one with which users stop the producers at the source for a switch-over.
 func stopsWrites(b acl.Binding) bool {
-	return b.Permission == acl.Deny && b.Operation == acl.Write && b.Principal == acl.Everyone
+	return deniesAllProducers(b) && b.Type == acl.Topic && b.Pattern == acl.Literal
 }
+
+func deniesAllProducers(b acl.Binding) bool {
+	return b.Permission == acl.Deny && b.Operation == acl.Write && b.Principal == acl.Everyone && b.Host == acl.Wildcard
+}
+
+// isForUser reports whether an ACL can apply to a client of Ottla, which has no roles or groups of users.
+func isForUser(b acl.Binding) bool { return strings.HasPrefix(b.Principal, "User:") }
 
 func isAdministrative(b acl.Binding) bool {
 	ofClients := b.Type == acl.Topic || b.Type == acl.Group || b.Type == acl.TransactionalID ||
@@ -88,7 +96,8 @@ func appliesToAny(b acl.Binding, sortedTopics []string) bool {
 
 // limits reports whether a denial can make an exception to what b allows.
 func limits(denial, b acl.Binding) bool {
-	if b.Permission != acl.Allow || denial.Type != b.Type || !sharePrincipal(denial, b) {
+	mayApply := sharePrincipal(denial, b) || !isForUser(denial) // any user can be a member of a role
+	if b.Permission != acl.Allow || denial.Type != b.Type || !mayApply {
 		return false
 	}
 	denied, deniesMany := prefixOf(denial)
@@ -99,6 +108,26 @@ func limits(denial, b acl.Binding) bool {
 
 func sharePrincipal(a, b acl.Binding) bool {
 	return a.Principal == b.Principal || a.Principal == acl.Everyone || b.Principal == acl.Everyone
+}
+
+// retire divides the ACLs that the standby has created and no longer copies into those to delete, and those that stay
+// for promoted topics. It leaves out those that name a topic of this cluster's own, which stay without a mention.
+func (s scope) retire(created, want, local []acl.Binding) (stale, kept []acl.Binding) {
+	isWanted := setOf(want)
+	isNeeded := s.neededByPromoted(local)
+	unwanted := filter(created, func(b acl.Binding) bool { return !isWanted[b] })
+	staying := filter(unwanted, func(b acl.Binding) bool { return s.namesOwnTopic(b) || isNeeded(b) })
+	for _, b := range unwanted {
+		isLimited := func(grant acl.Binding) bool { return limits(b, grant) }
+		switch {
+		case s.namesOwnTopic(b):
+		case isNeeded(b), isDenial(b) && slices.ContainsFunc(staying, isLimited):
+			kept = append(kept, b)
+		default:
+			stale = append(stale, b)
+		}
+	}
+	return stale, kept
 }
 
 // neededByPromoted returns the function that reports whether the clients of promoted topics may rely on an ACL: it

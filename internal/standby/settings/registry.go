@@ -2,17 +2,13 @@ package settings
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/security/cert"
@@ -28,6 +24,8 @@ const (
 	parallelReads = 4
 	// throttledAttempts is how often a request is sent while a registry responds that there are too many.
 	throttledAttempts = 8
+	// idleTimeout lets the requests of one run share their connections, which saves each the round trips of a handshake.
+	idleTimeout = 2 * time.Second
 )
 
 // A registry is a connection to the source's registry or to this cluster's.
@@ -65,7 +63,7 @@ func (cfg Config) openRegistry(prefix string) (registry, error) {
 			return registry{}, fmt.Errorf("the registry properties %sssl.*: %w", prefix, err)
 		}
 		transport := httptransport.New(httptransport.Options{
-			Proxy: httptransport.FromEnvironment, TLS: trust, IdlePerHost: parallelReads,
+			Proxy: httptransport.FromEnvironment, TLS: trust, IdlePerHost: parallelReads, IdleTimeout: idleTimeout,
 		})
 		endpoint.Transport = transport
 		reg.close = transport.CloseIdleConnections
@@ -106,84 +104,6 @@ func whenThrottled(call restclient.Call) restclient.Call {
 			}
 		}
 	}
-}
-
-// A versionKey names a version of a subject.
-type versionKey struct {
-	subject string
-	number  int
-}
-
-func (k versionKey) String() string { return fmt.Sprintf("%s version %d", k.subject, k.number) }
-
-type version struct {
-	restclient.Version
-	deleted bool // softly
-}
-
-func (v version) key() versionKey { return versionKey{v.Subject, v.Version.Version} }
-
-func (v version) ledgerKey() []any { return []any{v.Subject, v.Version.Version, v.ID} }
-
-// readVersions returns all versions of all contexts, including the soft-deleted ones.
-func (reg registry) readVersions(ctx context.Context) (map[versionKey]version, error) {
-	subjects, err := reg.EverySubject(ctx)
-	if err != nil {
-		return nil, err
-	}
-	all := map[versionKey]version{}
-	var mu sync.Mutex // guards all
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelReads)
-	for _, subject := range subjects {
-		group.Go(func() error {
-			versions, err := reg.readSubject(ctx, subject)
-			if err != nil {
-				return fmt.Errorf("subject %s: %w", subject, err)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for _, v := range versions {
-				all[v.key()] = v
-			}
-			return nil
-		})
-	}
-	return all, group.Wait()
-}
-
-func (reg registry) readSubject(ctx context.Context, subject string) (versions []version, _ error) {
-	// In this order, a version that is registered between the two requests does not count as deleted.
-	numbers, err := reg.Versions(ctx, subject, true)
-	if err != nil {
-		return nil, err
-	}
-	live, err := reg.Versions(ctx, subject, false)
-	if err != nil && !restclient.IsNotFound(err) {
-		return nil, err
-	}
-	for _, number := range numbers {
-		v, err := reg.Version(ctx, subject, number, true)
-		if err != nil {
-			return nil, err
-		}
-		if v.ID <= 0 {
-			return nil, errors.New("the registry has returned a version without an ID")
-		}
-		v.Subject = subject
-		v.Version = number
-		versions = append(versions, version{v, !slices.Contains(live, number)})
-	}
-	return versions, nil
-}
-
-// readConfig returns nil for a subject or context without its own config.
-func (reg registry) readConfig(ctx context.Context, subject string) (map[string]any, error) {
-	config, err := reg.Settings(ctx, restclient.Config, subject, false)
-	if restclient.IsNotFound(err) {
-		return nil, nil
-	}
-	return config, err
 }
 
 // contextOf returns the qualifier of a subject, such as ":.orders:", or "" in the default context.

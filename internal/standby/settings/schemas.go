@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"reflect"
 	"slices"
+	"time"
 
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/sorting"
@@ -16,7 +16,13 @@ import (
 
 const (
 	importMode = "IMPORT"
-	levelKey   = "compatibilityLevel"
+	// replacedSubject keeps, in each context, the schemas whose versions the source has given to others. Their version
+	// there is their ID.
+	replacedSubject = "_ottla_replaced"
+	// compareTimeout is how long a plan looks for conflicts with the schemas that this cluster's registry already has.
+	compareTimeout = 5 * time.Second
+	// withoutRegistry is how `ottla standby create` removes the registry properties.
+	withoutRegistry = "with --source and without --source-registry"
 )
 
 // FinishSchemas takes this cluster's registry out of IMPORT mode, so that it accepts new schemas. It uses neither
@@ -43,19 +49,40 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 	return l.save(ctx)
 }
 
+// IsImporting reports whether FinishSchemas has anything to do. Unlike that, it may be called during a Sync.
+func IsImporting(ctx context.Context, cfg Config) (bool, error) {
+	l, err := loadLedger(ctx, cfg.Store)
+	return err == nil && len(l.importing) > 0, err
+}
+
 // A schemaRun is the part of a run that copies a registry.
 type schemaRun struct {
 	*run
 	source, target registry
 	want, have     map[versionKey]version
+	aliases        []string // of the source
 }
 
 func (r *run) copySchemas(ctx context.Context) (err error) {
 	if has(r.Topics, "_schemas") {
 		return errors.New("the topic _schemas is mirrored, so this cluster's registry is read-only: " +
-			"exclude that topic, or remove the standby's registry properties")
+			"exclude that topic, or run `ottla standby create` " + withoutRegistry)
 	}
-	s := schemaRun{run: r}
+	isComplete := false // this cluster's registry is known to have all of the source's schemas
+	failed := findings{}
+	defer func() {
+		r.summary.Problems = append(r.summary.Problems, failed.messages()...)
+		if isComplete {
+			return
+		}
+		if err != nil {
+			r.block("schemas", err.Error(), withoutRegistry)
+		}
+		for _, message := range failed.messages() {
+			r.block("schemas", message, withoutRegistry)
+		}
+	}()
+	s := &schemaRun{run: r}
 	if s.source, err = r.openRegistry(""); err != nil {
 		return err
 	}
@@ -64,33 +91,78 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 		return err
 	}
 	defer s.target.close()
-	if s.want, err = s.source.readVersions(ctx); err != nil {
-		return fmt.Errorf("the source's registry: %w", err)
-	}
-	if s.have, err = s.target.readVersions(ctx); err != nil {
-		return fmt.Errorf("this cluster's registry: %w", err)
-	}
-	r.summary.Schemas = len(s.want)
-
-	failed := findings{}
-	defer func() { r.summary.Problems = append(r.summary.Problems, failed.messages()...) }()
-	imports := s.chooseImports(failed)
 	if r.dry {
-		return nil
+		return s.plan(ctx, failed)
 	}
-	if err := s.beginImport(ctx, imports); err != nil {
+	if err := s.readBoth(ctx); err != nil {
 		return err
 	}
-	if err := s.copyVersions(ctx, imports, failed); err != nil {
+	imports := s.chooseImports(failed)
+	err = s.importAll(ctx, imports, failed)
+	isComplete = len(failed) == 0 && (err == nil || len(imports) == 0)
+	if err != nil {
+		return err
+	}
+	undeleted := findings{}
+	err = s.copyDeletions(ctx, undeleted)
+	r.summary.Problems = append(r.summary.Problems, undeleted.messages()...)
+	if err != nil {
 		return err
 	}
 	return s.copySchemaConfigs(ctx)
 }
 
-func (s schemaRun) hasCreated(v version) bool { return s.ledger.has(schemaKind, v) }
+// plan checks that both registries respond. Schemas can conflict only if this cluster's has some of its own, and a
+// standby that has begun to import reports that in its status.
+func (s *schemaRun) plan(ctx context.Context, failed findings) error {
+	if _, err := s.source.EverySubject(ctx); err != nil {
+		return fmt.Errorf("the source's registry: %w", err)
+	}
+	own, err := s.target.EverySubject(ctx)
+	if err != nil {
+		return fmt.Errorf("this cluster's registry: %w", err)
+	}
+	if len(own) == 0 || len(s.ledger.importing) > 0 {
+		return nil
+	}
+	comparing, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	err = s.readBoth(comparing)
+	switch {
+	case err == nil:
+		s.chooseImports(failed)
+	case comparing.Err() != nil:
+		s.warnOf("the status will show whether these subjects of this cluster's registry conflict with the source's", own)
+		return nil
+	}
+	return err
+}
+
+func (s *schemaRun) readBoth(ctx context.Context) error {
+	target, err := s.target.read(ctx, nil, s.step("reading this cluster's subjects"))
+	if err != nil {
+		return fmt.Errorf("this cluster's registry: %w", err)
+	}
+	copied := maps.Clone(target.versions)
+	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.hasCreated(v) })
+	source, err := s.source.read(ctx, copied, s.step("reading the source's subjects"))
+	if err != nil {
+		return fmt.Errorf("the source's registry: %w", err)
+	}
+	s.have = target.versions
+	s.want = source.versions
+	s.aliases = source.aliases
+	return nil
+}
+
+func (s *schemaRun) step(name string) (progress func(done, total int)) {
+	return func(done, total int) { s.Progress(name, done, total) }
+}
+
+func (s *schemaRun) hasCreated(v version) bool { return s.ledger.has(schemaKind, v) }
 
 // chooseImports returns the versions that this cluster's registry lacks, and reports conflicts with its own.
-func (s schemaRun) chooseImports(failed findings) (imports []version) {
+func (s *schemaRun) chooseImports(failed findings) (imports []version) {
 	var ownSubjects []string
 	ownIDs := map[versionKey]version{} // by context and ID
 	for key, v := range s.have {
@@ -118,7 +190,7 @@ func (s schemaRun) chooseImports(failed findings) (imports []version) {
 }
 
 // contexts returns those of the source, which always include the default one.
-func (s schemaRun) contexts() []string {
+func (s *schemaRun) contexts() []string {
 	all := map[string]bool{"": true}
 	for key := range s.want {
 		all[contextOf(key.subject)] = true
@@ -127,11 +199,14 @@ func (s schemaRun) contexts() []string {
 }
 
 // beginImport puts whole contexts into IMPORT mode, in which no client can take an ID that the source will assign.
-func (s schemaRun) beginImport(ctx context.Context, imports []version) error {
+func (s *schemaRun) beginImport(ctx context.Context, imports []version) error {
 	for _, v := range imports {
 		if s.have[v.key()].ID != v.ID {
 			s.ledger.add(schemaKind, v)
 		}
+	}
+	for _, v := range s.replacedBy(imports) {
+		s.ledger.add(schemaKind, archived(v))
 	}
 	s.ledger.importing = slices.Compact(slices.Sorted(slices.Values(append(s.contexts(), s.ledger.importing...))))
 	if err := s.ledger.save(ctx); err != nil {
@@ -149,22 +224,59 @@ func (s schemaRun) beginImport(ctx context.Context, imports []version) error {
 	return nil
 }
 
-// copyVersions imports versions, and then deletes what the source has deleted.
-func (s schemaRun) copyVersions(ctx context.Context, imports []version, failed findings) error {
-	// A subject that was deleted permanently starts again at version 1.
-	var replaced []version
+// replacedBy returns the versions whose numbers some imports need. A subject that the source has deleted permanently, or
+// has lost, starts again at version 1.
+func (s *schemaRun) replacedBy(imports []version) (replaced []version) {
 	for _, v := range imports {
-		if have, exists := s.have[v.key()]; exists && have.ID != v.ID {
-			replaced = append(replaced, have)
+		if s.isReplaced(v.key()) {
+			replaced = append(replaced, s.have[v.key()])
 		}
 	}
-	if err := inAnyOrder(ctx, replaced, failed, s.erase); err != nil {
-		return err
-	}
-	if err := inAnyOrder(ctx, imports, failed, s.importVersion); err != nil {
-		return err
-	}
+	return replaced
+}
 
+func (s *schemaRun) isReplaced(key versionKey) bool {
+	have, exists := s.have[key]
+	want, isWanted := s.want[key]
+	return exists && isWanted && have.ID != want.ID
+}
+
+func (s *schemaRun) importAll(ctx context.Context, imports []version, failed findings) error {
+	if err := s.beginImport(ctx, imports); err != nil {
+		return err
+	}
+	if err := inAnyOrder(ctx, s.replacedBy(imports), failed, s.retire); err != nil {
+		return err
+	}
+	done := 0
+	return inAnyOrder(ctx, imports, failed, func(ctx context.Context, v version) error {
+		s.Progress("importing schemas", done, len(imports))
+		if err := s.checkReferences(v); err != nil {
+			return err
+		}
+		if err := s.importVersion(ctx, v); err != nil {
+			return err
+		}
+		done++
+		return nil
+	})
+}
+
+// checkReferences rejects a version whose reference would lead to another schema here than at the source.
+func (s *schemaRun) checkReferences(v version) error {
+	for _, ref := range v.References {
+		key := versionKey{ref.Subject, ref.Version}
+		if contextOf(ref.Subject) == "" {
+			key.subject = contextOf(v.Subject) + ref.Subject
+		}
+		if s.isReplaced(key) {
+			return &restclient.Error{Status: http.StatusConflict, Message: key.String() + " is another schema here"}
+		}
+	}
+	return nil
+}
+
+func (s *schemaRun) copyDeletions(ctx context.Context, failed findings) error {
 	// A permanent deletion is copied as a soft one: mirrored records may have the ID, and a registry that has lost its
 	// data looks the same.
 	var deleted []version
@@ -176,7 +288,7 @@ func (s schemaRun) copyVersions(ctx context.Context, imports []version, failed f
 	return inAnyOrder(ctx, deleted, failed, s.softDelete)
 }
 
-func (s schemaRun) importVersion(ctx context.Context, v version) error {
+func (s *schemaRun) importVersion(ctx context.Context, v version) error {
 	if err := s.target.Import(ctx, v.Version); err != nil {
 		return err
 	}
@@ -185,7 +297,7 @@ func (s schemaRun) importVersion(ctx context.Context, v version) error {
 	return nil
 }
 
-func (s schemaRun) softDelete(ctx context.Context, v version) error {
+func (s *schemaRun) softDelete(ctx context.Context, v version) error {
 	if s.have[v.key()].deleted {
 		return nil
 	}
@@ -198,7 +310,19 @@ func (s schemaRun) softDelete(ctx context.Context, v version) error {
 	return nil
 }
 
-func (s schemaRun) erase(ctx context.Context, v version) error {
+func archived(v version) version {
+	v.Subject = contextOf(v.Subject) + replacedSubject
+	v.Version.Version = v.ID
+	return v
+}
+
+// retire frees the number of a version, and keeps its ID readable for the mirrored records that have it.
+func (s *schemaRun) retire(ctx context.Context, v version) error {
+	if _, exists := s.have[archived(v).key()]; !exists {
+		if err := s.importVersion(ctx, archived(v)); err != nil {
+			return err
+		}
+	}
 	if err := s.softDelete(ctx, v); err != nil {
 		return err
 	}
@@ -243,73 +367,4 @@ func isRejection(err error) bool {
 	status := restclient.Status(err)
 	return status == http.StatusNotFound || status == http.StatusConflict ||
 		status == http.StatusUnprocessableEntity || status == http.StatusRequestEntityTooLarge
-}
-
-// copySchemaConfigs copies the compatibility levels and other configs of the contexts and subjects.
-func (s schemaRun) copySchemaConfigs(ctx context.Context) error {
-	subjects := setOf(s.contexts())
-	for key := range s.want {
-		subjects[key.subject] = true
-	}
-	rejected := findings{}
-	for _, subject := range slices.Sorted(maps.Keys(subjects)) {
-		if err := s.copySchemaConfig(ctx, subject, rejected); err != nil {
-			return fmt.Errorf("the config of %s: %w", cmp.Or(subject, "the registry"), err)
-		}
-	}
-	s.summary.Warnings = append(s.summary.Warnings, rejected.messages()...)
-	return nil
-}
-
-func (s schemaRun) copySchemaConfig(ctx context.Context, subject string, rejected findings) error {
-	want, err := s.source.readConfig(ctx, subject)
-	if restclient.Status(err) == http.StatusForbidden {
-		rejected.add(cmp.Or(subject, "the registry"), "the source's registry denies reading the compatibility of")
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	have, err := s.target.readConfig(ctx, subject)
-	if err != nil {
-		return err
-	}
-	if s.ledger.has(schemaConfigKind, subject) && hasRemovedSetting(have, want) {
-		if err := s.target.DeleteSettings(ctx, restclient.Config, subject); err != nil {
-			return err
-		}
-		s.ledger.remove(schemaConfigKind, subject)
-		have = nil
-	}
-	for _, key := range slices.Sorted(maps.Keys(want)) {
-		isOff := want[key] == nil || want[key] == "" || want[key] == false && key != "validateNewSchemas"
-		if reflect.DeepEqual(want[key], have[key]) || isOff && have[key] == nil {
-			continue
-		}
-		s.ledger.add(schemaConfigKind, subject)
-		if err := s.ledger.save(ctx); err != nil {
-			return err
-		}
-		name := key
-		if key == levelKey {
-			name = "compatibility"
-		}
-		err := s.target.PutSettings(ctx, restclient.Config, subject, map[string]any{name: want[key]})
-		if isRejection(err) {
-			rejected.add(cmp.Or(subject, "the registry"), "the config %s is not copied (%v)", key, err)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// hasRemovedSetting ignores the level of a config that still exists, because a registry fills in the inherited one.
-func hasRemovedSetting(have, want map[string]any) bool {
-	for key := range have {
-		if _, stays := want[key]; !stays && (key != levelKey || want == nil) {
-			return true
-		}
-	}
-	return false
 }

@@ -48,6 +48,7 @@ func withRegistries(t *testing.T, test func(registryRig)) {
 			r.hosts[host] = reg.Handler()
 		}
 		r.Transport = r.hosts
+		r.Topics = []string{"orders"}
 		r.Standby.Registry = map[string]string{
 			"url": "https://hosted/", "basic.auth.user.info": "key:hosted", "target.url": "http://me:local@local",
 		}
@@ -77,9 +78,9 @@ func (r registryRig) register(reg registry, subject, name string, references ...
 
 func (r registryRig) versions(reg registry) map[versionKey]version {
 	r.Helper()
-	all, err := reg.readVersions(r.Context())
+	all, err := reg.read(r.Context(), nil, func(int, int) {})
 	r.must(err)
-	return all
+	return all.versions
 }
 
 func (r registryRig) expectEqual(count int) {
@@ -106,7 +107,7 @@ func TestHostedSchemasKeepTheirIDsAndFollowDeletions(t *testing.T) {
 		r.register(r.from, ":.other:s", "S")
 		r.must(r.from.Delete(ctx, "z", 1, false))
 		r.must(r.from.SetLevel(ctx, "z", "FULL"))
-		if plan, err := Plan(ctx, r.Config); err != nil || plan.Schemas != 4 || len(r.versions(r.to)) > 0 {
+		if plan, err := Plan(ctx, r.Config); err != nil || len(r.versions(r.to)) > 0 {
 			r.Errorf("Plan: %+v, %v", plan, err)
 		}
 		r.sync()
@@ -121,8 +122,6 @@ func TestHostedSchemasKeepTheirIDsAndFollowDeletions(t *testing.T) {
 		r.must(r.from.Delete(ctx, "a/b", restclient.AllVersions, false))
 		r.must(r.from.Delete(ctx, "z", restclient.AllVersions, false))
 		r.must(r.from.Delete(ctx, ":.other:s", restclient.AllVersions, false))
-		r.must(r.from.Delete(ctx, ":.other:s", restclient.AllVersions, true))
-		r.register(r.from, ":.other:s", "Again")
 		r.sync()
 		r.expectEqual(4)
 
@@ -178,7 +177,7 @@ func TestFailedReadOfTheRegistryDeletesNothing(t *testing.T) {
 		r.sync()
 		hosted := r.hosts["hosted"]
 		r.hosts["hosted"] = http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			if strings.HasSuffix(req.URL.String(), "/versions") {
+			if strings.HasSuffix(req.URL.String(), "/versions") || req.URL.Path == "/schemas" {
 				w.WriteHeader(http.StatusTooManyRequests)
 				return
 			}

@@ -52,28 +52,41 @@ type Config struct {
 	FS vfs.FS
 	// Transport, unless it is nil, replaces the connections to the registries.
 	Transport http.RoundTripper
+	// Progress, unless it is nil, is called concurrently with how far a step that can take long has come.
+	Progress func(step string, done, total int)
 }
 
 // Summary is the result of a run.
 type Summary struct {
-	// ACLs, Quotas and Schemas count the ACLs, limits and versions of the source that the standby is to have.
-	ACLs, Quotas, Schemas int
+	// ACLs and Quotas count the ACLs and limits of the source that the standby is to have.
+	ACLs, Quotas int
 	// Warnings name what is left out on purpose or for lack of a right, and Problems what has failed.
 	Warnings, Problems []string
+	// Blockers has the problems with which a promotion could leave records without their schemas, or widen access. Each
+	// names the way to promote without that part.
+	Blockers []string
 	// OwnPolicy has the mirror.Topic.OwnPolicy of the mirrors whose configs were compared, by their local IDs.
 	OwnPolicy map[model.UUID]bool
 }
 
-// Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected.
+// Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected. Of a
+// registry it needs only the subjects.
 func Plan(ctx context.Context, cfg Config) (Summary, error) { return newRun(cfg, true).all(ctx) }
 
 // Sync makes the standby's settings follow the source's. An error means that nothing was copied; a part that fails
 // does not stop the others, and is among the problems. For a standby that has ended, it only calls FinishSchemas.
+// It also does that, and copies no schemas, while there is no mirror topic.
 func Sync(ctx context.Context, cfg Config) (Summary, error) {
 	if cfg.Standby.Ended {
 		return Summary{}, FinishSchemas(ctx, cfg)
 	}
-	return newRun(cfg, false).all(ctx)
+	r := newRun(cfg, false)
+	if len(cfg.Topics) == 0 { // this comes first, because the source may be lost
+		if err := FinishSchemas(ctx, cfg); err != nil {
+			r.problem("%v", err)
+		}
+	}
+	return r.all(ctx)
 }
 
 type topicIDs map[string]model.UUID
@@ -93,6 +106,9 @@ type run struct {
 func newRun(cfg Config, dry bool) *run {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("standby", cfg.Standby.Name)
 	cfg.Topics = slices.Sorted(slices.Values(cfg.Topics))
+	if cfg.Progress == nil {
+		cfg.Progress = func(string, int, int) {}
+	}
 	return &run{Config: cfg, dry: dry}
 }
 
@@ -112,7 +128,7 @@ func (r *run) all(ctx context.Context) (_ Summary, err error) {
 		{"group configs", true, r.copyGroupConfigs},
 		{"ACLs", !r.Standby.NoACLs, r.copyACLs},
 		{"quotas", !r.Standby.NoQuotas, r.copyQuotas},
-		{"schemas", len(r.Standby.Registry) > 0, r.copySchemas},
+		{"schemas", len(r.Standby.Registry) > 0 && len(r.Topics) > 0, r.copySchemas},
 	} {
 		if !part.enabled {
 			continue
@@ -186,6 +202,13 @@ func (r *run) warn(format string, args ...any) {
 
 func (r *run) problem(format string, args ...any) {
 	r.summary.Problems = append(r.summary.Problems, fmt.Sprintf(format, args...))
+}
+
+// block makes a failure of a part hold a promotion back. without is how to run `ottla standby create` to leave it out.
+func (r *run) block(part, failure, without string) {
+	r.summary.Blockers = append(r.summary.Blockers, fmt.Sprintf(
+		"the %s have not been copied: %s; remove the cause, or run `ottla standby create` again %s",
+		part, failure, without))
 }
 
 // warnOf adds a warning that lists items, if there are any.

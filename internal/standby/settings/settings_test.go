@@ -151,7 +151,8 @@ func TestOnlyACLsThatCanApplyToTheSelectionAreCopied(t *testing.T) {
 	copied := rules(
 		"allow a read topic shop.orders", "allow a read topic shop.future", "allow a read topic sh+",
 		"allow a read topic shop.x+", "allow b read topic *", "deny b read topic payroll",
-		"deny a write topic shop.orders",
+		"deny a write topic shop.orders", "deny * write topic shop.+", "deny * write transactional_id tx",
+		"deny * write transactional_id *",
 		"allow a read group billing-1", "allow a read group mail-+", "allow a read group *",
 		"allow a write transactional_id tx+", "allow a idempotent_write cluster kafka-cluster",
 	)
@@ -161,12 +162,12 @@ func TestOnlyACLsThatCanApplyToTheSelectionAreCopied(t *testing.T) {
 		"deny a read topic payroll",
 		"allow a read topic shop.local", "allow a read topic __consumer_offsets", "allow a all topic __+",
 		"allow a read group billing", "allow a read group mail-x+",
-		"deny * write topic shop.orders", "deny * write topic *",
 	)
-	got, listed := s.choose(slices.Concat(copied, administrative, others))
+	stops := rules("deny * write topic shop.orders", "deny * write topic *")
+	got, listed, left := s.choose(slices.Concat(copied, administrative, others, stops))
 	slices.SortFunc(got, acl.Compare)
-	if !slices.Equal(got, copied) || !slices.Equal(listed, administrative) {
-		t.Errorf("copied %q\nlisted %q", sentences(got), sentences(listed))
+	if !slices.Equal(got, copied) || !slices.Equal(listed, administrative) || !slices.Equal(left, stops) {
+		t.Errorf("copied %q\nlisted %q\nstops %q", sentences(got), sentences(listed), sentences(left))
 	}
 }
 
@@ -216,6 +217,31 @@ func TestNothingIsCreatedBeforeTheLedgerHasIt(t *testing.T) {
 		r.expect(summary.Problems, "ACLs", "no leader")
 		settle()
 		r.expectACLs()
+	})
+}
+
+func TestOnlyFailuresThatWidenAccessBlockAPromotion(t *testing.T) {
+	withRig(t, asSuperUser(), withAuthorizer(), func(r *rig) {
+		const revoked = "allow bob read topic t"
+		r.grant(r.source, revoked)
+		r.sync()
+		r.grant(r.local, "allow ANONYMOUS describe cluster kafka-cluster") // and so no longer Alter
+		expect := func(what string, blockers int) {
+			r.Helper()
+			settle()
+			summary, err := Sync(r.Context(), r.Config)
+			r.must(err)
+			r.expect(summary.Problems, "cannot copy the ACLs")
+			if len(summary.Blockers) != blockers {
+				r.Errorf("after %s, the blockers are %q", what, summary.Blockers)
+			}
+		}
+		r.grant(r.source, "allow alice read topic t")
+		expect("a grant", 0)
+		r.grant(r.source, "deny alice read topic t")
+		expect("a denial", 1)
+		r.revoke("deny alice read topic t", revoked)
+		expect("a revocation", 1)
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,6 +41,9 @@ type Pair struct {
 // Site is one cluster of a Pair.
 type Site struct {
 	*memcluster.Cluster
+
+	// Registries, if it is set before a broker starts, is how that reaches schema registries.
+	Registries http.RoundTripper
 }
 
 // Start starts two clusters of n nodes each, which are brokers and controllers.
@@ -68,16 +72,21 @@ func New(t *testing.T, n int, props memcluster.Props) *Pair {
 func newSite(t *testing.T, network *memnet.Network, prefix string, n int, props memcluster.Props) *Site {
 	c := memcluster.New(t, n, props)
 	c.Net = network
-	c.Companion = StartService
+	s := &Site{Cluster: c}
+	c.Companion = s.startService
 	for _, member := range c.Nodes {
 		member.Host = fmt.Sprint(prefix, member.ID)
 	}
 	c.Props["controller.quorum.voters"] = c.Voters()
-	return &Site{Cluster: c}
+	return s
 }
 
 // StartService is a memcluster.Cluster.Companion that runs the service in each broker.
 func StartService(n *memcluster.Node, cfg node.Config) (stop func()) {
+	return new(Site).startService(n, cfg)
+}
+
+func (s *Site) startService(n *memcluster.Node, cfg node.Config) (stop func()) {
 	if !n.IsBroker() {
 		return nil
 	}
@@ -88,6 +97,8 @@ func StartService(n *memcluster.Node, cfg node.Config) (stop func()) {
 		FS:    cfg.FS,
 		Dial:  memcluster.Paced(endingWith(process, cfg.Dial)),
 		Log:   cfg.Log,
+
+		Registries: s.Registries,
 	})
 	return func() {
 		service.Close()

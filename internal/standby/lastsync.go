@@ -1,0 +1,154 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// The last records of a switch-over may need a schema, and their clients an ACL, that the standby has not seen yet. So it
+// waits for a synchronization of the settings that has begun after those records were written. The background work runs
+// that, because it can take longer than a request may.
+
+const (
+	// syncWait is how long one request waits for the settings, and syncPoll how often it checks them.
+	syncWait = 3 * time.Second
+	syncPoll = 10 * time.Millisecond
+	// demandLifetime is how long a demand waits for the next request. A later one is from another command.
+	demandLifetime = 20 * time.Second
+	// syncAttempts is how often a switch-over tries to copy the settings that it can do without.
+	syncAttempts = 3
+)
+
+// syncs is what a switch-over needs to know about the synchronizations of the settings.
+type syncs struct {
+	// begun is the number of the latest one, and ended that of the one whose result has been observed.
+	begun, ended int
+	// progress is how far the latest one is. It is empty before its first long step.
+	progress string
+	// demands has those of the switch-overs, by their patterns of topics.
+	demands map[string]demand
+}
+
+func (s *syncs) begin() {
+	s.begun++
+	s.progress = ""
+}
+
+// A demand is a switch-over's need for a synchronization.
+type demand struct {
+	// after is the state that the source already had when the demand was made.
+	after *checkpoint.Checkpoint
+	// first and next are the numbers of the first synchronization that has begun since, and of the one to wait for.
+	first, next int
+	renewed     time.Time
+}
+
+func (c *coordinator) noteProgress(step string, done, total int) {
+	c.observe(func(o *observations) { o.syncs.progress = fmt.Sprintf("%s, %d of %d", step, done, total) })
+}
+
+// changeDemand changes the demand of the request, which is zero if there is none or it has expired.
+func (p *promotion) changeDemand(change func(d *demand, begun int)) (d demand) {
+	key := strings.Join(p.req.Topics, "\n")
+	p.observe(func(o *observations) {
+		demands := map[string]demand{}
+		maps.Copy(demands, o.syncs.demands)
+		maps.DeleteFunc(demands, func(_ string, d demand) bool { return time.Since(d.renewed) > demandLifetime })
+		d = demands[key]
+		change(&d, o.syncs.begun)
+		d.renewed = time.Now()
+		demands[key] = d
+		o.syncs.demands = demands
+	})
+	return d
+}
+
+// demandSync makes sure that a synchronization begins, or has begun, after some topics had a state at the source.
+func (p *promotion) demandSync(state *checkpoint.Checkpoint, topics []topic) demand {
+	return p.changeDemand(func(d *demand, begun int) {
+		if d.first == 0 || len(topics) > 0 && !d.after.Equal(state, idsOf(topics)) {
+			*d = demand{after: state, first: begun + 1, next: begun + 1}
+			p.settingsDue.raise()
+		}
+	})
+}
+
+// beginLastSync lets the synchronization run during the second reading of the source, if there has been a first.
+func (p *promotion) beginLastSync(topics []topic) {
+	if first := p.observed().quiet; first != nil && p.req.Execute {
+		p.demandSync(first, topics)
+	}
+}
+
+// awaitLastSync returns nothing if the settings allow the promotion of topics with a final state, and otherwise what to
+// wait for.
+func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpoint, topics []topic) []string {
+	if !p.req.Execute {
+		return nil
+	}
+	deadline := time.Now().Add(syncWait)
+	for {
+		d := p.demandSync(final, topics)
+		seen := p.observed()
+		if seen.syncs.ended >= d.next {
+			blockers := seen.blockers()
+			isLastAttempt := seen.syncs.ended-d.first+1 >= syncAttempts
+			if len(blockers) > 0 || len(seen.settings.Problems) == 0 || isLastAttempt {
+				p.changeDemand(func(d *demand, _ int) { *d = demand{} })
+				return blockers
+			}
+			p.changeDemand(func(d *demand, _ int) { d.next = seen.syncs.ended + 1 })
+			p.settingsDue.raise()
+		}
+		if time.Now().After(deadline) || retry.Sleep(ctx, syncPoll) != nil {
+			waiting := "the settings are being copied"
+			if seen.syncs.progress != "" {
+				waiting += ": " + seen.syncs.progress
+			}
+			return append(seen.blockers(), waiting)
+		}
+	}
+}
+
+// blockers returns why the last synchronization does not allow a switch-over.
+func (o observations) blockers() []string {
+	if o.settingsErr != nil {
+		return []string{"the settings have not been copied: " + o.settingsErr.Error()}
+	}
+	return distinct(o.settings.Blockers)
+}
+
+// leavesMirrors reports whether the standby has mirror topics after the promotion.
+func (p *promotion) leavesMirrors() bool {
+	return len(where(p.topics(), topic.isMirror)) > len(p.mirrors())
+}
+
+// importWarnings returns what the applications that move before the others must know about the schema registry.
+func (p *promotion) importWarnings() []string {
+	if len(p.def.Registry) == 0 || p.ends() || !p.leavesMirrors() {
+		return nil
+	}
+	return []string{"this cluster's schema registry stays in IMPORT mode, and rejects new schemas, " +
+		"until the last mirror topic is promoted"}
+}
+
+// lowestSchemaID returns the lowest ID that this cluster's registry may assign after a switch-over, given the source's.
+// A standby that goes on can get another mirror topic, and then imports the IDs that the source has assigned meanwhile.
+func (p *promotion) lowestSchemaID(ofSource int) int {
+	if len(p.def.Registry) == 0 || p.ends() {
+		return ofSource
+	}
+	return max(ofSource, p.unusedSchemaID())
+}
+
+// unusedSchemaID returns an ID that the source's registry cannot have reached.
+func (c *coordinator) unusedSchemaID() int {
+	return int(gap.LeapBeyond(nil, c.broker.Clock().Latest()).SchemaID)
+}

@@ -1,0 +1,133 @@
+package settings
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+
+	"ottla.dev/ottla/internal/client/restclient"
+)
+
+const (
+	levelKey = "compatibilityLevel"
+	// globalContext has the config that all contexts inherit.
+	globalContext = ":.__GLOBAL:"
+	// maxGuesses bounds the requests for subjects that may have a config before their first version.
+	maxGuesses = 500
+)
+
+// copySchemaConfigs copies the compatibility levels and other configs of the contexts and subjects.
+func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
+	known := subjectsOf(s.want)
+	maps.Copy(known, setOf(slices.Concat(s.contexts(), s.aliases)))
+	delete(known, globalContext)
+	// The global config comes first, because the level that this cluster's registry reports for "" depends on it.
+	subjects := slices.Concat([]string{globalContext}, slices.Sorted(maps.Keys(known)), s.guessSubjects(known))
+
+	configs := make([]map[string]any, len(subjects))
+	denied := make([]bool, len(subjects))
+	progress := s.step("reading the configs of subjects")
+	err := inParallel(ctx, len(subjects), progress, func(ctx context.Context, i int) (err error) {
+		subject := subjects[i]
+		// The default context needs what it inherits: Confluent's registry otherwise reports its built-in level.
+		configs[i], err = s.source.readConfig(ctx, subject, subject == "")
+		denied[i] = restclient.Status(err) == http.StatusForbidden
+		isInvalidName := !known[subject] && (isRejection(err) || restclient.Status(err) == http.StatusBadRequest)
+		if err != nil && !denied[i] && !isInvalidName {
+			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	rejected := findings{}
+	defer func() { s.summary.Warnings = append(s.summary.Warnings, rejected.messages()...) }()
+	for i, subject := range subjects {
+		if denied[i] {
+			rejected.add(nameOf(subject), "the source's registry denies reading the compatibility of")
+		} else if err := s.copySchemaConfig(ctx, subject, configs[i], rejected); err != nil {
+			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
+		}
+	}
+	return nil
+}
+
+func nameOf(subject string) string { return cmp.Or(subject, "the registry") }
+
+// guessSubjects returns the usual subjects of the mirror topics that are not known. No request lists the configs.
+func (s *schemaRun) guessSubjects(known map[string]bool) (guesses []string) {
+	for _, suffix := range []string{"-value", "-key"} {
+		for _, topic := range s.Topics {
+			if !known[topic+suffix] {
+				guesses = append(guesses, topic+suffix)
+			}
+		}
+	}
+	checked := min(len(guesses), maxGuesses)
+	s.warnOf("these subjects have no version, and are too many to check for a config to copy", guesses[checked:])
+	return guesses[:checked]
+}
+
+// readConfig returns nil for a subject or context without a config.
+func (reg registry) readConfig(ctx context.Context, subject string, inherited bool) (map[string]any, error) {
+	config, err := reg.Settings(ctx, restclient.Config, subject, inherited)
+	if restclient.IsNotFound(err) {
+		return nil, nil
+	}
+	return config, err
+}
+
+func (s *schemaRun) copySchemaConfig(
+	ctx context.Context, subject string, want map[string]any, rejected findings,
+) error {
+	if want == nil && !s.ledger.has(schemaConfigKind, subject) {
+		return nil
+	}
+	have, err := s.target.readConfig(ctx, subject, false)
+	if err != nil {
+		return err
+	}
+	if s.ledger.has(schemaConfigKind, subject) && hasRemovedSetting(have, want) {
+		if err := s.target.DeleteSettings(ctx, restclient.Config, subject); err != nil {
+			return err
+		}
+		s.ledger.remove(schemaConfigKind, subject)
+		have = nil
+	}
+	for _, key := range slices.Sorted(maps.Keys(want)) {
+		isOff := want[key] == nil || want[key] == "" || want[key] == false && key != "validateNewSchemas"
+		if reflect.DeepEqual(want[key], have[key]) || isOff && have[key] == nil {
+			continue
+		}
+		s.ledger.add(schemaConfigKind, subject)
+		if err := s.ledger.save(ctx); err != nil {
+			return err
+		}
+		name := key
+		if key == levelKey {
+			name = "compatibility"
+		}
+		err := s.target.PutSettings(ctx, restclient.Config, subject, map[string]any{name: want[key]})
+		if isRejection(err) {
+			rejected.add(nameOf(subject), "the config %s is not copied (%v)", key, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasRemovedSetting ignores the level of a config that still exists, because a registry fills in the inherited one.
+func hasRemovedSetting(have, want map[string]any) bool {
+	for key := range have {
+		if _, stays := want[key]; !stays && (key != levelKey || want == nil) {
+			return true
+		}
+	}
+	return false
+}
