@@ -202,6 +202,8 @@ func (m Machine) WebIdentity(cc *credentials.CredContext) (v credentials.Value, 
 		return v, fmt.Errorf("cannot read the web identity token: %w", err)
 	}
 	sts := credentials.STSWebIdentity{
+		Client: withSessionName(cc.Client, cmp.Or(m.Getenv("AWS_ROLE_SESSION_NAME"), defaultSessionName)),
+
 		STSEndpoint: m.STSEndpoint(), RoleARN: m.Getenv("AWS_ROLE_ARN"),
 		GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) {
 			return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, nil
