@@ -121,7 +121,7 @@ func (r *Result) split(p *kmsg.FetchResponseTopicPartition, opts *Options) {
 			continue
 		}
 		r.Compacted = r.Compacted || b.lacksRecordsFrom(r.Cursor.offset)
-		r.Cursor.advance(b.Next, epoch)
+		r.Cursor.Advance(b.Next, epoch)
 		if wanted {
 			r.Batches = append(r.Batches, b)
 		}

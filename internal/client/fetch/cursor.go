@@ -73,8 +73,8 @@ func (c *Cursor) seek(to Position) {
 	}
 }
 
-// advance moves past a batch.
-func (c *Cursor) advance(next int64, epoch int32) {
+// Advance moves past a batch of the leader. A fetch does that by itself.
+func (c *Cursor) Advance(next int64, epoch int32) {
 	switch last := c.Position().Epoch; {
 	case epoch < 0:
 		c.epochs = nil

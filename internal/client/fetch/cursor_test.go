@@ -6,7 +6,7 @@ import "testing"
 func readThrough(start Position, batches ...Position) Cursor {
 	c := NewCursor("t", [16]byte{}, 0, start)
 	for _, b := range batches {
-		c.advance(b.Offset, b.Epoch)
+		c.Advance(b.Offset, b.Epoch)
 	}
 	return c
 }
@@ -65,7 +65,7 @@ func TestCopiesOfACursorAreIndependent(t *testing.T) {
 	original := readThrough(At(0), Position{5, 1}, Position{10, 3})
 	copied := original
 	copied.rewind(5)
-	copied.advance(8, 4)
+	copied.Advance(8, 4)
 	if got := original.Position(); got != (Position{10, 3}) {
 		t.Errorf("the original moved to %+v", got)
 	}

@@ -111,6 +111,8 @@ type Request struct {
 	Cursor Cursor
 	// LeaderEpoch is the current epoch according to the metadata that named the leader.
 	LeaderEpoch int32
+	// MaxBytes, unless it is 0, replaces Options.PartitionMaxBytes.
+	MaxBytes int32
 }
 
 // A Result is the outcome of a fetch for one partition.
@@ -127,7 +129,7 @@ type Result struct {
 	// If Err is set, there are no records. See Retriable, and "Lost records" in the package comment.
 	Err error
 
-	leaderEpoch int32
+	leaderEpoch, maxBytes int32
 }
 
 func newResult(req Request) Result {
@@ -138,6 +140,7 @@ func newResult(req Request) Result {
 		LastStable:    -1,
 		LogStart:      -1,
 		leaderEpoch:   req.LeaderEpoch,
+		maxBytes:      req.MaxBytes,
 	}
 }
 
@@ -247,7 +250,7 @@ func newFetchRequest(results []*Result, opts *Options) *kmsg.FetchRequest {
 		p.Partition = r.Cursor.Partition
 		p.CurrentLeaderEpoch = r.leaderEpoch
 		p.FetchOffset = r.From
-		p.PartitionMaxBytes = cmp.Or(opts.PartitionMaxBytes, req.MaxBytes)
+		p.PartitionMaxBytes = cmp.Or(r.maxBytes, opts.PartitionMaxBytes, req.MaxBytes)
 		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
 	}
