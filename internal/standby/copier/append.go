@@ -95,12 +95,14 @@ func (n *lane) write(p *partition, next *plan) error {
 		return paused(err)
 	}
 	p.end = next.end
-	p.progress.hasGrown = true
 	p.progress.committed = copied.Committed
 	p.publish(func(s *status) { s.appended = time.Now() })
 	size := 0
 	for _, b := range next.batches {
 		size += len(b)
+		if b.Count() > 0 {
+			p.progress.last = spanOf(b)
+		}
 	}
 	n.link.copiedBytes.Add(float64(size))
 	return nil

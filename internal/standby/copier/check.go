@@ -99,6 +99,9 @@ func (n *lane) startCheck(ctx context.Context, p *partition) error {
 	p.phase = comparing
 	p.resetProgress(saved)
 	p.progress.gaps = gaps
+	if last != nil {
+		p.progress.last = spanOf(last)
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/copier"
@@ -160,4 +161,46 @@ func TestNewLeaderOfAnIdleTopicIsAsFreshAsTheCheckpoint(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVerifyKnowsTheOutcomeOfAMarkerThatAGapHides(t *testing.T) {
+	for name, c := range map[string]struct {
+		commit    bool
+		copied    batch.Batch // what compaction has left of the records before the gap
+		different []model.Offset
+	}{
+		"committed":           {commit: true, copied: transaction(1, 1, "a")},
+		"aborted":             {copied: records(0, "a")},
+		"wrongly as aborted":  {commit: true, copied: records(0, "a"), different: []model.Offset{1}},
+		"wrongly as replaced": {copied: transaction(1, 1, "a"), different: []model.Offset{0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, compacted(), func(r *rig) {
+				const next = 3 * gap.MinSize
+				gaps := mirror.PartitionGaps{TopicIDPartition: first, Gaps: []mirror.Range{{First: 2, End: next}}}
+				r.src.change(mirror.Change{Gaps: []mirror.PartitionGaps{gaps}})
+				r.dst.change(mirror.Change{Gaps: []mirror.PartitionGaps{gaps}})
+				r.src.write(records(0, "a"), transaction(1, 1, "a"), marker(1, 2, c.commit), records(next, "later"))
+				r.dst.write(c.copied, marker(1, 2, c.commit), records(next, "later"))
+				r.create()
+				if v := r.verify(); !slices.Equal(offsetsOf(v.Differences), c.different) {
+					r.t.Errorf("Verify = %+v", v)
+				}
+			})
+		})
+	}
+}
+
+func TestVerifyKnowsTheOutcomeOfAHiddenMarkerThatTheCopyHasNotReached(t *testing.T) {
+	withRig(t, compacted(), func(r *rig) {
+		const next = 3 * gap.MinSize
+		gaps := mirror.PartitionGaps{TopicIDPartition: first, Gaps: []mirror.Range{{First: 2, End: next}}}
+		r.src.change(mirror.Change{Gaps: []mirror.PartitionGaps{gaps}})
+		r.src.write(transaction(1, 1, "a"), marker(1, 2, true), records(next, "later"))
+		r.dst.write(records(0, "a"), transaction(1, 1, "a"))
+		r.create()
+		if v := r.verify(); v.Different != 0 || v.Compacted != 1 {
+			r.t.Errorf("Verify = %+v", v)
+		}
+	})
 }

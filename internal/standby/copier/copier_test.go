@@ -10,9 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/client/fetch"
@@ -176,56 +174,6 @@ func TestDeletedOrRecreatedTopicIsNeverMixedWithItsCopy(t *testing.T) {
 			})
 		})
 	}
-}
-
-// A fetchStall holds back the next response to a fetch for as long as a test does something.
-type fetchStall chan func()
-
-func (s fetchStall) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key != kmsg.Fetch.Int16() {
-		return
-	}
-	select {
-	case stall := <-s:
-		stall()
-	default:
-	}
-}
-
-// Before Kafka 3.1, a fetch has no topic ID, so a copier that was stalled gets no error.
-func TestTopicRecreatedBetweenTwoFetchesByNameIsNotMixedWithItsCopy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, 1, 1)
-		stall := make(fetchStall)
-		r.options = []kgo.Opt{kgo.WithHooks(stall)}
-		create := func(values ...string) {
-			client := r.src.Client(kgo.DefaultProduceTopic(topic))
-			_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, topic)
-			for _, value := range values {
-				err = errors.Join(err, client.ProduceSync(t.Context(), kgo.StringRecord(value)).FirstErr())
-			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
-		create("a")
-		withoutID := mirror.NewTopic{Name: topic, Partitions: 1}
-		r.dst.mirror(r.src.Running().ClusterID(), withoutID)
-		r.start()
-		time.Sleep(5 * time.Second) // until the partition is in the tail lane
-		recreated := make(chan struct{})
-		stall <- func() { <-recreated }
-		if _, err := kadm.NewClient(r.src.Client()).DeleteTopic(t.Context(), topic); err != nil {
-			t.Error(err)
-		}
-		create("b", "other")
-		time.Sleep(3 * time.Second)
-		close(recreated)
-		time.Sleep(time.Minute)
-		if got := r.dst.read(fetch.ReadUncommitted); !slices.Equal(got, []string{"0:a"}) {
-			t.Errorf("the mirror has %v", got)
-		}
-	})
 }
 
 func TestAnotherClusterAtTheAddressIsNotCopied(t *testing.T) {

@@ -38,9 +38,6 @@ const (
 	backlogWait = 100 * time.Millisecond
 	tailWait    = 500 * time.Millisecond
 
-	// maxUnwatched is more than the time between two fetches of a lane that is not stalled.
-	maxUnwatched = slowFetch + 2*tailWait
-
 	maxBacklogPartitions = 1000 // in a request
 	// maxBehind is how many responses in a row may lack records before a partition leaves the tail.
 	maxBehind = 3
@@ -119,23 +116,6 @@ func (n *lane) setBusy(isBusy bool) {
 	n.isBusy = isBusy
 }
 
-// parkUnwatched has partitions checked again if their topic may have been replaced. A fetch by name shows that only
-// while the topic is missing, and afterwards would append the new topic's records to those of the old one.
-func (n *lane) parkUnwatched() {
-	if !n.source.fetchesByName.Load() || time.Since(n.lastResponse()) < maxUnwatched {
-		return
-	}
-	for _, p := range n.parts {
-		seen := p.read()
-		// A slow backlog must get beyond the batch that it has compared.
-		hasMoved := p.progress.hasGrown || p.progress.isAtEnd
-		if p.phase == copying && hasMoved && time.Since(seen.lastSeen()) >= maxUnwatched {
-			p.uncheck()
-			n.park(p, nil)
-		}
-	}
-}
-
 // admit takes the partitions that have arrived, and releases those that the link wants back.
 func (n *lane) admit() {
 	if n.mustSweep.Swap(false) {
@@ -170,6 +150,11 @@ func (n *lane) admit() {
 }
 
 func (n *lane) has(p *partition) bool { return n.parts[p.local.Name()] == p }
+
+// partitionOf returns nil if the lane no longer has the partition.
+func (n *lane) partitionOf(r *fetch.Result) *partition {
+	return n.parts[model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}]
+}
 
 // release takes a partition out of the lane.
 func (n *lane) release(p *partition) {
@@ -244,6 +229,7 @@ func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
 	asked := time.Now()
 	results := n.source.Fetch(ctx, n.broker, requests, n.options(backlogBudget, backlogWait, len(chosen)))
 	n.adapt(time.Since(asked))
+	n.rejectReplaced(ctx, results)
 	uncommitted := awaitCommits(ctx, chosen)
 	var starved, served []*partition
 	for i, p := range chosen {
@@ -313,10 +299,10 @@ func (n *lane) fetchTail(ctx context.Context) error {
 		return err
 	}
 	n.adapt(time.Since(asked))
+	n.rejectReplaced(ctx, results)
 	for i := range results {
 		r := &results[i]
-		p := n.parts[model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}]
-		if p != nil {
+		if p := n.partitionOf(r); p != nil {
 			n.applyTail(ctx, p, r, asked)
 		}
 	}

@@ -285,7 +285,7 @@ func (l *link) storeVerdicts(ctx context.Context, due []*partition) (others []*p
 		switch {
 		case p.verdict == nil:
 			others = append(others, p)
-		case p.verdict.searchBelow > 0:
+		case p.verdict.isIncomplete:
 			l.running.Go(func() { l.search(ctx, p) })
 		default:
 			judged = append(judged, p)
@@ -303,8 +303,12 @@ func (l *link) search(ctx context.Context, p *partition) {
 	defer func() { <-l.searches }()
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	p.verdict.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), p.verdict.searchBelow)
-	p.verdict.searchBelow = 0
+	v := p.verdict
+	if v.searchBelow > 0 {
+		v.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), v.searchBelow)
+	}
+	v.stop.Agreed = stableAt(p.local.Log(), v.stop.Agreed)
+	v.isIncomplete = false
 	l.park(p)
 }
 

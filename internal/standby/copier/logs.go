@@ -147,7 +147,7 @@ type remoteLog struct {
 	route  route
 }
 
-// A reading has all batches of the offsets in [from, next), and the end of the log.
+// A reading has all batches of the offsets in [from, next), and the end of the log at its isolation level.
 type reading struct {
 	batches         []batch.Batch
 	kinds           []fetch.Batch
@@ -172,13 +172,14 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 			return reading{from: from, next: from, end: model.Offset(beyond.HighWatermark)}, nil
 		}
 		from = max(from, model.Offset(r.From))
+		end := model.Offset(r.End(opts.Isolation))
 		switch {
 		case errors.As(r.Err, new(*fetch.DeletedError)):
 			from = model.Offset(r.Next())
 			err = r.Err
-		case r.Err == nil && (r.Advanced() || r.From >= r.HighWatermark):
+		case r.Err == nil && (r.Advanced() || from >= end):
 			batches, err := batchesOf(l.codecs, l.source.Cluster, r)
-			return reading{batches, r.Batches, from, model.Offset(r.Next()), model.Offset(r.HighWatermark)}, err
+			return reading{batches, r.Batches, from, model.Offset(r.Next()), end}, err
 		case r.Err == nil:
 			err = errors.New("it sends no records")
 		case fetch.Retriable(r.Err):
@@ -234,7 +235,7 @@ func bisect(low, high model.Offset, look func(from, to model.Offset) (probe, err
 	return agreed
 }
 
-// findAgreed returns the Agreed of a stop, which is at most limit.
+// findAgreed returns the offset below which the records of both logs are equal, which is at most limit.
 func (c *Copier) findAgreed(
 	ctx context.Context, p *broker.Partition, remote *remoteLog, limit model.Offset,
 ) model.Offset {
@@ -250,4 +251,23 @@ func (c *Copier) findAgreed(
 		}
 		return probe{agreed: found.agreed, differsAt: model.NoOffset}, err
 	})
+}
+
+// stableAt returns the stable offset that a log had when it ended at an offset, or model.NoOffset if that is unknown.
+// Two logs that are equal up to there can end the open transactions differently, and compaction and uploads rely on
+// the outcome.
+func stableAt(log *storage.Log, end model.Offset) model.Offset {
+	if end < log.StartOffset() { // a rewind to there copies the partition again
+		return end
+	}
+	producers, err := log.ProducersAt(end)
+	if err != nil {
+		return model.NoOffset
+	}
+	for _, p := range producers {
+		if p.TxnStart != model.NoOffset {
+			end = min(end, p.TxnStart)
+		}
+	}
+	return end
 }

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
@@ -44,6 +45,8 @@ type partition struct {
 	failures int // consecutive ones
 	retryAt  time.Time
 	verdict  *verdict
+	// identified is when a check last found that the source had not replaced the topic, or zero.
+	identified time.Time
 
 	mu     sync.Mutex
 	status status
@@ -56,8 +59,8 @@ type progress struct {
 	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
 	isAtEnd bool
 	behind  int
-	// hasGrown means that the log has got batches since it was compared with the source.
-	hasGrown bool
+	// last is the log's last batch with records, or zero.
+	last span
 	// isNew means that the log has never had a record, so it has not missed those that the source has deleted.
 	isNew bool
 	// start is the source's log start, if this log has yet to be raised to it, and otherwise 0.
@@ -73,12 +76,24 @@ type progress struct {
 	committed <-chan error
 }
 
+// A span describes a batch.
+type span struct {
+	base, next model.Offset
+	bytes      int32
+}
+
+func spanOf(b batch.Batch) span {
+	return span{base: b.BaseOffset(), next: b.NextOffset(), bytes: int32(len(b))}
+}
+
 // A verdict is an error that ends the copy in this leader epoch, once the controller has stored it.
 type verdict struct {
 	stop   *mirror.Stop
 	missed *mirror.Range // if stop is nil: the log must restart after these offsets
 	// searchBelow, if positive, is the offset below which the stop's Agreed has yet to be searched.
 	searchBelow model.Offset
+	// isIncomplete means that the stop's Agreed is not final yet.
+	isIncomplete bool
 }
 
 func (v *verdict) Error() string {
@@ -97,6 +112,7 @@ func newStop(cause mirror.Cause, format string, args ...any) *verdict {
 func truncated(at model.Offset, format string, args ...any) *verdict {
 	v := newStop(mirror.Truncated, format, args...)
 	v.searchBelow = at
+	v.isIncomplete = true
 	return v
 }
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -72,9 +73,13 @@ func (s *search) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	kinds := map[model.Offset]fetch.Kind{} // by the offset after the batch
+	for _, b := range got.kinds {
+		kinds[model.Offset(b.Next)] = b.Kind
+	}
 	err = eachRecord(s.codecs, got.batches, func(b batch.Batch, r batch.Record) {
 		if r.Offset >= s.next {
-			s.see(b, r)
+			s.see(b, r, kinds[b.NextOffset()])
 		}
 	})
 	if err != nil {
@@ -83,25 +88,41 @@ func (s *search) step(ctx context.Context) error {
 	s.next = max(s.next, got.next)
 	if s.next >= got.end {
 		s.current++
+		for _, open := range s.undecided { // the next log may show their outcome only with the records
+			s.next = min(s.next, open[0].offset)
+		}
 	}
 	return nil
 }
 
-func (s *search) see(b batch.Batch, r batch.Record) {
+// decide applies the outcome of the transaction that a producer has at an offset to the records that wait for it.
+func (s *search) decide(producer int64, at model.Offset, isCommitted bool) {
+	open := s.undecided[producer]
+	if len(open) == 0 || at < open[0].offset { // an earlier transaction can be read for a second time
+		return
+	}
+	for _, r := range open {
+		s.explain(r, isCommitted)
+	}
+	delete(s.undecided, producer)
+}
+
+// see applies a record. kind counts only if it shows the outcome of a transaction.
+func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 	producer := copiedProducer(b)
 	if b.Control() {
 		outcome, err := batch.ParseControlKey(r.Key)
 		if err == nil && (outcome == batch.Commit || outcome == batch.Abort) {
-			for _, earlier := range s.undecided[producer] {
-				s.explain(earlier, outcome == batch.Commit)
-			}
-			delete(s.undecided, producer)
+			s.decide(producer, r.Offset, outcome == batch.Commit)
 		}
 		return
 	}
 	seen := keyedOffset{key: sha256.Sum256(r.Key), offset: r.Offset}
 	switch {
 	case r.Key == nil || s.unexplained[seen.key] == nil:
+	case kind == fetch.Committed || kind == fetch.Aborted:
+		s.decide(producer, r.Offset, kind == fetch.Committed)
+		s.explain(seen, kind == fetch.Committed)
 	case b.Transactional():
 		s.undecided[producer] = append(s.undecided[producer], seen)
 	default:

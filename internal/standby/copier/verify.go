@@ -45,8 +45,8 @@ func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, t
 	v.remote = remote
 	v.Next = max(from, local.StartOffset())
 	v.To = to
-	v.inStandby.search = newSearch(c.cfg.Codecs, v.readRemote)
-	v.inSource.search = newSearch(c.cfg.Codecs, v.readLocal, v.readRemote)
+	v.inStandby.search = newSearch(c.cfg.Codecs, v.readDecided)
+	v.inSource.search = newSearch(c.cfg.Codecs, v.readLocal, v.readDecided)
 	return v
 }
 
@@ -173,7 +173,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 func (v *verifier) compareSome(ctx context.Context) error {
 	deadline := time.Now().Add(verifyTime)
 	for v.Next < v.To && !v.inStandby.search.isFull() && !v.inSource.search.isFull() {
-		got, err := v.readRemote(ctx, v.Next)
+		got, err := v.remote.read(ctx, v.Next, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: verifyBytes})
 		if err != nil {
 			return err
 		}
@@ -194,8 +194,11 @@ func (v *verifier) compareSome(ctx context.Context) error {
 	return nil
 }
 
-func (v *verifier) readRemote(ctx context.Context, from model.Offset) (reading, error) {
-	return v.remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: verifyBytes})
+// readDecided reads the source up to its stable offset, beyond which no compaction looks. Only this isolation level shows
+// the outcome of a transaction whose marker is hidden in the gap of a restore.
+func (v *verifier) readDecided(ctx context.Context, from model.Offset) (reading, error) {
+	opts := fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true, MaxBytes: verifyBytes}
+	return v.remote.read(ctx, from, opts)
 }
 
 func (v *verifier) readLocal(ctx context.Context, from model.Offset) (reading, error) {

@@ -1,0 +1,75 @@
+package standby_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/standbytest"
+	"ottla.dev/ottla/internal/test/wait"
+)
+
+func TestResyncIntoATransactionGivesItTheNewOutcome(t *testing.T) {
+	props := memcluster.Props{
+		"log.roll.ms":                         "1000",
+		"log.cleaner.backoff.ms":              "500",
+		"log.initial.task.delay.ms":           "0",
+		"log.retention.check.interval.ms":     "1000",
+		"ottla.tier.url":                      "s3://bucket",
+		"remote.log.storage.system.enable":    "true",
+		"remote.log.manager.task.interval.ms": "1000",
+	}
+	for kind, configs := range map[string]memcluster.Props{
+		"compacted": {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"},
+		"uploaded":  {"remote.storage.enable": "true", "local.retention.ms": "120000"},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+				p.A.CreateTopic("orders", 1, nil)
+				def := p.B.Standby(name, p.A)
+				def.TopicConfigs = configs
+				p.B.MustCreate(standbyop.CreateRequest{Standby: def})
+				resyncIntoATransaction(t, p)
+			})
+		})
+	}
+}
+
+// resyncIntoATransaction has the source lose a commit that its standby has relied on, and then abort the transaction.
+func resyncIntoATransaction(t *testing.T, p *standbytest.Pair) {
+	write := func(client *kgo.Client, value string) {
+		record := &kgo.Record{Topic: "orders", Key: []byte("key"), Value: []byte(value)}
+		must(t, client.ProduceSync(p.A.Context(), record).FirstErr())
+	}
+	write(producer(p.A), "old")
+	open := producer(p.A, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
+	must(t, open.BeginTransaction())
+	write(open, "new")
+	p.B.AwaitCheckpoint(name)
+	source := p.A.Node(1)
+	older := source.Disk.CrashClone(nil)
+	pass(2 * time.Second) // so that the marker starts a segment
+	must(t, open.EndTransaction(p.A.Context(), kgo.TryCommit))
+	mirror := p.B.Node(1).Broker().Topic("orders").Partition(0)
+	wait.Until(t, "compaction or an upload", func() bool {
+		return mirror.RewindFloor() == 2 || mirror.Tiered() && mirror.Chain().End == 2
+	})
+
+	source.Kill()
+	source.Disk = older
+	p.A.Start(source)
+	_, _, err := producer(p.A, kgo.TransactionalID("open")).ProducerID(p.A.Context())
+	must(t, err)
+	awaitState(p.B, condition.Failed, "orders-0 has stopped")
+	_, err = p.B.Resync(standbyop.ResyncRequest{Name: name, Execute: true})
+	must(t, err)
+	p.B.AwaitCheckpoint(name)
+	if mirror.Tiered() {
+		pass(3 * time.Minute) // until only the store has the records
+	}
+	equal(t, "records", records(p.B, "orders", 0), "0=old")
+}
