@@ -126,6 +126,14 @@ func TestSecuredClustersNeedOnlyTheDocumentedRights(t *testing.T) {
 		grant(p.B, "viewer", kadm.NewACLs().Topics("orders"), kadm.OpRead)
 		must(t, call(p.B, "viewer", standbyop.Verify, check))
 
+		ordersID := p.A.Node(1).Broker().Topic("orders").Partition(0).ID()
+		digests := map[string]any{"batches": []any{map[string]any{"id": ordersID, "leader_epoch": -1}}}
+		for user, mayRead := range map[string]bool{"copier": true, "app": false} {
+			resp, err := operation.Call[json.RawMessage](p.A.Context(), loginAs(p.A, user), "standby.digest", digests)
+			must(t, err)
+			equal(t, user+" gets a digest", strings.Contains(string(resp), `"digest"`), mayRead)
+		}
+
 		grant(p.A, "copier", kadm.NewACLs().Clusters(), kadm.OpAlter)
 		grant(p.A, "copier", kadm.NewACLs().Topics(model.OffsetsTopic, model.TxnTopic), kadm.OpRead)
 		p.B.AwaitStatus(name, "an instant and the ACLs", func(s standbyop.Status) bool {

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/standby/copier"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -31,6 +32,7 @@ func (s *Service) handleOperations() {
 	table := s.cfg.Node.Operations()
 	operation.Handle(table, pollOperation, acl.ClusterAction, s.servePoll)
 	operation.Handle(table, standbyop.Verify, acl.Describe, s.verify)
+	copier.ServeDigests(table, s.broker)
 	handle(s, standbyop.Describe, acl.Describe, s.describe)
 	handle(s, standbyop.Create, acl.Alter, s.create)
 	handle(s, standbyop.Login, acl.Alter, s.login)

@@ -27,6 +27,8 @@ type check struct {
 	// copied again since, so the comparison starts there.
 	truncation *fetch.TruncationError
 	hasMatch   bool // both sides have some record
+	// digest is that of the log's last batch, or nil if the source is not asked for its own.
+	digest []byte
 }
 
 // startChecks chooses the position of unchecked partitions. It returns the errors of those that it cannot place.
@@ -64,6 +66,7 @@ func (n *lane) startChecks(ctx context.Context, parts []*partition) map[*partiti
 	for p := range failed {
 		p.uncheck()
 	}
+	n.compareDigests(ctx, parts)
 	return failed
 }
 
@@ -101,6 +104,9 @@ func (n *lane) startCheck(ctx context.Context, p *partition) error {
 	p.progress.gaps = gaps
 	if last != nil {
 		p.progress.last = spanOf(last)
+	}
+	if len(last) >= minDigestBytes && p.via.topicID != model.ZeroUUID && !isCorrupt(last) {
+		p.check.digest = digestOf(last)
 	}
 	return nil
 }

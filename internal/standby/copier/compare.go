@@ -114,10 +114,15 @@ func (c *comparison) skipEqual(local, remote *side, from, to model.Offset) bool 
 
 // sameBatch reports whether two batches differ at most in what a copy changes.
 func sameBatch(a, b batch.Batch) bool {
-	return a.BaseOffset() == b.BaseOffset() && a.LastOffsetDelta() == b.LastOffsetDelta() && a.Count() == b.Count() &&
-		a.Attributes() == b.Attributes() && copiedProducer(a) == copiedProducer(b) &&
-		a.BaseTimestamp() == b.BaseTimestamp() && a.MaxTimestamp() == b.MaxTimestamp() &&
-		bytes.Equal(a.Body(), b.Body())
+	return headerOf(a) == headerOf(b) && bytes.Equal(a.Body(), b.Body())
+}
+
+// headerOf returns the fields that a batch shares with its copy. Digests have them in this order.
+func headerOf(b batch.Batch) [7]int64 {
+	return [...]int64{
+		int64(b.BaseOffset()), int64(b.NextOffset()), int64(b.Count()), int64(b.Attributes()), copiedProducer(b),
+		b.BaseTimestamp(), b.MaxTimestamp(),
+	}
 }
 
 func copiedProducer(b batch.Batch) int64 { return mirror.CopiedProducerID(b.Producer().ID) }

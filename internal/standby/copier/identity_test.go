@@ -3,7 +3,6 @@ package copier_test
 import (
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,15 +90,6 @@ func TestTopicRecreatedBetweenTwoFetchesByNameIsNotMixedWithItsCopy(t *testing.T
 	}
 }
 
-// fetchedBytes counts the responses to fetches.
-type fetchedBytes struct{ atomic.Int64 }
-
-func (f *fetchedBytes) OnBrokerRead(_ kgo.BrokerMetadata, key int16, size int, _, _ time.Duration, _ error) {
-	if key == kmsg.Fetch.Int16() {
-		f.Add(int64(size))
-	}
-}
-
 func TestFetchesByNameRepeatABatchOnlyWithoutOtherEvidence(t *testing.T) {
 	for name, c := range map[string]struct {
 		hasIDs bool
@@ -113,18 +103,16 @@ func TestFetchesByNameRepeatABatchOnlyWithoutOtherEvidence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withOldSource(t, c.hasIDs, func(r *rig) {
 				const count = 10
-				var fetched fetchedBytes
-				r.options = append(r.options, kgo.WithHooks(&fetched))
 				value := strings.Repeat("x", 10_000)
 				r.src.write(records(c.start, value))
 				r.start()
 				r.awaitCopy()
-				fetched.Store(0)
+				r.received.Store(0)
 				for i := range model.Offset(count) {
 					r.src.write(records(c.start+1+i, value))
 					r.awaitCopy()
 				}
-				if times := fetched.Load() / int64(count*len(records(0, value))); times != c.times {
+				if times := r.received.Load() / int64(count*len(records(0, value))); times != c.times {
 					r.t.Errorf("each batch was fetched %d times", times)
 				}
 			})

@@ -39,21 +39,29 @@ func readLocal(
 	if chunk.Len() == 0 {
 		return nil, max(end, from+1), nil
 	}
+	batches, err = batchesIn(chunk)
+	if err == nil && (len(batches) == 0 || batches[len(batches)-1].NextOffset() <= from) {
+		err = batch.ErrCorrupt
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("reading the mirror at offset %d: %w", from, err)
+	}
+	return batches, batches[len(batches)-1].NextOffset(), nil
+}
+
+// batchesIn returns the whole batches at the start of a chunk.
+func batchesIn(chunk storage.Chunk) (batches []batch.Batch, _ error) {
 	data := make([]byte, chunk.Len())
 	if n, err := chunk.ReadAt(data, 0); n < len(data) {
-		return nil, 0, fmt.Errorf("reading the mirror at offset %d: %w", from, err)
+		return nil, err
 	}
 	for b, err := range batch.All(data) {
 		if err != nil {
 			break
 		}
 		batches = append(batches, b)
-		next = b.NextOffset()
 	}
-	if next <= from {
-		return nil, 0, fmt.Errorf("reading the mirror at offset %d: %w", from, batch.ErrCorrupt)
-	}
-	return batches, next, nil
+	return batches, nil
 }
 
 func readChunk(

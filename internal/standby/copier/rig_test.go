@@ -149,11 +149,12 @@ type rig struct {
 	t        *testing.T
 	src, dst *site
 	// address is the cluster to which new connections of the copiers go.
-	address atomic.Pointer[site]
-	saved   atomic.Pointer[copier.Saved]
-	copiers map[int32]*copier.Copier
-	stop    func()
-	options []kgo.Opt // of the copiers' clients
+	address  atomic.Pointer[site]
+	saved    atomic.Pointer[copier.Saved]
+	copiers  map[int32]*copier.Copier
+	stop     func()
+	options  []kgo.Opt    // of the copiers' clients
+	received atomic.Int64 // bytes, by those clients
 }
 
 // withRig runs a test with two clusters of one node, which both have the topic.
@@ -209,18 +210,33 @@ func (r *rig) create() {
 }
 
 func (r *rig) connect(_ mirror.Standby, opts ...kgo.Opt) (*kgo.Client, error) {
-	opts = append(opts, r.options...)
 	var seeds []string
 	for _, n := range r.src.Nodes {
 		seeds = append(seeds, n.BrokerAddr())
 	}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		return r.address.Load().Net.Dialer(copierHost)(ctx, network, addr)
+		conn, err := r.address.Load().Net.Dialer(copierHost)(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return countedConn{conn, &r.received}, nil
 	}
-	return kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.DisableClientMetrics())...)
+	own := []kgo.Opt{kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.DisableClientMetrics()}
+	return kgo.NewClient(slices.Concat(own, r.options, opts)...)
 }
 
 const copierHost = "standby"
+
+type countedConn struct {
+	net.Conn
+	received *atomic.Int64
+}
+
+func (c countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.received.Add(int64(n))
+	return n, err
+}
 
 // report returns that of the first partition.
 func (r *rig) report() copier.Report {

@@ -31,7 +31,7 @@ func (w *world) measureFailback() {
 		recordSize = 16 << 10
 	)
 	fill := func(s *site, count int) {
-		client := s.client(kgo.ProducerBatchMaxBytes(2 * recordSize)) // each partition's last batch is compared
+		client := s.client()
 		defer client.Close()
 		w.awaitProducerID(client)
 		var all []*kgo.Record
