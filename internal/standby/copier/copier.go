@@ -46,7 +46,8 @@ type Config struct {
 	Codecs  *batch.Codecs
 	Metrics *metric.Registry
 	Log     *slog.Logger
-	// Connect returns a new client of a standby's source, with further options.
+	// Connect returns a new client of a standby's source, with further options that override its own. Its dialer must
+	// include TLS.
 	Connect func(mirror.Standby, ...kgo.Opt) (*kgo.Client, error)
 	// Saved reports false if the last checkpoint lacks a partition.
 	Saved func(standby string, id model.TopicIDPartition) (Saved, bool)

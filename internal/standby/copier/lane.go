@@ -25,7 +25,7 @@ const (
 
 const (
 	// The lanes of a kind share a budget for their responses, each of which is within these bounds.
-	backlogBudget = 32 << 20
+	backlogBudget = 16 << 20
 	tailBudget    = 16 << 20
 	minFetchBytes = 256 << 10
 	maxFetchBytes = 16 << 20
@@ -64,6 +64,7 @@ type lane struct {
 	// The rest belongs to the lane's goroutine.
 	parts      map[model.TopicPartition]*partition
 	queue      []*partition   // of a backlog: the order of the next request
+	buffer     []byte         // of a backlog: it has the last response
 	session    *fetch.Session // of a tail
 	fetchBytes int32
 	isBusy     bool
@@ -92,6 +93,7 @@ func (n *lane) run(ctx context.Context) {
 		var err error
 		switch {
 		case !n.isBusy:
+			n.buffer = nil
 			n.wake.await(ctx, time.Hour)
 		case n.kind == backlog:
 			err = n.fetchBacklog(ctx)
@@ -227,7 +229,8 @@ func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
 		return requestErr
 	}
 	asked := time.Now()
-	results := n.source.Fetch(ctx, n.broker, requests, n.options(backlogBudget, backlogWait, len(chosen)))
+	opts := n.options(backlogBudget, backlogWait, len(chosen))
+	results := n.source.fetchInto(ctx, &n.buffer, n.broker, requests, opts)
 	n.adapt(time.Since(asked))
 	n.rejectReplaced(ctx, results)
 	uncommitted := awaitCommits(ctx, chosen)

@@ -164,8 +164,12 @@ func (l *link) run(ctx context.Context) {
 
 // connectAll creates the clients that do not exist yet.
 func (l *link) connectAll() (err error) {
-	for i := 0; i < len(l.sources) && err == nil; i++ {
-		if l.sources[i] == nil {
+	for i := len(l.sources) - 1; i >= 0 && err == nil; i-- {
+		switch {
+		case l.sources[i] != nil:
+		case laneKind(i) == backlog:
+			l.sources[i], err = l.connect(l.standby, borrowing(l.sources[laneKinds].client))
+		default:
 			l.sources[i], err = l.connect(l.standby)
 		}
 	}

@@ -43,11 +43,12 @@ type source struct {
 	mu sync.Mutex
 	// connects counts the connections to each broker, and checked has that count as of the last check of its cluster.
 	connects, checked map[int32]int
+	offers            map[int32]*offer // by broker
 }
 
-func (c *Copier) connect(standby mirror.Standby) (*source, error) {
-	s := &source{id: standby.SourceID, connects: map[int32]int{}, checked: map[int32]int{}}
-	client, err := c.cfg.Connect(standby, kgo.WithHooks(s), kgo.BrokerMaxReadBytes(maxResponse))
+func (c *Copier) connect(standby mirror.Standby, opts ...kgo.Opt) (*source, error) {
+	s := &source{id: standby.SourceID, connects: map[int32]int{}, checked: map[int32]int{}, offers: map[int32]*offer{}}
+	client, err := c.cfg.Connect(standby, append(opts, kgo.WithHooks(s), kgo.BrokerMaxReadBytes(maxResponse))...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a client of the source: %w", err)
 	}
@@ -59,7 +60,10 @@ func (c *Copier) connect(standby mirror.Standby) (*source, error) {
 }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
-func (s *source) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, _ error) {
+func (s *source) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, conn net.Conn, _ error) {
+	if b, borrows := conn.(*borrower); borrows {
+		b.offer = s.offerTo(broker.NodeID)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.connects[broker.NodeID]++
