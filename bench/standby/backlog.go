@@ -5,36 +5,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/client/load"
-	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-const (
-	// followerID is the node of the source that has no replica of the backlog, until it copies it as a follower.
-	followerID     = replicas
-	memoryInterval = 20 * time.Millisecond
-)
+// followerID is the node of the source that has no replica of the backlog, until it copies it as a follower.
+const followerID = replicas
 
 // A backlog is a topic with one replica, on the other nodes of the source than the follower.
 type backlog struct {
 	source         *site
 	topic          string
 	records, bytes int64
+	// empty has a topic with as many partitions, but without records.
+	empty []string
 }
 
 // backlog alternates between a follower and new standbys, which all copy the same topic.
 func (b *bench) backlog(ctx context.Context) error {
+	// The source, three replicas, and the heaps of the nodes.
+	release, err := keepPagesBacked(int(b.backlogMB*1e6)*(1+replicas) + 1<<30)
+	if err != nil {
+		return err
+	}
+	defer release()
 	return b.withSite(ctx, func(source *site) error {
 		log := &backlog{source: source}
 		if err := log.fill(ctx, b.backlogMB*1e6); err != nil {
+			return err
+		}
+		if log.empty, err = source.createTopics(ctx, "empty", topicPartitions, 1); err != nil {
 			return err
 		}
 		t := newTable()
@@ -42,24 +47,33 @@ func (b *bench) backlog(ctx context.Context) error {
 		// One for all turns, since the process keeps the memory that an earlier one has needed.
 		follower := newMeter(source.nodes[followerID-1:])
 		for range b.turns {
-			followed, err := follower.measure(ctx, func() error { return log.assign(ctx, followerID) })
-			if err := cmp.Or(err, log.assign(ctx)); err != nil {
-				return fmt.Errorf("follower: %w", err)
-			}
-			followed.report(t, "follower", log.bytes, 1)
-			for _, factor := range []int16{1, replicas} {
-				name := fmt.Sprint("standby, replication factor ", factor)
-				copied, err := b.copyBacklog(ctx, log, factor)
-				if err != nil {
-					return fmt.Errorf("%s: %w", name, err)
-				}
-				copied.report(t, name, log.bytes, factor)
-				t.add(name+": CPU per replica/follower's", copied.cpu.Seconds()/float64(factor)/followed.cpu.Seconds())
+			if err := b.backlogTurn(ctx, t, log, follower); err != nil {
+				return err
 			}
 		}
 		t.print()
 		return nil
 	})
+}
+
+func (b *bench) backlogTurn(ctx context.Context, t *table, log *backlog, follower *meter) error {
+	followed, err := follower.measure(ctx, func() error { return log.assign(ctx, followerID) })
+	if err := cmp.Or(err, log.assign(ctx)); err != nil {
+		return fmt.Errorf("follower: %w", err)
+	}
+	followed.report(t, "follower", log.bytes, 1)
+	for _, factor := range []int16{1, replicas} {
+		name := fmt.Sprint("standby, replication factor ", factor)
+		started, copied, err := b.copyBacklog(ctx, log, factor)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		copied.report(t, name, log.bytes, factor)
+		t.add(name+": CPU per replica/follower's", copied.cpu.Seconds()/float64(factor)/followed.cpu.Seconds())
+		t.add(name+": CPU of a start without records, s", started.cpu.Seconds())
+		t.add(name+": growth of a node's memory in that start, MB", float64(started.growth)/1e6)
+	}
+	return nil
 }
 
 func (l *backlog) fill(ctx context.Context, bytes int64) error {
@@ -121,62 +135,24 @@ func (l *backlog) assign(ctx context.Context, followers ...int32) error {
 	})
 }
 
-// copyBacklog measures a new cluster from the creation of its standby until it has committed all records.
-func (b *bench) copyBacklog(ctx context.Context, log *backlog, factor int16) (used usage, _ error) {
+// copyBacklog measures a new cluster while it becomes the standby of the empty topic, and then from the command that
+// adds the backlog until it has committed all records. So it has been running before, as the follower has.
+func (b *bench) copyBacklog(ctx context.Context, log *backlog, factor int16) (started, copied usage, _ error) {
 	err := b.withSite(ctx, func(standby *site) (err error) {
-		used, err = newMeter(standby.nodes).measure(ctx, func() error {
+		started, err = newMeter(standby.nodes).measure(ctx, func() error {
+			return standby.follow(ctx, log.source, log.empty, factor)
+		})
+		if err != nil {
+			return err
+		}
+		copied, err = newMeter(standby.nodes).measure(ctx, func() error {
 			topics := []string{log.topic}
-			if err := standby.follow(ctx, log.source, topics, factor); err != nil {
+			if err := standby.follow(ctx, log.source, append(topics, log.empty...), factor); err != nil {
 				return err
 			}
 			return standby.awaitRecords(ctx, topics, log.records)
 		})
 		return err
 	})
-	return used, err
-}
-
-// A meter measures the resources that some nodes use.
-type meter struct {
-	nodes    []*rig.Broker
-	resident []int64 // of each, when the meter was created
-}
-
-type usage struct {
-	elapsed, cpu time.Duration
-	growth       int64 // the highest of any node's resident memory
-}
-
-func newMeter(nodes []*rig.Broker) *meter {
-	m := &meter{nodes: nodes}
-	for _, n := range nodes {
-		m.resident = append(m.resident, n.Resident())
-	}
-	return m
-}
-
-func (m *meter) measure(ctx context.Context, do func() error) (used usage, _ error) {
-	ctx, stop := context.WithCancel(ctx)
-	var sampling sync.WaitGroup
-	sampling.Go(func() {
-		for retry.Sleep(ctx, memoryInterval) == nil {
-			for i, n := range m.nodes {
-				used.growth = max(used.growth, n.Resident()-m.resident[i])
-			}
-		}
-	})
-	began := time.Now()
-	before := cpu(m.nodes)
-	err := do()
-	used.cpu = cpu(m.nodes) - before
-	used.elapsed = time.Since(began)
-	stop()
-	sampling.Wait()
-	return used, err
-}
-
-func (u usage) report(t *table, name string, bytes int64, factor int16) {
-	t.add(name+": MB/s", float64(bytes)/1e6/u.elapsed.Seconds())
-	t.add(name+": CPU per replica, s per GB", secondsPerGB(u.cpu, bytes*int64(factor)))
-	t.add(name+": growth of a node's memory, MB", float64(u.growth)/1e6)
+	return started, copied, err
 }
