@@ -33,18 +33,16 @@ func (m *monitor) wakeLocked() {
 // Mutex is a mutual exclusion lock. Goroutines acquire it in the order of their calls.
 type Mutex struct {
 	monitor
-	next    uint32 // the ticket of the next call of Lock
-	serving uint32 // the ticket that holds the lock; equal to next if it is unlocked
+	users int // the goroutine that holds the lock, and those that wait for it
 }
 
 // Lock waits until m is available, and locks it.
 func (m *Mutex) Lock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	ticket := m.next
-	m.next++
-	for m.serving != ticket {
-		m.waitLocked()
+	m.users++
+	if m.users > 1 {
+		m.waitLocked() // a Cond has no spurious wake-ups, so Unlock has passed the lock on
 	}
 }
 
@@ -52,10 +50,10 @@ func (m *Mutex) Lock() {
 func (m *Mutex) TryLock() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.serving != m.next {
+	if m.users > 0 {
 		return false
 	}
-	m.next++
+	m.users++
 	return true
 }
 
@@ -63,11 +61,14 @@ func (m *Mutex) TryLock() bool {
 func (m *Mutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.serving == m.next {
+	if m.users == 0 {
 		panic("BUG: iolock: Unlock of an unlocked Mutex")
 	}
-	m.serving++
-	m.wakeLocked()
+	m.users--
+	if m.users > 0 {
+		// This wakes the longest waiter. To wake all would take quadratic time, and there can be one for each partition.
+		m.changed.Signal()
+	}
 }
 
 // RWMutex is a lock for one writer or many readers. As with sync.RWMutex, a waiting writer blocks
