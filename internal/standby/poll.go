@@ -28,6 +28,8 @@ type pollRequest struct {
 	Standby string `json:"standby,omitempty"`
 	// Replicas asks for the replicas of topics.
 	Replicas []model.UUID `json:"replicas,omitempty"`
+	// OnlyLeaders leaves out the other replicas, and so the floors. A broker of an earlier release ignores it.
+	OnlyLeaders bool `json:"only_leaders,omitempty"`
 	// Holds, unless it is nil, has the rewind limits that the next checkpoint needs, and replaces the earlier ones.
 	Holds []hold `json:"holds"`
 }
@@ -79,7 +81,8 @@ func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollReque
 		wanted[id] = true
 	}
 	for p := range s.broker.Partitions() {
-		if wanted[p.ID().ID] && p.Log() != nil && p.Role().Dead == nil {
+		role := p.Role()
+		if wanted[p.ID().ID] && p.Log() != nil && role.Dead == nil && (role.Leading || !req.OnlyLeaders) {
 			resp.Replicas = append(resp.Replicas, describeReplica(p))
 		}
 	}

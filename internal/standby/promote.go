@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,7 +35,10 @@ type promotion struct {
 	req standbyop.PromoteRequest
 	// chosen has the topics that the request selects, including those that have been promoted.
 	chosen []topic
-	reader *checkpoint.Reader // of a switch-over
+
+	// Of a switch-over:
+	reader        *checkpoint.Reader
+	firstSchemaID int // the source's, if the request executes
 }
 
 // promote is the handler of standbyop.Promote.
@@ -91,8 +95,10 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	for i := range plan.Topics {
 		plan.Topics[i].Promoted = true
 	}
-	plan.Waiting = p.settle(ctx, func(topics []topic, all polled) []string {
-		return waitingFor(topics, all, func(_ partition, leader replica) string {
+	plan.Waiting = awaitNone(ctx, func() []string {
+		// The brokers are busy with the new leader epochs, so this asks them for little.
+		all := p.poll(ctx, pollRequest{Replicas: idsOf(p.chosen), OnlyLeaders: true})
+		return waitingFor(p.reread(p.chosen), all, func(_ partition, leader replica) string {
 			if !leader.Writable || !leader.Settled {
 				return "its leader does not accept writes yet"
 			}
@@ -112,14 +118,20 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	return nil
 }
 
-// settle polls the chosen topics until check finds nothing to wait for, or for a few seconds. It returns what check has
-// returned last.
+// settle is awaitNone for a check of the replicas and the reports of the chosen topics.
 func (p *promotion) settle(ctx context.Context, check func([]topic, polled) []string) (waiting []string) {
+	return awaitNone(ctx, func() []string {
+		all := p.pollReports(ctx, pollRequest{Replicas: idsOf(p.chosen)})
+		return check(p.reread(p.chosen), all)
+	})
+}
+
+// awaitNone repeats check until it finds nothing to wait for, or for a few seconds. It returns its last result.
+func awaitNone(ctx context.Context, check func() []string) (waiting []string) {
 	deadline := time.Now().Add(settleTimeout)
 	backoff := retry.Backoff{First: firstPoll, Max: lastPoll / 5}
 	for {
-		all := p.pollReports(ctx, pollRequest{Replicas: idsOf(p.chosen)})
-		waiting = check(p.reread(p.chosen), all)
+		waiting = check()
 		if len(waiting) == 0 || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
 			return waiting
 		}
@@ -221,10 +233,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	}
 	// A client that has not restarted still has a producer ID of the source.
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
-	if order.FirstSchemaID, err = fetch.FirstSchemaID(ctx, p.source); err != nil {
-		return plan, err
-	}
-	order.FirstSchemaID = p.lowestSchemaID(order.FirstSchemaID)
+	order.FirstSchemaID = p.lowestSchemaID(p.firstSchemaID)
 	err = p.intervene(ctx, p.def, func(ctx context.Context) error {
 		// A log may have been rewound since the poll.
 		if _, plan.Waiting = planSwitchOver(
@@ -274,7 +283,18 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	}
 	topics := where(p.chosen, topic.isFollowing)
 	p.beginLastSync(topics)
+	var schemaErr error
+	var asking sync.WaitGroup
+	if p.req.Execute { // during the reading, because no client can write meanwhile
+		asking.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
+			defer cancel()
+			p.firstSchemaID, schemaErr = fetch.FirstSchemaID(ctx, p.source)
+		})
+	}
 	final, waiting, err := p.readFinal(ctx, topics)
+	asking.Wait()
+	err = cmp.Or(err, schemaErr)
 	if err == nil && len(waiting) == 0 {
 		waiting = p.awaitLastSync(ctx, final, topics)
 	}
@@ -288,7 +308,7 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 // would also wait for the other topics.
 //
 // Each reading takes many round trips while no client can write. So an earlier request may have made the first one, and
-// a plan for topics that are closed leaves the second one to the execution.
+// a plan for topics that are read-only leaves the second one to a later request.
 func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	_ *checkpoint.Checkpoint, waiting []string, _ error,
 ) {
@@ -308,7 +328,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 		first = now
 	}
 	notBefore = first.Time.Add(quietTime)
-	if now.Time.Before(notBefore) && (p.req.Execute || !p.areClosed(ctx, topics, now)) {
+	if now.Time.Before(notBefore) && (p.req.Execute || !p.areReadOnly(ctx, topics)) {
 		if now, err = p.read(ctx, topics, notBefore); err != nil {
 			return nil, nil, err
 		}
@@ -339,11 +359,8 @@ func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint
 	return nil, err
 }
 
-// areClosed reports whether the source has made some topics read-only, and a reading shows nothing that uses them.
-func (p *promotion) areClosed(ctx context.Context, topics []topic, cp *checkpoint.Checkpoint) bool {
-	if len(usersOf(cp, topics)) > 0 {
-		return false
-	}
+// areReadOnly reports whether the source has made some topics read-only.
+func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
 	ctx, cancel := context.WithTimeout(ctx, quietTime) // a second reading would begin by then
 	defer cancel()
 	req := standbyop.StatesRequest{Topics: namesOf(topics)}
