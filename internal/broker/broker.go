@@ -115,8 +115,8 @@ type Broker struct {
 	// dirHealth has an entry for each log directory. The map is immutable after New.
 	dirHealth map[*storage.LogDir]*dirHealth
 
-	// highCheckpoints is like dirHealth.
-	highCheckpoints map[*storage.LogDir]*highCheckpoint
+	// dirRewinds is like dirHealth.
+	dirRewinds map[*storage.LogDir]*dirRewinds
 
 	ids   producerIDs
 	coord coordinators
@@ -235,10 +235,10 @@ func New(cfg Config) *Broker {
 	b.repairs = make(chan struct{}, repairsAtOnce)
 	b.stuck = make(map[*storage.LogDir]int)
 	b.dirHealth = make(map[*storage.LogDir]*dirHealth)
-	b.highCheckpoints = make(map[*storage.LogDir]*highCheckpoint)
+	b.dirRewinds = make(map[*storage.LogDir]*dirRewinds)
 	for _, f := range cfg.LogDirs {
 		b.dirHealth[f] = new(dirHealth)
-		b.highCheckpoints[f] = new(highCheckpoint)
+		b.dirRewinds[f] = newDirRewinds()
 	}
 	b.coord.machines = cfg.Machines
 	b.coord.shards = make(map[model.TopicPartition]*shard)

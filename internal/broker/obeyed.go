@@ -3,13 +3,19 @@ package broker
 import (
 	"context"
 	"sync"
+	"time"
 
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// maxObeyed is the number of partitions in one request to the controller.
-const maxObeyed = 1000
+const (
+	// maxObeyed is the number of partitions in one request to the controller.
+	maxObeyed = 1000
+	// obeyedPause is how long no leader must have started before a report. Each one makes all brokers apply the roles
+	// of its topics again, which delays the replicas that are not ready yet.
+	obeyedPause = 250 * time.Millisecond
+)
 
 // pendingOrders holds the partitions that this node leads while they have a mirror.Rewind. A goroutine runs only
 // while there are any.
@@ -28,8 +34,9 @@ func (b *Broker) watchOrder(p *Partition) {
 	if o.parts == nil {
 		o.parts = make(map[*Partition]struct{})
 	}
+	_, known := o.parts[p]
+	o.added = o.added || !known
 	o.parts[p] = struct{}{}
-	o.added = true
 	if !o.running && b.ctx.Err() == nil {
 		o.running = true
 		b.tasks.Go(b.reportObeyed)
@@ -39,7 +46,7 @@ func (b *Broker) watchOrder(p *Partition) {
 // reportObeyed polls, so that a follower's fetch need not look for orders. A report is repeated until the metadata
 // shows its effect.
 func (b *Broker) reportObeyed() {
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	backoff := retry.Backoff{First: obeyedPause, Max: maxBackoff}
 	for backoff.Wait(b.ctx) == nil {
 		obeyed, added, more := b.orders.nextRound()
 		if !more {
@@ -48,7 +55,7 @@ func (b *Broker) reportObeyed() {
 		if added {
 			backoff.Reset()
 		}
-		if len(obeyed) == 0 {
+		if added || len(obeyed) == 0 {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)

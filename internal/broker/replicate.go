@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -81,6 +82,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		written.Done()
 	}
 	list := make([]*storage.Append, 0, 8)
+	leaps := false
 	for b, err := range batch.All(data) {
 		if errors.Is(err, batch.ErrShort) {
 			it.partial = true
@@ -98,6 +100,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		if n == 0 && b.Count() == 0 {
 			b = it.trim(b)
 		}
+		leaps = leaps || storage.IsLeap(it.fetchedEnd, b.BaseOffset())
 		it.fetchedEnd = b.NextOffset()
 		a := &free[n]
 		n++
@@ -112,6 +115,11 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		list = append(list, a)
 	}
 	written.Add(len(list))
+	if leaps {
+		// A leap waits for the sync of its log, and a failover gives one to all partitions at once.
+		go it.p.Log().AppendAll(slices.Clone(list)...) // the clone keeps list on the stack
+		return n
+	}
 	it.p.Log().AppendAll(list...)
 	return n
 }

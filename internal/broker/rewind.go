@@ -109,8 +109,10 @@ func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 func (b *Broker) takeStep(p *Partition, r *Role, step replication.RewindStep, to model.Offset) error {
 	switch step {
 	case replication.Truncate:
+		defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
 		return p.Log().Truncate(r.Epoch, to)
 	case replication.Restart:
+		defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
 		return p.Log().Restart(r.Epoch, to)
 	case replication.CopyAgain:
 		return b.copyAgain(p, r, to)
@@ -153,16 +155,30 @@ func (p *Partition) clampHigh(epoch model.Epoch) {
 	}
 }
 
-// highCheckpoint lets concurrent rewinds in a log directory share the writes of its high watermark checkpoint.
-type highCheckpoint struct {
-	begun atomic.Int64 // number of writes
-	mu    iolock.Mutex // held during a write
+// truncationsAtOnce limits the rewinds that use a log directory. Each has a thread while it waits for the disk, and Go
+// ends a process that has 10,000.
+const truncationsAtOnce = 256
+
+// dirRewinds is what the concurrent rewinds in a log directory share.
+type dirRewinds struct {
+	truncating chan struct{} // a semaphore
+
+	begun atomic.Int64 // number of writes of the high watermark checkpoint
+	mu    iolock.Mutex // held during such a write
+}
+
+func newDirRewinds() *dirRewinds { return &dirRewinds{truncating: make(chan struct{}, truncationsAtOnce)} }
+
+// takeTurn waits until another log may be truncated.
+func (d *dirRewinds) takeTurn() (release func()) {
+	d.truncating <- struct{}{}
+	return func() { <-d.truncating }
 }
 
 // checkpointHighs saves the high watermarks of a log directory. After a crash, one from before a rewind would make
 // new records count as committed.
 func (b *Broker) checkpointHighs(f *storage.LogDir) {
-	c := b.highCheckpoints[f]
+	c := b.dirRewinds[f]
 	before := c.begun.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
