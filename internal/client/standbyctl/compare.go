@@ -82,8 +82,8 @@ func (p *Pair) agreed(ctx context.Context, l *sourceLog, starts kadm.ListedOffse
 	start = max(start, l.start)
 	for window := int64(firstWindow); ; window *= windowGrowth {
 		from := max(start, gaps.Move(end, -window))
-		there := p.Source.read(l.TopicPartition, fetch.ReadUncommitted, from, end)
-		here := p.Standby.read(l.TopicPartition, fetch.ReadUncommitted, from, end)
+		there := l.there.read(l.Partition, fetch.ReadUncommitted, from, end)
+		here := l.here.read(l.Partition, fetch.ReadUncommitted, from, end)
 		c, err := compareRange(ctx, there, here)
 		switch {
 		case err != nil:

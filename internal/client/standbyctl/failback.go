@@ -158,14 +158,24 @@ func (p *Pair) reverse(ctx context.Context, s *survey, r *reversal, saver Saver)
 	if err := p.addPartitions(ctx, r.topics); err != nil {
 		return err
 	}
-	if err := p.checkReverse(ctx, s, r, wholePlan); err != nil { // before a long save
-		return err
+	// A save can take long. A switch-over has none, and has checked the login before it stopped the writes.
+	if _, isSwitchOver := saver.(refusal); !isSwitchOver {
+		if err := p.checkReverse(ctx, s, r, wholePlan); err != nil {
+			return err
+		}
 	}
 	logs, err := p.settle(ctx, r.named(Rewind))
 	if err != nil {
 		return err
 	}
+	var there, here clusterTopic
 	for i := range logs {
+		if logs[i].Partition == 0 {
+			there = p.Source.topic(logs[i].Topic)
+			here = p.Standby.topic(logs[i].Topic)
+		}
+		logs[i].there = there
+		logs[i].here = here
 		logs[i].handover = s.handover(logs[i].Topic, logs[i].Partition)
 	}
 	if err := p.compare(ctx, logs); err != nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -37,11 +36,21 @@ type reader struct {
 	fetched   []*kgo.Record
 }
 
-func (c *Cluster) read(tp model.TopicPartition, isolation fetch.Isolation, from, end int64) *reader {
+// A clusterTopic is a topic of one cluster. Its readers share the metadata, which saves each of them a round trip.
+type clusterTopic struct {
+	cluster *Cluster
+	topic   *fetch.Topic
+}
+
+func (c *Cluster) topic(name string) clusterTopic {
+	return clusterTopic{cluster: c, topic: fetch.NewTopic(fetch.Via(c.client), name)}
+}
+
+func (t clusterTopic) read(partition int32, isolation fetch.Isolation, from, end int64) *reader {
 	return &reader{
-		cluster:   c,
-		topic:     fetch.NewTopic(fetch.Via(c.client), tp.Topic),
-		partition: tp.Partition,
+		cluster:   t.cluster,
+		topic:     t.topic,
+		partition: partition,
 		isolation: isolation,
 		at:        fetch.At(from),
 		end:       end,

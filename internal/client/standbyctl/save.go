@@ -22,8 +22,8 @@ func (p *Pair) save(ctx context.Context, logs []sourceLog, saver Saver) error {
 		if l.agreed < int64(l.handover.End) { // nothing tells where the transactions began that were open there
 			from = l.start
 		}
-		there := p.Source.read(l.TopicPartition, fetch.ReadCommitted, from, l.end)
-		here := p.Standby.read(l.TopicPartition, fetch.ReadCommitted, from, l.agreed)
+		there := l.there.read(l.Partition, fetch.ReadCommitted, from, l.end)
+		here := l.here.read(l.Partition, fetch.ReadCommitted, from, l.agreed)
 		if err := saveRange(ctx, there, here, l.agreed, saver.Add); err != nil {
 			return fmt.Errorf("%s-%d: %w", l.Topic, l.Partition, err)
 		}

@@ -26,7 +26,9 @@ type sourceLog struct {
 	model.TopicPartition
 	start, stable, end int64
 
-	handover mirror.Handover
+	// there is its topic, and here the promoted one.
+	there, here clusterTopic
+	handover    mirror.Handover
 	// agreed is the offset below which both clusters have the same log.
 	agreed int64
 }
