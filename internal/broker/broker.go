@@ -112,6 +112,8 @@ type Broker struct {
 	// has registered.
 	epoch atomic.Int64
 
+	partitionChanges atomic.Int64 // see PartitionChanges
+
 	// dirHealth has an entry for each log directory. The map is immutable after New.
 	dirHealth map[*storage.LogDir]*dirHealth
 

@@ -128,6 +128,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 		for index := range change.Partitions {
 			part, _ := topic.Partition(index)
 			b.change(t, img, topic, index, part)
+			b.partitionChanges.Add(1)
 		}
 	}
 	for _, topic := range related {
@@ -157,6 +158,10 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	b.peers.changed(d)
 	b.applied(img, d)
 }
+
+// PartitionChanges returns the number of changes of partitions that Apply has carried out. It also grows during a call,
+// which takes long if it creates many logs.
+func (b *Broker) PartitionChanges() int64 { return b.partitionChanges.Load() }
 
 func (b *Broker) applied(img *image.Image, d *image.Delta) {
 	if b.cfg.Applied != nil {
@@ -329,6 +334,7 @@ func (b *Broker) drop(t *table, topic *Topic, keep bool) (kept []*Partition) {
 		} else {
 			b.deleteLog(p)
 		}
+		b.partitionChanges.Add(1)
 	}
 	b.totals.close(topic)
 	return kept

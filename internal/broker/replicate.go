@@ -116,7 +116,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	}
 	written.Add(len(list))
 	if leaps {
-		// A leap waits for the sync of its log, and a failover gives one to all partitions at once.
+		// A leap rolls the segment, which waits for the disk, and a failover gives one to all partitions at once.
 		go it.p.Log().AppendAll(slices.Clone(list)...) // the clone keeps list on the stack
 		return n
 	}

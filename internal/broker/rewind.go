@@ -167,7 +167,9 @@ type dirRewinds struct {
 	mu    iolock.Mutex // held during such a write
 }
 
-func newDirRewinds() *dirRewinds { return &dirRewinds{truncating: make(chan struct{}, truncationsAtOnce)} }
+func newDirRewinds() *dirRewinds {
+	return &dirRewinds{truncating: make(chan struct{}, truncationsAtOnce)}
+}
 
 // takeTurn waits until another log may be truncated.
 func (d *dirRewinds) takeTurn() (release func()) {

@@ -49,7 +49,11 @@ func (c *cluster) standbyClient(explain func(error) error) (_ *standbyctl.Cluste
 	if err != nil {
 		return nil, nil, explain(err)
 	}
-	return standbyctl.New(client, admin.Options{Timeout: c.timeout, Annotate: explain}), client.Close, nil
+	standby := standbyctl.New(client, admin.Options{Timeout: c.timeout, Annotate: explain})
+	if c.stderr != nil {
+		standby.Working = func(progress string) { fmt.Fprintf(c.stderr(), "  working: %s\n", output.Escape(progress)) }
+	}
+	return standby, client.Close, nil
 }
 
 // withStandby is withAdmin for the operations of standbys.

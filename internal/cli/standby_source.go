@@ -58,7 +58,7 @@ func explainSource(err error) error {
 
 // cluster returns the connection settings of the source. c are those of the standby.
 func (s *sourceFlags) cluster(c *cluster, status standbyop.Status) (*cluster, error) {
-	source := &cluster{config: s.config, timeout: c.timeout, network: c.network}
+	source := &cluster{config: s.config, timeout: c.timeout, network: c.network, stderr: c.stderr}
 	var saved profile
 	if s.profile != "" {
 		var err error

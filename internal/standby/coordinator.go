@@ -173,7 +173,7 @@ func (c *coordinator) startOver() {
 // write calls change in its turn, with all metadata that is committed, if this broker is still the coordinator.
 func (c *coordinator) write(ctx context.Context, change func(context.Context) error) error {
 	if err := c.writing.take(ctx); err != nil {
-		return err
+		return awaiting("another change of the standby to end", err)
 	}
 	defer c.writing.release()
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
@@ -205,11 +205,25 @@ func (c *coordinator) intervene(ctx context.Context, def mirror.Standby, change 
 
 // change has the controller apply a change, and waits until this broker has it.
 func (c *coordinator) change(ctx context.Context, change mirror.Change) error {
-	change.Standby = c.name
-	if err := c.broker.ChangeMirror(ctx, change); err != nil || change.ValidateOnly {
+	if err := c.commit(ctx, change); err != nil || change.ValidateOnly {
 		return err
 	}
-	return c.cfg.Node.CatchUp(ctx)
+	return c.awaitMetadata(ctx)
+}
+
+// changeLast is change for one that completes an operation. That has succeeded however long this broker takes to apply
+// it, and a repetition would not find what it has done.
+func (c *coordinator) changeLast(ctx context.Context, change mirror.Change) error {
+	if err := c.commit(ctx, change); err != nil {
+		return err
+	}
+	_ = c.awaitMetadata(ctx) // the next operation or turn waits for the rest
+	return nil
+}
+
+func (c *coordinator) commit(ctx context.Context, change mirror.Change) error {
+	change.Standby = c.name
+	return awaiting("the controller to change the standby", c.broker.ChangeMirror(ctx, change))
 }
 
 // work is what an operation, or the background work, needs for one definition.

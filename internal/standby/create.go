@@ -64,7 +64,9 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 		c.current = current
 		c.store = current.store
 	}
-	if err := c.check(ctx); err != nil {
+	if err := c.check(ctx); isClusterTimeout(err) { // it says nothing about the request
+		return c.plan, err
+	} else if err != nil {
 		c.problemf("%v", err)
 	}
 	c.reportTopics()
@@ -372,7 +374,7 @@ func (c *creation) planSettings(ctx context.Context) error {
 	defer reader.Close()
 	notInstant, err := reader.CanCut(ctx)
 	if err != nil {
-		return err
+		return during("asking the source whether it has instants", err)
 	}
 	c.plan.Instant = notInstant == ""
 	if !c.plan.Instant {
@@ -389,7 +391,7 @@ func (c *creation) planSettings(ctx context.Context) error {
 	c.plan.Quotas = summary.Quotas
 	c.plan.Warnings = distinct(c.plan.Warnings, summary.Warnings)
 	c.plan.Problems = append(c.plan.Problems, summary.Problems...)
-	return err
+	return during("comparing the settings of both clusters", err)
 }
 
 // distinct joins lists of messages, and leaves out repetitions.
@@ -409,7 +411,7 @@ func (c *creation) execute(ctx context.Context) error {
 	isOutdated := len(c.adopted.Adopt) > 0 || c.stored.Ended || c.stored.SourceID != c.def.SourceID
 	if c.store != nil && isOutdated {
 		if err := c.discardCheckpoint(ctx); err != nil {
-			return err
+			return awaiting("the deletion of the old checkpoint", err)
 		}
 	}
 	if err := c.lowerOffsets(ctx); err != nil {

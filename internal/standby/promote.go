@@ -252,7 +252,7 @@ func (p *promotion) execute(
 ) error {
 	if cp != nil {
 		if err := p.claimOffsets(ctx, p.reread(p.chosen)); err != nil {
-			return err
+			return awaiting("the offsets of the groups in this cluster", err)
 		}
 		// Another request may have promoted some meanwhile, and their groups may have moved on.
 		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))
@@ -396,7 +396,7 @@ func (p *promotion) read(ctx context.Context, topics []topic, notBefore time.Tim
 	if r := reason.Load(); err != nil && ctx.Err() != nil && r != nil && *r != "" {
 		return nil, errorOf(*r)
 	}
-	return cp, err
+	return cp, during("reading the state of the source", err)
 }
 
 func openTransactions(cp *checkpoint.Checkpoint, topics []topic) (open []string) {

@@ -110,10 +110,10 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	}
 	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
 		if err := w.void(ctx, change); err != nil {
-			return err
+			return awaiting("the checkpoint and the offsets of groups to be moved back", err)
 		}
 		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
-		return c.change(ctx, change)
+		return c.changeLast(ctx, change)
 	})
 }
 

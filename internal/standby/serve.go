@@ -12,7 +12,6 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/forward"
-	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -26,6 +25,8 @@ const (
 	// operationTimeout bounds an operation at the coordinator, and forwardTimeout at the broker that has accepted it.
 	operationTimeout = 24 * time.Second
 	forwardTimeout   = operationTimeout + time.Second
+	// describeTimeout replaces operationTimeout for a status, whose client waits only for its own timeout.
+	describeTimeout = 10 * time.Second
 )
 
 func (s *Service) handleOperations() {
@@ -47,42 +48,35 @@ func handle[Request, Response any](
 ) {
 	route := forward.Route{Table: s.cfg.Node.Operations(), Peer: s.peer, Timeout: forwardTimeout, Work: "standbys"}
 	target := func(Request) model.NodeID { return forward.Coordinator(s.broker.Image()) }
+	timeout := operationTimeout
+	if name == standbyop.Describe {
+		timeout = describeTimeout
+	}
 	forward.Handle(route, name, right, target, func(ctx context.Context, req Request) (resp Response, err error) {
 		if !s.begin() {
 			return resp, s.stopping()
 		}
 		defer s.running.Done()
-		ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		defer context.AfterFunc(s.ctx, cancel)()
-		if err := s.catchUp(ctx); err != nil {
-			return resp, s.forClient(err)
+		before := s.broker.PartitionChanges()
+		if err = s.catchUp(ctx); err == nil {
+			resp, err = serve(ctx, req)
 		}
-		resp, err = serve(ctx, req)
-		return resp, s.forClient(err)
+		return resp, s.forClient(name, s.broker.PartitionChanges()-before, err)
 	})
 }
 
 // catchUp waits for all committed metadata, and fails unless this broker is then the coordinator.
 func (s *Service) catchUp(ctx context.Context) error {
-	if err := s.cfg.Node.CatchUp(ctx); err != nil {
-		return fmt.Errorf("waiting for the metadata: %w", err)
+	if err := s.awaitMetadata(ctx); err != nil {
+		return err
 	}
 	if !s.coordinates() {
 		return operation.Errorf(kerr.NotCoordinator, "broker %d no longer coordinates standbys", s.broker.NodeID())
 	}
 	return nil
-}
-
-// forClient gives a code that invites another attempt to the errors after which that can help.
-func (s *Service) forClient(err error) error {
-	switch {
-	case err != nil && s.ctx.Err() != nil:
-		return s.stopping()
-	case errors.Is(err, context.DeadlineExceeded) && !errclass.HasCode(err):
-		return operation.Errorf(kerr.RequestTimedOut, "%v", err)
-	}
-	return err
 }
 
 func (s *Service) stopping() error {
@@ -164,7 +158,8 @@ func (s *Service) verify(
 	if err != nil {
 		return none, err
 	}
-	return current.copier.Verify(ctx, req)
+	verification, err := current.copier.Verify(ctx, req)
+	return verification, during("comparing with the source", err)
 }
 
 // delete is the handler of standbyop.Delete.
@@ -202,8 +197,8 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 		}
 		// The checkpoint goes first, so that a later standby with this name never finds it.
 		if err := w.store.Delete(ctx, c.name); err != nil {
-			return err
+			return awaiting("the deletion of the checkpoint", err)
 		}
-		return c.change(ctx, change)
+		return c.changeLast(ctx, change)
 	})
 }

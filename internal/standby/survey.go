@@ -225,7 +225,7 @@ func (w *work) prepareTopics(
 		created[i].Configs = mirrors[created[i].Name].Configs
 		created[i].OwnPolicy = mirrors[created[i].Name].OwnPolicy
 	}
-	return created, warnings, err
+	return created, warnings, during("reading the configs of the source's topics", err)
 }
 
 // createTopics adds topics to a change, in as many requests as it takes. It adds those that the controller rejects to

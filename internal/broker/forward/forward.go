@@ -8,6 +8,7 @@ package forward
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -61,6 +62,10 @@ func Handle[Request, Response any](
 			if errors.Is(err, broker.ErrPeer) {
 				err = operation.Errorf(kerr.CoordinatorNotAvailable,
 					"broker %d, which coordinates %s, is unavailable: %v", node, r.Work, err)
+			}
+			if errors.Is(err, context.DeadlineExceeded) {
+				err = fmt.Errorf("broker %d, which coordinates %s, has not responded to %s within %v: %w",
+					node, r.Work, name, r.Timeout, err)
 			}
 			return resp, err
 		})

@@ -5,6 +5,8 @@ package readonly
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -72,7 +74,7 @@ func (s Service) states(
 func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.ReadOnlyRequest) (done struct{}, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, setTimeout)
 	defer cancel()
-	if err := s.CatchUp(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return done, err
 	}
 	ids, err := selectTopics(s.Broker.Image(), req.Topics)
@@ -84,7 +86,7 @@ func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.Read
 		change = mirror.Change{ReadOnly: ids}
 	}
 	if err := s.Broker.ChangeMirror(ctx, change); err != nil {
-		return done, err
+		return done, s.awaiting("the controller", err)
 	}
 
 	var obstacle error
@@ -101,6 +103,18 @@ func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.Read
 				"the topics have their new state, but not all leaders have confirmed it: %v", obstacle)
 		}
 	}
+}
+
+func (s Service) catchUp(ctx context.Context) error {
+	return s.awaiting("the latest metadata", s.CatchUp(ctx))
+}
+
+// awaiting names what a timeout has waited for, and gives it a code that invites another attempt.
+func (s Service) awaiting(what string, err error) error {
+	if !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return operation.Errorf(kerr.RequestTimedOut, "broker %d has timed out waiting for %s", s.Broker.NodeID(), what)
 }
 
 // selectTopics returns the IDs of the named topics, except those of mirrors.
@@ -122,7 +136,7 @@ func selectTopics(img *image.Image, names []string) (ids []model.UUID, _ error) 
 // askLeaders sends obeyOperation to the current leaders of topics. One that is elected later has their states before
 // it leads.
 func (s Service) askLeaders(ctx context.Context, ids []model.UUID) error {
-	if err := s.CatchUp(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
 	leaders := leadersOf(s.Broker.Image(), ids)
@@ -132,7 +146,8 @@ func (s Service) askLeaders(ctx context.Context, ids []model.UUID) error {
 	var asking sync.WaitGroup
 	for i, leader := range leaders {
 		asking.Go(func() {
-			_, errs[i] = operation.Call[struct{}](ctx, s.Broker.Peer(leader), obeyOperation, obeyRequest{ids})
+			_, err := operation.Call[struct{}](ctx, s.Broker.Peer(leader), obeyOperation, obeyRequest{ids})
+			errs[i] = s.awaiting(fmt.Sprint("the response of broker ", leader), err)
 		})
 	}
 	asking.Wait()
@@ -158,7 +173,7 @@ func leadersOf(img *image.Image, ids []model.UUID) []model.NodeID {
 func (s Service) obey(ctx context.Context, _ operation.Caller, req obeyRequest) (done struct{}, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	if err := s.CatchUp(ctx); err != nil {
+	if err := s.catchUp(ctx); err != nil {
 		return done, err
 	}
 	for _, id := range req.Topics {

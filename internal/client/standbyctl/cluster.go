@@ -36,6 +36,9 @@ var ErrUnsupported = operation.ErrUnsupported
 
 // Cluster is a standby cluster, or a source.
 type Cluster struct {
+	// Working, if it is set, is told the progress of an operation that takes more than one request.
+	Working func(progress string)
+
 	client   *kgo.Client
 	kadm     *kadm.Client
 	admin    *admin.Client
@@ -74,11 +77,28 @@ func request[T any](
 	return result, c.annotate(err)
 }
 
-// call runs an operation on any broker.
+// call runs an operation on any broker. Its time starts again whenever the cluster reports progress.
 func call[T any](ctx context.Context, c *Cluster, extra time.Duration, name string, req any) (T, error) {
-	return request(ctx, c, extra, func(ctx context.Context) (T, error) {
-		return callOn[T](ctx, admin.AnyBroker(c.client), name, req)
-	})
+	for {
+		var progress error
+		result, err := request(ctx, c, extra, func(ctx context.Context) (T, error) {
+			result, err := callOn[T](ctx, admin.AnyBroker(c.client), name, req)
+			if standbyop.IsProgress(err) {
+				progress = err
+				return result, nil
+			}
+			return result, err
+		})
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+			return result, fmt.Errorf("%s: %w", name, err)
+		}
+		if err != nil || progress == nil {
+			return result, err
+		}
+		if c.Working != nil {
+			c.Working(progress.Error())
+		}
+	}
 }
 
 func callOn[T any](ctx context.Context, broker kmsg.Requestor, name string, req any) (T, error) {

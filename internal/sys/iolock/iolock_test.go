@@ -1,6 +1,7 @@
 package iolock
 
 import (
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -55,6 +56,19 @@ func TestRWMutexSharesAmongReadersAndPrefersWriters(t *testing.T) {
 		}
 		if got, want := acquisitions(write, write), []int{0, 1}; !slices.Equal(got, want) {
 			t.Errorf("two writers acquired at seconds %v, want %v", got, want)
+		}
+	})
+}
+
+// BenchmarkMutexWithManyWaiters should take about as long for each waiter, whatever their number.
+func BenchmarkMutexWithManyWaiters(b *testing.B) {
+	var m Mutex
+	b.SetParallelism(1000)
+	b.RunParallel(func(pb *testing.PB) {
+		for pb.Next() {
+			m.Lock()
+			runtime.Gosched()
+			m.Unlock()
 		}
 	})
 }

@@ -1,0 +1,64 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file words the timeouts of operations, and tells a cluster that is slow from one that is stuck.
+
+// clusterTimeoutError is a timeout of a wait for this cluster. It has what was awaited.
+type clusterTimeoutError string
+
+func (e clusterTimeoutError) Error() string { return "timed out waiting for " + string(e) }
+
+func (clusterTimeoutError) Unwrap() error { return context.DeadlineExceeded }
+
+// awaiting turns a timeout into a clusterTimeoutError, and leaves other errors as they are.
+func awaiting(what string, err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return clusterTimeoutError(what)
+	}
+	return err
+}
+
+func isClusterTimeout(err error) bool { return errors.As(err, new(clusterTimeoutError)) }
+
+// during adds the step that has timed out to an error, and leaves other errors as they are.
+func during(step string, err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%s: %w", step, err)
+	}
+	return err
+}
+
+// awaitMetadata waits until this broker has applied all committed metadata.
+func (s *Service) awaitMetadata(ctx context.Context) error {
+	what := fmt.Sprintf("broker %d to apply the latest metadata", s.broker.NodeID())
+	return awaiting(what, s.cfg.Node.CatchUp(ctx))
+}
+
+// forClient gives a code that invites another attempt to the errors of an operation after which that can help. changes
+// is the number of partitions that this broker has changed during the operation.
+func (s *Service) forClient(name string, changes int64, err error) error {
+	switch {
+	case err != nil && s.ctx.Err() != nil:
+		return s.stopping()
+	case isClusterTimeout(err) && changes > 0:
+		return standbyop.Progressf("broker %d has created, changed or deleted %s, and has more to do",
+			s.broker.NodeID(), human.Count(changes, "more partition", "more partitions"))
+	case isClusterTimeout(err):
+		return operation.Errorf(kerr.RequestTimedOut, "%v", err)
+	case errors.Is(err, context.DeadlineExceeded) && !errclass.HasCode(err):
+		return operation.Errorf(kerr.RequestTimedOut, "%s has timed out on broker %d: %v", name, s.broker.NodeID(), err)
+	}
+	return err
+}
