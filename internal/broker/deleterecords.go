@@ -91,11 +91,17 @@ func (b *Broker) advanceStart(
 		return p.StartOffset(), err
 	}
 	if to > p.Log().StartOffset() {
-		if err := p.Log().RaiseStart(to); err != nil {
+		if err := p.RaiseStart(to); err != nil {
 			return 0, err
 		}
 	}
 	return p.Log().StartOffset(), nil
+}
+
+// RaiseStart raises the start offset of a leader's local log, and passes that on to the followers.
+func (p *Partition) RaiseStart(to model.Offset) error {
+	defer p.notifyWatchers()
+	return p.Log().RaiseStart(to)
 }
 
 // awaitLowWatermark waits until the log start offset of every live replica is at least to, and
@@ -119,6 +125,7 @@ func (p *Partition) awaitLowWatermark(ctx context.Context, to model.Offset) (low
 			p.drops = make(map[*Poll]struct{})
 		}
 		p.drops[poll] = struct{}{}
+		p.notifyWatchersLocked(false) // any follower's next fetch repeats the check, since another may get fenced
 		p.mu.Unlock()
 		select {
 		case <-notified:

@@ -92,7 +92,11 @@ func (b *Broker) retain(f *storage.LogDir) error {
 	now := b.cfg.Clock.Earliest()
 	var errs error
 	for p := range b.hosted(f) {
+		start := p.StartOffset()
 		err := p.expire(now)
+		if p.StartOffset() != start {
+			p.notifyWatchers()
+		}
 		if err != nil && !errors.Is(err, storage.ErrClosed) {
 			errs = errors.Join(errs, err)
 		}

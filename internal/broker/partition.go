@@ -219,6 +219,9 @@ func (p *Partition) advance() {
 		return
 	}
 	end := p.Log().EndOffset()
+	if end > p.notifiedEnd {
+		p.hearWatchersLocked()
+	}
 	moved := p.lead.Grown(replication.Local{End: end, Flushed: flushed})
 	var tails *Poll
 	if end > p.notifiedEnd {

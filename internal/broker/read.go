@@ -329,12 +329,13 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 
 // fetched records a follower's fetch position, which was read under the given role. It ignores the
 // position if the leader epoch has changed since, because the follower may have truncated its log.
-func (p *Partition) fetched(r *Read, role *Role, now time.Time) {
+// The result is that of replication.Leader.Idle.
+func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica)
 	p.mu.Lock()
 	if p.lead == nil || p.role.Load().Epoch != role.Epoch {
 		p.mu.Unlock()
-		return
+		return false
 	}
 	moved, join := p.lead.Fetched(replication.Fetch{
 		ID:       r.Replica,
@@ -344,12 +345,14 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) {
 		Eligible: eligible,
 		Impaired: r.Impaired,
 	}, now)
+	idle = p.lead.Idle(r.Replica)
 	drops := take(p.drops)
 	p.settle(moved)
 	firePolls(drops)
 	if join {
 		p.isrs.enqueue(p)
 	}
+	return idle
 }
 
 // offline reports whether a replica has declared itself incomplete (repair.go).

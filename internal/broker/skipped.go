@@ -186,6 +186,7 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 
 // addSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.
 func (p *Partition) addSkip(log *storage.Log, from, to model.Offset) error {
+	defer p.notifyWatchers() // followers must compare their skips again
 	return log.Repair().AddSkip(storage.Skip{From: from, To: to, Node: p.self, Epoch: p.Role().Epoch})
 }
 

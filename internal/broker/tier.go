@@ -51,6 +51,7 @@ func (p *Partition) SetChain(c chain.Chain) {
 		}
 		if p.remote.chain.CompareAndSwap(old, &c) {
 			p.wakeConsumers()
+			p.notifyWatchers() // the chain has the log start offset
 			return
 		}
 	}

@@ -20,6 +20,8 @@ type Watcher interface {
 	Changed(urgent bool)
 	// Hurry makes the changes so far urgent. It must not block.
 	Hurry()
+	// Heard returns the follower, and when it last sent a request, or the zero time. It must not block.
+	Heard() (follower model.NodeID, at time.Time)
 }
 
 // Watch registers w until Unwatch is called.
@@ -33,7 +35,26 @@ func (p *Partition) Watch(w Watcher) {
 func (p *Partition) Unwatch(w Watcher) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.hearWatchersLocked()
 	p.watchers = slices.DeleteFunc(p.watchers, func(have Watcher) bool { return have == w })
+}
+
+// hearWatchersLocked counts the latest request of each pipeline as a fetch. Pipelines do not report their requests to
+// idle partitions.
+func (p *Partition) hearWatchersLocked() {
+	if p.lead == nil {
+		return
+	}
+	for _, w := range p.watchers {
+		p.lead.Heard(w.Heard())
+	}
+}
+
+// notifyWatchers makes the next response to each follower read the partition.
+func (p *Partition) notifyWatchers() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.notifyWatchersLocked(false)
 }
 
 func (p *Partition) notifyWatchersLocked(urgent bool) {
@@ -105,12 +126,14 @@ func (u *unhurried) hurry() {
 
 // Confirm records that a follower has all records below r.Offset on its disk, without reading the log. An
 // earlier Read in the leader epoch r.Epoch must have found that the follower's log does not diverge.
-func (p *Partition) Confirm(r *Read, now time.Time) {
+//
+// If the result is idle, the call need not be repeated until the partition notifies the follower's Watcher.
+func (p *Partition) Confirm(r *Read, now time.Time) (idle bool) {
 	role, err := p.Lead(r.Epoch)
 	if err != nil || role.Epoch != r.Epoch || r.Broker == restoring || p.mustRebuild(r, p.StartOffset()) {
-		return
+		return false
 	}
-	p.fetched(r, role, now)
+	return p.fetched(r, role, now)
 }
 
 // SentAll records that a follower is being sent the log up to its end, as the given read saw it.

@@ -128,6 +128,32 @@ func TestAPipelinedFollowerStaysInSyncUnderSteadyLoad(t *testing.T) {
 	})
 }
 
+func TestAnIdleFollowerGetsTheWholeLagLimitAndNoMore(t *testing.T) {
+	const lag = 4 * time.Second
+	props := map[string]string{"replica.lag.time.max.ms": fmt.Sprint(lag.Milliseconds())}
+	withReplicaPair(t, props, props, func(t *testing.T, p *replicaPair) {
+		before := p.changes()
+		hang := vfs.Rule{Kind: vfs.OpSync, Path: firstSegment, Hang: true}
+		for range 5 {
+			time.Sleep(2 * lag)
+			hung := p.followerDisk.Add(hang)
+			p.write("x")
+			time.Sleep(lag/2 + 100*time.Millisecond) // includes a check for lagging followers
+			hung.Remove()
+		}
+		time.Sleep(2 * lag)
+		if n := p.changes() - before; n != 0 {
+			t.Fatalf("the ISR changed %d times", n)
+		}
+		p.followerDisk.Add(hang)
+		p.write("x")
+		time.Sleep(lag + lag/2 + 100*time.Millisecond)
+		if n := p.changes() - before; n != 1 {
+			t.Errorf("the ISR changed %d times after the follower's disk had hung, want once", n)
+		}
+	})
+}
+
 // The response after a failed append is already on its way, and continues after the records that failed.
 func TestAFailedAppendLeavesNoGapInAPipeline(t *testing.T) {
 	withReplicaPair(t, nil, nil, func(t *testing.T, p *replicaPair) {

@@ -89,7 +89,7 @@ func (s *Service) advance(ctx context.Context, p *broker.Partition, epoch model.
 	if start = p.Chain().Start; start <= p.Log().StartOffset() {
 		return nil
 	}
-	return p.Log().RaiseStart(start)
+	return p.RaiseStart(start)
 }
 
 // deleteRecords raises the log start offset of a tiered partition for a DeleteRecords request. It retries

@@ -27,8 +27,12 @@ type pipeline struct {
 	s *Server
 
 	// The following fields are owned by the connection's reader.
-	parts     map[partKey]*pipelinePart
-	refreshed time.Time
+	parts       map[partKey]*pipelinePart
+	swept       time.Time
+	brokerEpoch model.BrokerEpoch // the follower's, at the last sweep
+
+	// refreshed is the time of the latest request that counts as a fetch of all partitions. It is never nil.
+	refreshed atomic.Pointer[time.Time]
 
 	wake chan struct{} // wakes the sender; capacity 1
 
@@ -36,6 +40,7 @@ type pipeline struct {
 	mu       sync.Mutex
 	requests []*fetch        // the requests without a response, oldest first
 	changed  []*pipelinePart // the partitions that the next response must read
+	active   []*pipelinePart // the partitions that the next refresh must confirm
 	urgent   bool            // changed has a partition that must not wait for the maximum wait time
 	skip     int             // the number of oldest requests that get an empty response immediately
 	closed   bool
@@ -44,12 +49,13 @@ type pipeline struct {
 // pipelinePart is a partition of a pipeline, from the request that sets its position until it is
 // forgotten, gets a new position or has an error.
 type pipelinePart struct {
-	pipe  *pipeline
-	key   partKey
-	local *broker.Partition // nil if err is set
-	err   error
-	max   int64
-	epoch model.Epoch
+	pipe     *pipeline
+	follower model.NodeID
+	key      partKey
+	local    *broker.Partition // nil if err is set
+	err      error
+	max      int64
+	epoch    model.Epoch
 
 	// sent is the offset at which the next read starts. It is NoOffset until the first read has compared the
 	// follower's log with the leader's, and no acknowledgement counts until then.
@@ -61,16 +67,27 @@ type pipelinePart struct {
 	held  atomic.Bool
 	ended atomic.Bool
 
-	durable model.Offset // the latest acknowledgement; owned by the connection's reader
-	listed  bool         // the partition is in pipeline.changed; guarded by pipeline.mu
+	durable  model.Offset // the latest acknowledgement; owned by the connection's reader
+	listed   bool         // the partition is in pipeline.changed; guarded by pipeline.mu
+	isActive bool         // the partition is in pipeline.active; guarded by pipeline.mu
 
 	// The following fields are owned by the sender.
 	read                broker.Read
 	sentHigh, sentStart model.Offset
 }
 
-// refreshEvery is how often a request counts as a fetch of all the pipeline's partitions.
-const refreshEvery = 250 * time.Millisecond
+const (
+	// refreshEvery is how often a request counts as a fetch of all the pipeline's partitions.
+	refreshEvery = 250 * time.Millisecond
+	// sweepEvery is how often idle partitions are read.
+	sweepEvery = 10 * time.Second
+)
+
+func newPipeline(s *Server) *pipeline {
+	p := &pipeline{s: s, parts: make(map[partKey]*pipelinePart), wake: make(chan struct{}, 1)}
+	p.refreshed.Store(new(time.Time))
+	return p
+}
 
 var errPipelineDenied = errors.New("the follower's ClusterAction permission was revoked")
 
@@ -87,7 +104,7 @@ func (f *fetch) pipelined() bool {
 	case who.pipeline == nil && !allowed:
 		return false
 	case who.pipeline == nil:
-		who.pipeline = &pipeline{s: f.s, parts: make(map[partKey]*pipelinePart), wake: make(chan struct{}, 1)}
+		who.pipeline = newPipeline(f.s)
 		go newPipelineSender(who.pipeline).run(c.Conn().Done())
 		f.release()
 		accepted := kmsg.NewPtrFetchResponse()
@@ -111,12 +128,16 @@ func (p *pipeline) accept(f *fetch) {
 	if len(f.req.forget) > 0 {
 		p.flush() // the follower sends such a request in addition to those that wait, which must not pile up
 	}
-	added := p.position(f)
 	now := time.Now()
+	// The sweep comes first: only enqueue may list a new position, or the response to an earlier request could read it.
+	if now.Sub(p.swept) >= sweepEvery || f.req.broker != p.brokerEpoch {
+		p.sweep(&f.req, now)
+	}
+	added := p.position(f)
 	for b := range slices.Chunk(f.req.acks, replication.AckSize) {
 		p.acknowledge(replication.ParseAck(b), &f.req, now)
 	}
-	if now.Sub(p.refreshed) >= refreshEvery {
+	if now.Sub(*p.refreshed.Load()) >= refreshEvery {
 		p.refresh(&f.req, now)
 	}
 	f.detach()
@@ -149,6 +170,7 @@ func (p *pipeline) position(f *fetch) (added []*pipelinePart) {
 		it := &f.items[i]
 		part := &pipelinePart{
 			pipe:     p,
+			follower: f.req.replica,
 			key:      it.key,
 			local:    it.local,
 			err:      it.err,
@@ -184,29 +206,55 @@ func (p *pipeline) acknowledge(ack replication.Ack, q *fetchRequest, now time.Ti
 	}
 }
 
-// refresh repeats the latest acknowledgement of every partition, which keeps idle followers in the ISR and
-// lets them join it. It also makes the next response read them all, because some changes notify no watcher:
-// a new log start offset, and the end of a throttle.
+// refresh makes a request count as a fetch of all partitions. It repeats the latest acknowledgement of the active
+// ones, which lets the follower join their ISRs, and has them read again, because nothing announces the end of a
+// throttle. The idle ones call Heard when they need the time, and become active with their next change.
 func (p *pipeline) refresh(q *fetchRequest, now time.Time) {
-	p.refreshed = now
+	p.refreshed.Store(&now)
+	for _, part := range p.takeActive() {
+		if idle := part.confirm(q, now); !idle {
+			part.Changed(false)
+		}
+	}
+}
+
+// takeActive empties p.active. It precedes the check for idleness, so a change during that check is not lost.
+func (p *pipeline) takeActive() []*pipelinePart {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	active := p.active
+	p.active = nil
+	for _, part := range active {
+		part.isActive = false
+	}
+	return active
+}
+
+// sweep treats all partitions as changed. They thus learn a new broker epoch, which their ISR changes must name, and
+// the follower learns of a log start offset that has moved without a notification, as when tiering is switched off.
+func (p *pipeline) sweep(q *fetchRequest, now time.Time) {
+	p.swept = now
+	p.brokerEpoch = q.broker
 	for key, part := range p.parts {
 		if part.ended.Load() {
 			delete(p.parts, key)
 			continue
 		}
-		part.confirm(q, now)
 		part.Changed(false)
 	}
 }
 
-// confirm reports the follower's progress to the partition.
-func (part *pipelinePart) confirm(q *fetchRequest, now time.Time) {
-	if part.ended.Load() || model.Offset(part.sent.Load()) == model.NoOffset {
-		return
+// confirm reports the follower's progress to the partition. If the result is idle, that need not be repeated.
+func (part *pipelinePart) confirm(q *fetchRequest, now time.Time) (idle bool) {
+	if part.ended.Load() {
+		return true
+	}
+	if model.Offset(part.sent.Load()) == model.NoOffset {
+		return false
 	}
 	r := broker.Read{Offset: part.durable, Start: model.Offset(part.start.Load()), Epoch: part.epoch}
 	q.setReader(&r)
-	part.local.Confirm(&r, now)
+	return part.local.Confirm(&r, now)
 }
 
 // enqueue adds a request and its new partitions. It returns false if the sender has exited.
@@ -259,6 +307,14 @@ func (part *pipelinePart) Hurry() {
 	}
 }
 
+// Heard implements broker.Watcher.
+func (part *pipelinePart) Heard() (model.NodeID, time.Time) {
+	if model.Offset(part.sent.Load()) == model.NoOffset { // the follower may have lost what it acknowledged earlier
+		return part.follower, time.Time{}
+	}
+	return part.follower, *part.pipe.refreshed.Load()
+}
+
 func (p *pipeline) hurryLocked() {
 	if p.urgent {
 		return
@@ -273,6 +329,10 @@ func (p *pipeline) listLocked(part *pipelinePart) {
 	if !part.listed {
 		part.listed = true
 		p.changed = append(p.changed, part)
+	}
+	if !part.isActive {
+		part.isActive = true
+		p.active = append(p.active, part)
 	}
 }
 

@@ -30,6 +30,7 @@ type fixture struct {
 	dir *storage.LogDir
 
 	client *wire.Client // connected to s
+	conn   *wire.Conn   // the server's end of client
 }
 
 var fixtureTopic = model.UUID{3}
@@ -73,7 +74,11 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened := NewAuthenticator(AuthenticatorConfig{Backend: w.s, Log: log}).Opened
+	authenticator := NewAuthenticator(AuthenticatorConfig{Backend: w.s, Log: log})
+	opened := func(c *wire.Conn) error {
+		w.conn = c
+		return authenticator.Opened(c)
+	}
 	server := wire.NewServer(wire.Config{Listener: listener, Handler: w.s, Opened: opened})
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(context.Background()) }()
@@ -87,8 +92,14 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 		<-served
 		_ = w.b.Close()
 	})
+	w.apply(&record.TopicRecord{Name: topic, TopicID: fixtureTopic}, fixturePartition(0, replicas...))
+	return w
+}
+
+// fixturePartition returns a partition of the fixture's topic that node 1 leads.
+func fixturePartition(index int32, replicas ...int32) *record.PartitionRecord {
 	part := record.NewPartitionRecord()
-	part.PartitionID = 0
+	part.PartitionID = index
 	part.TopicID = fixtureTopic
 	part.Replicas = replicas
 	part.ISR = replicas
@@ -96,8 +107,7 @@ func newFixture(t *testing.T, topic string, machines map[string]func() coord.Mac
 	part.Leader = 1
 	part.LeaderEpoch = 0
 	part.PartitionEpoch = 0
-	w.apply(&record.TopicRecord{Name: topic, TopicID: fixtureTopic}, part)
-	return w
+	return part
 }
 
 // request sends a request in the version set on it and returns the response.

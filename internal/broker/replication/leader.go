@@ -204,6 +204,23 @@ func (p *Leader) SentAll(id model.NodeID, end model.Offset, now time.Time) {
 	}
 }
 
+// Idle reports whether another fetch at the same offset would change nothing but the follower's times: it is in the
+// ISR and has the whole log, and that is committed. Heard may then stand in for its fetches.
+func (p *Leader) Idle(id model.NodeID) bool {
+	f := p.follower(id)
+	return f != nil && f.offset == p.local.End && p.high == p.local.End && slices.Contains(p.state.ISR, id)
+}
+
+// Heard records that a follower was still fetching at some time since its last Fetched. That counts only while it has
+// the whole log, so it must be called before Grown, and before Deserted.
+func (p *Leader) Heard(id model.NodeID, at time.Time) {
+	if f := p.follower(id); f != nil && f.offset == p.local.End && at.After(f.fetched) {
+		f.fetched = at
+		f.caught = latest(f.caught, at)
+		f.progressed = at
+	}
+}
+
 // SetState updates the assignment, ISR and min.insync.replicas within the same leader epoch. It
 // reports whether the high watermark moved.
 func (p *Leader) SetState(s State, now time.Time) bool {

@@ -88,6 +88,37 @@ func TestAFollowerThatStaysAwayLeavesTheISR(t *testing.T) {
 	}
 }
 
+func TestAnIdleFollowerLagsFromItsLastRequest(t *testing.T) {
+	l := NewLeader(1, state(0, 1, ids(1, 2), ids(1, 2)), Local{5, 5}, 0, lag, begin)
+	l.Fetched(fetch(2, 5), begin)
+	last := begin.Add(time.Hour)
+	l.Heard(2, last)
+	if l.Deserted(last.Add(-time.Second)) {
+		t.Error("deserted, although the follower has sent a request since")
+	}
+	l.Grown(Local{6, 6})
+	l.Heard(2, last.Add(lag)) // it lacks a record now
+	if lagging, _ := l.Lagging(last.Add(lag)); lagging {
+		t.Error("out within the time that is allowed")
+	}
+	if lagging, _ := l.Lagging(last.Add(lag + time.Millisecond)); !lagging {
+		t.Error("not out after the time that is allowed")
+	}
+}
+
+func TestOnlyAMemberWithAWhollyCommittedLogIsIdle(t *testing.T) {
+	l := NewLeader(1, state(0, 1, ids(1, 2, 3, 4), ids(1, 2, 3)), Local{5, 5}, 0, lag, begin)
+	l.Fetched(fetch(2, 5), begin)
+	if l.Idle(2) {
+		t.Error("idle while the high watermark waits for another follower")
+	}
+	l.Fetched(fetch(3, 5), begin)
+	l.Fetched(fetch(4, 5), begin)
+	if !l.Idle(2) || l.Idle(4) {
+		t.Errorf("a member is idle: %t, and a follower that has yet to join: %t", l.Idle(2), l.Idle(4))
+	}
+}
+
 // Under continuous writes a follower never reaches the log end, but it stays in sync.
 func TestAFollowerThatIsAlwaysOneFetchBehindStays(t *testing.T) {
 	l := NewLeader(1, state(0, 1, ids(1, 2), ids(1, 2)), Local{0, 0}, 0, lag, begin)
