@@ -392,6 +392,9 @@ func (r *cleaning) writeError(err error) error {
 	return r.l.writeError(err)
 }
 
+// minThrottleWait lets short waits add up, because waking an idle process costs as much as the scrub of a small segment.
+const minThrottleWait = 50 * time.Millisecond
+
 // Throttle limits the combined bytes per second of all its users.
 type Throttle struct {
 	mu   sync.Mutex
@@ -426,7 +429,7 @@ func (p *Throttle) take(ctx context.Context, n int64) error {
 	wait := p.next.Sub(now)
 	p.next = p.next.Add(time.Duration(float64(n) / p.rate * float64(time.Second)))
 	p.mu.Unlock()
-	if wait <= 0 {
+	if wait < minThrottleWait {
 		return ctx.Err()
 	}
 	return retry.Sleep(ctx, wait)
