@@ -311,6 +311,7 @@ func (w *work) watch(ctx context.Context) {
 // pollReports is poll for the reports of this standby, which it remembers for the status.
 func (c *coordinator) pollReports(ctx context.Context, req pollRequest) polled {
 	req.Standby = c.name
+	req.known = c.observed().polled.known
 	all := c.poll(ctx, req)
 	if ctx.Err() == nil {
 		c.observe(func(o *observations) {

@@ -2,6 +2,7 @@ package standby
 
 import (
 	"context"
+	"iter"
 	"math"
 	"sync"
 	"time"
@@ -25,12 +26,14 @@ const (
 func (s *Service) followCheckpoints(ctx context.Context, current *session) {
 	failures := problemLog{log: s.cfg.Log, message: "cannot raise the log start offset of a mirror"}
 	// A replica can be opened or start to lead without a change of the metadata.
-	again := time.NewTicker(checkpointInterval)
+	const atLatest = checkpointInterval + time.Second // so that the next checkpoint usually comes first
+	again := time.NewTimer(atLatest)
 	defer again.Stop()
 	for {
 		saved := current.store.Changed()
 		s.setLimits(current)
 		failures.note(ctx, s.raiseStarts(ctx, current))
+		again.Reset(atLatest)
 		select {
 		case <-saved:
 		case <-current.changed:
@@ -41,12 +44,26 @@ func (s *Service) followCheckpoints(ctx context.Context, current *session) {
 	}
 }
 
-// mirrorReplicas yields the replicas of mirror topics on this broker, each with its standby.
-func (s *Service) mirrorReplicas(yield func(*broker.Partition, string) bool) {
-	for p := range s.broker.Partitions() {
-		m := p.Topic.Mirror()
-		if m.State == mirror.Mirroring && !yield(p, m.Standby) {
-			return
+// mirrorState is what the replicas of one mirror topic share.
+type mirrorState struct {
+	mirror.Topic
+	last *checkpoint.Checkpoint // of its standby; may be nil
+}
+
+// mirrorReplicas yields the replicas of mirror topics on this broker.
+func (s *Service) mirrorReplicas(current *session) iter.Seq2[*broker.Partition, *mirrorState] {
+	return func(yield func(*broker.Partition, *mirrorState) bool) {
+		var t *broker.Topic
+		var m mirrorState
+		for p := range s.broker.Partitions() {
+			if p.Topic != t {
+				t = p.Topic
+				m.Topic = t.Mirror()
+				m.last = current.store.Last(m.Standby)
+			}
+			if m.State == mirror.Mirroring && !yield(p, &m) {
+				return
+			}
 		}
 	}
 }
@@ -54,9 +71,9 @@ func (s *Service) mirrorReplicas(yield func(*broker.Partition, string) bool) {
 func (s *Service) setLimits(current *session) {
 	current.mu.Lock()
 	defer current.mu.Unlock()
-	for p, standby := range s.mirrorReplicas {
-		limit := rewindLimit(current.store.Last(standby), p.ID())
-		if hold, held := current.holds[standby][p.ID()]; held {
+	for p, m := range s.mirrorReplicas(current) {
+		limit := rewindLimit(m.last, p.ID())
+		if hold, held := current.holds[m.Standby][p.ID()]; held {
 			limit = min(limit, hold)
 		}
 		p.SetRewindLimit(limit)
@@ -68,7 +85,10 @@ func (s *Service) setLimits(current *session) {
 // has since seen committed, and neither compaction nor an upload can be undone.
 func rewindLimit(cp *checkpoint.Checkpoint, id model.TopicIDPartition) model.Offset {
 	p, found := entryOf(cp, id)
-	_, hasTopic := entryOf(cp, model.TopicIDPartition{ID: id.ID})
+	hasTopic := found
+	if !found {
+		_, hasTopic = entryOf(cp, model.TopicIDPartition{ID: id.ID})
+	}
 	switch {
 	case hasTopic && cp.Instant:
 		return min(p.Stable, p.End) // 0 for a partition that was added after the instant
@@ -84,9 +104,12 @@ func (s *Service) raiseStarts(ctx context.Context, current *session) (failure er
 	var raising sync.WaitGroup
 	var first sync.Once
 	slots := make(chan struct{}, concurrentRaises)
-	for p, standby := range s.mirrorReplicas {
-		saved, found := entryOf(current.store.Last(standby), p.ID())
-		if !found || !p.Role().Leading || saved.Start <= p.StartOffset() {
+	for p, m := range s.mirrorReplicas(current) {
+		if !p.Role().Leading {
+			continue
+		}
+		saved, found := entryOf(m.last, p.ID())
+		if !found || saved.Start <= p.StartOffset() {
 			continue
 		}
 		slots <- struct{}{}

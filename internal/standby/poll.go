@@ -32,6 +32,10 @@ type pollRequest struct {
 	OnlyLeaders bool `json:"only_leaders,omitempty"`
 	// Holds, unless it is nil, has the rewind limits that the next checkpoint needs, and replaces the earlier ones.
 	Holds []hold `json:"holds"`
+	// Known has the digests of the reports that the response may omit (reports.go).
+	Known []uint64 `json:"known,omitempty"`
+
+	known knownReports // from which poll fills in Known
 }
 
 type hold struct {
@@ -42,6 +46,10 @@ type hold struct {
 type pollResponse struct {
 	Reports  []copier.Report `json:"reports,omitempty"`
 	Replicas []replica       `json:"replicas,omitempty"`
+	// Digests covers all reports, also the omitted ones.
+	Digests map[bucket]uint64 `json:"digests,omitempty"`
+
+	omitted [][]copier.Report // filled in by the coordinator
 }
 
 // replica describes an open log. Only a leader has more than the ID and the floor.
@@ -72,6 +80,7 @@ func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollReque
 			s.setLimits(current)
 		}
 		resp.Reports = current.copier.Reports(req.Standby)
+		resp.omitKnown(s.digestSeed, req.Known)
 	}
 	if len(req.Replicas) == 0 {
 		return resp, nil
@@ -132,12 +141,14 @@ type polled struct {
 	// floors has the highest floor of each partition's replicas.
 	floors map[model.TopicIDPartition]model.Offset
 	failed map[model.NodeID]error
+	known  knownReports
 }
 
 // poll sends a request to all unfenced brokers.
 func (s *Service) poll(ctx context.Context, req pollRequest) polled {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
+	req.Known = req.known.digests()
 	brokers := cut.Brokers(s.broker.Image())
 	responses := make([]pollResponse, len(brokers))
 	errs := make([]error, len(brokers))
@@ -148,7 +159,9 @@ func (s *Service) poll(ctx context.Context, req pollRequest) polled {
 		})
 	}
 	calls.Wait()
+	known := req.known.restore(responses)
 	all := merge(responses...)
+	all.known = known
 	for i, err := range errs {
 		if err != nil {
 			all.failed[brokers[i]] = err
@@ -159,18 +172,17 @@ func (s *Service) poll(ctx context.Context, req pollRequest) polled {
 
 // merge joins responses. Of two brokers that lead a partition, the one with the later epoch counts.
 func merge(responses ...pollResponse) polled {
+	var lists [][]copier.Report
+	for _, resp := range responses {
+		lists = append(append(lists, resp.Reports), resp.omitted...)
+	}
 	all := polled{
-		reports: map[model.TopicIDPartition]copier.Report{},
+		reports: latestReports(lists),
 		leaders: map[model.TopicIDPartition]replica{},
 		floors:  map[model.TopicIDPartition]model.Offset{},
 		failed:  map[model.NodeID]error{},
 	}
 	for _, resp := range responses {
-		for _, r := range resp.Reports {
-			if r.LeaderEpoch >= all.reports[r.ID].LeaderEpoch {
-				all.reports[r.ID] = r
-			}
-		}
 		for _, r := range resp.Replicas {
 			all.floors[r.ID] = max(all.floors[r.ID], r.Floor)
 			if r.Leads && r.Epoch >= all.leaders[r.ID].Epoch {
@@ -179,6 +191,22 @@ func merge(responses ...pollResponse) polled {
 		}
 	}
 	return all
+}
+
+func latestReports(lists [][]copier.Report) map[model.TopicIDPartition]copier.Report {
+	count := 0
+	for _, list := range lists {
+		count += len(list)
+	}
+	latest := make(map[model.TopicIDPartition]copier.Report, count)
+	for _, list := range lists {
+		for _, r := range list {
+			if r.LeaderEpoch >= latest[r.ID].LeaderEpoch {
+				latest[r.ID] = r
+			}
+		}
+	}
+	return latest
 }
 
 // report returns the report of a partition's current leader. An earlier one may describe a log that has been rewound.

@@ -10,16 +10,37 @@ import (
 // readOnlyGrace is how long a switch-over may keep topics read-only before that is a problem.
 const readOnlyGrace = time.Minute
 
+// readOnlyTopics is valid until the metadata changes.
+type readOnlyTopics struct {
+	changes uint64  // Service.changes before the search
+	topics  []topic // without their partitions
+}
+
+// findReadOnly returns the read-only topics, in the order of their names.
+func (s *Service) findReadOnly() []topic {
+	found := &readOnlyTopics{changes: s.changes.Load()}
+	if last := s.readOnly.Load(); last != nil && last.changes == found.changes {
+		return last.topics
+	}
+	img := s.broker.Image()
+	for t := range img.Topics() {
+		if m := mirror.OfTopic(img, t.ID); m.State == mirror.ReadOnly {
+			found.topics = append(found.topics, topic{Topic: m, name: t.Name, id: t.ID})
+		}
+	}
+	s.readOnly.Store(found)
+	return found.topics
+}
+
 // readOnlyParts reports the topics that a switch-over has left read-only. Their cluster need not have a standby.
 func (s *Service) readOnlyParts() []condition.Part {
 	if s.ctx.Err() != nil || !s.coordinates() {
 		return nil
 	}
-	img := s.broker.Image()
 	var names []string
-	for t := range img.Topics() {
-		if m := mirror.OfTopic(img, t.ID); m.State == mirror.ReadOnly && time.Since(m.Since) > readOnlyGrace {
-			names = append(names, t.Name)
+	for _, t := range s.findReadOnly() {
+		if time.Since(t.Since) > readOnlyGrace {
+			names = append(names, t.name)
 		}
 	}
 	if len(names) == 0 {

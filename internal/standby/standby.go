@@ -10,6 +10,7 @@ package standby
 
 import (
 	"context"
+	"hash/maphash"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -61,6 +62,12 @@ type Service struct {
 	// sessionError is why the last attempt to open a session has failed, or nil.
 	sessionError atomic.Pointer[error]
 
+	digestSeed maphash.Seed
+	// changes counts the changes of the metadata.
+	changes atomic.Uint64
+	// readOnly is the result of the last search for read-only topics, or nil.
+	readOnly atomic.Pointer[readOnlyTopics]
+
 	mu           sync.Mutex
 	supervising  bool
 	coordinators map[string]*coordinator // by standby
@@ -71,6 +78,7 @@ type Service struct {
 func Start(cfg Config) *Service {
 	s := &Service{cfg: cfg, broker: cfg.Node.Broker(), wake: newSignal(), coordinators: map[string]*coordinator{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.digestSeed = maphash.MakeSeed()
 	s.handleOperations()
 	s.registerMetrics()
 	cfg.Node.AddParts(s.parts)
@@ -99,6 +107,7 @@ func (s *Service) begin() bool {
 }
 
 func (s *Service) metadataChanged() {
+	s.changes.Add(1)
 	if current := s.session.Load(); current != nil {
 		current.copier.MetadataChanged()
 		current.changed.raise()

@@ -41,10 +41,12 @@ func (p partition) inEpoch() mirror.PartitionEpoch {
 func topicOf(img *image.Image, t *image.Topic) topic {
 	described := topic{Topic: mirror.OfTopic(img, t.ID), name: t.Name, id: t.ID}
 	gaps := gap.OfTopic(img, t.ID)
+	states := mirror.OfPartitions(img, t.ID)
+	described.partitions = make([]partition, 0, t.NumPartitions())
 	for index, p := range t.Partitions() {
 		id := model.TopicIDPartition{ID: t.ID, Partition: index}
 		described.partitions = append(described.partitions, partition{
-			Partition: mirror.OfPartition(img, id),
+			Partition: states[index],
 			topic:     t.Name,
 			id:        id,
 			leader:    p.Leader,

@@ -80,6 +80,22 @@ func OfPartition(img *image.Image, id model.TopicIDPartition) (p Partition) {
 	return p
 }
 
+// OfPartitions returns the partitions of a topic about which something is stored, by index.
+func OfPartitions(img *image.Image, id model.UUID) map[int32]Partition {
+	configs := img.Config(resource(topicPrefix + id.String()))
+	partitions := map[int32]Partition{}
+	for key := range configs {
+		suffix, isPartition := strings.CutPrefix(key, partitionKey)
+		index, err := strconv.ParseInt(suffix, 10, 32) // fails for a further piece
+		if isPartition && err == nil {
+			var p Partition
+			decode(configs, key, &p)
+			partitions[int32(index)] = p
+		}
+	}
+	return partitions
+}
+
 // TopicsOf returns the topics of a standby that are in a state, in the order of their names.
 func TopicsOf(img *image.Image, standby string, state State) (topics []*image.Topic) {
 	for t := range img.Topics() {
