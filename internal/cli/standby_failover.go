@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,7 +22,10 @@ until ottla standby failback saves it. If the source still works, use ottla stan
 Groups continue at the offsets of the last checkpoint. If that is one instant of an Ottla source, the
 topics return to it, so every transaction is whole; --keep-all keeps the later records instead.
 Otherwise all copied records stay, and a transaction can be torn. If the copy went on for more than
-30 seconds after the checkpoint, you must choose: --keep-all, or --to-checkpoint.
+30 seconds after the checkpoint, or that is unknown, you must choose: --keep-all, or --to-checkpoint.
+
+A topic that needs an offline partition of this cluster stays a mirror, and the others fail over. The
+command waits for it until --wait has passed. A later run returns it to the same checkpoint.
 
 New records get offsets far beyond those that the source can have used, so that a reader that keeps
 its position elsewhere skips none of them. --reuse-offsets leaves no such gap.`
@@ -75,8 +79,7 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
 	if err != nil {
-		printDiscarded(p.h.Err, result.PromotePlan) // only the wait for the leaders may have failed
-		return err
+		return p.explainIncomplete(status, result, err)
 	}
 	if !p.req.Execute {
 		defer printDryRun(p.h)
@@ -92,13 +95,48 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 	return p.checkHeldBack(result.PromotePlan)
 }
 
+// explainIncomplete prints how far a failover has come before an error, and adds how to finish it.
+func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result standbyctl.Promotion, err error) error {
+	var promoted int
+	for _, t := range result.Topics {
+		if t.Promoted {
+			promoted++
+		}
+	}
+	gaveUp := errors.As(err, new(*standbyctl.GaveUpError))
+	if !p.req.Execute || promoted == 0 && !gaveUp {
+		return err
+	}
+	if p.form.IsText() {
+		err = errors.Join(err, p.form.Print(p.h.Out, failoverRows(result.Topics)))
+		printDiscarded(p.h.Out, result.PromotePlan)
+	} else {
+		err = errors.Join(err, p.form.Print(p.h.Out, []standbyctl.Promotion{result}))
+	}
+	outcome := fmt.Sprintf("%d of %s failed over", promoted, human.Count(len(result.Topics), "topic", "topics"))
+	switch {
+	case !gaveUp:
+		return fmt.Errorf("%w\n%s so far", err, outcome)
+	case promoted == len(result.Topics):
+		return fmt.Errorf("%w\n%s. Those partitions accept writes as soon as they have a leader; see `%s cluster health`",
+			err, outcome, p.h.ottla())
+	}
+	return fmt.Errorf("%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
+		"again with the same flags", err, outcome, p.h.ottla(), status.Name)
+}
+
 // checkHeldBack returns an error for a plan whose execution the standby would reject.
 func (p *standbyPromotion) checkHeldBack(plan standbyop.PromotePlan) error {
 	for _, t := range plan.Topics {
-		if p.req.MaxHeldBackMs > 0 && t.HeldBackMs > p.req.MaxHeldBackMs {
-			return exitError{3, fmt.Errorf("the checkpoint was held back while the copy of %s went on for %s; "+
-				"choose --keep-all or --to-checkpoint", t.Name, wholeSeconds(t.HeldBackMs))}
+		if p.req.MaxHeldBackMs <= 0 || t.HeldBackMs <= p.req.MaxHeldBackMs {
+			continue
 		}
+		cause := "the checkpoint was held back while the copy of %s went on for %s"
+		if t.HeldBackUnknown {
+			cause = "a leader of %s has changed or restarted, so its copy may have gone on for up to %s after the checkpoint"
+		}
+		return exitError{3, fmt.Errorf(cause+"; choose --keep-all or --to-checkpoint",
+			t.Name, wholeSeconds(t.HeldBackMs))}
 	}
 	return nil
 }
@@ -111,8 +149,33 @@ func printDiscarded(w io.Writer, plan standbyop.PromotePlan) (found bool) {
 			fmt.Fprintf(w, "discarded %s of %s, copied after the checkpoint\n",
 				human.Count(t.Discarded, "offset", "offsets"), t.Name)
 		}
+		if t.Promoted && len(t.Offline) > 0 {
+			found = true
+			fmt.Fprintf(w, "the offline partitions of %s discard what they have copied after the checkpoint\n", t.Name)
+		}
 	}
 	return found
+}
+
+func failoverRows(topics []standbyop.PromotedTopic) []failoverRow {
+	rows := make([]failoverRow, len(topics))
+	for i, t := range topics {
+		rows[i] = failoverRow{
+			Topic:      t.Name,
+			Partitions: t.Partitions,
+			State:      stateOfPromoted(t),
+			Beyond:     t.BeyondCheckpoint,
+		}
+		switch {
+		case t.Left != "":
+			rows[i].Note = "left: " + t.Left
+		case len(t.Offline) > 0:
+			rows[i].Note = "offline: " + human.Partitions(map[string][]int32{t.Name: t.Offline})
+		case t.Torn:
+			rows[i].Note = "transactions can be torn"
+		}
+	}
+	return rows
 }
 
 func (p *standbyPromotion) printFailover(status standbyop.Status, result standbyctl.Promotion) error {
@@ -123,19 +186,7 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 		}
 		return nil
 	}
-	rows := make([]failoverRow, len(result.Topics))
-	for i, t := range result.Topics {
-		rows[i] = failoverRow{
-			Topic:      t.Name,
-			Partitions: t.Partitions,
-			State:      stateOfPromoted(t),
-			Beyond:     t.BeyondCheckpoint,
-		}
-		if t.Torn {
-			rows[i].Note = "transactions can be torn"
-		}
-	}
-	if err := p.form.Print(p.h.Out, rows); err != nil {
+	if err := p.form.Print(p.h.Out, failoverRows(result.Topics)); err != nil {
 		return err
 	}
 	if p.req.Execute {
@@ -149,6 +200,9 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 		return nil
 	}
 	printFailoverChoices(p.h.Out, status, result.PromotePlan)
+	for _, reason := range result.Waiting {
+		fmt.Fprintf(p.h.Out, "would wait: %s\n", output.Escape(reason))
+	}
 	return nil
 }
 
@@ -156,6 +210,9 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 	if plan.Done {
 		fmt.Fprintln(w, "the topics have been promoted already")
 		return
+	}
+	if !slices.ContainsFunc(plan.Topics, func(t standbyop.PromotedTopic) bool { return !t.Promoted && t.Left == "" }) {
+		return // there is nothing to choose yet
 	}
 	var beyond int64
 	var next int64
@@ -197,8 +254,5 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		fmt.Fprintf(w, "new records would start after a gap, near offset %d; --reuse-offsets would leave none\n", next)
 	} else {
 		fmt.Fprintln(w, "new records would reuse offsets: a reader that keeps its position elsewhere can skip them")
-	}
-	for _, reason := range plan.Waiting {
-		fmt.Fprintf(w, "would wait: %s\n", output.Escape(reason))
 	}
 }

@@ -21,37 +21,31 @@ const (
 	viewGroupPrefix = "_ottla_sql-"
 )
 
-// failOver promotes the chosen topics with what this cluster has.
+// failOver promotes the chosen topics with what this cluster has, except those that it must leave for a later request.
 func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _ error) {
 	serve := func(ctx context.Context) error {
 		// Under the turn of an execution, no topic is added and no checkpoint is saved from here on.
 		if err := p.choose(); err != nil {
 			return err
 		}
-		if err := p.store.Sync(ctx); err != nil {
-			return fmt.Errorf("reading the last checkpoint: %w", err)
-		}
-		f := failover{req: p.req, last: p.store.Last(p.name)}
-		waiting := p.settle(ctx, func(topics []topic, all polled) []string {
-			f.topics = topics
-			f.polled = all
-			return f.waiting()
-		})
-		if len(waiting) > 0 {
-			plan = basePlan(p.chosen, f.last)
-			plan.Waiting = waiting
+		if p.lacksCheckpoints() {
+			plan = planWithoutCheckpoints(p.chosen)
 			return nil
 		}
-		f.leap = p.leap(f.last, f.highestOffset())
+		f, err := p.assess(ctx)
+		if err != nil {
+			return err
+		}
 		order, err := f.plan(&plan)
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
-		if err != nil || !p.req.Execute {
+		leavesAll := len(f.left) > 0 && len(order.Topics) == 0
+		if err != nil || !p.req.Execute || leavesAll {
 			return err
 		}
 		if err := f.checkHeldBack(plan); err != nil {
 			return err
 		}
-		return p.execute(ctx, &plan, f.offsetsFor(order), order)
+		return p.carryOut(ctx, f, &plan, order)
 	}
 	var err error
 	if p.req.Execute {
@@ -60,6 +54,61 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		err = serve(ctx)
 	}
 	return plan, err
+}
+
+// assess finds out what the plan follows from. It waits a little for leaders that are not ready.
+func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
+	if err := p.store.Sync(ctx); err != nil {
+		return f, fmt.Errorf("reading the last checkpoint: %w", err)
+	}
+	f = failover{req: p.req, last: p.store.Last(p.name)}
+	changed, err := checkpoint.ChangedTopics(ctx, f.last, p.store.Ledger(p.name))
+	if err != nil {
+		return f, err
+	}
+	p.settle(ctx, func(topics []topic, all polled) []string {
+		f.topics = topics
+		f.polled = all
+		f.unserved = f.unservedAmong(changed, p.pollCoordinators(ctx))
+		f.now = time.Now()
+		f.left = f.obstacles(changed, p.groupsInPlace(ctx, f))
+		return f.waiting()
+	})
+	if len(f.left) > 0 {
+		p.leaveServices(ctx, f.left)
+	}
+	f.leap = p.leap(f.last, f.highestOffset())
+	return f, nil
+}
+
+// carryOut gives the groups their offsets, and then promotes the topics of an order and stops those that are left.
+func (p *promotion) carryOut(
+	ctx context.Context, f failover, plan *standbyop.PromotePlan, order mirror.Promotion,
+) error {
+	if cp := f.offsetsFor(order); cp != nil {
+		// The topics that are left get theirs too, since a group may read both kinds.
+		topics := forCheckpoint(where(f.topics, topic.isMirror))
+		isUnserved := func(group string) bool { return f.unserved[group] != "" }
+		groups, err := p.current.applier(p.name).ApplyForFailover(ctx, cp, topics, isUnserved)
+		if err != nil {
+			return fmt.Errorf("committing the offsets of groups: %w", err)
+		}
+		for _, g := range groups {
+			if g.Problem != "" {
+				plan.Warnings = append(plan.Warnings, groupProblem(g))
+			}
+		}
+	}
+	if err := p.change(ctx, mirror.Change{Stops: f.stops(), Promote: &order}); err != nil {
+		return err
+	}
+	p.log.Info("mirror topics promoted",
+		"topics", len(order.Topics), "failover", true, "ended", order.End, "left", len(f.left))
+	for i, t := range f.topics {
+		plan.Topics[i].Promoted = f.left[t.id] == ""
+	}
+	plan.Waiting = describeLeft(plan.Topics)
+	return nil
 }
 
 // leap returns values that the source's counters cannot have reached, given an offset that it had at the time of a
@@ -81,9 +130,18 @@ type failover struct {
 	last   *checkpoint.Checkpoint // may be nil
 	polled polled
 	leap   gap.Leap
+	now    time.Time // after the poll
+
+	// unserved has the groups whose offsets cannot be changed, and left the mirrors that cannot be promoted, each with
+	// the reason.
+	unserved map[string]string
+	left     map[model.UUID]string
 }
 
-func (f failover) mirrors() []topic { return where(f.topics, topic.isMirror) }
+// mirrors returns the topics that the failover promotes.
+func (f failover) mirrors() []topic {
+	return where(f.topics, func(t topic) bool { return t.isMirror() && f.left[t.id] == "" })
+}
 
 func (f failover) toInstant() bool { return f.last != nil && f.last.Instant && !f.req.KeepAll }
 
@@ -95,16 +153,6 @@ func (f failover) covers(t topic) bool {
 
 // isWhole reports whether a topic returns to an instant.
 func (f failover) isWhole(t topic) bool { return f.toInstant() && f.covers(t) }
-
-func (f failover) waiting() []string {
-	return waitingFor(f.mirrors(), f.polled, func(p partition, leader replica) string {
-		_, inCheckpoint := entryOf(f.last, p.id)
-		if leader.Settled || f.toInstant() && inCheckpoint {
-			return ""
-		}
-		return unsettled
-	})
-}
 
 // highestOffset returns the highest offset that the source is known to have used.
 func (f failover) highestOffset() (highest model.Offset) {
@@ -122,20 +170,22 @@ func (f failover) highestOffset() (highest model.Offset) {
 // plan describes the failover, and returns the order that carries it out.
 func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ error) {
 	*plan = basePlan(f.topics, f.last)
+	plan.Groups = append([]string{}, f.last.GroupsOf(idsOf(f.mirrors()))...)
 	plan.Instant = f.toInstant()
 	order = mirror.Promotion{
 		Failover:       true,
-		End:            len(f.req.Topics) == 0,
+		End:            len(f.req.Topics) == 0 && len(f.left) == 0,
 		NextProducerID: f.leap.ProducerID,
 		FirstSchemaID:  int(f.leap.SchemaID),
 	}
 	var unreachable []string
 	var torn []topic
 	for i, t := range f.topics {
-		if !t.isMirror() {
+		planned := &plan.Topics[i]
+		planned.Left = f.left[t.id]
+		if !t.isMirror() || planned.Left != "" {
 			continue
 		}
-		planned := &plan.Topics[i]
 		promoted := mirror.PromotedTopic{ID: t.id}
 		for _, p := range t.partitions {
 			h, reached := f.handover(t, p)
@@ -156,6 +206,7 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 			listed(unreachable))
 	}
 	plan.Warnings = f.warnings(torn, unreachable)
+	plan.Waiting = describeLeft(plan.Topics)
 	return order, nil
 }
 
@@ -177,6 +228,7 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 		target = min(saved.Keep, leader.High)
 	}
 	reached = target == model.NoOffset || target >= max(f.polled.floors[p.id], leader.Start) && target <= leader.End
+	reached = reached || p.isOffline() // canHandOverOffline has checked what can be known
 	if target != model.NoOffset && reached {
 		h.End = target
 		h.Stable = min(saved.Stable, target)
@@ -190,45 +242,58 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 
 // describe adds a partition to the plan of its topic.
 func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partition, h mirror.Handover) {
+	if h.Next > h.End {
+		planned.NextOffset = h.Next
+	}
+	if p.isOffline() {
+		planned.Offline = append(planned.Offline, p.id.Partition)
+		return
+	}
 	leader := f.polled.leaders[p.id]
 	saved, _ := entryOf(f.last, p.id)
 	planned.BeyondCheckpoint += p.gaps.Count(int64(max(saved.End, leader.Start)), int64(leader.High))
 	if discarded := p.gaps.Count(int64(max(h.End, leader.Start)), int64(leader.High)); discarded > 0 {
 		planned.Discarded += discarded
-		planned.HeldBackMs = max(planned.HeldBackMs, f.lastCopied(p).Sub(f.last.Time).Milliseconds())
-	}
-	if h.Next > h.End {
-		planned.NextOffset = h.Next
+		copied, known := f.lastCopied(p)
+		planned.HeldBackMs = max(planned.HeldBackMs, copied.Sub(f.last.Time).Milliseconds())
+		planned.HeldBackUnknown = planned.HeldBackUnknown || !known
 	}
 	if !f.isWhole(t) && leader.Transactional {
 		planned.Torn = true
 	}
 }
 
-// lastCopied returns when a partition got its last records. A leader that has copied none goes by their timestamp.
-func (f failover) lastCopied(p partition) time.Time {
-	if appended := f.polled.reports[p.id].Appended; !appended.IsZero() {
-		return appended
+// lastCopied returns a time by which a partition had got its last records. Only the leader that has copied them knows
+// when. Their timestamps are no evidence, because producers choose them.
+func (f failover) lastCopied(p partition) (_ time.Time, known bool) {
+	if report, found := f.polled.report(p); found && !report.Appended.IsZero() {
+		return report.Appended, true
 	}
-	return f.polled.leaders[p.id].Written
+	return f.now, false
 }
 
 // checkHeldBack rejects a plan that discards more than the last moments of the source.
 func (f failover) checkHeldBack(plan standbyop.PromotePlan) error {
 	var late []string
 	var discarded int64
+	isKnown := false
 	for _, t := range plan.Topics {
 		discarded += t.Discarded
 		if f.req.MaxHeldBackMs > 0 && t.HeldBackMs > f.req.MaxHeldBackMs {
 			late = append(late, t.Name)
+			isKnown = isKnown || !t.HeldBackUnknown
 		}
 	}
 	if len(late) == 0 {
 		return nil
 	}
-	return invalidf("nothing was changed: the checkpoint was held back while the copy of %s went on, so a return to "+
-		"it discards %d offsets; pass --keep-all to keep them, or --to-checkpoint to keep transactions whole",
-		listed(late), discarded)
+	cause := "the checkpoint was held back while the copy of %s went on, so a return to it"
+	if !isKnown {
+		cause = "the leaders of %s have changed or restarted, so it is unknown how long the copy went on after the " +
+			"checkpoint, and a return to that"
+	}
+	return invalidf("nothing was changed: "+cause+" discards %d offsets; pass --keep-all to keep them, "+
+		"or --to-checkpoint to keep transactions whole", listed(late), discarded)
 }
 
 func (f failover) warnings(torn []topic, unreachable []string) (warnings []string) {
@@ -248,8 +313,13 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 		warnf("the first copy of these topics is incomplete, so they keep what was copied, "+
 			"and no group has offsets in them: %s", listed(namesOf(uncovered)))
 	}
-	if stop := firstStop(where(f.topics, topic.isFollowing)); stop != "" {
+	hasFault := func(t topic) bool { return t.isFollowing() && !t.isLeft() }
+	if stop := firstStop(where(f.topics, hasFault)); stop != "" {
 		warnf("%s", stop)
+	}
+	if offline := offlineOf(f.mirrors()); len(offline) > 0 {
+		warnf("%s will return to the checkpoint and accept writes when a leader is back; after an unclean election, "+
+			"records and parts of transactions can be missing", listed(offline))
 	}
 	if isVoided(f.last) {
 		warnf("the copy after a resync is incomplete: its topics may lack any number of records")

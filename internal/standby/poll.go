@@ -69,7 +69,10 @@ type replica struct {
 	Stable        model.Offset `json:"stable,omitempty"`
 	High          model.Offset `json:"high,omitempty"`
 	End           model.Offset `json:"end,omitempty"`
-	// Written is the timestamp of the log's last records, or zero.
+	// LacksReplicas means that the ISR is too small for writes with acks=all.
+	LacksReplicas bool `json:"lacks_replicas,omitempty"`
+	// Written is the time of the poll. A coordinator of the first release with standbys takes it for that of the last
+	// copy if the leader has copied nothing.
 	Written time.Time `json:"written,omitzero"`
 }
 
@@ -127,9 +130,8 @@ func describeReplica(p *broker.Partition) replica {
 	r.Stable = p.Stable()
 	r.High = p.High()
 	r.End = p.Log().EndOffset()
-	if millis, found := p.Log().LastTimestamp(); found {
-		r.Written = time.UnixMilli(min(millis, time.Now().UnixMilli()))
-	}
+	r.LacksReplicas = len(role.ISR) < min(int(p.Topic.Settings().MinInsync), len(role.Replicas))
+	r.Written = time.Now()
 	r.Leads = p.Role().Epoch == role.Epoch
 	return r
 }

@@ -57,6 +57,9 @@ func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (pl
 	if err := p.choose(); err != nil {
 		return plan, err
 	}
+	if err := p.checkServices(ctx); err != nil {
+		return plan, err
+	}
 	switch {
 	case p.isComplete():
 		plan = basePlan(p.chosen, nil)
@@ -292,7 +295,9 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 			p.firstSchemaID, schemaErr = fetch.FirstSchemaID(ctx, p.source)
 		})
 	}
+	connectors := p.runningConnectors(ctx, topics)
 	final, waiting, err := p.readFinal(ctx, topics)
+	waiting = append(waiting, connectors...)
 	asking.Wait()
 	err = cmp.Or(err, schemaErr)
 	if err == nil && len(waiting) == 0 {

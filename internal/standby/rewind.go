@@ -160,7 +160,8 @@ func agreedAfter(p partition, everything bool, all polled) model.Offset {
 	switch {
 	case everything:
 		return model.NoOffset
-	case p.Stop.Cause == mirror.Deleted: // the source has undeleted it, and the copier will compare the logs
+	case p.Stop.Cause == mirror.Deleted, p.Stop.Cause == leftByFailover:
+		// No difference is known, since the source has undeleted it or has had it all along. The copier compares the logs.
 		return all.leaders[p.id].High
 	}
 	return p.Stop.Agreed

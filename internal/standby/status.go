@@ -342,7 +342,9 @@ func (s situation) progress() finding {
 // copyFindings returns what keeps the standby as a whole from following its source.
 func (s situation) copyFindings() (found []finding) {
 	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
-	if stop := firstStop(where(s.topics, topic.isFollowing)); stop != "" {
+	if left := where(s.topics, topic.isLeft); len(left) > 0 {
+		found = append(found, leftFinding(s.def.Name, left))
+	} else if stop := firstStop(where(s.topics, topic.isFollowing)); stop != "" {
 		fix := fmt.Sprintf("this cluster may have the only copy of some records: "+
 			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s --keep-all` keeps them",
 			s.def.Name)

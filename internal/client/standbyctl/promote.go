@@ -196,6 +196,15 @@ func (r *promotion) stopWrites(ctx context.Context) error {
 		return ctx.Err()
 	}
 	r.Observe.report(Progress{Step: StopWrites})
+	if err := r.stopSourceConnectors(ctx, names); err != nil {
+		return err
+	}
+	return r.makeReadOnly(ctx, names)
+}
+
+// makeReadOnly skips the topics that this run has asked for before.
+func (r *promotion) makeReadOnly(ctx context.Context, names []string) error {
+	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(r.readOnly, name) })
 	r.readOnly = append(r.readOnly, names...)
 	// A request that was abandoned could take effect after the one that undoes it.
 	err := r.Source.SetReadOnly(context.WithoutCancel(ctx), names, true)
@@ -247,6 +256,9 @@ func (r *promotion) update(plan standbyop.PromotePlan) {
 		for i, before := range r.plan.Topics {
 			plan.Topics[i].Discarded = before.Discarded
 		}
+	}
+	if r.req.Failover {
+		addEarlierParts(&plan, r.plan)
 	}
 	if len(r.unpromoted()) > 0 || len(plan.Topics) != len(r.plan.Topics) {
 		r.plan = plan

@@ -117,6 +117,12 @@ type PromotedTopic struct {
 	Discarded int64 `json:"discarded,omitempty"`
 	// HeldBackMs is how long after the checkpoint the last of those was copied.
 	HeldBackMs int64 `json:"held_back_ms,omitempty"`
+	// HeldBackUnknown means that no leader knows that time. HeldBackMs is then the age of the checkpoint.
+	HeldBackUnknown bool `json:"held_back_unknown,omitempty"`
+	// Offline has the partitions that a failover promotes without a leader. The numbers above leave them out.
+	Offline []int32 `json:"offline,omitempty"`
+	// Left is why a failover leaves the topic a mirror for now. A later one returns it to the same checkpoint.
+	Left string `json:"left,omitempty"`
 	// Torn means that the topic may have a part of a transaction without the rest, or lack one. It is known only from
 	// the copied records, so if any topic is torn, the others that do not return to an instant may lack a part too.
 	Torn bool `json:"torn,omitempty"`
@@ -165,9 +171,15 @@ type ReadOnlyRequest struct {
 	ReadOnly bool     `json:"read_only"`
 }
 
+// MaxStatesWait is the longest time for which a broker delays the response to a StatesRequest.
+const MaxStatesWait = 30 * time.Second
+
 // StatesRequest asks for the states of topics.
 type StatesRequest struct {
 	Topics []string `json:"topics,omitempty"` // none means all
+	// WaitMs lets the broker delay its response, by at most MaxStatesWait, while the topics give no Pause. The first
+	// release with standbys ignores it.
+	WaitMs int64 `json:"wait_ms,omitempty"`
 }
 
 // StatesResponse has the topics whose state is not empty, by name.

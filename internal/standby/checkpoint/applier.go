@@ -73,6 +73,25 @@ type localGroups struct {
 // It returns the groups in the order of their names. One that has members, or whose offsets are rejected, has a problem.
 // An error means that another call may get further.
 func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]standbyop.GroupStatus, error) {
+	return a.apply(ctx, c, topics, applyMode{list: a.listAll, save: a.ledger.save})
+}
+
+// applyMode has the steps in which Apply and ApplyForFailover differ.
+type applyMode struct {
+	// skips, unless it is nil, selects groups to leave alone.
+	skips func(group string) bool
+	// list returns the cluster's groups, of which only the wanted ones matter.
+	list func(ctx context.Context, wanted []string) ([]admin.ListedGroup, error)
+	save func(context.Context) error
+}
+
+func (a *Applier) listAll(ctx context.Context, _ []string) ([]admin.ListedGroup, error) {
+	return a.admin.ListGroups(ctx)
+}
+
+func (a *Applier) apply(
+	ctx context.Context, c *Checkpoint, topics []Topic, mode applyMode,
+) ([]standbyop.GroupStatus, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err := a.ledger.load(ctx); err != nil {
@@ -91,7 +110,10 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 	groups := slices.AppendSeq(slices.Collect(maps.Keys(c.Groups)), maps.Keys(a.ledger.written))
 	slices.Sort(groups)
 	groups = slices.Compact(groups)
-	local, err := a.readLocal(ctx, groups, newTopicSet(covered))
+	if mode.skips != nil {
+		groups = slices.DeleteFunc(groups, mode.skips)
+	}
+	local, err := a.readLocal(ctx, groups, newTopicSet(covered), mode)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +122,7 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 		changes[i] = a.plan(name, c.Groups[name], local, byID)
 	}
 	// An offset is in the ledger before it is written. If the ledger cannot be saved, current offsets still matter more.
-	saveErr := a.ledger.save(ctx)
+	saveErr := mode.save(ctx)
 	var g errgroup.Group
 	g.SetLimit(parallelGroups)
 	for _, change := range changes {
@@ -117,12 +139,14 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 }
 
 // readLocal reads what is there, because a local consumer, a tool or expiry may have changed what was written.
-func (a *Applier) readLocal(ctx context.Context, sorted []string, topics topicSet) (localGroups, error) {
+func (a *Applier) readLocal(
+	ctx context.Context, sorted []string, topics topicSet, mode applyMode,
+) (localGroups, error) {
 	local := localGroups{listed: map[string]admin.ListedGroup{}, offsets: groupOffsets{}}
 	if len(sorted) == 0 {
 		return local, nil
 	}
-	listed, err := a.admin.ListGroups(ctx)
+	listed, err := mode.list(ctx, sorted)
 	if err != nil {
 		return local, fmt.Errorf("cannot list the standby's groups: %w", err)
 	}

@@ -33,14 +33,20 @@ func (r regions) holdBackCheckpoints() {
 	elapse(time.Minute)
 }
 
+// produceOld writes a record to orders in east, with a timestamp before the checkpoint.
+func (r regions) produceOld(value string) {
+	r.t.Helper()
+	old := &kgo.Record{Topic: "orders", Value: []byte(value), Timestamp: time.Now().Add(-time.Hour)}
+	if err := r.A.Client().ProduceSync(r.t.Context(), old).FirstErr(); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
 func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 	t.Run("old timestamps", func(t *testing.T) {
-		inRegions(t, func(t *testing.T, r regions) {
+		inRegions(t, func(_ *testing.T, r regions) {
 			r.holdBackCheckpoints()
-			late := &kgo.Record{Topic: "orders", Value: []byte("late"), Timestamp: time.Now().Add(-time.Hour)}
-			if err := r.A.Client().ProduceSync(t.Context(), late).FirstErr(); err != nil {
-				t.Fatal(err)
-			}
+			r.produceOld("late")
 			elapse(10 * time.Second)
 			r.expect("standby status dr"+west, 3, "failover dr --keep-all` keeps them")
 			r.expect("standby failover dr"+west, 3, "choose --keep-all or --to-checkpoint",
@@ -54,12 +60,14 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 	t.Run("after a restart", func(t *testing.T) {
 		inRegions(t, func(_ *testing.T, r regions) {
 			r.holdBackCheckpoints()
-			r.must("produce orders"+east, "late\nlater\n")
+			r.produceOld("late")
+			r.produceOld("later")
 			elapse(10 * time.Second)
 			r.B.Stop(r.B.Nodes...)
 			r.B.Start(r.B.Nodes...)
 			elapse(10 * time.Second)
-			r.expect(failover+west, 1, "--to-checkpoint")
+			r.expect("standby failover dr"+west, 3, "has changed or restarted")
+			r.expect(failover+west, 1, "it is unknown how long", "--to-checkpoint")
 			r.expect(failover+" --to-checkpoint"+west, 0, "discarded 2 offsets of orders")
 			r.equal("orders", r.committed("orders", west))
 		})

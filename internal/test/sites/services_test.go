@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/consoletest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
@@ -42,6 +43,13 @@ func TestServicesContinueAfterAFailover(t *testing.T) {
 	checkPausedServices(t, source, standby)
 	checkCommands(t, standby)
 	checkConsole(t, standby)
+	for topics, needed := range map[string]string{
+		"_ottla_sql.*": "SQL still needs these mirrors: lines, totals",
+		"connect-.*":   "Connect still needs these mirrors: " + model.IcebergTopic + ", lines",
+	} {
+		_, err := standby.try("standby", "failover", name, "--topics", topics)
+		mentions(t, err, needed)
+	}
 
 	standby.awaitCheckpoint()
 	standby.Pause()
@@ -136,4 +144,35 @@ func TestServicesFollowASwitchOverAndBack(t *testing.T) {
 	}
 	_, asStandby, _ := strings.Cut(standby.Output(), isMirror) // until then, it has another cluster's warehouse
 	lacks(t, source.Output()+asStandby+worker.Output(), "lost records", "was truncated or deleted")
+}
+
+func TestASwitchOverRepeatsNoRecordOfARunningSourceConnector(t *testing.T) {
+	suite.Slow(t)
+	shared := t.TempDir()
+	rarely := testbed.WriteProperties(t, map[string]string{"offset.flush.interval.ms": "600000"})
+	source := startSite(t, shared, "ottla.connect.config="+rarely)
+	source.appendLines(1, 10)
+	source.AwaitListener(t, source.at.Connect)
+	source.rest(source.at.Connect).Put("in", map[string]string{
+		"connector.class": "FileStreamSource", "file": source.path("in"), "topic": "lines",
+		"value.converter": "StringConverter",
+	})
+	testbed.Consume(t, source.Addr, "lines", 10)
+	standby := startSite(t, shared)
+	standby.run("standby", "create", name, "--source", source.Addr, "--execute")
+
+	_, err := standby.try("standby", "promote", name, "--topics", "connect-.*")
+	mentions(t, err, "Connect still needs these mirrors: lines")
+	standby.run("standby", "promote", name, "--execute")
+	standby.appendLines(11, 11)
+	var lines string
+	standby.Await(t, "the new line", func() error {
+		if lines = standby.run("consume", "lines", "--end"); !strings.Contains(lines, line(11)) {
+			return fmt.Errorf("the topic has %q", lines)
+		}
+		return nil
+	})
+	if n := strings.Count(lines, "\n"); n != 11 {
+		t.Errorf("the topic has %d records, want 11", n)
+	}
 }

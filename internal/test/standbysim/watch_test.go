@@ -113,7 +113,8 @@ func (w *world) checkStop(s *site, p partition, stop *mirror.Stop) {
 	defer w.lock.Unlock()
 	hasLost := slices.ContainsFunc(w.losses, func(x *loss) bool { return x.partition == p && x.site == s.other })
 	isTrue := stop.Cause == mirror.Truncated && hasLost || stop.Cause == mirror.Compacted && w.kinds[p.Topic].forgetful
-	if !isTrue {
+	isLeft := stop.Cause == failover // by one that a fault has struck; it must still end with all topics promoted
+	if !isTrue && !isLeft {
 		w.violation("M2: %v has stopped in %s: %s: %s", p, s.name, stop.Cause, stop.Detail)
 	}
 }

@@ -1,0 +1,146 @@
+// Package servicetopic finds out which topics must change clusters together, because they have the state of one service
+// or its work uses them, and which source connectors run on them.
+//
+// It reads the few members that it needs of the records of Connect and SQL (docs/formats) by itself, because the core
+// build, which promotes the topics of a standby, has neither service.
+package servicetopic
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+const (
+	// stallTimeout is how long the reading of a topic may make no progress.
+	stallTimeout = 2 * time.Second
+	// maxRetained limits the memory for a user's topic that only looks like that of a service.
+	maxRetained = 64 << 20
+	// sqlCatalog also starts the names of SQL's other topics.
+	sqlCatalog = "_ottla_sql"
+)
+
+// A Service is a schema registry, the SQL runners, or a group of Connect workers.
+type Service struct {
+	// Name is for the middle of a sentence.
+	Name string
+	// Topics are those that only the service writes.
+	Topics []string
+	// Uses has the other topics that its views or connectors read or write.
+	Uses []string
+	// Unread, unless it is nil, is why both lists may be incomplete.
+	Unread error
+}
+
+// Needs returns all topics without which the service cannot run, sorted.
+func (s Service) Needs() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Topics, s.Uses))))
+}
+
+// Find returns the services that have their state in some of a cluster's topics.
+func Find(ctx context.Context, cl *kgo.Client, topics []string) (services []Service) {
+	for _, name := range topics {
+		if schemas, isIDs := strings.CutPrefix(name, model.RegistryIDsPrefix); isIDs {
+			services = append(services, Service{Name: "the schema registry", Topics: []string{schemas, name}})
+		}
+	}
+	if slices.Contains(topics, sqlCatalog) {
+		services = append(services, findSQL(ctx, cl, topics))
+	}
+	// The Iceberg catalog has one topic, which the connectors that write tables add to theirs.
+	all, _ := FindWorkers(ctx, cl, topics) // with an error, it has those with the usual names
+	for _, w := range all {
+		services = append(services, w.service(ctx, cl, topics))
+	}
+	return services
+}
+
+func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
+	s := Service{Name: "SQL"}
+	for _, name := range topics {
+		if name == sqlCatalog || name == sqlCatalog+"_status" || strings.HasPrefix(name, sqlCatalog+"-") {
+			s.Topics = append(s.Topics, name)
+		}
+	}
+	var entries map[string][]byte
+	entries, s.Unread = readLatest(ctx, cl, sqlCatalog)
+	for _, value := range entries {
+		var entry struct {
+			Kind   string
+			Table  struct{ Topic string }
+			Inputs []string
+		}
+		_ = json.Unmarshal(value, &entry) // the runners skip an invalid one too
+		s.Uses = append(s.Uses, entry.Inputs...)
+		switch entry.Kind {
+		case "view":
+			s.Topics = append(s.Topics, entry.Table.Topic)
+		case "insert":
+			s.Uses = append(s.Uses, entry.Table.Topic)
+		}
+	}
+	slices.Sort(s.Topics)
+	return s
+}
+
+// readLatest returns the last committed value of each key in some topics, without the deleted ones.
+func readLatest(ctx context.Context, cl *kgo.Client, topics ...string) (map[string][]byte, error) {
+	latest := map[string][]byte{}
+	retained := 0
+	for _, name := range topics {
+		err := readTopic(ctx, cl, name, func(r *kgo.Record) error {
+			key := string(r.Key)
+			if old, found := latest[key]; found {
+				retained -= len(key) + len(old)
+				delete(latest, key)
+			}
+			if r.Value != nil {
+				retained += len(key) + len(r.Value)
+				latest[key] = slices.Clone(r.Value)
+			}
+			if retained > maxRetained {
+				return fmt.Errorf("it has more than %d MiB", maxRetained>>20)
+			}
+			return nil
+		})
+		if err != nil {
+			return latest, fmt.Errorf("cannot read topic %s: %w", name, err)
+		}
+	}
+	return latest, nil
+}
+
+func readTopic(ctx context.Context, cl *kgo.Client, name string, apply func(*kgo.Record) error) error {
+	listing, cancel := context.WithTimeout(ctx, stallTimeout)
+	defer cancel()
+	ends, err := admin.Retry(listing, func() (kadm.ListedOffsets, error) {
+		ends, err := kadm.NewClient(cl).ListCommittedOffsets(listing, name)
+		return ends, cmp.Or(err, ends.Error())
+	})
+	if err != nil {
+		return err
+	}
+	topic := fetch.NewTopic(fetch.Via(cl), name)
+	cfg := fetch.Config{Isolation: fetch.ReadCommitted, Timeout: stallTimeout}
+	for partition := range int32(len(ends[name])) {
+		bounds := fetch.Range{From: fetch.At(fetch.Earliest), To: ends[name][partition].Offset}
+		if bounds.To == 0 {
+			continue
+		}
+		if err := fetch.ReadRange(ctx, topic, partition, bounds, cfg, apply); err != nil {
+			return err
+		}
+	}
+	return nil
+}

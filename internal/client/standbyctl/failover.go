@@ -1,0 +1,32 @@
+package standbyctl
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// addEarlierParts completes the plan of a failover with what earlier requests have done. In a degraded cluster, each
+// promotes the topics that it can, and describes only those.
+func addEarlierParts(plan *standbyop.PromotePlan, earlier standbyop.PromotePlan) {
+	before := map[string]standbyop.PromotedTopic{}
+	hasBegun := false
+	for _, t := range earlier.Topics {
+		before[t.Name] = t
+		hasBegun = hasBegun || t.Promoted
+	}
+	for i, t := range plan.Topics {
+		switch was := before[t.Name]; {
+		case was.Promoted:
+			plan.Topics[i] = was
+		case t.Promoted && t.Discarded == 0: // the response to its promotion may have been lost
+			plan.Topics[i].Discarded = was.Discarded
+		}
+	}
+	if hasBegun {
+		plan.Groups = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Groups, plan.Groups))))
+		plan.Groups = append([]string{}, plan.Groups...) // it is never null in JSON
+		isRepeated := func(warning string) bool { return slices.Contains(earlier.Warnings, warning) }
+		plan.Warnings = slices.Concat(earlier.Warnings, slices.DeleteFunc(plan.Warnings, isRepeated))
+	}
+}

@@ -1,0 +1,110 @@
+package checkpoint
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// failoverReadTimeout is how long a failover waits for a response that it can do without.
+const failoverReadTimeout = 2 * time.Second
+
+// ChangedTopics returns, for each group, the topics in which applying a checkpoint may commit or delete offsets. c may
+// be nil, and written is the standby's Store.Ledger.
+func ChangedTopics(ctx context.Context, c *Checkpoint, written *Document) (map[string][]model.UUID, error) {
+	changed := map[string][]model.UUID{}
+	if c == nil {
+		return changed, nil
+	}
+	stored := ledger{stored: written}
+	if err := stored.load(ctx); err != nil {
+		return nil, err
+	}
+	add := func(group string, id model.UUID) {
+		if _, covered := c.Partitions[model.TopicIDPartition{ID: id}]; covered && !slices.Contains(changed[group], id) {
+			changed[group] = append(changed[group], id)
+		}
+	}
+	for name, g := range c.Groups {
+		for id := range g.Offsets {
+			add(name, id.ID)
+		}
+	}
+	for name, offsets := range stored.written {
+		for id := range offsets {
+			add(name, id.ID)
+		}
+	}
+	return changed, nil
+}
+
+// ApplyForFailover is Apply for a cluster that may be degraded. It needs only the coordinators of the groups that it does
+// not skip. Saving the ledger would also need that of transactions, and is left to the next Apply, if there is one.
+func (a *Applier) ApplyForFailover(
+	ctx context.Context, c *Checkpoint, topics []Topic, skips func(group string) bool,
+) ([]standbyop.GroupStatus, error) {
+	return a.apply(ctx, c, topics, applyMode{
+		skips: skips,
+		list: func(ctx context.Context, wanted []string) ([]admin.ListedGroup, error) {
+			return a.listOrAssume(ctx, c, wanted), nil
+		},
+		save: func(context.Context) error { return nil },
+	})
+}
+
+// listOrAssume lists the groups. If the list is incomplete, the wanted ones that it lacks count as idle, so their offsets
+// are read from their coordinators. Those reject a change if a group has members after all.
+func (a *Applier) listOrAssume(ctx context.Context, c *Checkpoint, wanted []string) []admin.ListedGroup {
+	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
+	defer cancel()
+	listed, err := a.admin.GroupsInTime(ctx)
+	if err == nil {
+		return listed
+	}
+	found := map[string]bool{}
+	for _, g := range listed {
+		found[g.Group] = true
+	}
+	for _, name := range wanted {
+		assumed := admin.ListedGroup{Group: name, State: "Empty"}
+		if c.Groups[name].Share {
+			assumed.Type = shareType
+		}
+		if !found[name] {
+			listed = append(listed, assumed)
+		}
+	}
+	return listed
+}
+
+// InPlace returns those of some groups whose offsets in the topics are those of a checkpoint already. It is for
+// coordinators that accept no writes. It leaves out share groups, and after an error all.
+func InPlace(ctx context.Context, local *kgo.Client, c *Checkpoint, topics []Topic, groups []string) (same []string) {
+	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
+	defer cancel()
+	groups = slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return c.Groups[name].Share })
+	present := groupOffsets{}
+	query := offsetQuery{groups: groups, topics: newTopicSet(topics)}
+	if _, err := readOffsets(ctx, local, query, present); err != nil {
+		return nil
+	}
+	ids := map[model.UUID]bool{}
+	for _, t := range topics {
+		ids[t.ID] = true
+	}
+	for _, name := range groups {
+		wanted := maps.Clone(c.Groups[name].Offsets)
+		maps.DeleteFunc(wanted, func(id model.TopicIDPartition, _ Offset) bool { return !ids[id.ID] })
+		if maps.Equal(wanted, present[name].Offsets) {
+			same = append(same, name)
+		}
+	}
+	return same
+}

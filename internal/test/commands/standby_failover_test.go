@@ -1,0 +1,101 @@
+package commands
+
+import (
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/test/memcluster"
+)
+
+// copyLate copies a record to each of some topics after the last checkpoint, and then cuts the link.
+func (r regions) copyLate(topics ...string) {
+	r.B.AwaitCheckpoint("dr")
+	r.B.AwaitCheckpoint("dr") // a creation is followed by two in quick succession
+	for _, topic := range topics {
+		r.must("produce "+topic+east, "late")
+	}
+	elapse(time.Second)
+	r.Cut(true)
+}
+
+// loseBrokerOfOrders leaves west with the topic other, and with orders on a broker that is down.
+func (r regions) loseBrokerOfOrders() *memcluster.Node {
+	r.B.Stop(r.B.Nodes...)
+	r.B.Props["ottla.rebalance.enable"] = "false"
+	r.B.Start(r.B.Nodes...)
+	r.must("produce other"+east, "first")
+	r.follow()
+	broker := r.B.Add(2, memcluster.Broker)
+	broker.Host = "b2"
+	r.B.Start(broker)
+	var move kadm.AlterPartitionAssignmentsReq
+	move.Assign("orders", 0, []int32{2})
+	if _, err := r.B.Admin().AlterPartitionAssignments(r.t.Context(), move); err != nil {
+		r.t.Fatal(err)
+	}
+	elapse(10 * time.Second)
+	r.copyLate("orders", "other")
+	broker.Kill()
+	elapse(time.Minute)
+	return broker
+}
+
+func TestAFailoverInADegradedClusterSaysWhatIsLeft(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.loseBrokerOfOrders()
+		r.expect("standby failover dr"+west, 0, "left: orders-0: it has no leader", "would wait: orders stays a mirror")
+		r.expect(failover+" --wait 10s"+west, 1, "discarded 1 offset of other", "1 of 2 topics failed over",
+			"--to-checkpoint", "run `ottla standby failover dr` again")
+		r.must("produce other"+west, "new")
+		r.expect("standby status dr"+west, 3, "a failover is incomplete")
+		r.expect(failover+" --wait 10s --to-checkpoint"+west, 1, "offline: orders", "2 of 2 topics failed over",
+			"as soon as they have a leader")
+	})
+}
+
+func TestAFailoverThatWaitsForABrokerReportsAllItsParts(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		broker := r.loseBrokerOfOrders()
+		time.AfterFunc(15*time.Second, func() { r.B.Start(broker) })
+		r.expect(failover+" --keep-all"+west, 0, "the other topics have failed over",
+			"failed over 2 topics with the offsets of 1 group")
+		r.equal("orders", r.committed("orders", west), "late")
+	})
+}
+
+func TestAFailoverKeepsRecordsAndOffsetsOnRequest(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--keep-all --reuse-offsets": "1000 late\n1001 new\n",
+		"--reuse-offsets":            "1000 new\n",
+		"--keep-all":                 "1000 late\n",
+	} {
+		t.Run(flags, func(t *testing.T) {
+			inRegions(t, func(_ *testing.T, r regions) {
+				r.follow()
+				r.copyLate("orders")
+				plan := "new records would reuse offsets"
+				if flags == "--keep-all" {
+					plan = "new records would start after a gap"
+				}
+				r.expect("standby failover dr "+flags+west, 0, plan)
+				r.must(failover+" "+flags+west, "")
+				r.must("produce orders"+west, "new")
+				r.expect("consume orders --group billing --end -o '{offset} {value}'"+west, 0, want)
+
+				// The failback must find where the logs differ, although both may have records at the same offsets.
+				r.must("produce orders"+east, "only-east")
+				r.Cut(false)
+				r.must(failback, "")
+				if flags == "--reuse-offsets" {
+					r.equal("the file", r.saved(), "late", "only-east")
+					r.equal("east", r.committed("orders", east), "new")
+				} else {
+					r.equal("the file", r.saved(), "only-east")
+					r.equal("east", r.committed("orders", east), "late", "new")
+				}
+			})
+		})
+	}
+}
