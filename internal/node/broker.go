@@ -37,7 +37,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
 	n.link = n.newLink(lease)
 	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
-	readonly.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
+	readonly.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp, Watch: n.WatchMetadata}.Register(&n.operations)
 	run, cancel := context.WithCancel(context.Background())
 	stopQuorum := n.stop
 	n.stop = func() {

@@ -45,10 +45,41 @@ type Service struct {
 	Broker *broker.Broker
 	// CatchUp waits until the broker has applied all metadata that is committed now.
 	CatchUp func(context.Context) error
+	// Watch makes the node call a function whenever its topics or standbys have changed.
+	Watch func(changed func())
+
+	changes *changes
+}
+
+// changes wakes the requests that wait for a change of the metadata.
+type changes struct {
+	mu   sync.Mutex
+	next chan struct{} // nil unless a request has waited since the last change
+}
+
+// await returns a channel that the next change closes.
+func (c *changes) await() <-chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.next == nil {
+		c.next = make(chan struct{})
+	}
+	return c.next
+}
+
+func (c *changes) notify() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.next != nil {
+		close(c.next)
+		c.next = nil
+	}
 }
 
 // Register adds the handlers to a table.
 func (s Service) Register(table *operation.Table) {
+	s.changes = new(changes)
+	s.Watch(s.changes.notify)
 	operation.Handle(table, standbyop.States, operation.CheckedByHandler, s.states)
 	operation.Handle(table, standbyop.SetReadOnly, acl.Alter, s.set)
 	operation.Handle(table, obeyOperation, acl.ClusterAction, s.obey)
@@ -56,9 +87,26 @@ func (s Service) Register(table *operation.Table) {
 
 // states handles standbyop.States.
 func (s Service) states(
-	_ context.Context, caller operation.Caller, req standbyop.StatesRequest,
+	ctx context.Context, caller operation.Caller, req standbyop.StatesRequest,
 ) (standbyop.StatesResponse, error) {
-	resp := standbyop.StatesIn(s.Broker.Image(), req.Topics)
+	wait := time.Duration(min(max(req.WaitMs, 0), standbyop.MaxStatesWait.Milliseconds())) * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	for {
+		changed := s.changes.await()
+		resp := s.visibleStates(caller, req.Topics)
+		if ctx.Err() != nil || resp.Pause(req.Topics).Err() != nil {
+			return resp, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s Service) visibleStates(caller operation.Caller, topics []string) standbyop.StatesResponse {
+	resp := standbyop.StatesIn(s.Broker.Image(), topics)
 	isHidden := func(topic string) bool { return !caller.MaySee(acl.Describe, acl.Topic, topic) }
 	for topic := range resp.Topics {
 		if isHidden(topic) {
@@ -67,7 +115,7 @@ func (s Service) states(
 		}
 	}
 	maps.DeleteFunc(resp.Awaited, func(topic, _ string) bool { return isHidden(topic) })
-	return resp, nil
+	return resp
 }
 
 // set handles standbyop.SetReadOnly.

@@ -69,7 +69,7 @@ func (p *pauser) startTerm(ctx context.Context, open attempt, waiting func(error
 	t.end = end
 	t.background.Go(func() {
 		defer abort()
-		if probe.awaitChange(running, t.pause) {
+		if p.watch.awaitChange(running, t.pause) {
 			end(errSwitch)
 		}
 	})

@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -10,20 +11,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
-	// pausePoll is how often a service outside its cluster's nodes requests the states of its topics.
+	// pausePoll is how often a paused service outside its cluster's nodes requests the states of its topics. One that
+	// runs lets the broker delay each response until there is a pause.
 	pausePoll = time.Second
 	// slowPausePoll takes its place after an error, because the brokers log each failed login.
 	slowPausePoll = 5 * time.Second
+	// upgradePoll takes its place if the cluster cannot have standbys, as with Apache Kafka. An upgrade changes that.
+	upgradePoll = time.Minute
 	// pauseTimeout limits one such request, and firstPauseTimeout the attempts before a service starts.
 	pauseTimeout      = 5 * time.Second
 	firstPauseTimeout = time.Minute
+	// probeIdleTimeout keeps the connections open between the requests, because a login costs more than they do.
+	probeIdleTimeout = 5 * time.Minute
 	// promotionPoll is how often a broker is asked whether it has learned of a promotion.
 	promotionPoll = 20 * time.Millisecond
 )
@@ -43,7 +51,7 @@ func (l launch) pauser(kafka properties, topics ...string) *pauser {
 	w := &pauseWatch{topics: topics}
 	w.options = func() ([]kgo.Opt, error) {
 		options, err := clientOptions(kafka)
-		return slices.Concat(options, l.stateOptions(kafka), []kgo.Opt{kgo.DisableClientMetrics()}), err
+		return slices.Concat(options, l.stateOptions(kafka)), err
 	}
 	if l.node != nil && isClientOf(*l.node, kafka) {
 		w.image = l.node.Running.Image
@@ -70,7 +78,11 @@ func (w *pauseWatch) newProbe() *pauseProbe {
 	p.connect = sync.OnceValues(func() (*kgo.Client, error) {
 		options, err := w.options()
 		if err == nil {
-			p.client, err = kgo.NewClient(options...)
+			p.client, err = kgo.NewClient(append(options,
+				kgo.RequestTimeoutOverhead(standbyop.MaxStatesWait+pauseTimeout), // contexts set shorter limits
+				kgo.ConnIdleTimeout(probeIdleTimeout),
+				kgo.DisableClientMetrics(),
+			)...)
 		}
 		return p.client, err
 	})
@@ -86,7 +98,7 @@ func (p *pauseProbe) close() {
 
 func (p *pauseProbe) read(ctx context.Context) (standbyop.Pause, error) {
 	if p.image != nil {
-		return standbyop.StatesIn(p.image(), p.topics).Pause(p.topics), nil
+		return p.pauseInImage(), nil
 	}
 	client, err := p.connect()
 	if err != nil {
@@ -148,27 +160,61 @@ func (p *pauseProbe) awaitBrokers(ctx context.Context) {
 }
 
 // awaitChange returns true when the pause is another one, or false when ctx ends. An outage changes nothing.
-func (p *pauseProbe) awaitChange(ctx context.Context, from standbyop.Pause) bool {
-	for interval := pausePoll; ; {
-		var due <-chan time.Time
-		if p.image == nil {
-			due = time.After(interval)
+func (w *pauseWatch) awaitChange(ctx context.Context, from standbyop.Pause) bool {
+	if w.image != nil {
+		return w.awaitImage(ctx, from)
+	}
+	probe := w.newProbe() // its requests would delay all others on their connection
+	defer probe.close()
+	var wait time.Duration
+	if from.Err() == nil {
+		wait = standbyop.MaxStatesWait
+	}
+	for rest := pausePoll; retry.Sleep(ctx, rest) == nil; {
+		now, err := probe.awaitPause(ctx, wait)
+		isUnsupported := errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err)
+		switch {
+		case err != nil && !isUnsupported:
+			rest = slowPausePoll
+		case now != from:
+			return true
+		case isUnsupported:
+			rest = upgradePoll
+		default:
+			rest = pausePoll
 		}
+	}
+	return false
+}
+
+func (w *pauseWatch) awaitImage(ctx context.Context, from standbyop.Pause) bool {
+	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-p.changed:
-		case <-due:
+		case <-w.changed:
 		}
-		switch now, err := p.read(ctx); {
-		case err != nil:
-			interval = slowPausePoll
-		case now != from:
+		if w.pauseInImage() != from {
 			return true
-		default:
-			interval = pausePoll
 		}
 	}
+}
+
+func (w *pauseWatch) pauseInImage() standbyop.Pause {
+	return standbyop.StatesIn(w.image(), w.topics).Pause(w.topics)
+}
+
+// awaitPause returns as soon as a broker knows of a pause, and otherwise after at most some time.
+func (p *pauseProbe) awaitPause(ctx context.Context, wait time.Duration) (standbyop.Pause, error) {
+	client, err := p.connect()
+	if err != nil {
+		return standbyop.Pause{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait+pauseTimeout)
+	defer cancel()
+	req := standbyop.StatesRequest{Topics: p.topics, WaitMs: wait.Milliseconds()}
+	states, err := operation.Call[standbyop.StatesResponse](ctx, admin.AnyBroker(client), standbyop.States, req)
+	return states.Pause(p.topics), err
 }
 
 // checkNotPaused is for a command that runs a connector by itself.
