@@ -53,8 +53,8 @@ func (n *lane) rejectReplaced(ctx context.Context, results []fetch.Result) {
 		}
 	}
 	n.checkIDs(ctx, withID)
-	for pending := withoutID; len(pending) > 0; {
-		pending = n.checkLastBatches(ctx, pending)
+	for pending := n.checkLastBatches(ctx, withoutID, 1); len(pending) > 0; {
+		pending = n.checkLastBatches(ctx, pending, 2) // a batch that was rebuilt can be larger at the source
 	}
 	for _, r := range slices.Concat(withID, withoutID) {
 		if r.Err == nil {
@@ -93,14 +93,14 @@ func (n *lane) checkIDs(ctx context.Context, results []*fetch.Result) {
 	}
 }
 
-// checkLastBatches fetches the last batch of each log again, and compares it. It returns the results for whose batches
-// the response had no space.
-func (n *lane) checkLastBatches(ctx context.Context, results []*fetch.Result) (pending []*fetch.Result) {
+// checkLastBatches fetches the last batch of each log again, with a multiple of its size as the limit, and compares it.
+// It returns the results for whose batches the response had no space.
+func (n *lane) checkLastBatches(ctx context.Context, results []*fetch.Result, times int32) (pending []*fetch.Result) {
 	requests := make([]fetch.Request, len(results))
 	for i, r := range results {
 		p := n.partitionOf(r)
 		requests[i] = p.requestAt(fetch.At(max(int64(p.progress.last.base), r.LogStart)))
-		requests[i].MaxBytes = p.progress.last.bytes
+		requests[i].MaxBytes = times * min(p.progress.last.bytes, maxFetchBytes)
 	}
 	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: n.fetchBytes}
 	for i, again := range n.source.Fetch(ctx, n.broker, requests, opts) {
