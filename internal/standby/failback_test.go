@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // adoptOrders makes A the standby of B, which has taken over the topic orders in a failover.
@@ -182,6 +183,38 @@ func TestFailbackHidesAnUploadedRecordThatTheFailoverHasAborted(t *testing.T) {
 		produce(p.B, "orders", 0, "new")
 		pass(time.Minute)
 		equal(t, "records", records(p.A, "orders", 0), "far=new")
+	})
+}
+
+func TestFailbackKeepsALogWhoseLastRecordsTheStandbyHasCompacted(t *testing.T) {
+	props := memcluster.Props{"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.initial.task.delay.ms": "0"}
+	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"})
+		write := func(s *standbytest.Site, keys ...string) {
+			for _, key := range keys {
+				record := &kgo.Record{Topic: "orders", Key: []byte(key), Value: []byte(key)}
+				must(t, producer(s).ProduceSync(s.Context(), record).FirstErr())
+				pass(3 * time.Second)
+			}
+		}
+		write(p.A, "constant")
+		p.A.Stop(p.A.Node(1)) // for another leader epoch
+		p.A.Start(p.A.Node(1))
+		write(p.A, "a", "b")
+		p.B.Follow(name, p.A)
+		p.B.AwaitCheckpoint(name)
+		promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+		write(p.B, "a", "b", "c")
+		wait.Until(t, "compaction", func() bool { return records(p.B, "orders", 0) == "0=constant far=a far=b far=c" })
+
+		pair := standbyctl.Pair{Name: name, Standby: control(p.B), Source: control(p.A), Wait: time.Minute}
+		pair.DefaultReverse = p.A.Standby(name, p.B).Client
+		var saved savedRecords
+		_, err := pair.Failback(p.B.Context(), standbyctl.FailbackRequest{NoSwitch: true, Saver: &saved, Execute: true})
+		must(t, err)
+		equal(t, "saved records", saved.count, 0)
+		equal(t, "the log was rewound", len(p.A.Node(1).Logged("rewound the log")) > 0, false)
+		mentions(t, "records", []string{records(p.A, "orders", 0)}, "0=constant", "far=a far=b far=c")
 	})
 }
 

@@ -281,6 +281,12 @@ func (s situation) describePartition(t topic, p partition) standbyop.PartitionSt
 		Partition: p.Partition,
 	}
 	if !t.isMirror() {
+		if saved, found := entryOf(s.last, p.id); found && saved.Position.Epoch >= 0 {
+			status.Copied = &standbyop.SourcePosition{
+				Offset:      model.Offset(saved.Position.Offset),
+				LeaderEpoch: model.Epoch(saved.Position.Epoch),
+			}
+		}
 		return status
 	}
 	report, reported := s.polled.report(p)

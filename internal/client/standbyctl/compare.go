@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
 const (
@@ -27,7 +29,7 @@ const (
 )
 
 // compare sets the agreed offsets. One is below the handover if the former source has lost records that had been
-// copied, as in an unclean election. Leader epochs cannot show that, because those of a mirror are its own.
+// copied, as in an unclean election. The leader epochs of the two logs cannot show that, because a mirror has its own.
 func (p *Pair) compare(ctx context.Context, logs []sourceLog) error {
 	if len(logs) == 0 {
 		return nil
@@ -84,7 +86,7 @@ func (p *Pair) agreed(ctx context.Context, l *sourceLog, starts kadm.ListedOffse
 		from := max(start, gaps.Move(end, -window))
 		there := l.there.read(l.Partition, fetch.ReadUncommitted, from, end)
 		here := l.here.read(l.Partition, fetch.ReadUncommitted, from, end)
-		c, err := compareRange(ctx, there, here)
+		c, err := compareRange(ctx, there, here, l.copied)
 		switch {
 		case err != nil:
 			return 0, err
@@ -98,6 +100,18 @@ func (p *Pair) agreed(ctx context.Context, l *sourceLog, starts kadm.ListedOffse
 	}
 }
 
+// lastCopied is how far the copy had come at the last checkpoint. It is zero if that is unknown.
+type lastCopied struct {
+	standbyop.SourcePosition
+	checkpoint time.Time
+}
+
+// includes reports whether a record of the former source is known to have been copied. A leader epoch has only one
+// record at an offset, unless the source was reset to an older disk and has used the epoch again, which the time shows.
+func (c lastCopied) includes(r *kgo.Record) bool {
+	return r.Offset < int64(c.Offset) && r.LeaderEpoch == int32(c.LeaderEpoch) && !r.Timestamp.After(c.checkpoint)
+}
+
 // A comparison is the result of compareRange.
 type comparison struct {
 	// anchored means that both sides have an equal record before any that differs, so they agree up to there.
@@ -108,8 +122,8 @@ type comparison struct {
 }
 
 // compareRange finds where the former source stops being the log that was copied. A record that only one side has can be
-// the work of compaction, so it counts only if no equal record follows.
-func compareRange(ctx context.Context, there, here records) (c comparison, _ error) {
+// the work of compaction, so it counts only if no equal record follows, or one that is known to have been copied.
+func compareRange(ctx context.Context, there, here records, copied lastCopied) (c comparison, _ error) {
 	var epoch int32 // the source's, of the last equal record
 	suspect := func(offset int64) {
 		if !c.differs {
@@ -130,6 +144,10 @@ func compareRange(ctx context.Context, there, here records) (c comparison, _ err
 			suspect(ours.Offset)
 			here.skip()
 		case ours == nil || theirs.Offset < ours.Offset:
+			if copied.includes(theirs) {
+				c = comparison{anchored: true}
+				epoch = theirs.LeaderEpoch
+			}
 			// A log is truncated only by a new leader, so the rest of an equal record's epoch had been copied.
 			if !c.anchored || theirs.LeaderEpoch != epoch {
 				suspect(theirs.Offset)

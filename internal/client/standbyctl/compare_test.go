@@ -6,8 +6,12 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
 // log is a partition in memory.
@@ -64,8 +68,31 @@ func TestTheComparisonFindsWhereTheSourceHasLostRecords(t *testing.T) {
 		"the tail is lacking there":       {"a - -", "a b c", differsAt(1)},
 		"nothing is left here to compare": {"a b", "- -", comparison{differs: true}},
 	} {
-		if got, _ := compareRange(t.Context(), parseLog(c.there), parseLog(c.here)); got != c.want {
+		if got, _ := compareRange(t.Context(), parseLog(c.there), parseLog(c.here), lastCopied{}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestARecordOfTheLastCopiedEpochNeedsNoEqualOne(t *testing.T) {
+	at := func(offset model.Offset, epoch model.Epoch) lastCopied {
+		return lastCopied{SourcePosition: standbyop.SourcePosition{Offset: offset, LeaderEpoch: epoch}}
+	}
+	older := at(3, 2)
+	older.checkpoint = older.checkpoint.Add(-time.Second)
+	for name, c := range map[string]struct {
+		copied    lastCopied
+		differsAt int64 // 0 if the logs agree
+	}{
+		"the last epoch":                {copied: at(3, 2)},
+		"an earlier epoch":              {copied: at(2, 1), differsAt: 2},
+		"an epoch that the source lost": {copied: at(4, 3), differsAt: 1},
+		"the epoch ended before":        {copied: at(2, 2), differsAt: 1},
+		"written after the checkpoint":  {copied: older, differsAt: 1},
+	} {
+		got, _ := compareRange(t.Context(), parseLog("a | b | c d"), parseLog("a - - -"), c.copied)
+		if want := (comparison{anchored: true, differs: c.differsAt > 0, offset: c.differsAt}); got != want {
+			t.Errorf("%s: got %+v, want %+v", name, got, want)
 		}
 	}
 }

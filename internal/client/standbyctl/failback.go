@@ -176,7 +176,7 @@ func (p *Pair) reverse(ctx context.Context, s *survey, r *reversal, saver Saver)
 		}
 		logs[i].there = there
 		logs[i].here = here
-		logs[i].handover = s.handover(logs[i].Topic, logs[i].Partition)
+		logs[i].handover, logs[i].copied = s.handover(logs[i].Topic, logs[i].Partition)
 	}
 	if err := p.compare(ctx, logs); err != nil {
 		return err

@@ -29,6 +29,7 @@ type sourceLog struct {
 	// there is its topic, and here the promoted one.
 	there, here clusterTopic
 	handover    mirror.Handover
+	copied      lastCopied
 	// agreed is the offset below which both clusters have the same log.
 	agreed int64
 }

@@ -133,18 +133,23 @@ func (s *survey) afterPromotion(names []string, ends bool) *survey {
 	return &next
 }
 
-// handover returns where the copy of a partition has ended. One that was added later shares nothing with the source.
-func (s *survey) handover(name string, index int32) mirror.Handover {
+// handover returns where the copy of a partition has ended, and what the last checkpoint knows of it. A partition that
+// was added later shares nothing with the source.
+func (s *survey) handover(name string, index int32) (handover mirror.Handover, copied lastCopied) {
 	at := slices.IndexFunc(s.status.Topics, func(t standbyop.TopicStatus) bool { return t.Name == name })
 	if at < 0 {
-		return mirror.Handover{}
+		return handover, copied
 	}
 	for _, p := range s.status.Topics[at].Partitions {
-		if p.Index == index && p.Handover != nil {
-			return *p.Handover
+		if p.Index != index || p.Handover == nil {
+			continue
 		}
+		if p.Copied != nil && s.status.Checkpoint != nil {
+			copied = lastCopied{SourcePosition: *p.Copied, checkpoint: s.status.Checkpoint.Time}
+		}
+		return *p.Handover, copied
 	}
-	return mirror.Handover{}
+	return handover, copied
 }
 
 // Action is what happens to a topic when the former source becomes the standby.

@@ -79,7 +79,16 @@ type PartitionStatus struct {
 	End       model.Offset `json:"end"` // the high watermark
 	SourceEnd model.Offset `json:"source_end"`
 	Problem   string       `json:"problem,omitempty"`
+	// Copied is set for a promoted partition, if the standby still knows it.
+	Copied *SourcePosition `json:"copied,omitempty"`
 	mirror.Partition
+}
+
+// SourcePosition is an offset that the copy had reached by the last checkpoint, with the leader epoch that the records
+// before it have in the source.
+type SourcePosition struct {
+	Offset      model.Offset `json:"offset"`
+	LeaderEpoch model.Epoch  `json:"leader_epoch"`
 }
 
 // GroupStatus describes a group whose offsets are copied.
