@@ -337,6 +337,7 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 		p.mu.Unlock()
 		return false
 	}
+	wasIdle := p.lead.Idle(r.Replica)
 	moved, join := p.lead.Fetched(replication.Fetch{
 		ID:       r.Replica,
 		Broker:   r.Broker,
@@ -346,6 +347,9 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 		Impaired: r.Impaired,
 	}, now)
 	idle = p.lead.Idle(r.Replica)
+	if wasIdle && !idle { // a late request of a closed connection, which the current pipeline must correct
+		p.notifyWatchersLocked(false)
+	}
 	drops := take(p.drops)
 	p.settle(moved)
 	firePolls(drops)

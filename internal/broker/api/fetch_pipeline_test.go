@@ -124,6 +124,16 @@ func TestAPipelineVisitsOnlyTheActivePartitions(t *testing.T) {
 	})
 }
 
+func TestAPipelineCorrectsALateRequestOfAnEarlierConnection(t *testing.T) {
+	withIdleFollower(t, func(_ *testing.T, f *idleFollower) {
+		late := broker.Read{Replica: 2, Broker: model.BrokerEpoch(f.req.ReplicaState.Epoch), Offset: 0}
+		f.first.Confirm(&late, time.Now())
+		f.wantVisits(1)
+		f.settle()
+		f.wantVisits(0)
+	})
+}
+
 func TestAnIdleFollowerLearnsOfANewLogStartOffset(t *testing.T) {
 	const start = model.Offset(1)
 	for name, raise := range map[string]func(*idleFollower) error{
