@@ -10,7 +10,7 @@
 //	M1  After the faults, the copy equals the source at both isolation levels, and the groups have the same offsets.
 //	    Otherwise it is stopped.
 //	M2  A copy stops only for a cause that has happened.
-//	M3  A group's offset in a mirror is never beyond its records.
+//	M3  An offset that a standby has committed for a group is never beyond the mirror's records.
 //	M4  A standby that is working has a recent checkpoint, and all records that were acknowledged before it. It is
 //	    working soon after the faults, and a step that nothing disturbs succeeds.
 //	M5  Each acknowledged, committed record is in its topic, once, and no aborted one is. So a switch-over loses and

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -30,6 +31,7 @@ const (
 type load struct {
 	*ledger
 	site       *site
+	inputID    model.UUID
 	partitions atomic.Pointer[[]partition]
 
 	// ending is when the applications finish their rounds, and killed is when they do not.
@@ -41,7 +43,7 @@ type load struct {
 }
 
 func (w *world) startLoad() {
-	l := &load{ledger: w.ledger, site: w.source}
+	l := &load{ledger: w.ledger, site: w.source, inputID: w.inputID}
 	l.partitions.Store(new(w.source.partitions()))
 	l.killed, l.kill = context.WithCancel(w.ctx)
 	l.ending, l.end = context.WithCancel(l.killed)
@@ -242,7 +244,9 @@ func (a *application) addOffsets(records []*kgo.Record) error {
 			Partition: r.Partition, Offset: r.Offset + 1, LeaderEpoch: r.LeaderEpoch,
 		}
 	}
-	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: input, Partitions: slices.Collect(maps.Values(next))}}
+	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{
+		{Topic: input, TopicID: a.inputID, Partitions: slices.Collect(maps.Values(next))},
+	}
 	committed, err := commit.RequestWith(a.ctx, a.client)
 	if err != nil {
 		return err

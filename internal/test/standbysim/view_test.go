@@ -77,7 +77,7 @@ func (w *world) read(s *site) (view, error) {
 			return v, err
 		}
 	}
-	v.offsets, err = groupOffsets(ctx, client)
+	v.offsets, err = groupOffsets(ctx, client, allOffsets)
 	return v, err
 }
 
@@ -100,10 +100,20 @@ func (l *partitionLog) fetch(
 	return records, nil
 }
 
-func groupOffsets(ctx context.Context, client *kgo.Client) (map[partition]int64, error) {
+// Which of the group's offsets are read. Only those that a standby has written have no leader epoch.
+const (
+	allOffsets    = false
+	copiedOffsets = true
+)
+
+func groupOffsets(ctx context.Context, client *kgo.Client, onlyCopied bool) (map[partition]int64, error) {
 	fetched, err := kadm.NewClient(client).FetchOffsets(kadm.RequireStable(ctx), group)
 	offsets := map[partition]int64{}
-	fetched.Each(func(o kadm.OffsetResponse) { offsets[partition{Topic: o.Topic, Partition: o.Partition}] = o.At })
+	fetched.Each(func(o kadm.OffsetResponse) {
+		if !onlyCopied || o.LeaderEpoch == fetch.NoEpoch {
+			offsets[partition{Topic: o.Topic, Partition: o.Partition}] = o.At
+		}
+	})
 	return offsets, cmp.Or(err, fetched.Error())
 }
 

@@ -56,10 +56,11 @@ func (w *world) inspect(s *site, client *kgo.Client) {
 		return
 	}
 	w.checkStatus(s, status, asked)
-	// The offsets are read twice, because a rewind lowers them and then the ends.
-	before, beforeErr := groupOffsets(w.ctx, client)
+	// The offsets are read twice, because a rewind lowers them and then the ends. A former source keeps its own for as
+	// long as the group has members there, which it may have from before a power failure.
+	before, beforeErr := groupOffsets(w.ctx, client, copiedOffsets)
 	ends, endsErr := kadm.NewClient(client).ListEndOffsets(w.ctx, topicNames()...)
-	after, afterErr := groupOffsets(w.ctx, client)
+	after, afterErr := groupOffsets(w.ctx, client, copiedOffsets)
 	again, againErr := statusOf(w.ctx, client)
 	// A leader that has been replaced may respond with an earlier end.
 	isIntact := disturbances%2 == 0 && s.disturbances.Load() == disturbances

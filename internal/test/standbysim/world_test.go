@@ -50,6 +50,7 @@ type world struct {
 	// source is the cluster that the applications use, and standby is the other one.
 	source, standby *site
 	kinds           map[string]topicKind
+	inputID         model.UUID // the same in both clusters
 	replicas        int
 	load            *load // nil while no application runs
 	// inStep is set while the operator takes a step.
@@ -187,6 +188,8 @@ func (w *world) start() {
 		}
 		w.source.CreateTopic(name, count, w.kinds[name].configs())
 	}
+	created, _ := w.source.Running().Image().Topic(input)
+	w.inputID = created.ID
 	// The source's first producer has the ID that the standby's first one will have.
 	client := w.source.client()
 	defer client.Close()
