@@ -64,18 +64,26 @@ func (m *mirrorChange) checkLeaderEpoch(p mirrorPartition, epoch model.Epoch) *a
 
 func (m *mirrorChange) replaceGaps() *apiError {
 	for _, want := range m.Gaps {
-		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError {
-			var list gap.List
-			for _, r := range want.Gaps {
-				list = append(list, gap.Range{First: int64(r.First), End: int64(r.End)})
-			}
-			return m.setGaps(p, list)
-		})
+		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError { return m.copyGaps(p, want) })
 		if e != nil {
 			return e
 		}
 	}
 	return nil
+}
+
+func (m *mirrorChange) copyGaps(p mirrorPartition, want mirror.PartitionGaps) *apiError {
+	// A deposed leader may lack a gap that its successor has stored, or have one that a rewind has removed.
+	if want.LeaderEpoch != nil {
+		if e := m.checkLeaderEpoch(p, *want.LeaderEpoch); e != nil {
+			return e
+		}
+	}
+	var list gap.List
+	for _, r := range want.Gaps {
+		list = append(list, gap.Range{First: int64(r.First), End: int64(r.End)})
+	}
+	return m.setGaps(p, list)
 }
 
 func (m *mirrorChange) setGaps(p mirrorPartition, list gap.List) *apiError {

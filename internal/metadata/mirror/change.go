@@ -74,7 +74,9 @@ type PartitionEpoch struct {
 // PartitionGaps has the gaps (package gap) of a partition.
 type PartitionGaps struct {
 	model.TopicIDPartition
-	Gaps []Range `json:"gaps"`
+	// LeaderEpoch is checked like that of a PartitionEpoch. The first release with standbys sends none.
+	LeaderEpoch *model.Epoch `json:"leader_epoch,omitempty"`
+	Gaps        []Range      `json:"gaps"`
 }
 
 // PartitionRewind asks for a Rewind.

@@ -208,7 +208,7 @@ func (n *lane) copyGaps(ctx context.Context, p *partition, r *fetch.Result) erro
 	if len(entered) == 0 || slices.Equal(entered, g.gaps) {
 		return nil
 	}
-	stored := mirror.PartitionGaps{TopicIDPartition: p.local.ID()}
+	stored := mirror.PartitionGaps{TopicIDPartition: p.local.ID(), LeaderEpoch: new(p.epoch)}
 	for _, s := range entered {
 		stored.Gaps = append(stored.Gaps, mirror.Range{First: model.Offset(s.First), End: model.Offset(s.End)})
 	}
