@@ -68,6 +68,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 		return c.plan, err
 	} else if err != nil {
 		c.problemf("%v", err)
+		c.noteCause(err)
 	}
 	c.reportTopics()
 	dropsRegistry := len(stored.Registry) > 0 && len(def.Registry) == 0
@@ -82,7 +83,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	default:
 		err = c.intervene(ctx, stored, c.execute)
 	}
-	return c.plan, err
+	return c.plan, withTransientCode(err)
 }
 
 // executeWithoutRegistry ends IMPORT mode while the registry's address is still stored, and keeps the background work
@@ -133,6 +134,13 @@ func (c *creation) problemf(format string, args ...any) {
 	c.plan.Problems = append(c.plan.Problems, fmt.Sprintf(format, args...))
 }
 
+// noteCause takes the error behind a problem. Until the source has responded, a wrong address is the likely cause.
+func (c *creation) noteCause(err error) {
+	if c.plan.SourceID != "" && mayPass(err) {
+		c.plan.Transient = true
+	}
+}
+
 func (c *creation) warnf(format string, args ...any) {
 	c.plan.Warnings = append(c.plan.Warnings, fmt.Sprintf(format, args...))
 }
@@ -167,6 +175,7 @@ func (c *creation) check(ctx context.Context) error {
 	all := c.poll(ctx, pollRequest{Replicas: c.adoptedIDs()})
 	for _, id := range slices.Sorted(maps.Keys(all.failed)) {
 		c.problemf("%s", brokerProblem(id, all.failed[id]))
+		c.noteCause(all.failed[id])
 	}
 	// A mirror goes on when the filter stops selecting it, so its failback must not depend on that either.
 	selected, err := selection(source, c.def.Topics, slices.Collect(maps.Keys(c.req.Adopt))...)
@@ -308,6 +317,7 @@ func (c *creation) adopt(
 ) (from []model.Offset, problem string) {
 	rewinds, err := planAdoption(ours, theirs, c.req.Adopt[ours.name], source, all)
 	if err != nil {
+		c.noteCause(err)
 		return nil, err.Error()
 	}
 	for _, r := range rewinds {

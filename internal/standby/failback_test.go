@@ -1,9 +1,12 @@
 package standby_test
 
 import (
+	"cmp"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -148,6 +151,64 @@ type noSaver struct{}
 func (noSaver) Add(*kgo.Record) error { return nil }
 func (noSaver) Commit() error         { return nil }
 
+// failBack makes A the standby of B, and waits until it has caught up.
+func failBack(p *standbytest.Pair) error {
+	patient := kgo.RequestTimeoutOverhead(2 * standbyctl.WorkTime)
+	pair := standbyctl.Pair{
+		Name:    name,
+		Standby: standbyctl.New(p.B.Client(patient), admin.Options{}),
+		Source:  standbyctl.New(p.A.Client(patient), admin.Options{}),
+		Reverse: p.A.Standby(name, p.B).Client,
+		Wait:    time.Minute,
+	}
+	req := standbyctl.FailbackRequest{NoSwitch: true, Saver: noSaver{}, Execute: true}
+	_, err := pair.Failback(p.A.Context(), req)
+	return err
+}
+
+func TestFailbackOutlastsTransientErrors(t *testing.T) {
+	for what, disturb := range map[string]func(*standbytest.Pair){
+		"a leader keeps changing": func(p *standbytest.Pair) { moveLeader(p.A, "orders") },
+		"a broker does not respond for a while": func(p *standbytest.Pair) {
+			p.A.Net.Cut("a1", "a2", true)
+			time.AfterFunc(7*time.Second, func() { p.A.Net.Cut("a1", "a2", false) })
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			withPair(t, 3, nil, func(t *testing.T, p *standbytest.Pair) {
+				p.A.CreateTopic("orders", 3, nil)
+				produce(p.A, "orders", 0, "old")
+				p.B.Follow(name, p.A)
+				p.B.AwaitCheckpoint(name)
+				promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+				produce(p.B, "orders", 0, "new")
+				disturb(p)
+				must(t, failBack(p))
+				equal(t, "records", records(p.A, "orders", 0), "0=old far=new")
+			})
+		})
+	}
+}
+
+// moveLeader changes the leader of a topic's first partition again and again, for some seconds after it has returned.
+func moveLeader(s *standbytest.Site, topic string) {
+	client := s.Admin()
+	var moving sync.WaitGroup
+	s.T.Cleanup(moving.Wait)
+	moving.Go(func() {
+		for i := range int32(100) {
+			var order kadm.AlterPartitionAssignmentsReq
+			order.Assign(topic, 0, []int32{1 + i%2, 2 - i%2, 3})
+			_, assignErr := client.AlterPartitionAssignments(s.Context(), order)
+			_, electErr := client.ElectLeaders(s.Context(), kadm.ElectPreferredReplica, kadm.TopicsSet{topic: {0: {}}})
+			if err := cmp.Or(assignErr, electErr); err != nil {
+				s.T.Errorf("moving the leader: %v", err)
+			}
+			pass(30 * time.Millisecond)
+		}
+	})
+}
+
 func TestFailbackHidesAnUploadedRecordThatTheFailoverHasAborted(t *testing.T) {
 	props := memcluster.Props{
 		"log.roll.ms":                         "1000",
@@ -167,19 +228,7 @@ func TestFailbackHidesAnUploadedRecordThatTheFailoverHasAborted(t *testing.T) {
 		pass(2 * time.Second)
 		produce(p.A, "orders", 0, "unreplicated")
 		pass(3 * time.Second)
-		pair := standbyctl.Pair{
-			Name:    name,
-			Standby: standbyctl.New(p.B.Client(), admin.Options{}),
-			Source:  standbyctl.New(p.A.Client(), admin.Options{}),
-			Reverse: p.A.Standby(name, p.B).Client,
-			Wait:    time.Minute,
-		}
-		_, err := pair.Failback(p.A.Context(), standbyctl.FailbackRequest{
-			NoSwitch: true,
-			Saver:    noSaver{},
-			Execute:  true,
-		})
-		must(t, err)
+		must(t, failBack(p))
 		produce(p.B, "orders", 0, "new")
 		pass(time.Minute)
 		equal(t, "records", records(p.A, "orders", 0), "far=new")

@@ -106,7 +106,7 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	offsets := listBounds(ctx, w.source, namesOf(topics))
 	plan, change, err := planResync(topics, req.All, source, offsets, c.poll(ctx, pollRequest{Replicas: idsOf(topics)}))
 	if err != nil || !req.Execute {
-		return plan, err
+		return plan, withTransientCode(err)
 	}
 	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
 		if err := w.void(ctx, change); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/forward"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -77,6 +78,21 @@ func (s *Service) catchUp(ctx context.Context) error {
 		return operation.Errorf(kerr.NotCoordinator, "broker %d no longer coordinates standbys", s.broker.NodeID())
 	}
 	return nil
+}
+
+// mayPass reports whether an error is that of a leader which moves, or of a broker which has yet to be fenced.
+func mayPass(err error) bool {
+	return errclass.Retriable(err) || errclass.Disconnected(err) || errclass.BrokerDown(err) ||
+		errclass.Unlisted(err) || errclass.Is(err, broker.ErrPeer, errNoResponse, context.DeadlineExceeded)
+}
+
+// withTransientCode makes the client try again after an error that may pass. It is for a source that has just responded.
+func withTransientCode(err error) error {
+	isTimeout := isClusterTimeout(err) || errors.Is(err, context.DeadlineExceeded) // forClient describes those
+	if mayPass(err) && !errclass.HasCode(err) && !isTimeout {
+		return operation.Errorf(kerr.NetworkException, "%v", err)
+	}
+	return err
 }
 
 func (s *Service) stopping() error {

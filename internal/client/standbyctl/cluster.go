@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // WorkTime is how long a broker may work on an operation that contacts the source or changes something. It is added to
@@ -129,12 +130,21 @@ func (c *Cluster) Login(ctx context.Context, req standbyop.CreateRequest) (stand
 	return c.define(ctx, standbyop.Login, req)
 }
 
+// define repeats a request while its plan has transient problems, for the timeout.
 func (c *Cluster) define(ctx context.Context, op string, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
-	plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
-	if err == nil && len(plan.Problems) > 0 {
-		err = ProblemsError(plan.Problems)
+	deadline := time.Now().Add(c.timeout)
+	for {
+		plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
+		switch {
+		case err != nil || len(plan.Problems) == 0:
+			return plan, err
+		case !plan.Transient || time.Now().After(deadline):
+			return plan, ProblemsError(plan.Problems)
+		}
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return plan, err
+		}
 	}
-	return plan, err
 }
 
 // Promote sends one request. Pair.Promote repeats it until it is done.

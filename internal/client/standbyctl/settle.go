@@ -103,8 +103,11 @@ func (c *Cluster) logs(ctx context.Context, topics []string) (logs []sourceLog, 
 	// The end of the current epoch is that of the log. With acks=1, records beyond the high watermark are acknowledged.
 	ends, endsErr := c.kadm.OffsetForLeaderEpoch(limited, epochs)
 	ranges, err := admin.ListOffsetRanges(limited, c.kadm, topics)
-	if err != nil {
+	if errclass.Denied(err) {
 		return nil, c.annotate(err)
+	}
+	if err != nil { // the cluster has just responded, so only some broker does not
+		return nil, admin.WithMessage(kerr.LeaderNotAvailable, "cannot list the offsets: "+err.Error())
 	}
 	for _, topic := range topics {
 		for index := range int32(len(epochs[topic])) {

@@ -56,6 +56,8 @@ type CreatePlan struct {
 	Quotas   int            `json:"quotas"`
 	Warnings []string       `json:"warnings,omitempty"`
 	Problems []string       `json:"problems,omitempty"`
+	// Transient means that some problem may pass within seconds, as when a leader moves.
+	Transient bool `json:"transient,omitempty"`
 }
 
 // PlannedTopic is a topic that a standby selects.
