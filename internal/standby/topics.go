@@ -77,13 +77,18 @@ func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
 // isFollowing reports whether the topic belongs in checkpoints.
 func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
 
-// numCopied returns the number of partitions, without those that were added after the topic's promotion.
+// numCopied returns the number of partitions, without those that may have been added after the topic's promotion.
 func (t topic) numCopied() int {
-	added := slices.IndexFunc(t.partitions, func(p partition) bool { return p.Handover == nil })
-	if t.isPromoted() && added >= 0 {
-		return added
+	n := len(t.partitions)
+	for t.isPromoted() && n > 0 && t.partitions[n-1].mayBeAdded() {
+		n--
 	}
-	return len(t.partitions)
+	return n
+}
+
+// mayBeAdded reports whether a partition of a promoted topic has no handover, or one that is only a gap.
+func (p partition) mayBeAdded() bool {
+	return p.Handover == nil || p.Handover.End == 0 && p.Handover.Next > 0
 }
 
 func (t topic) hasStop(cause mirror.Cause) bool {

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -41,6 +42,28 @@ func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
 			"Add the partitions there, once the topic is promoted.", t.Name)
 	}
 	return nil
+}
+
+// startBeyondGap makes the new partitions of a promoted topic start after its last gap, as if a failover had found
+// them empty. The lost source may have had them, too late for the standby to know. It returns all records.
+func startBeyondGap(img *image.Image, t *image.Topic, partitions []record.Metadata) []record.Metadata {
+	gaps := gap.OfTopic(img, t.ID)
+	if len(gaps[0]) == 0 || mirror.OfTopic(img, t.ID).State != mirror.Promoted {
+		return partitions
+	}
+	next := gaps[0][len(gaps[0])-1].End
+	edit := mirror.NewEdit(img)
+	for _, r := range partitions {
+		if p, ok := r.(*record.PartitionRecord); ok {
+			p.LeaderEpoch = 1 // a leader carries out no handover in epoch 0
+			p.PartitionEpoch = 1
+			gaps[p.PartitionID] = gap.List{{End: next}}
+			id := model.TopicIDPartition{ID: t.ID, Partition: p.PartitionID}
+			edit.SetPartition(id, mirror.Partition{Handover: &mirror.Handover{Next: model.Offset(next)}})
+		}
+	}
+	// The partitions come last, so that no broker sees one without its handover.
+	return slices.Concat(edit.Records(), gaps.Replace(img, t.ID), partitions)
 }
 
 // forgetMirror removes the state of a topic that is being deleted. keepDeleted keeps what can come back.

@@ -497,11 +497,7 @@ func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest
 		case total > MaxPartitions:
 			e = reject(kerr.PolicyViolation, "Excessively large number of partitions per request.")
 		default:
-			if add, e = c.morePartitions(env, want); e == nil {
-				if e = limit.charge(len(add)); e != nil {
-					add = nil
-				}
-			}
+			add, e = c.morePartitions(env, want, &limit)
 		}
 		if e != nil {
 			rt.ErrorCode = e.code
@@ -517,7 +513,9 @@ func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest
 	return Result{Records: recs, Response: resp}
 }
 
-func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestTopic) ([]record.Metadata, *apiError) {
+func (c *Controller) morePartitions(
+	env Env, want *kmsg.CreatePartitionsRequestTopic, limit *requestQuota,
+) ([]record.Metadata, *apiError) {
 	t, ok := env.Image.Topic(want.Topic)
 	if !ok {
 		return nil, reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
@@ -525,7 +523,14 @@ func (c *Controller) morePartitions(env Env, want *kmsg.CreatePartitionsRequestT
 	if e := checkMirrorGrowth(env.Image, t); e != nil {
 		return nil, e
 	}
-	return addPartitions(env, t, want)
+	partitions, e := addPartitions(env, t, want)
+	if e != nil {
+		return nil, e
+	}
+	if e := limit.charge(len(partitions)); e != nil {
+		return nil, e
+	}
+	return startBeyondGap(env.Image, t, partitions), nil
 }
 
 // addPartitions returns the records of the partitions that a topic lacks.
