@@ -127,6 +127,8 @@ func (n *lane) admit() {
 			}
 		}
 	}
+	// One that has left may be among the arrivals again, and must not keep its earlier place too.
+	n.queue = slices.DeleteFunc(n.queue, func(p *partition) bool { return !n.has(p) })
 	n.mu.Lock()
 	arrivals := n.arrivals
 	n.arrivals = nil
