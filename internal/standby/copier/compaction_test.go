@@ -116,6 +116,16 @@ func TestVerifyContinuesALongSearchInLaterRequests(t *testing.T) {
 	})
 }
 
+func TestNothingOfACompactedCopyIsAgreedIfTheSourceLosesRecords(t *testing.T) {
+	withRig(t, compacted(), func(r *rig) {
+		// The source's former leader had removed offset 0, because of a record that its successor lacks.
+		r.dst.write(records(1, "b"), records(2, "a"))
+		r.src.write(records(0, "a"), records(1, "b"), records(2, "c"))
+		r.start()
+		r.awaitStop(mirror.Truncated, model.NoOffset)
+	})
+}
+
 func TestSlowFirstCopyIsComparedWithTheSource(t *testing.T) {
 	for _, later := range []string{"a", "another key"} {
 		t.Run(later, func(t *testing.T) {

@@ -308,7 +308,11 @@ func (l *link) search(ctx context.Context, p *partition) {
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
 	v := p.verdict
-	if v.searchBelow > 0 {
+	switch {
+	case mayCompact(p.local):
+		// The lost records may have replaced any earlier ones before those were copied, and the source has them again.
+		v.stop.Agreed = model.NoOffset
+	case v.searchBelow > 0:
 		v.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), v.searchBelow)
 	}
 	v.stop.Agreed = stableAt(p.local.Log(), v.stop.Agreed)
