@@ -382,6 +382,9 @@ func (w standbyWorld) undelete(name string) mirror.ChangeResult {
 func TestUndeletedTopicKeepsItsRoleUnlessItWasAMirror(t *testing.T) {
 	ids := []model.UUID{ordersID}
 	promoted := []mirror.Change{promoting(3, 3)}
+	readOnly := []mirror.Change{promoting(3, 3), {ReadOnly: ids}}
+	later := time.Date(2100, time.January, 1, 0, 0, 0, 0, time.UTC)
+	restart := mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "east", Created: later}}
 	for name, c := range map[string]struct {
 		before    []mirror.Change
 		meanwhile mirror.Change
@@ -391,9 +394,12 @@ func TestUndeletedTopicKeepsItsRoleUnlessItWasAMirror(t *testing.T) {
 	}{
 		"dropped":   {before: []mirror.Change{rewinding(0, 3, false), {Drop: ids}}},
 		"promoted":  {before: promoted, state: mirror.Promoted, standby: "dr"},
-		"read-only": {before: []mirror.Change{promoting(3, 3), {ReadOnly: ids}}, state: mirror.ReadOnly, standby: "dr"},
+		"read-only": {before: readOnly, state: mirror.ReadOnly, standby: "dr"},
+		"restarted": {before: promoted, meanwhile: restart, state: mirror.Promoted},
 		"renamed":   {before: promoted, as: "old", state: mirror.Promoted},
 		"removed":   {before: promoted, meanwhile: mirror.Change{Remove: true}, state: mirror.Promoted},
+
+		"read-only and restarted": {before: readOnly, meanwhile: restart, state: mirror.ReadOnly},
 		"another source": {
 			before:    promoted,
 			meanwhile: mirror.Change{Define: &mirror.Standby{Name: "dr", SourceID: "north"}},

@@ -234,13 +234,20 @@ func RoleOf(img *image.Image, id model.UUID) map[string]string {
 }
 
 // RestoreRole gives a topic the result of RoleOf. The topic leaves its standby if it has another name now, or if the
-// standby has been deleted or has got another source meanwhile.
+// standby has been deleted, has got another source or has started again meanwhile. After a new start, the source has the
+// current records, which a failback of this topic would remove.
 func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) {
 	configs := e.configs(topicPrefix + id.String())
 	maps.Copy(configs, role)
 	delete(configs, sourceKey)
 	t := e.Topic(id)
-	if s, found := Find(e.img, t.Standby); renamed || !found || string(s.SourceID) != role[sourceKey] {
+	promoted := t.Since // or earlier, if the topic is read-only
+	if !t.PromotedAt.IsZero() {
+		promoted = t.PromotedAt
+	}
+	s, found := Find(e.img, t.Standby)
+	isSameStandby := found && string(s.SourceID) == role[sourceKey] && !promoted.Before(s.Created)
+	if renamed || !isSameStandby {
 		t.Standby = ""
 		e.SetTopic(id, t)
 	}

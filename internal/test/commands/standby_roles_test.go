@@ -236,6 +236,22 @@ func TestAnUndeletedTopicKeepsItsRole(t *testing.T) {
 			r.equal("east", r.committed("orders", east), "live")
 		})
 	})
+	t.Run("promoted before a failback", func(t *testing.T) {
+		inRegions(t, func(_ *testing.T, r regions) {
+			r.must("produce other"+east, "first")
+			r.follow()
+			r.must(failover+west, "")
+			r.deleteOrders(r.B)
+			r.must("topic delete orders --yes"+east, "")
+			r.must(failback, "")
+			r.must("topic undelete orders"+east, "")
+			r.must("topic undelete orders"+west, "")
+			settle()
+			r.must("produce orders"+east, "live")
+			r.expect("standby failback dr --save $DIR/again.json --no-switch --execute"+west, 0)
+			r.equal("east", r.committed("orders", east), "live")
+		})
+	})
 	t.Run("read-only", func(t *testing.T) {
 		inRegions(t, func(t *testing.T, r regions) {
 			r.A.SetReadOnly("orders")
