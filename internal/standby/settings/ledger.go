@@ -41,6 +41,7 @@ type storedLedger struct {
 	Version   int               `json:"version"`
 	Created   map[kind][]string `json:"created,omitempty"`
 	Importing []string          `json:"importing,omitempty"`
+	Matched   bool              `json:"matched,omitempty"`
 }
 
 // A ledger has the digests of what the standby has created, or is about to.
@@ -50,6 +51,9 @@ type ledger struct {
 	created map[kind]map[string]bool
 	// importing has the contexts of this cluster's registry that the standby has put into IMPORT mode.
 	importing []string
+	// matched means that no copied version of a schema is known to differ from the source's. Only then does the newest
+	// version of a subject stand for the older ones. Earlier releases, which did not track that, drop it.
+	matched bool
 }
 
 func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
@@ -74,12 +78,15 @@ func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
 		}
 	}
 	l.importing = stored.Importing
+	l.matched = stored.Matched
 	return l, nil
 }
 
 // save writes the ledger if it has changed.
 func (l *ledger) save(ctx context.Context) error {
-	stored := storedLedger{Version: ledgerVersion, Created: map[kind][]string{}, Importing: l.importing}
+	stored := storedLedger{
+		Version: ledgerVersion, Created: map[kind][]string{}, Importing: l.importing, Matched: l.matched,
+	}
 	for k, digests := range l.created {
 		if len(digests) > 0 {
 			stored.Created[k] = slices.Sorted(maps.Keys(digests))

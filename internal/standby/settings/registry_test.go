@@ -220,3 +220,27 @@ func TestConfigsWithoutVersionsAreCopiedOrReported(t *testing.T) {
 		r.expectLevel("orders-key", "BACKWARD")
 	})
 }
+
+func TestVersionThatCannotBeReplacedBlocksUntilItCan(t *testing.T) {
+	withRegistries(t, func(r registryRig) {
+		r.withoutListing()
+		r.must(r.from.SetLevel(r.Context(), "", "NONE"))
+		r.register(r.from, "z", "Z")
+		r.register(r.from, "z", "Y")
+		r.register(r.from, "a", "A", restclient.Reference{Name: "Z", Subject: "z", Version: 1})
+		r.sync()
+		r.erase("a")
+		r.erase("z")
+		r.register(r.from, "z", "First")
+		r.register(r.from, "z", "Second")
+		for range 2 { // the copy of a still refers to version 1
+			summary, err := Sync(r.Context(), r.Config)
+			r.must(err)
+			r.expect(summary.Blockers, "z version 1")
+			r.expectSchema("z", 5, "Second")
+		}
+		r.must(r.to.Delete(r.Context(), "a", restclient.AllVersions, true))
+		r.sync()
+		r.expectSchema("z", 4, "First")
+	})
+}

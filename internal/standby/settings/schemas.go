@@ -98,8 +98,12 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 		return err
 	}
 	imports := s.chooseImports(failed)
+	if len(failed) > 0 || len(s.replacedBy(imports)) > 0 {
+		s.ledger.matched = false // saved before the first change, after which the run may be interrupted
+	}
 	err = s.importAll(ctx, imports, failed)
 	isComplete = len(failed) == 0 && (err == nil || len(imports) == 0)
+	s.ledger.matched = isComplete
 	if err != nil {
 		return err
 	}
@@ -144,7 +148,7 @@ func (s *schemaRun) readBoth(ctx context.Context) error {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
 	copied := maps.Clone(target.versions)
-	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.hasCreated(v) })
+	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.ledger.matched || !s.hasCreated(v) })
 	source, err := s.source.read(ctx, copied, s.step("reading the source's subjects"))
 	if err != nil {
 		return fmt.Errorf("the source's registry: %w", err)
