@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -137,6 +139,19 @@ func (p *promotion) importWarnings() []string {
 	}
 	return []string{"this cluster's schema registry stays in IMPORT mode, and rejects new schemas, " +
 		"until the last mirror topic is promoted"}
+}
+
+// denialWarnings returns the warning that a synchronization has about denials without effect, if none has read the
+// source's ACLs. That is so for a coordinator that has started after the source was lost.
+func (p *promotion) denialWarnings() []string {
+	if p.observed().settings.ACLs > 0 {
+		return nil
+	}
+	var local []acl.Binding
+	for r := range p.broker.Image().ACLs() {
+		local = append(local, acl.FromRecord(r))
+	}
+	return settings.DenialWarnings(local)
 }
 
 // lowestSchemaID returns the lowest ID that this cluster's registry may assign after a switch-over, given the source's.

@@ -192,7 +192,7 @@ func (p *promotion) warnings() (warnings []string) {
 		warnings = append(warnings, "the source has deleted these topics, which keep what was copied: "+
 			listed(namesOf(orphans)))
 	}
-	warnings = append(warnings, p.importWarnings()...)
+	warnings = slices.Concat(warnings, p.importWarnings(), p.denialWarnings())
 	return distinct(warnings, missedWarnings(p.mirrors()), seen.settings.Problems, seen.settings.Warnings)
 }
 

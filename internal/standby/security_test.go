@@ -149,3 +149,38 @@ func TestSecuredClustersNeedOnlyTheDocumentedRights(t *testing.T) {
 		equal(t, "a password is shown", strings.Contains(fmt.Sprint(shown...), passwordOf("")), false)
 	})
 }
+
+func TestEachPlanWarnsOfADenialForARole(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		secure(p.A, "app")
+		secure(p.B, "app")
+		p.A.CreateTopic("orders", 1, nil)
+		denial := kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).
+			Deny("RedpandaRole:interns", "Group:guests").DenyHosts().Operations(kadm.OpRead)
+		_, err := p.A.Admin().CreateACLs(t.Context(), denial)
+		must(t, err)
+		grant(p.A, "app", kadm.NewACLs().Topics("orders"), kadm.OpRead)
+		warns := func(what string, warnings []string) {
+			t.Helper()
+			mentions(t, what, warnings,
+				"RedpandaRole:interns", "Group:guests", "more rights than at the source", "deny the same to each member")
+		}
+		plans := func(what string, failover bool) {
+			t.Helper()
+			plan, err := p.B.Promote(standbyop.PromoteRequest{Name: name, Failover: failover})
+			must(t, err)
+			warns(what, plan.Warnings)
+		}
+		warns("create", p.B.Follow(name, p.A).Warnings)
+		p.B.AwaitCheckpoint(name)
+		pass(time.Minute)
+		plans("promote", false)
+		plans("failover", true)
+
+		p.A.Stop(p.A.Node(1))
+		p.B.Stop(p.B.Node(1))
+		p.B.Start(p.B.Node(1))
+		pass(time.Minute)
+		plans("failover after a restart without the source", true)
+	})
+}

@@ -148,14 +148,23 @@ func (r *run) applyACLs(
 	return failed, failure
 }
 
+const noEffect = "have no effect here, because Ottla has only principals of the type User"
+
 // checkPrincipals lists the ACLs for roles and groups, whose members no request returns.
 func (r *run) checkPrincipals(copied []acl.Binding) {
-	const noEffect = "have no effect here, because Ottla has only principals of the type User"
-	unmatched := filter(copied, func(b acl.Binding) bool { return !isForUser(b) })
-	r.warnOf("these denials "+noEffect+"; deny the same to each member, who otherwise has more rights than at the source",
-		sentences(filter(unmatched, isDenial)))
+	r.summary.Warnings = append(r.summary.Warnings, DenialWarnings(copied)...)
 	r.warnOf("these ACLs "+noEffect+"; allow the same to each member",
-		sentences(slices.DeleteFunc(unmatched, isDenial)))
+		sentences(filter(copied, func(b acl.Binding) bool { return !isForUser(b) && !isDenial(b) })))
+}
+
+// DenialWarnings returns a warning if some ACLs are denials for roles or groups of users.
+func DenialWarnings(all []acl.Binding) []string {
+	void := filter(all, func(b acl.Binding) bool { return !isForUser(b) && isDenial(b) })
+	if len(void) == 0 {
+		return nil
+	}
+	return []string{"these denials " + noEffect + ", so members can have more rights than at the source; " +
+		"deny the same to each member: " + list(sentences(void))}
 }
 
 // checkLogins lists the principals without a password. No request returns one, so they cannot be copied.
