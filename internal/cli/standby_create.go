@@ -25,8 +25,9 @@ ${env:PASSWORD} are resolved on this machine, and PEM files are sent along. Each
 other file, such as a JKS truststore, at the same path.
 
 Running the command again replaces the standby's settings, so repeat those that are to stay. Without
---source and --source-config, it keeps its connections to the source and the registries. --login-only
-replaces just the connection to the source, also after a promotion, and keeps all other settings.
+--source and --source-config, it keeps its connection to the source. It keeps those to the registries
+unless you pass new ones or --no-registry. --login-only replaces just the connection to the source,
+also after a promotion, and keeps all other settings.
 
 A schema registry's topic is copied like any other. For a hosted registry, --source-registry copies
 the schemas and their IDs to --target-registry. --registry-config has basic.auth.user.info and ssl.*
@@ -41,7 +42,7 @@ type standbyCreation struct {
 	sourceRegistry, targetRegistry, registryConfig string
 	storedSource                                   string // the address that --login-only keeps by default
 	topicConfigs                                   []string
-	execute, noWait, loginOnly                     bool
+	execute, noWait, loginOnly, noRegistry         bool
 }
 
 func newStandbyCreate(h Host, c *cluster) *cobra.Command {
@@ -80,6 +81,7 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
 	flags.StringVar(&s.sourceRegistry, "source-registry", "", "`URL` of a hosted schema registry to copy")
 	flags.StringVar(&s.targetRegistry, "target-registry", "", "`URL` of this cluster's schema registry, for that copy")
 	flags.StringVar(&s.registryConfig, "registry-config", "", "properties `file` with the logins of both registries")
+	flags.BoolVar(&s.noRegistry, "no-registry", false, "stop copying a hosted schema registry")
 	flags.BoolVar(&s.noWait, "no-wait", false, "do not wait for the first checkpoint")
 	flags.BoolVar(&s.loginOnly, "login-only", false, "change only --source and --source-config of an existing standby")
 	executeFlag(cmd, &s.execute)
@@ -134,6 +136,11 @@ func (s *standbyCreation) registry() (props map[string]string, err error) {
 	if s.sourceRegistry == "" && s.targetRegistry == "" && s.registryConfig == "" {
 		return props, nil
 	}
+	if s.noRegistry {
+		return nil, usageError{
+			errors.New("--no-registry excludes --source-registry, --target-registry and --registry-config"),
+		}
+	}
 	if s.sourceRegistry == "" || s.targetRegistry == "" {
 		return nil, usageError{errors.New("to copy a registry, specify both --source-registry and --target-registry")}
 	}
@@ -160,7 +167,8 @@ func (s *standbyCreation) run(ctx context.Context, standby *standbyctl.Cluster) 
 		}
 		s.source = status.Source
 	}
-	plan, err := standby.Create(ctx, standbyop.CreateRequest{Standby: s.definition, Execute: s.execute})
+	req := standbyop.CreateRequest{Standby: s.definition, NoRegistry: s.noRegistry, Execute: s.execute}
+	plan, err := standby.Create(ctx, req)
 	if err != nil && len(plan.Problems) == 0 {
 		return err
 	}

@@ -390,7 +390,8 @@ func (w *work) settingsConfig(mirrors []topic) settings.Config {
 		FS:      w.cfg.FS,
 		Log:     w.log,
 
-		Transport: w.cfg.Registries,
+		Transport:     w.cfg.Registries,
+		SkipSourceIDs: w.skipSourceIDs,
 	}
 	if w.store != nil {
 		cfg.Store = w.store.Settings(w.name)

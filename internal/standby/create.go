@@ -73,8 +73,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	c.reportTopics()
 	dropsRegistry := len(stored.Registry) > 0 && len(def.Registry) == 0
 	if dropsRegistry {
-		c.warnf("the standby stops copying the source's schema registry, so later records can lack their schemas here; " +
-			"to go on, repeat --source-registry and --target-registry")
+		c.warnf("the standby stops copying the source's schema registry, so later records can lack their schemas here")
 	}
 	switch {
 	case !req.Execute || len(c.plan.Problems) > 0:
@@ -89,12 +88,9 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 // executeWithoutRegistry ends IMPORT mode while the registry's address is still stored, and keeps the background work
 // from starting that again before the definition has changed.
 func (c *creation) executeWithoutRegistry(ctx context.Context) error {
-	if !c.stored.Ended { // mirrored records can have IDs that the registry lacks, and must not assign
-		order := mirror.Promotion{FirstSchemaID: c.unusedSchemaID()}
-		raise := func(ctx context.Context) error { return c.change(ctx, mirror.Change{Promote: &order}) }
-		if err := c.writeFor(ctx, c.stored, raise); err != nil {
-			return err
-		}
+	// Unlike the end of IMPORT mode, this must not fail, and is needed also if the import has never begun.
+	if err := c.skipSourceIDs(ctx); err != nil {
+		return err
 	}
 	c.interrupt()
 	if err := c.syncing.take(ctx); err != nil {
@@ -103,6 +99,7 @@ func (c *creation) executeWithoutRegistry(ctx context.Context) error {
 	defer c.syncing.release()
 	cfg := c.settingsConfig(nil)
 	cfg.Standby = c.stored
+	cfg.SkipSourceIDs = nil
 	finishing, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	if err := settings.FinishSchemas(finishing, cfg); err != nil {
@@ -119,9 +116,7 @@ func definitionOf(req standbyop.CreateRequest, stored mirror.Standby, now time.T
 	if stored.Name != "" && !stored.Ended {
 		def.Created = stored.Created
 	}
-	// A request that names the source replaces all connections, unless it is from a failback, which knows no registry.
-	keepsRegistry := len(def.Client) == 0 || len(req.Adopt) > 0
-	if len(def.Registry) == 0 && keepsRegistry {
+	if len(def.Registry) == 0 && !req.NoRegistry {
 		def.Registry = stored.Registry
 	}
 	if len(def.Client) == 0 {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/standby/settings"
@@ -154,16 +155,15 @@ func (p *promotion) denialWarnings() []string {
 	return settings.DenialWarnings(local)
 }
 
-// lowestSchemaID returns the lowest ID that this cluster's registry may assign after a switch-over, given the source's.
-// A standby that goes on can get another mirror topic, and then imports the IDs that the source has assigned meanwhile.
-func (p *promotion) lowestSchemaID(ofSource int) int {
-	if len(p.def.Registry) == 0 || p.ends() {
-		return ofSource
-	}
-	return max(ofSource, p.unusedSchemaID())
-}
-
-// unusedSchemaID returns an ID that the source's registry cannot have reached.
-func (c *coordinator) unusedSchemaID() int {
-	return int(gap.LeapBeyond(nil, c.broker.Clock().Latest()).SchemaID)
+// skipSourceIDs keeps this cluster's registry from assigning the IDs that the source's has or will have: mirrored records
+// can have some that were not copied, and a standby that gets another mirror imports more. The promotion that ends a
+// standby has set the first ID itself.
+func (c *coordinator) skipSourceIDs(ctx context.Context) error {
+	return c.write(ctx, func(ctx context.Context) error {
+		if def, _ := mirror.Find(c.broker.Image(), c.name); def.Ended {
+			return nil
+		}
+		order := mirror.Promotion{FirstSchemaID: int(gap.LeapBeyond(nil, c.broker.Clock().Latest()).SchemaID)}
+		return c.change(ctx, mirror.Change{Promote: &order})
+	})
 }

@@ -236,7 +236,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	}
 	// A client that has not restarted still has a producer ID of the source.
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
-	order.FirstSchemaID = p.lowestSchemaID(p.firstSchemaID)
+	order.FirstSchemaID = p.firstSchemaID
 	err = p.intervene(ctx, p.def, func(ctx context.Context) error {
 		// A log may have been rewound since the poll.
 		if _, plan.Waiting = planSwitchOver(

@@ -142,7 +142,7 @@ func TestSwitchOverWaitsForTheLastSchemas(t *testing.T) {
 		p.fail(func(req *http.Request) int {
 			return map[string]int{http.MethodPost: http.StatusUnprocessableEntity}[req.Method]
 		})
-		waitsFor(p.B, "Last version 1; remove the cause, or run `ottla standby create` again with --source and without")
+		waitsFor(p.B, "Last version 1; remove the cause, or run `ottla standby create` again with --no-registry")
 
 		// Records need no compatibility level.
 		p.fail(func(req *http.Request) int {
@@ -225,19 +225,50 @@ func TestRegistryAcceptsSchemasAfterTheLastTopic(t *testing.T) {
 	}
 }
 
-func TestRegistryCanBeRemovedFromAStandby(t *testing.T) {
+func TestImportModeEndsOnlyWithUnusedIDs(t *testing.T) {
+	t.Run("after a promotion by an earlier release", func(t *testing.T) {
+		withHostedRegistry(t, func(t *testing.T, p *hostedPair) {
+			p.follow()
+			var order mirror.Promotion
+			for _, topic := range mirror.TopicsOf(p.B.Running().Image(), name, mirror.Mirroring) {
+				promoted := mirror.PromotedTopic{ID: topic.ID, Partitions: []mirror.Handover{{}}}
+				order.Topics = append(order.Topics, promoted)
+			}
+			must(t, p.B.Running().Broker().ChangeMirror(t.Context(), mirror.Change{Standby: name, Promote: &order}))
+			pass(time.Minute)
+			p.expectUnusedID()
+		})
+	})
+	t.Run("after a deletion", func(t *testing.T) {
+		withHostedRegistry(t, func(t *testing.T, p *hostedPair) {
+			p.follow()
+			_, err := p.B.Delete(standbyop.DeleteRequest{Name: name, DeleteTopics: true, Execute: true})
+			must(t, err)
+			p.expectUnusedID()
+		})
+	})
+}
+
+func TestSchemaIDsContinueAfterASwitchOverOfAllTopics(t *testing.T) {
 	withHostedRegistry(t, func(t *testing.T, p *hostedPair) {
 		p.follow()
-		def := p.definition()
-		def.Registry = nil
-		withoutSource := def
-		withoutSource.Client = nil
-		p.B.MustCreate(standbyop.CreateRequest{Standby: withoutSource})
+		p.B.AwaitPromotion(standbyop.PromoteRequest{Name: name})
+		equal(t, "next ID", p.register(p.local, "Second"), 2)
+	})
+}
+
+func TestRegistryLeavesAStandbyOnlyOnRequest(t *testing.T) {
+	withHostedRegistry(t, func(t *testing.T, p *hostedPair) {
+		p.follow()
+		req := standbyop.CreateRequest{Standby: p.definition()}
+		req.Standby.Registry = nil
+		p.B.MustCreate(req)
 		p.register(p.hosted, "Second")
 		wait.For(t, "the second schema", func() error { return p.find("Second") })
 
 		p.fail(func(req *http.Request) int { return map[string]int{"hosted": http.StatusServiceUnavailable}[req.Host] })
-		mentions(t, "warnings", p.B.MustCreate(standbyop.CreateRequest{Standby: def}).Warnings, "stops copying")
+		req.NoRegistry = true
+		mentions(t, "warnings", p.B.MustCreate(req).Warnings, "stops copying")
 		pass(time.Minute)
 		p.expectUnusedID()
 		p.B.AwaitPromotion(standbyop.PromoteRequest{Name: name})

@@ -37,6 +37,7 @@ func (s *Service) handleOperations() {
 	copier.ServeDigests(table, s.broker)
 	handle(s, standbyop.Describe, acl.Describe, s.describe)
 	handle(s, standbyop.Create, acl.Alter, s.create)
+	handle(s, standbyop.CreateWithoutRegistry, acl.Alter, s.create)
 	handle(s, standbyop.Login, acl.Alter, s.login)
 	handle(s, standbyop.Promote, acl.Alter, s.promote)
 	handle(s, standbyop.Resync, acl.Alter, s.resync)

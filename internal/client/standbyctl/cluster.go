@@ -122,6 +122,9 @@ func (e ProblemsError) Error() string {
 
 // Create plans or creates a standby. If the plan has problems, it is returned with a ProblemsError.
 func (c *Cluster) Create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	if req.NoRegistry {
+		return c.define(ctx, standbyop.CreateWithoutRegistry, req)
+	}
 	return c.define(ctx, standbyop.Create, req)
 }
 

@@ -17,6 +17,8 @@ const (
 	Promote = "standby.promote" // PromoteRequest, PromotePlan
 	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
 	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
+	// CreateWithoutRegistry is Create for a request with NoRegistry, which an earlier release would ignore.
+	CreateWithoutRegistry = "standby.create.noregistry"
 	// Login replaces only the client properties of a standby, which may have ended.
 	Login = "standby.login" // CreateRequest with a name and those, CreatePlan without topics and groups
 	// SetReadOnly is for the source of a switch-over. It returns when all leaders obey the new state.
@@ -41,7 +43,9 @@ type CreateRequest struct {
 	Adopt map[string][]model.Offset `json:"adopt,omitempty"`
 	// Optional has topics whose problems do not stop the request. The standby reports those, and tries again.
 	Optional []string `json:"optional,omitempty"`
-	Execute  bool     `json:"execute,omitempty"`
+	// NoRegistry removes the stored registry, which a definition without one otherwise keeps.
+	NoRegistry bool `json:"no_registry,omitempty"`
+	Execute    bool `json:"execute,omitempty"`
 }
 
 // CreatePlan is not executed if it has problems.

@@ -22,7 +22,7 @@ const (
 	// compareTimeout is how long a plan looks for conflicts with the schemas that this cluster's registry already has.
 	compareTimeout = 5 * time.Second
 	// withoutRegistry is how `ottla standby create` removes the registry properties.
-	withoutRegistry = "with --source and without --source-registry"
+	withoutRegistry = "with --no-registry"
 )
 
 // FinishSchemas takes this cluster's registry out of IMPORT mode, so that it accepts new schemas. It uses neither
@@ -34,6 +34,11 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 	l, err := loadLedger(ctx, cfg.Store)
 	if err != nil || len(l.importing) == 0 {
 		return err
+	}
+	if cfg.SkipSourceIDs != nil {
+		if err := cfg.SkipSourceIDs(ctx); err != nil {
+			return fmt.Errorf("this cluster's registry stays in IMPORT mode until its first ID is raised: %w", err)
+		}
 	}
 	target, err := cfg.openRegistry(targetPrefix)
 	if err != nil {

@@ -52,6 +52,8 @@ type Config struct {
 	FS vfs.FS
 	// Transport, unless it is nil, replaces the connections to the registries.
 	Transport http.RoundTripper
+	// SkipSourceIDs, unless it is nil, must succeed before this cluster's registry leaves IMPORT mode.
+	SkipSourceIDs func(context.Context) error
 	// Progress, unless it is nil, is called concurrently with how far a step that can take long has come.
 	Progress func(step string, done, total int)
 }
