@@ -94,6 +94,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 		warning(b.h.Err, "these promoted topics are excluded, and stay as they are in both clusters: %s",
 			strings.Join(result.Excluded, ", "))
 	}
+	printWarnings(b.h, result.Warnings)
 	if result.Switch != nil {
 		printWarnings(b.h, result.Switch.Warnings)
 	}
