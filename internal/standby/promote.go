@@ -382,6 +382,10 @@ func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	if active := cp.ActiveGroupsOf(idsOf(topics)); len(active) > 0 {
 		waiting = append(waiting, "these groups have members at the source: "+listed(active))
 	}
+	if unknown := cp.UndescribedGroups(); len(unknown) > 0 {
+		waiting = append(waiting, "the source does not report which topics the members of these groups consume: "+
+			listed(unknown)+"; if that lasts, stop them, allow Describe on their topics, or exclude the groups")
+	}
 	return waiting
 }
 

@@ -37,8 +37,9 @@ type Checkpoint struct {
 
 	// epochs has the source's leader epochs from before a Read, for Reader.Confirm. It is not stored.
 	epochs map[model.TopicIDPartition]int32
-	// active has the groups with members. It is not stored.
-	active map[string]bool
+	// active has the groups with members, and subscribed what those consume. They are not stored.
+	active     map[string]bool
+	subscribed subscriptions
 }
 
 // Partition is the state of a partition.

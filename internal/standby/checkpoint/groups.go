@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,12 +16,6 @@ import (
 
 // shareType is that of a share group in a listing.
 const shareType = "share"
-
-// ActiveGroupsOf returns those of GroupsOf that had members just before ReadWithoutCut read their offsets. So it has the
-// last offsets of the members that the others have had.
-func (c *Checkpoint) ActiveGroupsOf(topics []model.UUID) []string {
-	return slices.DeleteFunc(c.GroupsOf(topics), func(group string) bool { return !c.active[group] })
-}
 
 func hasMembers(g admin.ListedGroup) bool {
 	return !strings.EqualFold(g.State, "Empty") && !strings.EqualFold(g.State, "Dead")

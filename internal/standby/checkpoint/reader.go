@@ -81,6 +81,7 @@ func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
 		return nil, err
 	}
 	c.active = rd.active
+	c.subscribed = rd.subscribed
 	c.limitOffsets()
 	return c, nil
 }
@@ -104,6 +105,8 @@ type reading struct {
 	waiting  func(reason string) // may be nil
 	cuts     bool
 	active   map[string]bool // whether each group of the last listing had members
+
+	subscribed subscriptions // only without cuts, since only a switch-over needs them
 }
 
 func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
@@ -130,9 +133,11 @@ func (r *reading) listGroups(ctx context.Context) (consumers, shares []string, _
 	for _, g := range listed {
 		r.active[g.Group] = hasMembers(g)
 	}
-	consumers, shares = splitByType(slices.DeleteFunc(listed, func(g admin.ListedGroup) bool {
-		return !r.selected(g.Group)
-	}))
+	listed = slices.DeleteFunc(listed, func(g admin.ListedGroup) bool { return !r.selected(g.Group) })
+	if !r.cuts {
+		r.subscribed = r.readSubscriptions(ctx, listed)
+	}
+	consumers, shares = splitByType(listed)
 	return consumers, shares, nil
 }
 
