@@ -162,8 +162,8 @@ func TestEachPlanWarnsOfADenialForARole(t *testing.T) {
 		grant(p.A, "app", kadm.NewACLs().Topics("orders"), kadm.OpRead)
 		warns := func(what string, warnings []string) {
 			t.Helper()
-			mentions(t, what, warnings,
-				"RedpandaRole:interns", "Group:guests", "more rights than at the source", "deny the same to each member")
+			mentions(t, what, warnings, "RedpandaRole:interns", "Group:guests",
+				"more rights than at the source", "deny the same to each member")
 		}
 		plans := func(what string, failover bool) {
 			t.Helper()

@@ -60,7 +60,8 @@ func (p *Pair) reverseWithoutOptional(
 	problems, _ := errors.AsType[ProblemsError](failure)
 	var failed []string
 	for _, name := range optional {
-		if slices.ContainsFunc(problems, func(text string) bool { return strings.HasPrefix(text, "topic "+name+": ") }) {
+		isAboutTopic := func(text string) bool { return strings.HasPrefix(text, "topic "+name+": ") }
+		if slices.ContainsFunc(problems, isAboutTopic) {
 			failed = append(failed, name)
 		}
 	}

@@ -18,10 +18,10 @@ import (
 // asFirstRelease makes a cluster of one node lack what later releases have added to the definition of a standby.
 func asFirstRelease(s *standbytest.Site) {
 	table := s.Node(1).Operations()
-	unsupported := func(context.Context, operation.Caller, standbyop.CreateRequest) (none standbyop.CreatePlan, _ error) {
-		return none, operation.Errorf(kerr.UnsupportedVersion, "the broker runs another release")
+	unsupported := func(context.Context, operation.Caller, standbyop.CreateRequest) (any, error) {
+		return nil, operation.Errorf(kerr.UnsupportedVersion, "the broker runs another release")
 	}
-	create := func(ctx context.Context, _ operation.Caller, sent standbyop.CreateRequest) (standbyop.CreatePlan, error) {
+	create := func(ctx context.Context, _ operation.Caller, sent standbyop.CreateRequest) (any, error) {
 		selects, _ := sent.Standby.Topics.Selector()
 		var problems []string
 		for name := range sent.Adopt {
@@ -29,7 +29,8 @@ func asFirstRelease(s *standbytest.Site) {
 				problems = append(problems, "topic "+name+": it cannot be adopted, because the filter leaves it out")
 			}
 		}
-		req := standbyop.CreateRequest{Standby: sent.Standby, Adopt: sent.Adopt, Execute: sent.Execute && problems == nil}
+		req := standbyop.CreateRequest{Standby: sent.Standby, Adopt: sent.Adopt}
+		req.Execute = sent.Execute && problems == nil
 		plan, err := operation.Call[standbyop.CreatePlan](ctx, table, standbyop.Create+forward.Suffix, req)
 		plan.Problems = append(plan.Problems, problems...)
 		return plan, err
