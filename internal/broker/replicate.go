@@ -117,11 +117,17 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	written.Add(len(list))
 	if leaps {
 		// A leap rolls the segment, which waits for the disk, and a failover gives one to all partitions at once.
-		go it.p.Log().AppendAll(slices.Clone(list)...) // the clone keeps list on the stack
+		go it.p.appendInTurn(slices.Clone(list)) // the clone keeps list on the stack
 		return n
 	}
 	it.p.Log().AppendAll(list...)
 	return n
+}
+
+func (p *Partition) appendInTurn(appends []*storage.Append) {
+	log := p.Log()
+	defer p.isrs.b.dirRewinds[log.LogDir()].takeTurn()()
+	log.AppendAll(appends...)
 }
 
 // trim returns the part of an empty batch that lies beyond the local log end offset. A leader that

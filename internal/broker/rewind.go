@@ -155,26 +155,26 @@ func (p *Partition) clampHigh(epoch model.Epoch) {
 	}
 }
 
-// truncationsAtOnce limits the rewinds that use a log directory. Each has a thread while it waits for the disk, and Go
+// turnsAtOnce limits the truncations and gaps in a log directory. Each has a thread while it waits for the disk, and Go
 // ends a process that has 10,000.
-const truncationsAtOnce = 256
+const turnsAtOnce = 256
 
 // dirRewinds is what the concurrent rewinds in a log directory share.
 type dirRewinds struct {
-	truncating chan struct{} // a semaphore
+	turns chan struct{} // a semaphore
 
 	begun atomic.Int64 // number of writes of the high watermark checkpoint
 	mu    iolock.Mutex // held during such a write
 }
 
 func newDirRewinds() *dirRewinds {
-	return &dirRewinds{truncating: make(chan struct{}, truncationsAtOnce)}
+	return &dirRewinds{turns: make(chan struct{}, turnsAtOnce)}
 }
 
-// takeTurn waits until another log may be truncated.
+// takeTurn waits until another log may be truncated, or get a gap.
 func (d *dirRewinds) takeTurn() (release func()) {
-	d.truncating <- struct{}{}
-	return func() { <-d.truncating }
+	d.turns <- struct{}{}
+	return func() { <-d.turns }
 }
 
 // checkpointHighs saves the high watermarks of a log directory. After a crash, one from before a rewind would make

@@ -36,6 +36,7 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 // seal appends what a leader's log lacks of its seal. It needs no sync: the batches are replicated and committed
 // like any others, ahead of the first new record.
 func (b *Broker) seal(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
+	defer b.dirRewinds[log.LogDir()].takeTurn()()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)

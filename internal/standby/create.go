@@ -416,7 +416,7 @@ func (c *creation) execute(ctx context.Context) error {
 	isOutdated := len(c.adopted.Adopt) > 0 || c.stored.Ended || c.stored.SourceID != c.def.SourceID
 	if c.store != nil && isOutdated {
 		if err := c.discardCheckpoint(ctx); err != nil {
-			return awaiting("the deletion of the old checkpoint", err)
+			return during("deleting the old checkpoint", err)
 		}
 	}
 	if err := c.lowerOffsets(ctx); err != nil {

@@ -255,7 +255,7 @@ func (p *promotion) execute(
 ) error {
 	if cp != nil {
 		if err := p.claimOffsets(ctx, p.reread(p.chosen)); err != nil {
-			return awaiting("the offsets of the groups in this cluster", err)
+			return during("reading the offsets of the groups in this cluster", err)
 		}
 		// Another request may have promoted some meanwhile, and their groups may have moved on.
 		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))

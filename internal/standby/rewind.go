@@ -110,7 +110,7 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	}
 	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
 		if err := w.void(ctx, change); err != nil {
-			return awaiting("the checkpoint and the offsets of groups to be moved back", err)
+			return during("moving back the checkpoint and the offsets of groups", err)
 		}
 		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
 		return c.changeLast(ctx, change)

@@ -28,6 +28,9 @@ const (
 	forwardTimeout   = operationTimeout + time.Second
 	// describeTimeout replaces operationTimeout for a status, whose client waits only for its own timeout.
 	describeTimeout = 10 * time.Second
+	// An operation that reads the source starts again if a busy broker has used more than busyTime of its time, or it
+	// would blame the source for the timeout.
+	busyTime = 5 * time.Second
 )
 
 func (s *Service) handleOperations() {
@@ -54,6 +57,7 @@ func handle[Request, Response any](
 	if name == standbyop.Describe {
 		timeout = describeTimeout
 	}
+	readsSource := name == standbyop.Create || name == standbyop.Login || name == standbyop.Resync
 	forward.Handle(route, name, right, target, func(ctx context.Context, req Request) (resp Response, err error) {
 		if !s.begin() {
 			return resp, s.stopping()
@@ -63,7 +67,13 @@ func handle[Request, Response any](
 		defer cancel()
 		defer context.AfterFunc(s.ctx, cancel)()
 		before := s.broker.PartitionChanges()
-		if err = s.catchUp(ctx); err == nil {
+		began := time.Now()
+		err = s.catchUp(ctx)
+		wasBusy := time.Since(began) > busyTime && s.broker.PartitionChanges() > before
+		if err == nil && wasBusy && readsSource {
+			err = clusterTimeoutError("the metadata")
+		}
+		if err == nil {
 			resp, err = serve(ctx, req)
 		}
 		return resp, s.forClient(name, s.broker.PartitionChanges()-before, err)
@@ -214,7 +224,7 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 		}
 		// The checkpoint goes first, so that a later standby with this name never finds it.
 		if err := w.store.Delete(ctx, c.name); err != nil {
-			return awaiting("the deletion of the checkpoint", err)
+			return during("deleting the checkpoint", err)
 		}
 		return c.changeLast(ctx, change)
 	})

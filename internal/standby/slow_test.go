@@ -57,6 +57,22 @@ func TestOperationsOutlastASlowChangeOfTheMetadata(t *testing.T) {
 	})
 }
 
+func TestPromotionInABusyClusterEndsAfterItsWait(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("orders", 1, nil)
+		p.B.Follow(name, p.A)
+		p.B.Nodes[0].Faults().Add(vfs.Rule{Kind: vfs.OpMkdir, Path: "wide-*", Delay: 900 * time.Millisecond})
+		p.A.CreateTopic("wide", 100, nil)
+		pass(10 * time.Second)
+		cluster, _ := watchedControl(p.B)
+		pair := standbyctl.Pair{Name: name, Standby: cluster, Wait: 10 * time.Second}
+		_, err := pair.Promote(context.Background(), standbyop.PromoteRequest{Failover: true, Execute: true})
+		mentions(t, "the error", []string{fmt.Sprint(err)}, "stopped waiting", "more partitions")
+		_, err = cluster.Status(context.Background(), name) // waits for the logs
+		must(t, err)
+	})
+}
+
 func TestDeletionSucceedsAlthoughItsLogsTakeLong(t *testing.T) {
 	withPair(t, 1, memcluster.Props{"ottla.topic.undelete.ms": "0"}, func(t *testing.T, p *standbytest.Pair) {
 		p.A.CreateTopic("orders", 40, nil)

@@ -80,6 +80,13 @@ func request[T any](
 
 // call runs an operation on any broker. Its time starts again whenever the cluster reports progress.
 func call[T any](ctx context.Context, c *Cluster, extra time.Duration, name string, req any) (T, error) {
+	return callWhile[T](ctx, c, extra, name, req, func() bool { return true })
+}
+
+// callWhile is like call, but returns a report of progress as the error unless goesOn is true.
+func callWhile[T any](
+	ctx context.Context, c *Cluster, extra time.Duration, name string, req any, goesOn func() bool,
+) (T, error) {
 	for {
 		var progress error
 		result, err := request(ctx, c, extra, func(ctx context.Context) (T, error) {
@@ -95,6 +102,9 @@ func call[T any](ctx context.Context, c *Cluster, extra time.Duration, name stri
 		}
 		if err != nil || progress == nil {
 			return result, err
+		}
+		if !goesOn() {
+			return result, fmt.Errorf("stopped waiting: %w", progress)
 		}
 		if c.Working != nil {
 			c.Working(progress.Error())

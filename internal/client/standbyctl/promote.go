@@ -75,7 +75,7 @@ func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (resul
 	req.Name = p.Name
 	execute := req.Execute
 	req.Execute = false
-	if result.PromotePlan, err = p.Standby.Promote(ctx, req); err != nil {
+	if result.PromotePlan, err = p.send(ctx, req, time.Now().Add(p.Wait)); err != nil {
 		return result, err
 	}
 	run := &promotion{Pair: p, req: req, plan: result.PromotePlan}
@@ -100,12 +100,26 @@ func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (resul
 	return result, nil
 }
 
+// send makes one request of a promotion, and repeats it until a deadline while the cluster reports progress. An
+// interrupt waits for the response to an execution, which decides what is undone.
+func (p *Pair) send(
+	ctx context.Context, req standbyop.PromoteRequest, deadline time.Time,
+) (standbyop.PromotePlan, error) {
+	goesOn := func() bool { return ctx.Err() == nil && time.Now().Before(deadline) }
+	attempts := ctx
+	if req.Execute {
+		attempts = context.WithoutCancel(ctx)
+	}
+	return callWhile[standbyop.PromotePlan](attempts, p.Standby, WorkTime, standbyop.Promote, req, goesOn)
+}
+
 // A promotion is one run of Pair.Promote.
 type promotion struct {
 	*Pair
 	req      standbyop.PromoteRequest // without Execute
 	plan     standbyop.PromotePlan    // the latest
 	warnings []string
+	deadline time.Time // of await
 
 	stopsWrites bool
 	readOnly    []string // the topics that this run has asked the source to make so
@@ -168,7 +182,7 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 // await returns when the topics accept writes. It executes only a plan that waits for nothing, so that it knows, for
 // almost all the time, that the topics have not been promoted.
 func (r *promotion) await(ctx context.Context) error {
-	deadline := time.Now().Add(r.Wait)
+	r.deadline = time.Now().Add(r.Wait)
 	for !r.plan.Done {
 		if err := r.stopWrites(ctx); err != nil {
 			return err
@@ -177,7 +191,7 @@ func (r *promotion) await(ctx context.Context) error {
 			return err
 		}
 		r.Observe.report(Progress{Step: Promote, Waiting: r.plan.Waiting})
-		if time.Now().After(deadline) {
+		if time.Now().After(r.deadline) {
 			waiting := r.plan.Waiting
 			if len(waiting) == 0 {
 				waiting = []string{"some partitions do not accept writes yet"}
@@ -227,7 +241,7 @@ func (r *promotion) attempt(ctx context.Context) error {
 		return r.execute(ctx)
 	}
 	known := len(r.plan.Topics)
-	plan, err := r.Standby.Promote(ctx, r.req)
+	plan, err := r.send(ctx, r.req, r.deadline)
 	if err != nil {
 		return err
 	}
@@ -245,7 +259,7 @@ func (r *promotion) execute(ctx context.Context) error {
 	r.Observe.report(Progress{Step: Promote})
 	req := r.req
 	req.Execute = true
-	plan, err := r.Standby.Promote(context.WithoutCancel(ctx), req) // the outcome decides what an interrupt undoes
+	plan, err := r.send(ctx, req, r.deadline)
 	if err != nil {
 		r.uncertain = !errclass.Denied(err) && !errclass.Is(err, kerr.InvalidRequest, kerr.ResourceNotFound)
 		return err
