@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // fetcher replicates partitions from one leader. It sends Kafka's Fetch request for the records
@@ -38,7 +39,7 @@ import (
 type fetcher struct {
 	source
 	b    *Broker
-	wake signal // wakes the goroutine while it runs a pipeline
+	wake wakeup.Signal // wakes the goroutine while it runs a pipeline
 
 	mu          sync.Mutex
 	parts       map[model.TopicIDPartition]*followed
@@ -103,7 +104,7 @@ func newFetcher(b *Broker, s source) *fetcher {
 	return &fetcher{
 		source: s,
 		b:      b,
-		wake:   make(signal, 1),
+		wake:   wakeup.New(),
 		parts:  make(map[model.TopicIDPartition]*followed),
 	}
 }
@@ -141,7 +142,7 @@ func (f *fetcher) remove(p *Partition) {
 
 func (f *fetcher) markStaleLocked() {
 	if f.piping && !f.stale {
-		time.AfterFunc(interruptDelay, f.wake.send)
+		time.AfterFunc(interruptDelay, f.wake.Raise)
 	}
 	f.stale = true
 }

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // awaitDisk waits until all records that the next request would acknowledge are on disk, and pauses
@@ -21,7 +22,7 @@ func (f *fetcher) awaitDisk(
 		if end, ok := it.onDisk(); !ok {
 			if disk == nil {
 				disk = new(pendingSyncs)
-				disk.start(make(signal, 1))
+				disk.start(wakeup.New())
 			}
 			it.p.awaitDurable(end, disk)
 		}
@@ -62,28 +63,18 @@ func (it *followed) onDisk() (end model.Offset, ok bool) {
 // pendingSyncs counts the partitions whose records are not synced yet.
 type pendingSyncs struct {
 	left atomic.Int64 // the count, plus one until all partitions have been added
-	all  signal
-}
-
-// signal wakes one goroutine without blocking. Its capacity must be 1.
-type signal chan struct{}
-
-func (s signal) send() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	all  wakeup.Signal
 }
 
 // start prepares the count, whose end is sent to all. The caller must call done after adding the partitions.
-func (l *pendingSyncs) start(all signal) {
+func (l *pendingSyncs) start(all wakeup.Signal) {
 	l.all = all
 	l.left.Store(1)
 }
 
 func (l *pendingSyncs) done() {
 	if l.left.Add(-1) == 0 {
-		l.all.send()
+		l.all.Raise()
 	}
 }
 

@@ -50,7 +50,7 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 		if err != nil {
 			interval = retryInterval
 		}
-		w.checkpointDue.await(ctx, time.Until(began.Add(interval)))
+		w.checkpointDue.Await(ctx, time.Until(began.Add(interval)))
 	}
 }
 

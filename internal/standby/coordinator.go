@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/standby/settings"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -42,7 +43,7 @@ type coordinator struct {
 	// syncing orders the synchronizations of the settings, which do contact the source.
 	syncing turn
 
-	checkpointDue, settingsDue signal
+	checkpointDue, settingsDue wakeup.Signal
 
 	// spareSource is nil, or the one that the last request of a switch-over has returned.
 	spareSource atomic.Pointer[borrowedSource]
@@ -100,8 +101,8 @@ func (s *Service) coordinatorOf(name string) *coordinator {
 		log:           s.cfg.Log.With("standby", name),
 		writing:       newTurn(),
 		syncing:       newTurn(),
-		checkpointDue: newSignal(),
-		settingsDue:   newSignal(),
+		checkpointDue: wakeup.New(),
+		settingsDue:   wakeup.New(),
 	}
 	c.epoch, c.endEpoch = context.WithCancel(context.Background())
 	s.coordinators[name] = c
@@ -166,8 +167,8 @@ func (c *coordinator) interrupt() {
 // startOver makes the background work start again now, with what is then the state.
 func (c *coordinator) startOver() {
 	c.interrupt()
-	c.checkpointDue.raise()
-	c.settingsDue.raise()
+	c.checkpointDue.Raise()
+	c.settingsDue.Raise()
 }
 
 // write calls change in its turn, with all metadata that is committed, if this broker is still the coordinator.
@@ -333,7 +334,7 @@ func (w *work) followSettings(ctx context.Context) {
 		if err != nil {
 			pause = checkpointInterval
 		}
-		w.settingsDue.await(ctx, pause)
+		w.settingsDue.Await(ctx, pause)
 	}
 }
 

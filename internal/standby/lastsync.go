@@ -78,7 +78,7 @@ func (p *promotion) demandSync(state *checkpoint.Checkpoint, topics []topic) dem
 	return p.changeDemand(func(d *demand, begun int) {
 		if d.first == 0 || len(topics) > 0 && !d.after.Equal(state, idsOf(topics)) {
 			*d = demand{after: state, first: begun + 1, next: begun + 1}
-			p.settingsDue.raise()
+			p.settingsDue.Raise()
 		}
 	})
 }
@@ -108,7 +108,7 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 				return blockers
 			}
 			p.changeDemand(func(d *demand, _ int) { d.next = seen.syncs.ended + 1 })
-			p.settingsDue.raise()
+			p.settingsDue.Raise()
 		}
 		if time.Now().After(deadline) || retry.Sleep(ctx, syncPoll) != nil {
 			waiting := "the settings are being copied"

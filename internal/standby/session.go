@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/standby/copier"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -33,7 +34,7 @@ type session struct {
 	store   *checkpoint.Store
 	copier  *copier.Copier
 	local   *kgo.Client
-	changed signal // the metadata has changed
+	changed wakeup.Signal // the metadata has changed
 
 	// mu also orders the calls of SetRewindLimit, so that the latest limit wins.
 	mu sync.Mutex
@@ -59,7 +60,7 @@ func (s *Service) runSession(ctx context.Context) {
 	current := &session{
 		store:    store,
 		local:    local,
-		changed:  newSignal(),
+		changed:  wakeup.New(),
 		holds:    map[string]map[model.TopicIDPartition]model.Offset{},
 		appliers: map[string]*checkpoint.Applier{},
 	}

@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // superviseInterval is how soon a broker notices that it has become the coordinator, or that it no longer is.
@@ -55,7 +56,7 @@ type Service struct {
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	wake    signal
+	wake    wakeup.Signal
 
 	// session is nil while the cluster has no standby, and until the checkpoints have been read.
 	session atomic.Pointer[session]
@@ -76,7 +77,7 @@ type Service struct {
 // Start adds the operations, the health part and the metrics of standbys to a node. It starts no goroutine and no client
 // until the cluster has a standby.
 func Start(cfg Config) *Service {
-	s := &Service{cfg: cfg, broker: cfg.Node.Broker(), wake: newSignal(), coordinators: map[string]*coordinator{}}
+	s := &Service{cfg: cfg, broker: cfg.Node.Broker(), wake: wakeup.New(), coordinators: map[string]*coordinator{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.digestSeed = maphash.MakeSeed()
 	s.handleOperations()
@@ -110,9 +111,9 @@ func (s *Service) metadataChanged() {
 	s.changes.Add(1)
 	if current := s.session.Load(); current != nil {
 		current.copier.MetadataChanged()
-		current.changed.raise()
+		current.changed.Raise()
 	}
-	s.wake.raise()
+	s.wake.Raise()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.supervising && s.ctx.Err() == nil && s.hasStandbys() {
@@ -148,7 +149,7 @@ func (s *Service) superviseSession() {
 	defer s.assignDuties(duties, nil)
 	for s.ctx.Err() == nil && s.hasStandbys() {
 		s.assignDuties(duties, s.coordinated())
-		s.wake.await(s.ctx, superviseInterval)
+		s.wake.Await(s.ctx, superviseInterval)
 	}
 }
 
@@ -210,29 +211,6 @@ func startTask(ctx context.Context, run func(context.Context)) task {
 func (t task) stop() {
 	t.cancel()
 	<-t.done
-}
-
-// A signal wakes one goroutine. Signals that it has not received yet count as one.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) raise() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-// await returns when the signal is raised, the limit has passed or ctx ends.
-func (s signal) await(ctx context.Context, limit time.Duration) {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-s:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // A turn is a mutex whose wait ends with a context. It may be held across I/O.

@@ -173,7 +173,7 @@ func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 	created = append(created, grown(source, topicsOf(img, w.name))...)
 	if len(created) > 0 {
 		err = w.writeFor(ctx, w.def, func(ctx context.Context) error {
-			defer w.settingsDue.raise()
+			defer w.settingsDue.Raise()
 			return w.createTopics(ctx, mirror.Change{}, created, skipped)
 		})
 	}

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Request is a ShareFetch or ShareAcknowledge request.
@@ -74,7 +75,7 @@ type Exchange struct {
 	session  *session
 	settings *settings
 	results  []Result
-	wake     signal
+	wake     wakeup.Signal
 	urgent   bool // an error should reach the client without waiting for records
 }
 
@@ -87,7 +88,7 @@ func (s *Service) Begin(req *Request) (*Exchange, error) {
 		return nil, err
 	}
 	defer n.mu.Unlock()
-	x := &Exchange{s: s, req: req, session: n, settings: s.current(n), wake: make(signal, 1)}
+	x := &Exchange{s: s, req: req, session: n, settings: s.current(n), wake: wakeup.New()}
 	fetches := req.Fetch && req.Epoch != CloseEpoch
 	if fetches {
 		if err := s.update(n, req); err != nil {

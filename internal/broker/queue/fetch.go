@@ -27,7 +27,7 @@ func (x *Exchange) fetch(ctx context.Context, results []Result, deadline time.Ti
 		if timeout == nil {
 			timeout = time.NewTimer(time.Until(deadline))
 		}
-		poll := &broker.Poll{Fire: x.wake.send}
+		poll := &broker.Poll{Fire: x.wake.Raise}
 		each(results, func(r *Result) {
 			r.p.awaitRecords(x.wake, r.changes)
 			r.Local.Park(poll, &r.saw, false)
@@ -167,7 +167,7 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	got, summaries := r.Local.ReadBatches(read)
 	r.saw.Pending = got.Pending
 	if errors.Is(got.Err, storage.ErrOutOfRange) && read.From < r.Local.StartOffset() {
-		x.wake.send() // retention has just advanced the log start offset
+		x.wake.Raise() // retention has just advanced the log start offset
 		return
 	}
 	if got.Err != nil {

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/iolock"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Error is a Kafka error with a specific message.
@@ -45,23 +46,13 @@ type partition struct {
 	// changes counts the events after which more records may be available.
 	changes uint64
 	// waiters maps each waiting request to the write that it waits for, or to 0 if it waits for records.
-	waiters   map[signal]uint64
+	waiters   map[wakeup.Signal]uint64
 	timer     *time.Timer // expires locks
 	timerAt   time.Time   // zero if timer is not armed
 	lettering bool        // a goroutine writes dead letters
 	// checks counts the calls of recheck, and verified those that are done. A goroutine runs verify
 	// while they differ.
 	checks, verified uint64
-}
-
-// signal wakes a waiting request. It has a capacity of one.
-type signal chan struct{}
-
-func (c signal) send() {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // use returns the share-partition for one more session, and starts to load it if necessary.
@@ -78,7 +69,7 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 	}
 	fresh := p == nil
 	if fresh {
-		p = &partition{s: s, key: key, local: local, epoch: role.Epoch, waiters: map[signal]uint64{}}
+		p = &partition{s: s, key: key, local: local, epoch: role.Epoch, waiters: map[wakeup.Signal]uint64{}}
 		s.partitions[key] = p
 	}
 	p.sessions.Add(1)
@@ -137,7 +128,7 @@ func (p *partition) failLocked(err error) {
 		p.timer.Stop()
 	}
 	for w := range p.waiters {
-		w.send()
+		w.Raise()
 	}
 }
 
@@ -297,7 +288,7 @@ func (p *partition) progressLocked() {
 	acquirable = acquirable && from < p.local.High() // otherwise the waiting fetches hear from the partition
 	for w, write := range p.waiters {
 		if write == 0 && acquirable || write > 0 && write <= p.written {
-			w.send()
+			w.Raise()
 		}
 	}
 	letters := !p.lettering && p.state.Count(share.Archiving) > 0
@@ -393,7 +384,7 @@ func (p *partition) release(member string, rules delivery.Rules) {
 
 // awaitWrite reports whether a write is durable. If not, it returns why it never will be, or
 // registers c to be signaled.
-func (p *partition) awaitWrite(c signal, write uint64) (durable bool, _ error) {
+func (p *partition) awaitWrite(c wakeup.Signal, write uint64) (durable bool, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.waiters, c)
@@ -407,16 +398,16 @@ func (p *partition) awaitWrite(c signal, write uint64) (durable bool, _ error) {
 }
 
 // awaitRecords registers c to be signaled after the next change since the given count.
-func (p *partition) awaitRecords(c signal, changes uint64) {
+func (p *partition) awaitRecords(c wakeup.Signal, changes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiters[c] = 0
 	if p.changes != changes || !p.alive() {
-		c.send()
+		c.Raise()
 	}
 }
 
-func (p *partition) stopWaiting(c signal) {
+func (p *partition) stopWaiting(c wakeup.Signal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	delete(p.waiters, c)

@@ -32,6 +32,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // A replica starts to lead some time after the metadata has changed, and nothing announces that.
@@ -65,7 +66,7 @@ type Saved struct {
 // Copier copies the mirror partitions that a broker leads. Its methods are safe for concurrent use.
 type Copier struct {
 	cfg     Config
-	changed signal
+	changed wakeup.Signal
 	copied  *prometheus.CounterVec
 	// busyLanes counts the lanes of each kind that have partitions, and so share its byte budget.
 	busyLanes [laneKinds]atomic.Int32
@@ -80,7 +81,7 @@ type Copier struct {
 func New(cfg Config) *Copier {
 	return &Copier{
 		cfg:     cfg,
-		changed: newSignal(),
+		changed: wakeup.New(),
 		copied: cfg.Metrics.Counter("ottla_standby_copied_bytes_total",
 			"Bytes of record batches that this broker has copied from the source of a standby.", "standby"),
 		links:     map[string]*link{},
@@ -89,7 +90,7 @@ func New(cfg Config) *Copier {
 }
 
 // MetadataChanged makes Run look at the broker's image. It does not block.
-func (c *Copier) MetadataChanged() { c.changed.raise() }
+func (c *Copier) MetadataChanged() { c.changed.Raise() }
 
 // Run copies until ctx ends, and returns when all its goroutines have.
 func (c *Copier) Run(ctx context.Context) {
@@ -100,10 +101,10 @@ func (c *Copier) Run(ctx context.Context) {
 		led, isComplete := c.ledPartitions()
 		c.reconcile(ctx, led, &running)
 		if isComplete {
-			c.changed.await(ctx, reconcileInterval)
+			c.changed.Await(ctx, reconcileInterval)
 			pause = awaitLeadInterval
 		} else {
-			c.changed.await(ctx, pause)
+			c.changed.Await(ctx, pause)
 			pause = min(pause+pause/4, time.Second) // a replica may stay offline
 		}
 	}
@@ -185,28 +186,5 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]lead, running *
 			running.Go(func() { l.run(linkCtx) })
 		}
 		c.links[name].setLeads(leads)
-	}
-}
-
-// A signal wakes one goroutine.
-type signal chan struct{}
-
-func newSignal() signal { return make(signal, 1) }
-
-func (s signal) raise() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
-
-// await waits until the signal has been raised, for at most limit.
-func (s signal) await(ctx context.Context, limit time.Duration) {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-s:
-	case <-timer.C:
-	case <-ctx.Done():
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // A laneKind says which partitions a lane has.
@@ -53,7 +54,7 @@ type lane struct {
 	source *source
 	broker int32
 	kind   laneKind
-	wake   signal
+	wake   wakeup.Signal
 	// mustSweep means that a partition may have been retired or recalled.
 	mustSweep atomic.Bool
 
@@ -75,7 +76,7 @@ func (n *lane) add(p *partition) {
 	n.mu.Lock()
 	n.arrivals = append(n.arrivals, p)
 	n.mu.Unlock()
-	n.wake.raise()
+	n.wake.Raise()
 }
 
 func (n *lane) lastResponse() time.Time {
@@ -94,7 +95,7 @@ func (n *lane) run(ctx context.Context) {
 		switch {
 		case !n.isBusy:
 			n.buffer = nil
-			n.wake.await(ctx, time.Hour)
+			n.wake.Await(ctx, time.Hour)
 		case n.kind == backlog:
 			err = n.fetchBacklog(ctx)
 		default:

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -32,7 +33,7 @@ type link struct {
 
 	standby     mirror.Standby
 	cancel      context.CancelFunc
-	wake        signal
+	wake        wakeup.Signal
 	copiedBytes prometheus.Counter
 	searches    chan struct{} // has an element for each
 	running     sync.WaitGroup
@@ -55,7 +56,7 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 		Copier:      c,
 		standby:     standby,
 		cancel:      cancel,
-		wake:        newSignal(),
+		wake:        wakeup.New(),
 		copiedBytes: c.copied.WithLabelValues(standby.Name),
 		searches:    make(chan struct{}, maxSearches),
 		lanes:       map[laneID]*lane{},
@@ -84,7 +85,7 @@ func (l *link) setLeads(leads []lead) {
 			continue
 		}
 		l.parked = append(l.parked, p)
-		l.wake.raise()
+		l.wake.Raise()
 	}
 	for _, p := range old {
 		p.isRetired.Store(true)
@@ -111,7 +112,7 @@ func (l *link) park(parts ...*partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.parked = append(l.parked, parts...)
-	l.wake.raise()
+	l.wake.Raise()
 }
 
 // lane returns a lane, which it starts if necessary.
@@ -127,7 +128,7 @@ func (l *link) lane(ctx context.Context, broker int32, kind laneKind) *lane {
 		source:     l.sources[kind],
 		broker:     broker,
 		kind:       kind,
-		wake:       newSignal(),
+		wake:       wakeup.New(),
 		parts:      map[model.TopicPartition]*partition{},
 		fetchBytes: readBytes,
 	}
@@ -158,7 +159,7 @@ func (l *link) run(ctx context.Context) {
 			l.assign(ctx, due, due)
 		}
 		_ = retry.Sleep(ctx, minPause) // so that partitions that fail together are retried together
-		l.wake.await(ctx, min(time.Until(next), time.Until(refreshAt)))
+		l.wake.Await(ctx, min(time.Until(next), time.Until(refreshAt)))
 	}
 }
 
