@@ -2,7 +2,6 @@ package api
 
 import (
 	"regexp"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // softwareName matches the client software names and versions that KIP-511 allows.
@@ -114,7 +114,7 @@ func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, versi
 			MaxVersionLevel: kraft,
 		})
 	}
-	slices.SortFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
+	sorting.By(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
 		if a.Name < b.Name {
 			return -1
 		}
