@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -17,7 +18,7 @@ func TestACatalogThatCannotBeCreatedIsReportedAndRetried(t *testing.T) {
 	props := tiertest.Props{"offsets.topic.replication.factor": "2", "ottla.rebalance.enable": "false"}
 	withUploads(t, 1, props, nil, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
-		elapse(2 * time.Minute)
+		bubble.Elapse(2 * time.Minute)
 		if u.gauge("ottla_node_conditions", "uploads_stalled") != 1 {
 			t.Error("no condition reports that nothing is uploaded")
 		}

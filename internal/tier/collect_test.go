@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -34,10 +35,10 @@ func TestObjectsOutlastTheUndeletePeriod(t *testing.T) {
 		u.drained()
 		want := u.Store.Keys("")
 		u.deleteTopic()
-		elapse(5 * time.Minute)
+		bubble.Elapse(5 * time.Minute)
 		u.Nodes[0].Kill()
 		u.Start(u.Nodes[0])
-		elapse(4 * time.Minute)
+		bubble.Elapse(4 * time.Minute)
 		if got := u.Store.Keys(""); !slices.Equal(got, want) {
 			t.Fatalf("%d of %d objects are left before the period ends", len(got), len(want))
 		}
@@ -63,12 +64,12 @@ func TestObjectsLastAsLongAsARestorePointNeedsThem(t *testing.T) {
 				u.backUp()
 				held := u.remoteSegments()
 				drop(u)
-				elapse(5 * time.Minute) // longer than the wait for the first sweep
+				bubble.Elapse(5 * time.Minute) // longer than the wait for the first sweep
 				if got := u.remoteSegments(); !slices.Equal(got, held) {
 					t.Fatalf("%d of the point's %d segments are left", len(got), len(held))
 				}
 				u.backUp()
-				elapse(time.Hour) // the regular sweep, or the next attempt for a deleted topic
+				bubble.Elapse(time.Hour) // the regular sweep, or the next attempt for a deleted topic
 				wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.remoteSegments()) == 0 })
 			})
 		})

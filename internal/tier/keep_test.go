@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
@@ -127,7 +128,7 @@ func TestTheLastCopyStaysWhileTheStoreCorruptsIt(t *testing.T) {
 		u.Store.Inject(objstore.Rule{Op: objstore.OpStat, Contains: key, Delay: time.Second})
 		u.configure(tiertest.Props{"local.retention.bytes": "1"})
 		for range 100 {
-			elapse(300 * time.Millisecond)
+			bubble.Elapse(300 * time.Millisecond)
 			u.Store.Set(key, corrupt)
 		}
 		entry, _ := segment.EntryKey(key)
@@ -147,7 +148,7 @@ func TestTheLastCopyIsUploadedBeforeItIsDeleted(t *testing.T) {
 			withLocalCopies(t, 2, func(t *testing.T, u uploads) {
 				damage(u)
 				u.dropLocalCopies()
-				elapse(3 * time.Minute) // for a sweep
+				bubble.Elapse(3 * time.Minute) // for a sweep
 				if got := u.check(); got.MissingCount > 0 {
 					t.Fatalf("got %+v", got)
 				}
@@ -163,7 +164,7 @@ func TestLastCopyDeletedAfterDoctor(t *testing.T) {
 		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: segment.LogSuffix, Err: objstore.ErrDenied})
 		lost := u.check().Missing[0]
 		u.configure(tiertest.Props{"local.retention.bytes": "1"})
-		elapse(2 * time.Minute)
+		bubble.Elapse(2 * time.Minute)
 		if s := u.status(); s.LocalStart != lost.Start || u.gauge("ottla_node_conditions", "uploads_stalled") == 0 {
 			t.Errorf("got %+v, want a condition and the local records from offset %d on", s, lost.Start)
 		}
@@ -184,14 +185,14 @@ func TestAFollowerUploadsWhatTheLeaderLacks(t *testing.T) {
 					u.T.Fatal(err)
 				}
 			}
-			elapse(5 * time.Second)
+			bubble.Elapse(5 * time.Second)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withLocalCopies(t, 3, func(_ *testing.T, u uploads) {
 				u.elect(u.shortenFollowers()[0])
 				u.status()
-				elapse(5 * time.Second)
+				bubble.Elapse(5 * time.Second)
 				u.Store.Drop(u.objects(segment.LogSuffix)[1], u.objects(segment.MetaSuffix)[1])
 				trigger(u)
 				u.Expect("t", 0, 0, keptRecords)
@@ -211,7 +212,7 @@ func TestAReplicaWithOtherSegmentsUploadsTheSameBytes(t *testing.T) {
 			u.Stop(n)
 			n.Disk = vfs.NewMem()
 			u.Start(n)
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			moveTo(u.Cluster, n)
 			u.status()
 			key := u.objects(segment.LogSuffix)[1]
@@ -284,7 +285,7 @@ func TestASegmentThatIsGoneForGoodDoesNotStopBackups(t *testing.T) {
 func TestAVanishedStoreShowsBeforeTheNextBackup(t *testing.T) {
 	withUploads(t, 1, tiertest.Props{"ottla.backup.interval.ms": "86400000"}, nil, func(t *testing.T, u uploads) {
 		expect := func(when string, want float64) {
-			elapse(30 * time.Second)
+			bubble.Elapse(30 * time.Second)
 			if got := u.gauge("ottla_node_conditions", "backup_failing"); got != want {
 				t.Errorf("%s: %v conditions", when, got)
 			}
@@ -316,12 +317,12 @@ func TestTieringOnALockedBucket(t *testing.T) {
 		u.Produce("t", 0, 0, 50)
 		u.drained()
 		u.deleteRecords(50)
-		elapse(3 * time.Minute)
+		bubble.Elapse(3 * time.Minute)
 		if got := u.check(); got.ProbeError+got.DeleteError+u.status().Error != "" {
 			t.Errorf("got %+v and %+v", got, u.status())
 		}
 		unlock()
-		elapse(50 * time.Minute) // for the regular sweep
+		bubble.Elapse(50 * time.Minute) // for the regular sweep
 		if left := u.objects(segment.LogSuffix); len(left) > 0 {
 			t.Errorf("%v have outlasted the lock", left)
 		}

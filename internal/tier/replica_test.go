@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -177,9 +178,9 @@ func TestATieredPartitionWaitsForDisksThatAreNotMounted(t *testing.T) {
 			if _, err := c.Admin().AlterPartitionAssignments(c.Context(), move); err != nil {
 				t.Fatal(err)
 			}
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			c.Produce("t", 0, 0, 100)
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			end := int(awaitUploadsTo(c, 80))
 			c.Stop(replicas[0])
 			c.Stop(replicas[1])
@@ -188,7 +189,7 @@ func TestATieredPartitionWaitsForDisksThatAreNotMounted(t *testing.T) {
 				n.Disk = vfs.NewMem()
 			}
 			c.Start(replicas...)
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 
 			if mounted {
 				c.Stop(replicas[1])

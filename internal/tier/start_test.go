@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 )
@@ -66,7 +67,7 @@ func TestANewLeaderReportsADeletionThatItHasMissed(t *testing.T) {
 		defer up()
 		u.Produce("t", 0, 0, 2*start)
 		u.status()
-		elapse(time.Minute) // for the followers to load the claimed chain
+		bubble.Elapse(time.Minute) // for the followers to load the claimed chain
 		u.advanceChain(start)
 		leader := u.Leader("t", 0)
 		var followers []*memcluster.Node

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
@@ -42,7 +43,7 @@ func (u uploads) shortenFollowers() (followers []*memcluster.Node) {
 		u.Stop(n)
 		n.Disk = vfs.NewMem()
 		u.Start(n)
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		wait.Until(u.T, "the new replica", func() bool { return u.inSync() == len(u.Nodes) })
 		if hasOffsetZero(u.T, n) {
 			u.T.Fatalf("node %d has copied the whole log", n.ID)
@@ -89,7 +90,7 @@ func TestAReplicaIsNotRebuiltIfWritesNeedIt(t *testing.T) {
 		awaitUploadsTo(u.Cluster, 80)
 		followers := u.shortenFollowers()
 		u.configure(switchedOff())
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		if u.inSync() != 3 || hasOffsetZero(t, followers[0]) || hasOffsetZero(t, followers[1]) {
 			t.Fatal("a replica has left an ISR that needed it")
 		}
@@ -143,7 +144,7 @@ func (u uploads) elect(leader *memcluster.Node) {
 
 func TestLeaderChangeAfterTieringIsOff(t *testing.T) {
 	restartAll := func(u uploads, leader *memcluster.Node) {
-		elapse(5 * time.Second)
+		bubble.Elapse(5 * time.Second)
 		u.Stop(leader)
 		for _, n := range u.Nodes {
 			if n != leader {
@@ -162,7 +163,7 @@ func TestLeaderChangeAfterTieringIsOff(t *testing.T) {
 		"the leader misses the switch": func(u uploads, leader *memcluster.Node) {
 			leader.Kill()
 			u.configure(switchedOff())
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			u.Start(leader)
 		},
 		"all restart": func(u uploads, leader *memcluster.Node) {
@@ -184,7 +185,7 @@ func TestLeaderChangeAfterTieringIsOff(t *testing.T) {
 				u.elect(leader)
 				followers := u.shortenFollowers()
 				switchOff(u, leader)
-				elapse(30 * time.Second)
+				bubble.Elapse(30 * time.Second)
 				u.elect(followers[0])
 				u.Expect("t", 0, 0, 100)
 
@@ -209,7 +210,7 @@ func TestASwitchOffThatWaitsIsReportedAndCanBeUndone(t *testing.T) {
 		followers := u.shortenFollowers()
 		u.configure(switchedOff())
 		u.elect(followers[0])
-		elapse(16 * time.Minute)
+		bubble.Elapse(16 * time.Minute)
 		if u.gauge("ottla_node_conditions", "uploads_stalled") != 1 {
 			t.Error("there is no condition")
 		}

@@ -544,9 +544,3 @@ func TestAHangingTransactionIsReportedAsAStall(t *testing.T) {
 		}
 	})
 }
-
-// elapse advances the clock of the test's bubble. It panics outside one, where the time would be real.
-func elapse(d time.Duration) {
-	synctest.Wait()
-	time.Sleep(d)
-}

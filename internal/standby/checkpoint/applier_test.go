@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -159,9 +160,9 @@ func TestCopiedOffsetsOfIdleGroupsDoNotExpire(t *testing.T) {
 		if commits() != before {
 			t.Error("an unchanged offset was committed again at once")
 		}
-		elapse(61 * time.Minute)
+		bubble.Elapse(61 * time.Minute)
 		r.apply(a, groups{"idle": at(orders, 5)}, orders)
-		elapse(11 * time.Minute)
+		bubble.Elapse(11 * time.Minute)
 		r.checkOffsets("local", "")
 		r.checkOffsets("idle", "orders-0=5")
 	})

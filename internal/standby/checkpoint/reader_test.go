@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -251,7 +252,7 @@ func (r *rig) deny(op kadm.ACLOperation, resource func(*kadm.ACLBuilder) *kadm.A
 		r.must(err)
 		r.must(results[0].Err)
 	}
-	elapse(time.Second) // the broker learns of it after the controller
+	bubble.Elapse(time.Second) // the broker learns of it after the controller
 }
 
 func TestWithoutTheRightsForACutTheReasonIsGiven(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -148,9 +147,3 @@ func (r *rig) store() *checkpoint.Store {
 func allGroups(string) bool { return true }
 
 func topics(all ...checkpoint.Topic) []checkpoint.Topic { return all }
-
-// elapse moves the bubble's clock, and lets the cluster do what is then due.
-func elapse(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}

@@ -13,12 +13,13 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
 // sample returns a checkpoint of the present time, in which each group has an offset in each partition.
 func sample(partitions int32, groups int) *checkpoint.Checkpoint {
-	elapse(time.Second)
+	bubble.Elapse(time.Second)
 	random := rand.New(rand.NewPCG(1, 2))
 	c := &checkpoint.Checkpoint{
 		Time:       time.Now().UTC(),
@@ -84,7 +85,7 @@ func TestALargeCheckpointIsStoredInPartsAndOnlyOnce(t *testing.T) {
 			t.Errorf("the checkpoint took %d records, and its repetition %d", before, len(added))
 		}
 
-		elapse(time.Second)
+		bubble.Elapse(time.Second)
 		r.must(s.Save(r.Context(), "dr", sample(1, 1)))
 		if keys := r.liveKeys(); len(keys) != 2 {
 			t.Errorf("a small checkpoint leaves the keys %v", keys)
@@ -138,7 +139,7 @@ func TestACheckpointMayBeReadBeforeThePreviousOneIsSaved(t *testing.T) {
 		s := r.store()
 		first := sample(1, 0)
 		second := sample(2, 0)
-		elapse(time.Second)
+		bubble.Elapse(time.Second)
 		r.must(s.Save(r.Context(), "dr", first))
 		r.must(s.Save(r.Context(), "dr", second))
 	})
@@ -154,7 +155,7 @@ func TestStandbysShareTheTopic(t *testing.T) {
 		r.must(s.Save(r.Context(), "a", sample(2, 1)))
 		r.must(s.Settings("a").Save(r.Context(), []byte("its ACLs")))
 		readBefore := sample(3, 1)
-		elapse(time.Second)
+		bubble.Elapse(time.Second)
 		r.must(s.Discard(r.Context(), "a"))
 		if err := s.Save(r.Context(), "a", readBefore); !errors.Is(err, checkpoint.ErrStale) || s.Last("a") != nil {
 			t.Errorf("a checkpoint from before the last one was discarded: got %v, want ErrStale", err)

@@ -95,3 +95,10 @@ func (w *Watchdog) Start() (stop func()) {
 	}()
 	return stop
 }
+
+// Elapse advances the fake time of any bubble, and lets its goroutines do what is then due. It panics outside a bubble,
+// where the time would be real.
+func Elapse(d time.Duration) {
+	time.Sleep(d) //nolint:forbidigo // the time is fake
+	synctest.Wait()
+}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/test/bubble"
 )
 
 const failover = "standby failover dr --execute"
@@ -30,7 +32,7 @@ func (r regions) holdBackCheckpoints() {
 	settle()
 	r.must("topic create other"+east, "")
 	r.Cut(false)
-	elapse(time.Minute)
+	bubble.Elapse(time.Minute)
 }
 
 // produceOld writes a record to orders in east, with a timestamp before the checkpoint.
@@ -47,7 +49,7 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 		inRegions(t, func(_ *testing.T, r regions) {
 			r.holdBackCheckpoints()
 			r.produceOld("late")
-			elapse(10 * time.Second)
+			bubble.Elapse(10 * time.Second)
 			r.expect("standby status dr"+west, 3, "failover dr --keep-all` keeps them")
 			r.expect("standby failover dr"+west, 3, "choose --keep-all or --to-checkpoint",
 				"both clusters accept writes", "some partitions are not being copied")
@@ -62,10 +64,10 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 			r.holdBackCheckpoints()
 			r.produceOld("late")
 			r.produceOld("later")
-			elapse(10 * time.Second)
+			bubble.Elapse(10 * time.Second)
 			r.B.Stop(r.B.Nodes...)
 			r.B.Start(r.B.Nodes...)
-			elapse(10 * time.Second)
+			bubble.Elapse(10 * time.Second)
 			r.expect("standby failover dr"+west, 3, "has changed or restarted")
 			r.expect(failover+west, 1, "it is unknown how long", "--to-checkpoint")
 			r.expect(failover+" --to-checkpoint"+west, 0, "discarded 2 offsets of orders")
@@ -79,9 +81,9 @@ func TestAFailoverFromALostSourceNeedsNoFlag(t *testing.T) {
 		r.follow()
 		r.B.AwaitCheckpoint("dr")
 		r.must("produce orders"+east, "last")
-		elapse(time.Second)
+		bubble.Elapse(time.Second)
 		r.Cut(true)
-		elapse(5 * time.Minute)
+		bubble.Elapse(5 * time.Minute)
 		r.omits("standby failover dr"+west, "both clusters accept writes")
 		r.expect(failover+west, 0, "discarded 1 offset of orders", "start the applications")
 		r.expect(failover+west, 0, "nothing was changed: the topics have been promoted in this cluster since 2000-")
@@ -98,7 +100,7 @@ func TestTopicsThatStayReadOnlyAreAProblem(t *testing.T) {
 	inRegions(t, func(_ *testing.T, r regions) {
 		r.A.SetReadOnly("orders")
 		r.omits("cluster health"+east, "read-only")
-		elapse(2 * time.Minute)
+		bubble.Elapse(2 * time.Minute)
 		for _, command := range []string{"cluster health", "doctor"} {
 			r.expect(command+east, 0, "read-only for more than a minute: orders", "ottla standby release")
 		}
@@ -115,7 +117,7 @@ func TestAClusterThatWasPromotedEarlierPointsToTheOther(t *testing.T) {
 		r.omits(failover+east, "start the applications", "failed over")
 		r.B.AwaitCheckpoint("dr")
 		r.must(failover+west, "")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.expect("standby status"+east, 3, "promoted orders later", "failback dr` on the other one")
 
 		r.must("produce clash"+east, "east")

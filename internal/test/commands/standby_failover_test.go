@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -16,7 +17,7 @@ func (r regions) copyLate(topics ...string) {
 	for _, topic := range topics {
 		r.must("produce "+topic+east, "late")
 	}
-	elapse(time.Second)
+	bubble.Elapse(time.Second)
 	r.Cut(true)
 }
 
@@ -35,10 +36,10 @@ func (r regions) loseBrokerOfOrders() *memcluster.Node {
 	if _, err := r.B.Admin().AlterPartitionAssignments(r.t.Context(), move); err != nil {
 		r.t.Fatal(err)
 	}
-	elapse(10 * time.Second)
+	bubble.Elapse(10 * time.Second)
 	r.copyLate("orders", "other")
 	broker.Kill()
-	elapse(time.Minute)
+	bubble.Elapse(time.Minute)
 	return broker
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
 )
@@ -41,7 +42,7 @@ func (r regions) deleteOrders(s *standbytest.Site) {
 	if _, err := s.Admin().DeleteTopic(r.t.Context(), "orders"); err != nil {
 		r.t.Fatal(err)
 	}
-	elapse(time.Minute)
+	bubble.Elapse(time.Minute)
 }
 
 // failOverAfterASwitchBack leaves orders promoted in both clusters, and later in west.
@@ -61,7 +62,7 @@ func TestAReleaseDoesNotMakeAnEarlierPromotionTheLaterOne(t *testing.T) {
 		r.must("produce clash"+west, "west")
 		r.expect(failback, 3, "topic clash: both clusters have")
 		r.expect("standby release --execute"+east, 0, "made orders writable")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.omits("standby status"+west, "on the other one")
 		r.expect("standby status"+east, 3, "promoted orders later")
 		r.expect(failback+" --exclude-topics clash", 0, "start the applications there")
@@ -86,7 +87,7 @@ func TestASecondStandbyDoesNotTakeOverUnnoticed(t *testing.T) {
 				}
 				r.must(failover+north, "")
 				r.must("produce orders"+live, "late")
-				elapse(time.Minute)
+				bubble.Elapse(time.Minute)
 				r.expect("standby status dr"+north,
 					3, "the source copies orders from a third cluster", "1 later offset")
 				r.expect("standby status dr"+west, 0)
@@ -107,7 +108,7 @@ func TestASwitchOverRejectsTheCopyOfATopicThatIsBack(t *testing.T) {
 				const promote = "standby promote dr --no-reverse --execute" + west
 				r.expect(promote, 1, "the source has orders again", "ottla standby resync")
 				r.must("standby resync dr --execute"+west, "")
-				elapse(time.Minute)
+				bubble.Elapse(time.Minute)
 				r.must(promote, "")
 				r.equal("west", r.committed("orders", west), "new")
 			})
@@ -122,7 +123,7 @@ func TestAddedPartitionsHideNoLaterWrites(t *testing.T) {
 			r.must(failover+west, "")
 			r.addPartition(r.B)
 			r.must("produce orders"+east, "late")
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			r.expect("standby status"+west, 3, "1 offset of orders")
 		})
 	})
@@ -131,7 +132,7 @@ func TestAddedPartitionsHideNoLaterWrites(t *testing.T) {
 			r.follow()
 			r.must(failover+west, "")
 			r.addPartition(r.A)
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			r.expect("standby status"+west, 3, "1 offset of orders")
 		})
 	})
@@ -139,7 +140,7 @@ func TestAddedPartitionsHideNoLaterWrites(t *testing.T) {
 		inRegions(t, func(_ *testing.T, r regions) {
 			r.failOverAfterASwitchBack()
 			r.addPartition(r.A)
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			r.expect("standby status"+east, 3, "promoted orders later")
 		})
 	})
@@ -169,29 +170,29 @@ func TestAnEndedStandbyReportsThatLaterWritesAreUnknown(t *testing.T) {
 		r.must("produce orders"+east, "first")
 		r.must("standby create dr --source a1:9092 --source-config $DIR/old --exclude-groups x --execute"+west, "")
 		r.must("standby promote dr --no-source --execute"+west, "")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.omits("standby status dr"+west, "unknown")
 
 		source := r.A.Node(1)
 		r.A.Stop(source)
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.expect("standby status dr"+west, 0, "idle", "later writes to orders are unknown: cannot reach the source")
 
 		maps.Copy(source.Props, memcluster.Props{jaas: users + `new="new";`})
 		r.A.Start(source)
 		r.must("produce orders"+east, "late")
 		r.must("produce unrelated"+east, "not copied")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.expect("standby status dr"+west, 3, "degraded", "are unknown", "SASL", "--login-only")
 
 		r.expect(renew+"old --execute"+west, 3, "SASL")
 		r.expect(renew+"new --source b1:9092 --execute"+west, 3)
 		r.expect(renew+"new --no-acls"+west, 2, "--no-acls")
 		r.expect(renew+"new"+west, 0, "dry run")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.expect("standby status dr"+west, 3, "are unknown")
 		r.expect(renew+"new --execute"+west, 0, "stored the login")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.expect("standby status dr"+west, 3, "1 offset of orders", "--exclude-groups x", "0 mirrored")
 	})
 }
@@ -229,7 +230,7 @@ func TestAnUndeletedTopicKeepsItsRole(t *testing.T) {
 			r.must("produce orders"+west, "live")
 			r.deleteOrders(r.B)
 			r.must("topic undelete orders"+west, "")
-			elapse(time.Minute)
+			bubble.Elapse(time.Minute)
 			r.expect("standby status"+west, 3, "1 offset of orders")
 			r.must(failback, "")
 			r.equal("saved", r.saved(), "late")
@@ -279,7 +280,7 @@ func TestATopicThatTheSourceHasDeletedDoesNotBlockASwitchOver(t *testing.T) {
 		r.expect("standby status"+east, 3)
 		r.expect(failback, 3, "ottla topic delete orders --erase")
 		r.must("topic delete orders --erase --yes"+east, "")
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		r.equal("other", r.committed("other", east), "first", "second")
 		r.equal("orders", r.committed("orders", east), "kept")
 	})

@@ -46,9 +46,6 @@ func inEmptyRegions(t *testing.T, nodes int, props memcluster.Props, test func(t
 	})
 }
 
-// elapse lets fake time pass in the bubble of inRegions.
-func elapse(d time.Duration) { time.Sleep(d) }
-
 // inRegions runs a test with one node on each side.
 func inRegions(t *testing.T, test func(t *testing.T, r regions)) { inRegionsOf(t, 1, test) }
 

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -249,7 +250,7 @@ func (w *world) verifyAllPoints() {
 			w.fatal("D5: point %s has expired although %s has pinned it", b.id, c.name)
 		}
 	}
-	elapse(time.Until(w.calmFrom))
+	bubble.Elapse(time.Until(w.calmFrom))
 	for _, b := range w.readablePoints() {
 		reader, err := point.NewReader(w.ledger.store, b.manifest, "")
 		w.check(err, "opening a point")

@@ -161,12 +161,6 @@ func (w *world) destroy(c *cluster) {
 	c.destroy()
 }
 
-// elapse advances fake time. It panics outside a bubble, where the time would be real.
-func elapse(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
 // upTo returns a random duration.

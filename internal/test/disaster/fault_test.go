@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
 )
@@ -51,7 +52,7 @@ func (w *world) startOutage() {
 	w.count(outageOf(o.name))
 }
 
-func (w *world) awaitStore() { elapse(time.Until(w.outageEnd)) }
+func (w *world) awaitStore() { bubble.Elapse(time.Until(w.outageEnd)) }
 
 // isCalm reports whether every call to the store is answered at once.
 func (w *world) isCalm() bool { return time.Now().After(w.calmFrom) }

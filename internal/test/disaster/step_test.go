@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/registry"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
@@ -60,7 +61,7 @@ func (w *world) step(c *cluster) {
 			break
 		}
 	}
-	elapse(w.upTo(time.Second))
+	bubble.Elapse(w.upTo(time.Second))
 }
 
 // pause leaves time for local retention, compaction and sweeps.
@@ -69,7 +70,7 @@ func (w *world) pause(*cluster) {
 		w.pauseLong()
 		return
 	}
-	elapse(w.upTo(pick(w, 4*time.Second, 4*time.Second, 30*time.Second)))
+	bubble.Elapse(w.upTo(pick(w, 4*time.Second, 4*time.Second, 30*time.Second)))
 }
 
 // pauseLong outlasts the markers of dead backups, and the time between regular sweeps.
@@ -79,7 +80,7 @@ func (w *world) pauseLong() {
 	}
 	w.note("a long pause")
 	w.count(longPauses)
-	elapse(13 * time.Minute)
+	bubble.Elapse(13 * time.Minute)
 }
 
 type topicKind int
@@ -347,14 +348,14 @@ func (w *world) duringBackup(c *cluster, do func()) {
 		<-done
 		cancel()
 		remove()
-		elapse(latency)
+		bubble.Elapse(latency)
 	}()
 	w.note("%s starts a slow backup", c.name)
 	go func() {
 		defer close(done)
 		_ = w.tryBackup(ctx, c)
 	}()
-	elapse(w.upTo(20 * latency))
+	bubble.Elapse(w.upTo(20 * latency))
 	do()
 }
 

@@ -256,9 +256,3 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
-
-// elapse advances the clock of the test's bubble. It panics outside one, where the time would be real.
-func elapse(d time.Duration) {
-	synctest.Wait()
-	time.Sleep(d)
-}

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -104,7 +105,7 @@ func TestMirrorStartsWhereItIsToldTo(t *testing.T) {
 				if name == "tiered" {
 					c.tierBelow(60)
 				}
-				elapse(10 * time.Second)
+				bubble.Elapse(10 * time.Second)
 				c.Expect(topic, 0, 0, 60)
 				for to, want := range []int64{0, 20, 40, 60, 60} {
 					must(t, c.leader().Broker().RaiseMirrorStart(c.Context(), replica(c.leader()), model.Offset(20*to)))
@@ -124,7 +125,7 @@ func TestReadOnlyTopicKeepsItsRecordsAndGetsItsMarkers(t *testing.T) {
 		must(t, c.setReadOnly(true))
 		c.expectRejections("a standby is taking it over")
 		must(t, producer.EndTransaction(c.Context(), kgo.TryCommit))
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		c.expect(0, "0=open")
 
 		got, err := operation.Call[standbyop.StatesResponse](
@@ -146,7 +147,7 @@ func TestNoRecordLandsAfterSetReadOnly(t *testing.T) {
 				producer := c.beginTxn("first")
 				must(t, producer.EndTransaction(c.Context(), kgo.TryCommit))
 				c.expect(0, "0=first")
-				elapse(time.Second)
+				bubble.Elapse(time.Second)
 
 				slow.Path = stalled + "/*.log"
 				rule := c.leader().Faults().Add(slow)
@@ -159,7 +160,7 @@ func TestNoRecordLandsAfterSetReadOnly(t *testing.T) {
 				if err := <-result; (err == nil) != (name == "in flight") {
 					t.Errorf("the producer got %v", err)
 				}
-				elapse(5 * time.Second)
+				bubble.Elapse(5 * time.Second)
 				c.expectEnd(int64(end))
 			})
 		})

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -65,7 +66,7 @@ func TestRewindOutsideTheLog(t *testing.T) {
 			withMirror(t, 2, nil, func(t *testing.T, c cluster) {
 				c.copy(numbered(0, 40)...)
 				must(t, c.leader().Broker().RaiseMirrorStart(c.Context(), replica(c.leader()), 20))
-				elapse(time.Second)
+				bubble.Elapse(time.Second)
 				c.rewind(order.Offset, order.Restart)
 				c.awaitObeyed()
 				c.copy(numbered(7, 8)...)
@@ -84,7 +85,7 @@ func TestRewindOutsideTheLog(t *testing.T) {
 func TestRewindLowersTheCheckpointOfTheHighWatermark(t *testing.T) {
 	withMirror(t, 2, tiertest.Props{"min.insync.replicas": "2"}, func(t *testing.T, c cluster) {
 		c.copy(numbered(0, 10)...)
-		elapse(10 * time.Second)
+		bubble.Elapse(10 * time.Second)
 		leader := c.leader()
 		c.Stop(c.followers()...)
 		c.rewind(2, false)
@@ -124,7 +125,7 @@ func TestCompactionStaysBelowTheRewindLimit(t *testing.T) {
 		p := replica(c.leader())
 		for _, limit := range []model.Offset{0, 50} {
 			p.SetRewindLimit(limit)
-			elapse(5 * time.Second)
+			bubble.Elapse(5 * time.Second)
 			if floor := p.RewindFloor(); floor > limit || floor < limit/2 {
 				t.Errorf("with the limit %d, the log is compacted up to %d", limit, floor)
 			}
@@ -220,7 +221,7 @@ func TestRewindIntoALeapIsNoLoss(t *testing.T) {
 				c.copy(numbered(3, 5)...)
 				c.rewind(to, false)
 				c.awaitObeyed()
-				elapse(time.Minute)
+				bubble.Elapse(time.Minute)
 				n := c.leader()
 				n.Kill()
 				c.Start(n)

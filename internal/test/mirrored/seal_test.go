@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -115,7 +116,7 @@ func TestFailoverSurvivesACrashInEachStep(t *testing.T) {
 				n := c.leader()
 				hang := n.Faults().Add(vfs.Rule{Mutating: true, Under: "/data/t-0", After: step, Hang: true})
 				c.promote(handover)
-				elapse(100 * time.Millisecond)
+				bubble.Elapse(100 * time.Millisecond)
 				reached = hang.Hits() > 0
 				n.Crash(rand.New(rand.NewPCG(uint64(step), 0)))
 				c.Start(n)
@@ -138,7 +139,7 @@ func TestThousandPartitionsAreWritableSoonAfterAFailover(t *testing.T) {
 		for i := range int32(partitions) {
 			c.store(mirrored.Partition(i), inTxn(1, "aborted"), numbered(1, 2)[0])
 		}
-		elapse(time.Minute)
+		bubble.Elapse(time.Minute)
 		n.Faults().Add(vfs.Rule{Kind: vfs.OpSync, Delay: 2 * time.Millisecond})
 		n.Faults().Add(vfs.Rule{Kind: vfs.OpSyncDir, Delay: 2 * time.Millisecond})
 		began := time.Now()

@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -52,7 +53,7 @@ func TestTieredMirrorFailsOverAtItsRewindLimit(t *testing.T) {
 	withMirror(t, 2, tiertest.Tiered(), func(t *testing.T, c cluster) {
 		c.copy(numbered(0, 100)...)
 		c.tierBelow(50)
-		elapse(10 * time.Second)
+		bubble.Elapse(10 * time.Second)
 		if p := replica(c.leader()); p.Chain().End > 50 || p.RewindFloor() > 50 {
 			t.Fatalf("the chain ends at %d, and the local log starts at %d", p.Chain().End, p.RewindFloor())
 		}
@@ -106,5 +107,5 @@ func (c cluster) awaitUploads(beyond model.Offset) {
 		uploaded := replica(c.leader()).Chain()
 		return uploaded != nil && uploaded.End > beyond
 	})
-	elapse(5 * time.Second)
+	bubble.Elapse(5 * time.Second)
 }

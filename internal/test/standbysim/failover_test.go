@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/test/bubble"
 )
 
 const writableWithin = 5 * time.Second
@@ -56,7 +57,7 @@ func (w *world) failOver() {
 func (w *world) loseSource() (isDelayed bool) {
 	if isDelayed = w.oneIn(2); isDelayed {
 		w.slowDown(pick(w, w.sites()...))
-		elapse(w.upTo(8 * time.Second))
+		bubble.Elapse(w.upTo(8 * time.Second))
 	}
 	w.note("DISASTER in %s", w.source.name)
 	w.source.disturbances.Add(1)
@@ -67,7 +68,7 @@ func (w *world) loseSource() (isDelayed bool) {
 	if how > 0 {
 		w.cutPower(w.source.Nodes...)
 	}
-	elapse(pick(w, 0, w.upTo(4*time.Second)))
+	bubble.Elapse(pick(w, 0, w.upTo(4*time.Second)))
 	return isDelayed
 }
 
@@ -171,7 +172,7 @@ func (s *saver) Commit() error {
 // may then switch over to it.
 func (w *world) failBack() {
 	w.startLoad()
-	elapse(w.upTo(4 * time.Second))
+	bubble.Elapse(w.upTo(4 * time.Second))
 	if w.oneIn(4) {
 		w.strike(w.source)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -83,7 +84,7 @@ func (w *world) cutPower(nodes ...*memcluster.Node) {
 func (w *world) crash(s *site) {
 	n := pick(w, s.Nodes...)
 	w.cutPower(n)
-	elapse(pick(w, 0, w.upTo(6*time.Second)))
+	bubble.Elapse(pick(w, 0, w.upTo(6*time.Second)))
 	s.Start(n)
 }
 
@@ -91,13 +92,13 @@ func (w *world) restart(s *site) {
 	n := pick(w, s.Nodes...)
 	w.note("%s stops", n.Host)
 	s.Stop(n)
-	elapse(w.upTo(2 * time.Second))
+	bubble.Elapse(w.upTo(2 * time.Second))
 	s.Start(n)
 }
 
 func (w *world) powerFailure(s *site) {
 	w.cutPower(s.Nodes...)
-	elapse(w.upTo(3 * time.Second))
+	bubble.Elapse(w.upTo(3 * time.Second))
 	s.Start(s.Nodes...)
 }
 
@@ -112,14 +113,14 @@ func (w *world) setCut(cut bool) {
 // cutLink sometimes lasts until the status must have changed, and retention and compaction have overtaken the copy.
 func (w *world) cutLink(*site) {
 	w.setCut(true)
-	elapse(pick(w, w.upTo(3*time.Second), w.upTo(15*time.Second), w.upTo(45*time.Second)))
+	bubble.Elapse(pick(w, w.upTo(3*time.Second), w.upTo(15*time.Second), w.upTo(45*time.Second)))
 	w.setCut(false)
 }
 
 // delayBroker delays the partitions that one broker leads.
 func (w *world) delayBroker(s *site) {
 	w.slowDown(s)
-	elapse(w.upTo(10 * time.Second))
+	bubble.Elapse(w.upTo(10 * time.Second))
 	w.slowHost.Store(nil)
 }
 
@@ -141,9 +142,9 @@ func (w *world) isolate(s *site) {
 	}
 	w.note("%s is isolated", n.Host)
 	set(true)
-	elapse(w.upTo(12 * time.Second))
+	bubble.Elapse(w.upTo(12 * time.Second))
 	set(false)
-	elapse(time.Second) // until it has the metadata again
+	bubble.Elapse(time.Second) // until it has the metadata again
 }
 
 // electUncleanly makes a replica the leader of a partition after it has missed some records.
@@ -171,7 +172,7 @@ func (w *world) electUncleanly(s *site) {
 	w.locked(func() { w.losses = append(w.losses, x) })
 	w.note("%s will lead %v, and lack what follows offset %d", follower.Host, p, x.offset)
 	s.Stop(follower)
-	elapse(w.upTo(7 * time.Second))
+	bubble.Elapse(w.upTo(7 * time.Second))
 	w.cutPower(leader)
 	s.Start(follower)
 	admin := kadm.NewClient(s.client())
@@ -183,7 +184,7 @@ func (w *world) electUncleanly(s *site) {
 		results, err := admin.ElectLeaders(w.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
 		return fmt.Errorf("%v, %w", results, err)
 	})
-	elapse(pick(w, 0, w.upTo(3*time.Second)))
+	bubble.Elapse(pick(w, 0, w.upTo(3*time.Second)))
 	s.Start(leader)
 	w.locked(func() { x.until = time.Now() })
 }

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/test/bubble"
 )
 
 // The operator's steps.
@@ -123,7 +124,7 @@ func (w *world) disturb(s step, c *command) {
 		return
 	case <-c.reached:
 	}
-	elapse(w.upTo(pick(w, time.Millisecond, 20*time.Millisecond, 300*time.Millisecond)))
+	bubble.Elapse(w.upTo(pick(w, time.Millisecond, 20*time.Millisecond, 300*time.Millisecond)))
 	how := w.rng.IntN(3)
 	if how > 0 {
 		w.note("the %s is interrupted", s.name)

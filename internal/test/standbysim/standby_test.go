@@ -53,7 +53,7 @@ func simulate(t *testing.T, s uint64, covered map[string]int, scenario func(*wor
 	defer watchdog.Start()()
 	bubble.Run(t, s, func(t *testing.T) {
 		// A failover counts its offsets from a day in 2026, and fake time starts in 2000.
-		elapse(time.Until(time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)))
+		bubble.Elapse(time.Until(time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)))
 		r.t = t
 		r.start = time.Now()
 		ctx, stop := context.WithCancel(context.Background())
@@ -71,16 +71,16 @@ func simulate(t *testing.T, s uint64, covered map[string]int, scenario func(*wor
 func (w *world) run() {
 	w.start()
 	w.startLoad()
-	elapse(pick(w, 0, time.Second, 5*time.Second))
+	bubble.Elapse(pick(w, 0, time.Second, 5*time.Second))
 	w.create()
 	w.watch()
-	elapse(pick(w, 0, time.Second, 3*time.Second))
+	bubble.Elapse(pick(w, 0, time.Second, 3*time.Second))
 	for range 1 + w.rng.IntN(2) {
 		w.live(1 + w.rng.IntN(3))
 		if w.oneIn(3) {
 			w.audit()
 			w.startLoad()
-			elapse(w.upTo(6 * time.Second))
+			bubble.Elapse(w.upTo(6 * time.Second))
 		}
 		if w.oneIn(3) {
 			w.switchOver()
@@ -96,13 +96,13 @@ func (w *world) run() {
 
 // live lets some things happen while the standby follows its source.
 func (w *world) live(events int) {
-	elapse(w.upTo(2 * time.Second))
+	bubble.Elapse(w.upTo(2 * time.Second))
 	for range events {
 		if w.oneIn(3) {
 			w.administer()
 		}
 		w.strike(pick(w, w.source, w.standby))
-		elapse(w.upTo(3 * time.Second))
+		bubble.Elapse(w.upTo(3 * time.Second))
 		w.endIfFailed()
 	}
 }

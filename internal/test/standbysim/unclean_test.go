@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -39,7 +40,7 @@ func formerLeaderReturns(t *testing.T, start int64) {
 			if err := client.ProduceSync(c.Context(), batch...).FirstErr(); err != nil {
 				t.Fatal(err)
 			}
-			elapse(3 * time.Second)
+			bubble.Elapse(3 * time.Second)
 		}
 		leader := c.Leader(table, 0)
 		follower := leader

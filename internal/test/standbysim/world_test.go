@@ -9,13 +9,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
 )
@@ -205,7 +205,7 @@ func (w *world) close() {
 			n.Kill()
 		}
 	}
-	elapse(time.Minute) // for what the closed clients have left running
+	bubble.Elapse(time.Minute) // for what the closed clients have left running
 }
 
 func (s *site) running() []*memcluster.Node {
@@ -280,7 +280,7 @@ func (w *world) administer() {
 
 // await repeats an attempt until it succeeds, and ends the run if that takes too long.
 func (w *world) await(what string, attempt func() error) {
-	for deadline := time.Now().Add(recoveryTime); ; elapse(500 * time.Millisecond) {
+	for deadline := time.Now().Add(recoveryTime); ; bubble.Elapse(500 * time.Millisecond) {
 		err := attempt()
 		w.endIfFailed()
 		if err == nil {
@@ -290,12 +290,6 @@ func (w *world) await(what string, attempt func() error) {
 			w.fatal("%s: %v", what, err)
 		}
 	}
-}
-
-// elapse advances fake time. It panics outside a bubble, where the time would be real.
-func elapse(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }
 
 func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }

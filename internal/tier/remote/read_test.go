@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -29,12 +30,6 @@ const bigRecord = 100_000
 // run runs a test in a bubble, where waiting takes no real time.
 func run(t *testing.T, props map[string]string, test func(t *testing.T, f *fixture)) {
 	synctest.Test(t, func(t *testing.T) { test(t, newFixture(t, props)) })
-}
-
-// elapse lets time pass in the bubble.
-func elapse(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }
 
 // randomChain fills the chain with segments that overlap, as those of different leaders do, and that have
@@ -179,7 +174,7 @@ func TestStoreDown(t *testing.T) {
 		var got broker.RemoteSlice
 		for range 6000 {
 			got = f.Read(&f.chain, fetchAt(0))
-			elapse(10 * time.Millisecond)
+			bubble.Elapse(10 * time.Millisecond)
 		}
 		if !errors.Is(got.Err, broker.ErrRemote) || f.store.Counts().Gets > 100 {
 			t.Errorf("got %v after %d requests in a minute", got.Err, f.store.Counts().Gets)
@@ -188,7 +183,7 @@ func TestStoreDown(t *testing.T) {
 			t.Errorf("conditions: %v", found)
 		}
 		up()
-		elapse(2 * maxPause)
+		bubble.Elapse(2 * maxPause)
 		f.Read(&f.chain, fetchAt(0))
 		synctest.Wait()
 		f.consume(0, 3)
@@ -213,7 +208,7 @@ func TestLostObjects(t *testing.T) {
 					if got := f.try(fetchAt(0)); !errors.Is(got.Err, broker.ErrRemoteLost) {
 						t.Fatalf("got %v", got.Err)
 					}
-					elapse(maxPause)
+					bubble.Elapse(maxPause)
 				}
 				found := f.Conditions()
 				if len(found) != 1 || found[0].Kind != condition.RemoteDataLost ||
@@ -250,7 +245,7 @@ func TestCacheStaysWithinItsLimits(t *testing.T) {
 			if got := f.store.Counts().BytesGot; got > size+mib {
 				t.Errorf("downloaded %d bytes of %d", got, size)
 			}
-			elapse(keepUnused + 2*sweepInterval)
+			bubble.Elapse(keepUnused + 2*sweepInterval)
 			if used := f.usage(); used != (usage{}) || f.fileBytes() != 0 {
 				t.Errorf("an idle cache has %+v and %d bytes on disk", used, f.fileBytes())
 			}
@@ -281,7 +276,7 @@ func TestCacheGivesWayOnTheDisk(t *testing.T) {
 			t.Fatal("the chunk is not on the disk")
 		}
 		f.mem.SetSpace(reserve + mib)
-		elapse(2 * sweepInterval)
+		bubble.Elapse(2 * sweepInterval)
 		f.consume(0, 10)
 		if f.fileBytes() != 0 {
 			t.Errorf("%d bytes are on a full disk", f.fileBytes())
