@@ -371,7 +371,7 @@ func (franzMover) write(t *testing.T, addr, topic string, first, end int64, txnI
 	}
 	cl := newClient(t, addr, opts...)
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), standbyPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), standbyTimeout)
 	defer cancel()
 	for n := first; n < end; n++ {
 		if txnID != "" {

@@ -291,7 +291,7 @@ func (m mirroredPair) mustFollow(t *testing.T, topics []string) {
 func (m mirroredPair) awaitSame(t *testing.T, line, part string) {
 	t.Helper()
 	m.source.awaitOutput(t, 0, line, part)
-	wait.Within(t, standbyPatience, line, func() error {
+	wait.Within(t, standbyTimeout, line, func() error {
 		want, _ := m.source.tryCommand(t, strings.Fields(line)...)
 		if got, _ := m.standby.tryCommand(t, strings.Fields(line)...); got != want {
 			return fmt.Errorf("got\n%swant\n%s", got, want)

@@ -26,8 +26,8 @@ const (
 	standbyName = "kafka"
 	// problemCode is the exit code of a command that has found a problem.
 	problemCode = 3
-	// standbyPatience covers two rounds of a standby's slowest task, which copies configs and ACLs.
-	standbyPatience = 2 * time.Minute
+	// standbyTimeout covers two rounds of a standby's slowest task, which copies configs and ACLs.
+	standbyTimeout = 2 * time.Minute
 
 	withAuthorizer = "authorizer.class.name=" + config.StandardAuthorizer
 	// smallCleaner replaces a buffer of 128 MB in Apache Kafka.
@@ -37,7 +37,7 @@ const (
 // tryCommand runs a command of ottla against the broker. It returns all output, and the exit code.
 func (b *broker) tryCommand(t *testing.T, args ...string) (string, int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), standbyPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), standbyTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, testbed.CoreOttla(t), append(args, "-b", b.Addr)...)
 	process.DieWithParent(cmd)
@@ -63,7 +63,7 @@ func (b *broker) command(t *testing.T, wantCode int, line string) string {
 func (b *broker) awaitOutput(t *testing.T, wantCode int, line string, parts ...string) {
 	t.Helper()
 	var out string
-	err := wait.Every(t.Context(), time.Second, standbyPatience, func() error {
+	err := wait.Every(t.Context(), time.Second, standbyTimeout, func() error {
 		var code int
 		if out, code = b.tryCommand(t, strings.Fields(line)...); code != wantCode {
 			return fmt.Errorf("the exit code is %d, want %d", code, wantCode)
@@ -114,7 +114,7 @@ func (m mirroredPair) awaitBounds(t *testing.T, topics ...string) (want logBound
 	t.Helper()
 	source := m.source.adminClient(t)
 	standby := m.standby.adminClient(t)
-	wait.Within(t, standbyPatience, "equal offsets", func() (err error) {
+	wait.Within(t, standbyTimeout, "equal offsets", func() (err error) {
 		if want, err = boundsOf(t, source, topics); err != nil {
 			return err
 		}
@@ -141,7 +141,7 @@ func (m mirroredPair) awaitGroups(t *testing.T, groups ...string) {
 		return text
 	}
 	for _, group := range groups {
-		wait.Within(t, standbyPatience, "the offsets of "+group, func() error {
+		wait.Within(t, standbyTimeout, "the offsets of "+group, func() error {
 			if got, want := describe(standby, group), describe(source, group); got != want || want == "" {
 				return fmt.Errorf("got %q, want %q", got, want)
 			}

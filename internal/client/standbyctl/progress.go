@@ -14,9 +14,9 @@ import (
 
 const (
 	pollInterval = 250 * time.Millisecond
-	// failurePatience is how long a standby may have failed before a wait for its copy ends. A restart of the source
+	// failureTimeout is how long a standby may have failed before a wait for its copy ends. A restart of the source
 	// makes it fail for a while.
-	failurePatience = time.Minute
+	failureTimeout = time.Minute
 )
 
 // Step is a part of a long run.
@@ -80,7 +80,7 @@ func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) 
 		}
 		if status.State != condition.Failed {
 			lastAlive = time.Now()
-		} else if time.Since(lastAlive) > failurePatience {
+		} else if time.Since(lastAlive) > failureTimeout {
 			return status, fmt.Errorf("standby %s has failed: %s; %s", name, status.Cause, status.Fix)
 		}
 		if status.Lag != nil {

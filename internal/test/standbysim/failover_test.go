@@ -138,7 +138,7 @@ func (w *world) readBeyondCopy(records []*kgo.Record) {
 	client := w.source.client(kgo.ConsumePartitions(positions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchIsolationLevel(pick(w, kgo.ReadCommitted(), kgo.ReadUncommitted())))
 	defer client.Close()
-	ctx, cancel := context.WithTimeout(w.ctx, 2*patience)
+	ctx, cancel := context.WithTimeout(w.ctx, 2*roundTimeout)
 	defer cancel()
 	for len(wanted) > 0 {
 		fetches := client.PollFetches(ctx)

@@ -23,8 +23,8 @@ import (
 const (
 	// total is the sum of the balances of each pair of accounts.
 	total = 1000
-	// patience is how long an application waits for one round before it starts again.
-	patience = 10 * time.Second
+	// roundTimeout is how long an application waits for one round before it starts again.
+	roundTimeout = 10 * time.Second
 )
 
 // A load is the applications of one cluster: an idempotent producer, one of transfers, and a group that transforms.
@@ -115,14 +115,14 @@ func (a *application) run(until context.Context, round func(*application) error,
 		<-ctx.Done()
 		a.client.Close() // nothing else ends a write that is in flight
 	})
-	deadline := time.AfterFunc(patience, cancel)
+	deadline := time.AfterFunc(roundTimeout, cancel)
 	defer deadline.Stop()
 	id, _, err := a.client.ProducerID(ctx)
 	if err == nil {
 		a.noteProducer(a.site, id)
 	}
 	for err == nil && until.Err() == nil {
-		deadline.Reset(patience)
+		deadline.Reset(roundTimeout)
 		err = round(a)
 		_ = retry.Sleep(until, a.upTo(time.Second))
 	}

@@ -44,7 +44,7 @@ func (w *world) awaitView(s *site) (v view) {
 }
 
 func (w *world) read(s *site) (view, error) {
-	ctx, cancel := context.WithTimeout(w.ctx, patience)
+	ctx, cancel := context.WithTimeout(w.ctx, roundTimeout)
 	defer cancel()
 	client := s.client()
 	defer client.Close()
