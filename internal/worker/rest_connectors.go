@@ -217,6 +217,7 @@ func (w *Worker) accept(ctx context.Context, name string, config map[string]stri
 			connect.Errors(problems),
 		)
 	}
+	w.forgetWitnesses(ctx, name)
 	return w.signConfig(ctx, name, config)
 }
 
@@ -380,6 +381,7 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	if err := w.statuses.DeleteVerifications(r.Context(), deleted.Name); err != nil {
 		w.log.Warn("cannot delete the verifications of a deleted connector", "connector", deleted.Name, "error", err)
 	}
+	w.forgetWitnesses(r.Context(), deleted.Name)
 	if p, err := w.prepare(deleted.Config); err == nil && p.Connector.Leftovers != nil {
 		var notice string
 		_ = task.Protect(func() error {

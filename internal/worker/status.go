@@ -167,12 +167,6 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 		}
 	}
 
-	if periodic {
-		if err := w.deleteOrphanedWitnesses(ctx); err != nil {
-			return err
-		}
-	}
-
 	if len(changes) > 0 {
 		if err := w.statuses.Put(ctx, changes); err != nil {
 			return err

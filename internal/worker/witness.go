@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/worker/store"
@@ -15,6 +14,8 @@ const (
 	witnessTopicSuffix = "-witness"
 	// witnessTopicTimeout limits how long Run tries to open that topic.
 	witnessTopicTimeout = 10 * time.Second
+	// forgetTimeout limits how long an outage of the status topic delays the creation of a connector.
+	forgetTimeout = 2 * time.Second
 )
 
 // keepWitnessWithoutGroup keeps the witness of the offsets topic for Run. That cannot use the status topic, whose
@@ -53,16 +54,15 @@ func (rt *runtime) witnessedOffsets(ctx context.Context, p *prepared) (_ *store.
 	}, nil
 }
 
-// deleteOrphanedWitnesses deletes those of deleted connectors, whose topics may now be deleted too. The request that
-// deletes a connector cannot do that, because its tasks write the witness when they stop.
-func (w *Worker) deleteOrphanedWitnesses(ctx context.Context) error {
-	exists := func(connector string) bool {
-		_, found := w.configs.Get(connector)
-		return found
+// forgetWitnesses deletes those of a connector that does not exist, whose own offsets topic may be deleted with it. It
+// is called after a deletion, and again before a creation, because the old tasks may write a witness when they stop.
+func (w *Worker) forgetWitnesses(ctx context.Context, connector string) {
+	if _, exists := w.configs.Get(connector); exists {
+		return
 	}
-	orphans := slices.DeleteFunc(w.statuses.WitnessOwners(), exists)
-	if len(orphans) == 0 || w.configs.Sync(ctx) != nil { // this worker may not have read of a new connector yet
-		return nil
+	ctx, cancel := context.WithTimeout(ctx, forgetTimeout)
+	defer cancel()
+	if err := w.statuses.DeleteWitnesses(ctx, connector); err != nil {
+		w.log.Warn("cannot delete the witnesses of a deleted connector", "connector", connector, "error", err)
 	}
-	return w.statuses.DeleteWitnesses(ctx, slices.DeleteFunc(orphans, exists))
 }

@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"bytes"
 	"context"
 	"log/slog"
 	"net/http"
@@ -109,8 +110,15 @@ func TestATaskNoticesThatItsOwnOffsetsTopicWasCreatedAgain(t *testing.T) {
 func TestADeletedConnectorsOffsetsTopicMayBeDeleted(t *testing.T) {
 	lossTest(t, 1, func(r *lossRig) {
 		r.configure("connector.class", "Once", "offsets.storage.topic", "own")
+		var witness *kgo.Record
+		_, err := statetopic.Read(r.Context(), r.cluster.Client(), "connect-status", settled, func(found *kgo.Record) {
+			if string(found.Key) == "status-witness-own:connector-c" {
+				witness = &kgo.Record{Topic: found.Topic, Key: bytes.Clone(found.Key), Value: bytes.Clone(found.Value)}
+			}
+		})
+		r.check(err)
 		r.call(http.MethodDelete, "", nil)
-		r.pass(settled)
+		r.check(r.producer().ProduceSync(r.Context(), witness).FirstErr()) // as a task that stops late does
 		r.recreate("own")
 		r.configure("connector.class", "Once", "offsets.storage.topic", "own")
 		equal(r.T, r.problemOf("own"), "")

@@ -155,7 +155,7 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 		return ConnectConfigsTopic
 	case "connect-offsets":
 		return ConnectOffsetsTopic
-	case "connect-status":
+	case "connect-status", "connect-offsets-witness": // `ottla connect run` has the second in place of the first
 		return ConnectStatusTopic
 	case sqlCatalog:
 		return SQLCatalogTopic

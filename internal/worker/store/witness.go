@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -31,24 +30,15 @@ func (o *Offsets) CheckAndKeepWitness(ctx context.Context, in *Statuses, connect
 	return o.follower.CheckAndKeepWitness(ctx, witnessStore{statuses: in, key: key})
 }
 
-// WitnessOwners returns the connectors that have the witness of an own topic.
-func (s *Statuses) WitnessOwners() (connectors []string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for key := range s.witnesses {
-		if _, connector, isOwn := strings.Cut(key, ownerSeparator); isOwn {
-			connectors = append(connectors, connector)
-		}
+// DeleteWitnesses deletes the witnesses of a connector's own topics.
+func (s *Statuses) DeleteWitnesses(ctx context.Context, connector string) error {
+	if err := s.Sync(ctx); err != nil {
+		return err
 	}
-	return connectors
-}
-
-// DeleteWitnesses deletes the witnesses of the own topics of connectors.
-func (s *Statuses) DeleteWitnesses(ctx context.Context, connectors []string) error {
 	var batch Batch
 	s.mu.Lock()
 	for key := range s.witnesses {
-		if _, connector, isOwn := strings.Cut(key, ownerSeparator); isOwn && slices.Contains(connectors, connector) {
+		if _, owner, isOwn := strings.Cut(key, ownerSeparator); isOwn && owner == connector {
 			batch.add(key, nil)
 		}
 	}
@@ -62,7 +52,10 @@ type witnessStore struct {
 	key      string
 }
 
-func (w witnessStore) Load(context.Context) ([]byte, error) {
+func (w witnessStore) Load(ctx context.Context) ([]byte, error) {
+	if err := w.statuses.Sync(ctx); err != nil { // another worker may just have deleted the witness
+		return nil, err
+	}
 	w.statuses.mu.Lock()
 	defer w.statuses.mu.Unlock()
 	return w.statuses.witnesses[w.key], nil
