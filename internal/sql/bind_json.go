@@ -46,7 +46,7 @@ func (b *binder) withDocuments(array, written *expr) *expr {
 	if !array.typ.Element().IsJSON() || !isBraced || written.val.Kind != value.Text {
 		return array
 	}
-	documents, ok := value.ParseElements(array.val)
+	documents, ok := value.ParseElements(array.val, array.typ.Element())
 	if !ok {
 		return b.failAs(sqlstate.InvalidTextRepresentation, written.span, "invalid %s %.60q", array.typ, written.val.S)
 	}
@@ -165,6 +165,14 @@ func (b *binder) castToDocument(e *expr, to value.Type, at syntax.Span) *expr {
 		e = b.documentText(e)
 	}
 	return b.applyTyped(parse, to, at, e)
+}
+
+// parsedElements binds the cast of a text[] to json[] or jsonb[].
+func (b *binder) parsedElements(texts *expr, to value.Type, at syntax.Span) *expr {
+	if to.Element() == value.TypeJSON() {
+		return b.applyTyped(function.ParseSpacedElements, to, at, texts)
+	}
+	return b.applyTyped(function.ParseElements, to, at, texts)
 }
 
 func (b *binder) documentText(e *expr) *expr {

@@ -7,7 +7,6 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -59,13 +58,17 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	case to.Kind == value.Null:
 		return b.castToDocument(arg, to, e.Span)
 	case to.Element().IsJSON() && (arg.typ.Kind == value.Text || arg.typ.Element().Kind == value.Text):
-		return b.applyTyped(function.ParseElements, to, e.Span, b.castTo(arg, value.ArrayOf(value.TypeText())))
+		return b.parsedElements(b.castTo(arg, value.ArrayOf(value.TypeText())), to, e.Span)
 	case e.Kind == syntax.Literal:
 		arg = b.coerce(arg, to)
 	case arg.isLiteral() && b.timeWord(arg, to) != nil:
 		arg = b.timeWord(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
+	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.only(isDeclared):
+		// A field without a schema has no range that integer could state, and released queries such as ts_ms::int
+		// rely on its 64 bits.
+		to = value.TypeWidenedInteger()
 	}
 	return b.castAt(arg, to, e.Span)
 }

@@ -54,8 +54,6 @@ func TestAQueryHasTheErrorsOfPostgreSQL(t *testing.T) {
 		"SELECT sum(1e308::float8) FROM t":                        "22003",
 		"SELECT s::int FROM t":                                    "22P02",
 		"SELECT n::int FROM loose":                                "22P02",
-		"SELECT (n * 3000000000)::int FROM loose":                 "22003",
-		"SELECT (n * 40000)::smallint FROM loose":                 "22003",
 		"SELECT ln(n) FROM t":                                     "2201E",
 		"SELECT sqrt(-n) FROM t":                                  "2201F",
 		"SELECT jsonb_array_length(j) FROM t":                     "22023",

@@ -14,6 +14,7 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 		{`o->'a' IS NULL`, `false`, `true`},
 		{`length(day::text) * 2000000000`, `null`, `20000000000`},
 		{`ARRAY[s::text]::json[]::text`, `"{\" {} \"}"`, `"{\"{}\"}"`},
+		{`(n * 2)::int`, `4000000000`, `4000000000`},
 		{`o->>'b'`, `"[1, 2]"`, `"[1,2]"`},
 		{`to_char(n::float8 / 3, 'FM999999999.00000000')`, `"666666666.666667"`, `"666666666.66666700"`},
 		{`to_date(day, 'YYYY - MM - DD')`, `"2026-03-01"`, `null`},
@@ -21,8 +22,8 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 		v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+c.item+" AS a FROM t")
 		must(t, err)
 		released := v
-		suffixes := strings.NewReplacer(` 2"`, `"`, ` 3"`, `"`, ` within integer"`, `"`)
-		released.Plan = []byte(suffixes.Replace(string(v.Plan)))
+		names := strings.NewReplacer(` 2"`, `"`, ` within integer"`, `"`, `parse spaced`, `parse`)
+		released.Plan = []byte(names.Replace(string(v.Plan)))
 		for want, v := range map[string]view{c.now: v, c.released: released} {
 			d := v.start(t, driver.Config{})
 			write(t, d, "t", data["t"][0])
@@ -63,6 +64,15 @@ func TestStoredPlanMarksCallsThatEarlierReleasesLack(t *testing.T) {
 			t.Errorf("%s: the suffix is %v, want %v", item, got, revised)
 		}
 		v.start(t, driver.Config{})
+	}
+}
+
+func TestStoredPlanKeepsTheReleasedCastToArraysOfJSONB(t *testing.T) {
+	v, err := planView(t, topics{"t": nil}, nil,
+		"CREATE MATERIALIZED VIEW v AS SELECT ARRAY[s::text]::jsonb[] AS x FROM t")
+	must(t, err)
+	if !strings.Contains(string(v.Plan), `"parse json elements"`) {
+		t.Errorf("earlier runners would reject %s", v.Plan)
 	}
 }
 

@@ -173,7 +173,7 @@ func (c *typedColumn) parseSpelled(v value.Value) (value.Value, bool) {
 	if v.Kind != value.Array {
 		return v, false
 	}
-	return value.ParseElements(v)
+	return value.ParseElements(v, c.typ.Element())
 }
 
 func (c *typedColumn) inMilliseconds() bool {

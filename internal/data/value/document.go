@@ -66,12 +66,12 @@ func (v Value) AsElement() Value {
 	return Value{Kind: v.Kind, extra: keepsSpaces, S: string(AppendJSONText(nil, v))}
 }
 
-// ParseElements reads an array of texts as a json[].
-func ParseElements(texts Value) (Value, bool) {
+// ParseElements reads an array of texts as one of the type json or jsonb.
+func ParseElements(texts Value, element Type) (Value, bool) {
 	var all []Value
 	for it := texts.Items(); it.Next(); {
 		text := it.Value()
-		document, ok := ParseDocument(text.S, TypeJSON())
+		document, ok := ParseDocument(text.S, element)
 		if !text.IsNull() && (!ok || text.Kind != Text) {
 			return Value{}, false
 		}

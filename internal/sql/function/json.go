@@ -199,6 +199,8 @@ const (
 	JSONNumber    = "json number"
 	JSONOrder     = "jsonb order" // bytes that are equal and sort as the documents do
 	JSONTime      = "json time"   // the text of a timestamp, or an array of those, in the form of ISO 8601
+
+	ParseSpacedElements = "parse spaced json elements" // as ParseElements, but they keep the spaces around them
 )
 
 func jsonConversions() []Signature {
@@ -213,6 +215,7 @@ func jsonConversions() []Signature {
 		{Name: ParseJSON, Params: params{Any}, Returns: "json", Run: parseDocument(value.TypeJSON())},
 		{Name: ParseJSONB, Params: params{Any}, Returns: "jsonb", Run: parseDocument(value.TypeJSONB())},
 		{Name: ParseElements, Params: params{Array}, Returns: "json[]", Run: parseElements},
+		{Name: ParseSpacedElements, Params: params{Array}, Returns: "json[]", Run: parseSpacedElements},
 		conversion(NormalJSON, "jsonb", value.Value.Normal),
 		conversion(JSONElements, "json[]", elementsAsJSON),
 		conversion(JSONElement, "json", value.Value.AsElement),
@@ -234,12 +237,27 @@ func parseDocument(t value.Type) Implementation {
 	}
 }
 
-func parseElements(a []value.Value) (value.Value, error) {
-	documents, err := checked(value.ParseElements(a[0]))
+func parseSpacedElements(a []value.Value) (value.Value, error) {
+	documents, err := checked(value.ParseElements(a[0], value.TypeJSON()))
 	if err != nil {
 		return documents, err
 	}
 	return container(documents.S)
+}
+
+// parseElements is parseSpacedElements, except that an object or array loses the spaces around it.
+func parseElements(a []value.Value) (value.Value, error) {
+	documents, err := parseSpacedElements(a)
+	if err != nil {
+		return documents, err
+	}
+	all := elements(documents)
+	for i, v := range all {
+		if isContainer(v) {
+			all[i] = value.Value{Kind: v.Kind, S: v.S}
+		}
+	}
+	return makeArray(all)
 }
 
 func elementsAsJSON(array value.Value) value.Value {

@@ -49,33 +49,17 @@ func releasedFunctions() []Signature {
 	return all
 }
 
-// unspelledFunctions returns the functions that extract or parse json, as earlier releases compute them.
+// unspelledFunctions returns the functions that extract a value from json, as earlier releases compute them.
 func unspelledFunctions() []Signature {
 	const f = asUnspelled
 	all := slices.Concat(f.operators(), f.pathFunctions(), f.sets(), f.editors())
 	all = slices.DeleteFunc(all, func(s Signature) bool {
 		return s.Name == "json_object_keys" || slices.Contains(s.Columns, RecordColumn)
 	})
-	all = append(all, Signature{Name: ParseElements, Params: params{Array}, Run: parseTrimmedElements})
 	for i := range all {
 		all[i].Name += unspelledSuffix
 	}
 	return all
-}
-
-// parseTrimmedElements is parseElements, except that an object or array loses the spaces around it.
-func parseTrimmedElements(a []value.Value) (value.Value, error) {
-	documents, err := parseElements(a)
-	if err != nil {
-		return documents, err
-	}
-	all := elements(documents)
-	for i, v := range all {
-		if isContainer(v) {
-			all[i] = value.Value{Kind: v.Kind, S: v.S}
-		}
-	}
-	return makeArray(all)
 }
 
 func (s Signature) as(name string, run Implementation) Signature {

@@ -61,3 +61,4 @@ SELECT ARRAY[' {"a": 1} '::json, ' [1]', '2 ', '{}']::text, ('{" {} "," [ ] ",NU
 SELECT array_agg((' ' || raw::text)::json ORDER BY id)::text, (array_agg((raw::text || ' ')::json ORDER BY id))[2]::text FROM orders;
 SELECT (a || ' [2] '::json)::text, (a || a)::text, (a || '{" {} ",3}')::text, a[1:1]::text, (a[1]->'a')::text, a::jsonb[]::text FROM (SELECT ARRAY[' {"a": [1] } '::json] AS a) q;
 SELECT e::text, json_typeof(e), (json_build_array(e)->0)::text FROM unnest(array_fill(' [] '::json, ARRAY[2])) e;
+SELECT ARRAY['1'::jsonb] && '{" 1"}', ARRAY['[1]'::jsonb] && '{" [ 1 ]"}', (ARRAY['1'::jsonb] || '{" {} "}')::text;
