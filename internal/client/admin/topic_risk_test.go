@@ -9,15 +9,16 @@ import (
 func TestRoleByName(t *testing.T) {
 	exists := func(topic string) bool { return topic == "__ottla_registry_ids-types" }
 	for name, want := range map[string]TopicRole{
-		"__share_group_state":        ShareStateTopic,
-		"types":                      SchemasTopic,
-		"__ottla_registry_ids-types": SchemaIDsTopic,
-		"connect-offsets":            ConnectOffsetsTopic,
-		"_ottla_sql_status":          SQLReportsTopic,
+		"__share_group_state":                        ShareStateTopic,
+		"types":                                      SchemasTopic,
+		"__ottla_registry_ids-types":                 SchemaIDsTopic,
+		"connect-offsets":                            ConnectOffsetsTopic,
+		"connect-offsets-witness":                    ConnectStatusTopic,
+		"_ottla_sql_status":                          SQLReportsTopic,
 		"_ottla_sql-v-k3x9a2b7cd-groups-2-changelog": SQLChangelogTopic,
 		"_ottla_sql-v-k3x9a2b7cd-rows-5-repartition": SQLRepartitionTopic,
-		"connect-test": UserTopic,
-		"order-status": UserTopic,
+		"connect-test":                               UserTopic,
+		"order-status":                               UserTopic,
 	} {
 		if got := RoleByName(name, exists); got != want {
 			t.Errorf("%s has role %d, want %d", name, got, want)
