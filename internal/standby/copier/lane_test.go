@@ -5,10 +5,11 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 func TestPartitionThatReturnsToABacklogIsQueuedOnce(t *testing.T) {
-	n := &lane{kind: backlog, wake: newSignal(), parts: map[model.TopicPartition]*partition{}}
+	n := &lane{kind: backlog, wake: wakeup.New(), parts: map[model.TopicPartition]*partition{}}
 	p := &partition{}
 	p.local = &broker.Partition{Topic: &broker.Topic{Name: "t"}}
 	n.add(p)
