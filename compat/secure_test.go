@@ -183,7 +183,7 @@ func (s *secureBroker) authCases(client string) []authCase {
 		for i := 0; i < len(args); i += 2 {
 			w.args[args[i]] = args[i+1]
 		}
-		w.args["timeout"] = map[bool]string{true: "60", false: "5"}[in] // in seconds
+		w.args["patience"] = map[bool]string{true: "60", false: "5"}[in] // in seconds
 		if strings.HasSuffix(protocol, "SSL") && w.args["ca"] == "" {
 			w.args["ca"] = ca
 		}
@@ -409,7 +409,7 @@ func franzSecure(t *testing.T, c map[string]string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	timeout, err := time.ParseDuration(c["timeout"] + "s")
+	timeout, err := time.ParseDuration(c["patience"] + "s")
 	if err != nil {
 		t.Fatal(err)
 	}

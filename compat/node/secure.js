@@ -9,7 +9,7 @@ function parse(text) {
 }
 
 function options(c) {
-  const o = { clientId: 'kafkajs', brokers: [c.addr], logLevel: logLevel.NOTHING, connectionTimeout: 1000 * c.timeout, retry: { retries: 2, initialRetryTime: 50 }, reauthenticationThreshold: 2000 }
+  const o = { clientId: 'kafkajs', brokers: [c.addr], logLevel: logLevel.NOTHING, connectionTimeout: 1000 * c.patience, retry: { retries: 2, initialRetryTime: 50 }, reauthenticationThreshold: 2000 }
   if (c.protocol.endsWith('SSL')) {
     o.ssl = { ca: [fs.readFileSync(c.ca)] }
     if (c.cert) o.ssl.cert = o.ssl.key = fs.readFileSync(c.cert)

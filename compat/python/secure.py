@@ -3,7 +3,7 @@
     secure.py LIBRARY CASE...
 
 A case is name=value pairs with & between them: name, addr, protocol, and as it needs them ca, cert (PEM files),
-mechanism, user, password, token (a file), seconds, timeout (how long to wait for what may never come). The client sends records to the topic NAME, for so many seconds
+mechanism, user, password, token (a file), seconds, patience (how long to wait for what may never come). The client sends records to the topic NAME, for so many seconds
 where it says so, and reads all of them back. It prints "NAME: ok", "NAME: refused" where it may not come in, or
 "NAME: denied" where it may not use the topic.
 """
@@ -16,20 +16,20 @@ def kafka_python(c):
     import kafka
     from kafka.errors import KafkaError, TopicAuthorizationFailedError
 
-    timeout = int(c["timeout"])
+    patience = int(c["patience"])
     options = {"bootstrap_servers": c["addr"], "security_protocol": c["protocol"], "ssl_cafile": c.get("ca"), "ssl_certfile": c.get("cert"), "ssl_keyfile": c.get("cert")}
     if "mechanism" in c:
         options |= {"sasl_mechanism": c["mechanism"], "sasl_plain_username": c.get("user"), "sasl_plain_password": c.get("password")}
     try:
-        producer = kafka.KafkaProducer(**options, api_version=(2, 6), max_block_ms=1000 * timeout, retries=0)
+        producer = kafka.KafkaProducer(**options, api_version=(2, 6), max_block_ms=1000 * patience, retries=0)
         sent = 0
         try:
             for _ in rounds(c):
-                producer.send(c["name"], b"value", partition=0).get(timeout=timeout)
+                producer.send(c["name"], b"value", partition=0).get(timeout=patience)
                 sent += 1
         finally:
             producer.close(timeout=5)
-        consumer = kafka.KafkaConsumer(**options, api_version=(2, 6), consumer_timeout_ms=1000 * timeout, auto_offset_reset="earliest")
+        consumer = kafka.KafkaConsumer(**options, api_version=(2, 6), consumer_timeout_ms=1000 * patience, auto_offset_reset="earliest")
         partition = kafka.TopicPartition(c["name"], 0)
         consumer.assign([partition])
         consumer.seek_to_beginning(partition)

@@ -13,7 +13,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer, ProducerContext},
 };
 
-pub const TIMEOUT: Duration = Duration::from_secs(60);
+pub const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub struct Record {
@@ -81,18 +81,18 @@ impl Client {
         for r in records {
             send(&producer, topic, r)?;
         }
-        producer.flush(TIMEOUT)?;
+        producer.flush(PATIENCE)?;
         producer.context().0.lock().unwrap().take().map_or(Ok(()), Err)
     }
 
     pub fn consume(&self, topic: &str, level: &str) -> KafkaResult<Vec<Record>> {
         let settings = [("group.id", "unused"), ("isolation.level", level), ("enable.auto.commit", "false"), ("enable.partition.eof", "true"), ("fetch.wait.max.ms", "50")];
         let consumer: BaseConsumer = self.config(&settings).create()?;
-        let mut left: BTreeSet<i32> = consumer.fetch_metadata(Some(topic), TIMEOUT)?.topics()[0].partitions().iter().map(|p| p.id()).collect();
+        let mut left: BTreeSet<i32> = consumer.fetch_metadata(Some(topic), PATIENCE)?.topics()[0].partitions().iter().map(|p| p.id()).collect();
         consumer.assign(&offsets(topic, left.iter().map(|p| (*p, Offset::Beginning))))?;
         let mut seen = Vec::new();
         while !left.is_empty() {
-            match consumer.poll(TIMEOUT) {
+            match consumer.poll(PATIENCE) {
                 Some(Ok(m)) => seen.push(Record::from(m)),
                 Some(Err(KafkaError::PartitionEOF(p))) => _ = left.remove(&p),
                 Some(Err(e)) => return Err(e),
@@ -120,14 +120,14 @@ impl Client {
 
     pub fn transactional(&self, id: &str) -> KafkaResult<BaseProducer<Deliveries>> {
         let producer: BaseProducer<Deliveries> = self.config(&[("transactional.id", id), ("linger.ms", "0")]).create_with_context(Deliveries::default())?;
-        producer.init_transactions(TIMEOUT)?;
+        producer.init_transactions(PATIENCE)?;
         Ok(producer)
     }
 
     /// The first offset of partition 0 at or after a time.
     pub fn offset_for(&self, topic: &str, time: i64) -> KafkaResult<Option<i64>> {
         let consumer: BaseConsumer = self.config(&[("group.id", "unused")]).create()?;
-        let found = consumer.offsets_for_times(offsets(topic, [(0, Offset::Offset(time))]), TIMEOUT)?;
+        let found = consumer.offsets_for_times(offsets(topic, [(0, Offset::Offset(time))]), PATIENCE)?;
         Ok(match found.elements()[0].offset() {
             Offset::Offset(n) => Some(n),
             _ => None,
@@ -138,7 +138,7 @@ impl Client {
     pub fn first(&self, topic: &str, offset: i64) -> KafkaResult<String> {
         let consumer: BaseConsumer = self.config(&[("group.id", "unused"), ("auto.offset.reset", "earliest")]).create()?;
         consumer.assign(&offsets(topic, [(0, Offset::Offset(offset))]))?;
-        consumer.poll(TIMEOUT).ok_or(KafkaError::MessageConsumption(RDKafkaErrorCode::OperationTimedOut))?.map(|m| Record::from(m).text())
+        consumer.poll(PATIENCE).ok_or(KafkaError::MessageConsumption(RDKafkaErrorCode::OperationTimedOut))?.map(|m| Record::from(m).text())
     }
 
     pub fn admin(&self) -> KafkaResult<Admin> {
@@ -180,13 +180,13 @@ impl Admin {
 
     /// Partitions of a topic, 0 if there is none.
     pub fn partitions(&self, name: &str) -> KafkaResult<usize> {
-        let all = self.reader.fetch_metadata(None, TIMEOUT)?;
+        let all = self.reader.fetch_metadata(None, PATIENCE)?;
         Ok(all.topics().iter().find(|t| t.name() == name).map_or(0, |t| t.partitions().len()))
     }
 
     /// The state of a group that is listed.
     pub fn state(&self, group: &str) -> KafkaResult<Option<String>> {
-        let all = self.reader.fetch_group_list(None, TIMEOUT)?;
+        let all = self.reader.fetch_group_list(None, PATIENCE)?;
         Ok(all.groups().iter().find(|g| g.name() == group).map(|g| g.state().to_string()))
     }
 

@@ -19,7 +19,7 @@ use rdkafka::{
 
 use crate::{
     Outcome,
-    kafka::{Client, Record, TIMEOUT, offsets, send},
+    kafka::{Client, PATIENCE, Record, offsets, send},
 };
 
 const SOON: Duration = Duration::from_millis(50);
@@ -85,7 +85,7 @@ impl Member {
     fn order(&self, order: Order) -> Outcome {
         let (done, wait) = channel();
         self.orders.send((order, done))?;
-        Ok(wait.recv_timeout(TIMEOUT)?)
+        Ok(wait.recv_timeout(PATIENCE)?)
     }
 
     fn reads(&self, n: usize) -> Outcome {
@@ -103,7 +103,7 @@ fn partitions(consumer: &BaseConsumer) -> KafkaResult<BTreeSet<i32>> {
 fn until(what: &str, mut so: impl FnMut() -> Outcome<bool>) -> Outcome {
     let begun = Instant::now();
     while !so()? {
-        if begun.elapsed() > TIMEOUT {
+        if begun.elapsed() > PATIENCE {
             return Err(format!("not within a minute: {what}").into());
         }
         thread::sleep(Duration::from_millis(10));
@@ -164,7 +164,7 @@ pub fn copy(client: &Client, id: &str, group: &str, from: &str, to: &str, n: usi
     let (producer, consumer) = (client.transactional(id)?, client.member(group, from, "range", None)?);
     let (mut copied, mut aborted, begun) = (0, 0, Instant::now());
     while copied < n {
-        if begun.elapsed() > 2 * TIMEOUT {
+        if begun.elapsed() > 2 * PATIENCE {
             return Err(format!("{copied} of {n} records copied in two minutes").into());
         }
         let mut some = Vec::new();
@@ -183,15 +183,15 @@ pub fn copy(client: &Client, id: &str, group: &str, from: &str, to: &str, n: usi
             send(&producer, to, &Record { partition: r.partition, value: Some(format!("{id} {}", r.text()).into()), ..Record::default() })?;
             next.insert(r.partition, Offset::Offset(r.offset + 1));
         }
-        producer.send_offsets_to_transaction(&offsets(from, next), &consumer.group_metadata().ok_or("no group")?, TIMEOUT)?;
+        producer.send_offsets_to_transaction(&offsets(from, next), &consumer.group_metadata().ok_or("no group")?, PATIENCE)?;
         if aborted < 3 && copied >= 4 * aborted {
-            producer.flush(TIMEOUT)?;
-            producer.abort_transaction(TIMEOUT)?;
+            producer.flush(PATIENCE)?;
+            producer.abort_transaction(PATIENCE)?;
             aborted += 1;
             rewind(&consumer)?;
             continue;
         }
-        producer.commit_transaction(TIMEOUT)?;
+        producer.commit_transaction(PATIENCE)?;
         copied += some.len();
     }
     println!("copied {copied}, aborted {aborted}");
@@ -200,9 +200,9 @@ pub fn copy(client: &Client, id: &str, group: &str, from: &str, to: &str, n: usi
 
 /// Goes back to what is committed.
 fn rewind(consumer: &BaseConsumer) -> KafkaResult<()> {
-    for e in consumer.committed(TIMEOUT)?.elements() {
+    for e in consumer.committed(PATIENCE)?.elements() {
         let at = if let Offset::Offset(_) = e.offset() { e.offset() } else { Offset::Beginning };
-        consumer.seek(e.topic(), e.partition(), at, TIMEOUT)?;
+        consumer.seek(e.topic(), e.partition(), at, PATIENCE)?;
     }
     Ok(())
 }
