@@ -42,6 +42,9 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	if op == "array" && slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsVector() }) {
 		return b.fail(at, "an array of vectors is not supported")
 	}
+	if op == "array_length" || op == "array_dims" || op == "array_ndims" {
+		return b.measureArray(op, at, args)
+	}
 	if !slices.ContainsFunc(args, isArray) {
 		return b.apply(op, at, args...)
 	}
@@ -64,6 +67,28 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 		}
 	}
 	return b.apply(op, at, args...)
+}
+
+// measureArray applies array_length, array_dims or array_ndims. Those count inner arrays as dimensions, but in an array
+// of JSON they are elements.
+func (b *binder) measureArray(op string, at syntax.Span, args []*expr) *expr {
+	call := b.apply(op, at, args...)
+	if len(args) == 0 || args[0].typ.Kind != value.Array || !args[0].typ.Element().IsJSON() {
+		return call
+	}
+	one := integer(1, at)
+	null := literal(value.Value{}, at)
+	length := b.apply("array_length", at, args[0], one)
+	switch {
+	case op == "array_ndims":
+		return b.castTo(b.apply("case", at, b.isNotNull(length), one, null), value.TypeInteger())
+	case op == "array_dims":
+		bounds := b.apply("||", at, literal(value.String("[1:"), at), b.castTo(length, value.TypeText()))
+		return b.apply("||", at, bounds, literal(value.String("]"), at))
+	case len(args) == 2:
+		return b.apply("case", at, b.apply("=", at, args[1], one), length, null)
+	}
+	return call
 }
 
 // concatenationOf returns the function that || means. With an array, it does not join text, and takes NULL.

@@ -176,7 +176,7 @@ func pgSleep(ctx context.Context) native {
 
 // arrayBounds takes an array and a dimension, and returns its first and last subscripts. They are NULL if it is empty.
 func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) {
-	length := b.apply("array_length", at, args...)
+	length := b.measureArray("array_length", at, args)
 	first := integer(1, at)
 	upper = length
 	if args[0].typ.IsVector() {

@@ -191,3 +191,11 @@ func TestStoredPlanKeepsJSONWithoutSpelling(t *testing.T) {
 		}
 	}
 }
+
+func TestAnArrayOfJSONArraysHasOneDimension(t *testing.T) {
+	got := setup{}.must(t, topics{}, `SELECT array_dims(a), array_ndims(a), array_length(a, 1), array_length(a, 2)
+		FROM (SELECT ARRAY['[1]'::json, '[2]'] AS a) q`)
+	if want := `"[1:2]" 1 2 null`; got.String() != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

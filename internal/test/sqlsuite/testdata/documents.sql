@@ -62,3 +62,4 @@ SELECT array_agg((' ' || raw::text)::json ORDER BY id)::text, (array_agg((raw::t
 SELECT (a || ' [2] '::json)::text, (a || a)::text, (a || '{" {} ",3}')::text, a[1:1]::text, (a[1]->'a')::text, a::jsonb[]::text FROM (SELECT ARRAY[' {"a": [1] } '::json] AS a) q;
 SELECT e::text, json_typeof(e), (json_build_array(e)->0)::text FROM unnest(array_fill(' [] '::json, ARRAY[2])) e;
 SELECT ARRAY['1'::jsonb] && '{" 1"}', ARRAY['[1]'::jsonb] && '{" [ 1 ]"}', (ARRAY['1'::jsonb] || '{" {} "}')::text;
+SELECT array_dims(a), array_ndims(a), array_length(a, 1), array_length(a, 2), array_upper(a, 2), array_dims(a[3:]), array_ndims(a[3:]) FROM (SELECT ARRAY['[1]'::json, '[2, 3]'] AS a) q;
