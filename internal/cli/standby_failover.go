@@ -199,14 +199,14 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 			"run `%s standby failback %s`\n", p.h.ottla(), status.Name)
 		return nil
 	}
-	printFailoverChoices(p.h.Out, status, result.PromotePlan)
+	printFailoverChoices(p.h.Out, status, result.PromotePlan, p.req.KeepAll)
 	for _, reason := range result.Waiting {
 		fmt.Fprintf(p.h.Out, "would wait: %s\n", output.Escape(reason))
 	}
 	return nil
 }
 
-func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.PromotePlan) {
+func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.PromotePlan, keepAll bool) {
 	if plan.Done {
 		fmt.Fprintln(w, "the topics have been promoted already")
 		return
@@ -232,13 +232,17 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
+	case len(plan.Apart) > 0 && status.Checkpoint.Instant && !keepAll:
+		fmt.Fprintf(w, "would return to the checkpoint, and discard %s copied after it; --keep-all would keep those\n",
+			offsets)
+		fmt.Fprintln(w, "the result would not be one instant: transactions with the topics promoted earlier can be torn")
 	default:
 		fmt.Fprintf(
 			w,
 			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be torn\n",
 			offsets,
 		)
-		if status.Checkpoint.Instant {
+		if status.Checkpoint.Instant && len(plan.Apart) == 0 {
 			fmt.Fprintln(w, "without --keep-all they would be discarded, and transactions would stay whole")
 		}
 	}

@@ -19,6 +19,8 @@ const (
 	unsettled = "its leader has yet to hear from its replicas"
 	// viewGroupPrefix starts the group of a persistent SQL query, followed by NAME-ID (docs/formats/sql.md).
 	viewGroupPrefix = "_ottla_sql-"
+	// wrongViews starts the warning that names views.
+	wrongViews = "these views may be wrong; drop them and create them again"
 )
 
 // failOver promotes the chosen topics with what this cluster has, except those that it must leave for a later request.
@@ -37,6 +39,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 			return err
 		}
 		order, err := f.plan(&plan)
+		p.noteApart(ctx, &plan, f.last, f.mirrors())
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
 		leavesAll := len(f.left) > 0 && len(order.Topics) == 0
 		if err != nil || !p.req.Execute || leavesAll {
@@ -313,8 +316,7 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 		warnf("the first copy of these topics is incomplete, so they keep what was copied, "+
 			"and no group has offsets in them: %s", listed(namesOf(uncovered)))
 	}
-	hasFault := func(t topic) bool { return t.isFollowing() && !t.isLeft() }
-	if stop := firstStop(where(f.topics, hasFault)); stop != "" {
+	if stop := firstFault(f.topics); stop != "" {
 		warnf("%s", stop)
 	}
 	if offline := offlineOf(f.mirrors()); len(offline) > 0 {
@@ -335,7 +337,7 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 			"and the views that use them may be wrong: %s", listed(namesOf(others)))
 	}
 	if views := f.viewsOf(torn); len(views) > 0 {
-		warnf("these views may be wrong; drop them and create them again: %s", strings.Join(views, ", "))
+		warnf("%s: %s", wrongViews, strings.Join(views, ", "))
 	}
 	if f.req.ReuseOffsets {
 		warnf("new records get offsets that the source may have used: " +

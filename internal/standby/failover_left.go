@@ -29,6 +29,15 @@ const lacksReplicas = "its ISR is smaller than min.insync.replicas"
 
 func (t topic) isLeft() bool { return t.hasStop(leftByFailover) }
 
+// firstFault is firstStop for the topics that follow the source, without the stops that a failover has ordered.
+func firstFault(topics []topic) string {
+	isLeft := func(p partition) bool { return p.Stop != nil && p.Stop.Cause == leftByFailover }
+	return firstStop(mapTopics(where(topics, topic.isFollowing), func(t topic) topic {
+		t.partitions = slices.DeleteFunc(slices.Clone(t.partitions), isLeft)
+		return t
+	}))
+}
+
 func (p partition) isOffline() bool { return p.leader == model.NoNode }
 
 func offlineOf(topics []topic) (offline []string) {

@@ -299,3 +299,20 @@ func TestAFailoverRightAfterASwitchOverDoesNotDenyTheOffsetsOfGroups(t *testing.
 		t.Errorf("the warnings are %q", warnings)
 	}
 }
+
+func TestATopicThatAFailoverHasLeftStillShowsWhyItHadStopped(t *testing.T) {
+	w := newWorld(nil)
+	w.partition().Stop = &mirror.Stop{Cause: leftByFailover}
+	truncated := partition{topic: "t", id: model.TopicIDPartition{ID: w.topic.id, Partition: 1}, leader: 1}
+	truncated.Stop = &mirror.Stop{Cause: mirror.Truncated}
+	topics := []topic{w.topic}
+	topics[0].partitions = append(topics[0].partitions, truncated)
+	for what, text := range map[string]string{
+		"plan":   fmt.Sprint(failover{topics: topics}.warnings(nil, nil)),
+		"status": fmt.Sprint(situation{topics: topics}.copyFindings()),
+	} {
+		if !strings.Contains(text, "t-1 has stopped: truncated") || strings.Contains(text, "t-0 has stopped") {
+			t.Errorf("the %s has %s", what, text)
+		}
+	}
+}

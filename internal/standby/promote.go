@@ -231,6 +231,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	plan = basePlan(p.chosen, final)
 	plan.Waiting = waiting
 	plan.Warnings = p.warnings()
+	p.noteApart(ctx, &plan, final, p.mirrors())
 	if len(waiting) > 0 || !p.req.Execute {
 		return plan, nil
 	}

@@ -350,7 +350,8 @@ func (s situation) copyFindings() (found []finding) {
 	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
 	if left := where(s.topics, topic.isLeft); len(left) > 0 {
 		found = append(found, leftFinding(s.def.Name, left))
-	} else if stop := firstStop(where(s.topics, topic.isFollowing)); stop != "" {
+	}
+	if stop := firstFault(s.topics); stop != "" {
 		fix := fmt.Sprintf("this cluster may have the only copy of some records: "+
 			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s --keep-all` keeps them",
 			s.def.Name)

@@ -103,11 +103,11 @@ func (w Workers) service(ctx context.Context, cl *kgo.Client, topics []string) S
 	s := Service{Name: "Connect", Topics: slices.Concat(w.Configs, w.Offsets, w.Statuses)}
 	var connectors map[string]*connector
 	connectors, s.Unread = w.readConnectors(ctx, cl)
-	for _, c := range connectors {
+	for name, c := range connectors {
 		if c.isStopped {
 			continue
 		}
-		s.Uses = append(s.Uses, c.uses(topics)...)
+		s.Jobs = append(s.Jobs, Job{Name: name, IsConnector: true, Uses: c.uses(topics)})
 		if c.writesTables() && !slices.Contains(s.Topics, model.IcebergTopic) {
 			s.Topics = append(s.Topics, model.IcebergTopic)
 		}

@@ -37,15 +37,30 @@ type Service struct {
 	Name string
 	// Topics are those that only the service writes.
 	Topics []string
-	// Uses has the other topics that its views or connectors read or write.
-	Uses []string
+	// Jobs are its views or connectors.
+	Jobs []Job
 	// Unread, unless it is nil, is why both lists may be incomplete.
 	Unread error
 }
 
+// A Job is a connector, a view, or another persistent query.
+type Job struct {
+	Name        string
+	IsConnector bool
+	// Uses has the topics that it reads or writes.
+	Uses []string
+	// Output is the one of those that a query writes.
+	Output string
+}
+
 // Needs returns all topics without which the service cannot run, sorted.
 func (s Service) Needs() []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Topics, s.Uses))))
+	needs := slices.Clone(s.Topics)
+	for _, job := range s.Jobs {
+		needs = append(needs, job.Uses...)
+	}
+	slices.Sort(needs)
+	return slices.Compact(needs)
 }
 
 // Find returns the services that have their state in some of a cluster's topics.
@@ -75,19 +90,20 @@ func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 	}
 	var entries map[string][]byte
 	entries, s.Unread = readLatest(ctx, cl, sqlCatalog)
-	for _, value := range entries {
+	for key, value := range entries {
 		var entry struct {
 			Kind   string
 			Table  struct{ Topic string }
 			Inputs []string
 		}
 		_ = json.Unmarshal(value, &entry) // the runners skip an invalid one too
-		s.Uses = append(s.Uses, entry.Inputs...)
-		switch entry.Kind {
-		case "view":
+		if entry.Kind == "view" {
 			s.Topics = append(s.Topics, entry.Table.Topic)
-		case "insert":
-			s.Uses = append(s.Uses, entry.Table.Topic)
+		}
+		if entry.Kind == "view" || entry.Kind == "insert" {
+			name := key[:max(0, strings.LastIndex(key, "/"))]
+			output := entry.Table.Topic
+			s.Jobs = append(s.Jobs, Job{Name: cmp.Or(name, key), Uses: append(entry.Inputs, output), Output: output})
 		}
 	}
 	slices.Sort(s.Topics)

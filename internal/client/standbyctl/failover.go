@@ -19,13 +19,19 @@ func addEarlierParts(plan *standbyop.PromotePlan, earlier standbyop.PromotePlan)
 		switch was := before[t.Name]; {
 		case was.Promoted:
 			plan.Topics[i] = was
-		case t.Promoted && t.Discarded == 0: // the response to its promotion may have been lost
+		case t.Promoted && plan.Checkpoint.IsZero(): // the response to its promotion may have been lost
+			plan.Topics[i].Discarded = was.Discarded
+			plan.Topics[i].Torn = t.Torn || was.Torn
+			hasBegun = true
+		case t.Promoted && t.Discarded == 0: // or that to a part, after which the next part has the checkpoint
 			plan.Topics[i].Discarded = was.Discarded
 		}
 	}
 	if hasBegun {
 		plan.Groups = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Groups, plan.Groups))))
 		plan.Groups = append([]string{}, plan.Groups...) // it is never null in JSON
+		plan.Apart = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Apart, plan.Apart))))
+		plan.Instant = plan.Instant && len(plan.Apart) == 0
 		isRepeated := func(warning string) bool { return slices.Contains(earlier.Warnings, warning) }
 		plan.Warnings = slices.Concat(earlier.Warnings, slices.DeleteFunc(plan.Warnings, isRepeated))
 	}

@@ -100,3 +100,18 @@ func TestAFailoverKeepsRecordsAndOffsetsOnRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestAFailoverAfterThatOfAViewsInputIsNotOneInstant(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.must("produce _ottla_sql -s ="+east, `totals/x={"kind":"view","table":{"topic":"totals"},"inputs":["orders"]}`)
+		r.must("topic create totals"+east, "")
+		r.follow()
+		r.must(failover+" --topics orders"+west, "")
+		r.must("produce orders"+east, "only-east")
+		r.copyLate("totals")
+		const view = "create them again: totals"
+		r.expect("standby failover dr"+west, 0, "would not be one instant", "discard 1 offset", view)
+		r.omits("standby failover dr --keep-all"+west, "stay whole", "would return")
+		r.expect(failover+west, 0, "is not one instant", "or repeat: orders", view)
+	})
+}

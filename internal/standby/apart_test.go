@@ -1,0 +1,80 @@
+package standby_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/test/standbytest"
+	"ottla.dev/ottla/internal/test/wait"
+)
+
+// followServices makes B a standby of views and connectors. No service uses the topic "plain".
+func followServices(p *standbytest.Pair) {
+	store(p.A, "_ottla_sql",
+		"totals/x", `{"kind":"view","table":{"topic":"totals"},"inputs":["orders"]}`,
+		"top/y", `{"kind":"view","table":{"topic":"top"},"inputs":["totals"]}`,
+		"visits/z", `{"kind":"view","table":{"topic":"visits"},"inputs":["clicks"]}`)
+	store(p.A, "connect-configs",
+		"connector-db", `{"properties":{"topic":"orders"}}`,
+		"connector-lake", `{"properties":{"topics":"clicks"}}`)
+	for _, topic := range []string{"totals", "top", "visits", "connect-offsets", "connect-status"} {
+		store(p.A, topic)
+	}
+	for _, topic := range []string{"orders", "clicks", "plain"} {
+		p.A.CreateTopic(topic, 1, nil)
+	}
+	p.B.Follow(name, p.A)
+	awaitLastCheckpoint(p.B)
+}
+
+func TestPromotionNamesTheTopicsThatWerePromotedInAnotherState(t *testing.T) {
+	const work = "create them again: top, totals\n" +
+		"these connectors may skip or repeat records; check their offsets: db\n"
+	for what, c := range map[string]struct {
+		first                    string
+		firstSwitches, switches  bool
+		writes, isLost, restarts bool
+		apart                    string
+	}{
+		"an input that the source writes":     {first: "orders", writes: true, apart: "orders"},
+		"an input that a view may read on":    {first: "orders", apart: "orders"},
+		"a switch-over of the services":       {first: "orders", switches: true, writes: true, apart: "orders"},
+		"a switch-over before a failover":     {first: "orders", firstSwitches: true, isLost: true, apart: "orders"},
+		"the same checkpoint":                 {first: "orders", isLost: true},
+		"two switch-overs":                    {first: "orders", firstSwitches: true, switches: true},
+		"another topic that is written":       {first: "plain", writes: true, apart: "plain"},
+		"another topic that is not written":   {first: "plain"},
+		"another topic that may have been so": {first: "plain", restarts: true, apart: "plain"},
+	} {
+		t.Run(what, func(t *testing.T) {
+			withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+				followServices(p)
+				p.Cut(c.isLost && !c.firstSwitches)
+				promoteInTime(p.B, standbyop.PromoteRequest{Failover: !c.firstSwitches, Topics: []string{c.first}})
+				if c.writes {
+					produce(p.A, c.first, 0, "only at the source")
+				}
+				if !c.isLost {
+					awaitLastCheckpoint(p.B)
+				}
+				p.Cut(!c.switches)
+				if c.restarts {
+					p.B.Stop(p.B.Node(1))
+					p.B.Start(p.B.Node(1))
+				}
+				var plan standbyop.PromotePlan
+				wait.For(t, "a plan", func() (err error) {
+					plan, err = p.B.Promote(standbyop.PromoteRequest{Name: name, Failover: !c.switches})
+					return err
+				})
+				warnings := strings.Join(plan.Warnings, "\n") + "\n"
+				equal(t, "apart", fmt.Sprint(plan.Apart), "["+c.apart+"]")
+				equal(t, "instant", plan.Instant, c.apart == "" && !c.switches)
+				equal(t, "the topic in "+warnings, strings.Contains(warnings, "or repeat: "+c.first), c.apart != "")
+				equal(t, "the work in "+warnings, strings.Contains(warnings, work), c.apart == "orders")
+			})
+		})
+	}
+}
