@@ -214,3 +214,17 @@ func TestVerifyKnowsTheOutcomeOfAHiddenMarkerThatTheCopyHasNotReached(t *testing
 		}
 	})
 }
+
+// The source is read again from the start of a transaction that is open in the mirror.
+func TestVerifyFindsAMissingTombstoneAfterAnOpenTransaction(t *testing.T) {
+	withRig(t, compacted(), func(r *rig) {
+		open := transaction(1, 2, "b")
+		last := records(9, "last")
+		r.src.write(open, tombstone(3, "a"), last, marker(1, 10, true))
+		r.dst.write(records(0, "a"), records(1, "b"), open, last)
+		r.create()
+		if v := r.verify(); !slices.Equal(offsetsOf(v.Differences), []model.Offset{0}) {
+			r.t.Errorf("Verify = %+v", v)
+		}
+	})
+}

@@ -30,6 +30,8 @@ type search struct {
 	logs    []logReader
 	current int
 	next    model.Offset
+	// covered is where the earlier logs have ended. Below it, the current one only shows the outcomes of transactions.
+	covered model.Offset
 
 	// unexplained has the offsets of the records by key, in order. added counts all that it has had.
 	unexplained map[digest][]model.Offset
@@ -88,6 +90,7 @@ func (s *search) step(ctx context.Context) error {
 	s.next = max(s.next, got.next)
 	if s.next >= got.end {
 		s.current++
+		s.covered = s.next
 		for _, open := range s.undecided { // the next log may show their outcome only with the records
 			s.next = min(s.next, open[0].offset)
 		}
@@ -118,10 +121,16 @@ func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 		return
 	}
 	seen := keyedOffset{key: sha256.Sum256(r.Key), offset: r.Offset}
-	switch {
-	case r.Key == nil || s.unexplained[seen.key] == nil:
-	case kind == fetch.Committed || kind == fetch.Aborted:
+	if r.Key == nil || s.unexplained[seen.key] == nil {
+		return
+	}
+	isDecided := kind == fetch.Committed || kind == fetch.Aborted
+	if isDecided {
 		s.decide(producer, r.Offset, kind == fetch.Committed)
+	}
+	switch {
+	case r.Offset < s.covered: // it is no evidence unless the side with the records has had it too
+	case isDecided:
 		s.explain(seen, kind == fetch.Committed)
 	case b.Transactional():
 		s.undecided[producer] = append(s.undecided[producer], seen)
