@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
@@ -54,9 +55,9 @@ func resyncIntoATransaction(t *testing.T, p *standbytest.Pair) {
 	older := source.Disk.CrashClone(nil)
 	pass(2 * time.Second) // so that the marker starts a segment
 	must(t, open.EndTransaction(p.A.Context(), kgo.TryCommit))
-	mirror := p.B.Node(1).Broker().Topic("orders").Partition(0)
+	copied := p.B.Node(1).Broker().Topic("orders").Partition(0)
 	wait.Until(t, "compaction or an upload", func() bool {
-		return mirror.RewindFloor() == 2 || mirror.Tiered() && mirror.Chain().End == 2
+		return copied.RewindFloor() == 2 || copied.Tiered() && copied.Chain().End == 2
 	})
 
 	source.Kill()
@@ -65,10 +66,13 @@ func resyncIntoATransaction(t *testing.T, p *standbytest.Pair) {
 	_, _, err := producer(p.A, kgo.TransactionalID("open")).ProducerID(p.A.Context())
 	must(t, err)
 	awaitState(p.B, condition.Failed, "orders-0 has stopped")
+	if copied.Tiered() { // the stop is inside the transaction, as one from before an upgrade is
+		equal(t, "agreed offset", mirror.OfPartition(p.B.Node(1).Image(), copied.ID()).Stop.Agreed, 2)
+	}
 	_, err = p.B.Resync(standbyop.ResyncRequest{Name: name, Execute: true})
 	must(t, err)
 	p.B.AwaitCheckpoint(name)
-	if mirror.Tiered() {
+	if copied.Tiered() {
 		pass(3 * time.Minute) // until only the store has the records
 	}
 	equal(t, "records", records(p.B, "orders", 0), "0=old")

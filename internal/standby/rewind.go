@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -15,9 +17,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/copier"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // This file makes logs follow a source that they differ from: the adoption of a failback, and resync.
+
+// stopPollInterval is how often a resync polls leaders that are still reading their stopped logs.
+const stopPollInterval = 100 * time.Millisecond
 
 // rewindTo returns the order that keeps as much of a partition as it can of what is below agreed, which may be
 // model.NoOffset. source has the offsets of the source's log.
@@ -103,8 +110,12 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	if err != nil {
 		return plan, err
 	}
+	all, err := c.pollForResync(ctx, topics, req.All)
+	if err != nil {
+		return plan, err
+	}
 	offsets := listBounds(ctx, w.source, namesOf(topics))
-	plan, change, err := planResync(topics, req.All, source, offsets, c.poll(ctx, pollRequest{Replicas: idsOf(topics)}))
+	plan, change, err := planResync(topics, req.All, source, offsets, all)
 	if err != nil || !req.Execute {
 		return plan, withTransientCode(err)
 	}
@@ -115,6 +126,30 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
 		return c.changeLast(ctx, change)
 	})
+}
+
+// pollForResync polls until the leaders have reported all that agreedAfter needs.
+func (c *coordinator) pollForResync(ctx context.Context, topics []topic, everything bool) (polled, error) {
+	for {
+		all := c.poll(ctx, pollRequest{Standby: c.name, Replicas: idsOf(topics)})
+		isPending := func(t topic) bool { return slices.ContainsFunc(t.partitions, all.lacksUnstable) }
+		if everything || !slices.ContainsFunc(topics, isPending) {
+			return all, nil
+		}
+		if err := retry.Sleep(ctx, stopPollInterval); err != nil {
+			return all, awaiting("the leaders to find the open transactions of the stopped partitions", err)
+		}
+	}
+}
+
+// lacksUnstable reports whether a leader has yet to find the transactions that are open at the Agreed of its stop.
+func (all polled) lacksUnstable(p partition) bool {
+	_, isLed := all.leader(p) // otherwise rewindTo fails
+	if !isLed || p.Stop == nil || p.Stop.Agreed <= 0 {
+		return false
+	}
+	r, found := all.report(p)
+	return !found || r.Unstable == copier.Unknown
 }
 
 // planResync plans to rewind the stopped partitions of some topics, or to copy all of their partitions again.
@@ -163,8 +198,11 @@ func agreedAfter(p partition, everything bool, all polled) model.Offset {
 	case p.Stop.Cause == mirror.Deleted, p.Stop.Cause == leftByFailover:
 		// No difference is known, since the source has undeleted it or has had it all along. The copier compares the logs.
 		return all.leaders[p.id].High
+	case p.Stop.Agreed <= 0:
+		return p.Stop.Agreed
 	}
-	return p.Stop.Agreed
+	// The source can end the open transactions differently, so they are copied again.
+	return p.Stop.Agreed - model.Offset(all.reports[p.id].Unstable)
 }
 
 func discardOf(p partition, rewind mirror.PartitionRewind, leader replica) standbyop.Discard {

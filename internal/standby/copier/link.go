@@ -82,7 +82,6 @@ func (l *link) setLeads(leads []lead) {
 		l.parts[id] = p
 		if now.stored.Stop != nil {
 			p.status.problem = (&verdict{stop: now.stored.Stop}).Error()
-			continue
 		}
 		l.parked = append(l.parked, p)
 		l.wake.Raise()
@@ -283,11 +282,13 @@ func (l *link) lookUp(ctx context.Context, parts []*partition) (sightings, error
 	return newSightings(resp), nil
 }
 
-// storeVerdicts has the controller store the verdicts of partitions, and returns those that have none.
+// storeVerdicts has the controller store the verdicts of partitions, and returns those that can be copied.
 func (l *link) storeVerdicts(ctx context.Context, due []*partition) (others []*partition) {
 	var judged []*partition
 	for _, p := range due {
 		switch {
+		case p.stored.Stop != nil:
+			l.running.Go(func() { l.findUnstable(ctx, p) })
 		case p.verdict == nil:
 			others = append(others, p)
 		case p.verdict.isIncomplete:
@@ -316,9 +317,24 @@ func (l *link) search(ctx context.Context, p *partition) {
 	case v.searchBelow > 0:
 		v.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), v.searchBelow)
 	}
-	v.stop.Agreed = stableAt(p.local.Log(), v.stop.Agreed)
 	v.isIncomplete = false
 	l.park(p)
+}
+
+// findUnstable completes the report of a stopped partition, which then belongs to no goroutine. It can replay a
+// segment, so a resync could not do that for many partitions within its timeout.
+func (l *link) findUnstable(ctx context.Context, p *partition) {
+	l.searches <- struct{}{}
+	defer func() { <-l.searches }()
+	if ctx.Err() != nil || p.isRetired.Load() {
+		return
+	}
+	agreed := p.stored.Stop.Agreed
+	kept := model.NoOffset
+	if !mayCompact(p.local) { // as in search, but the first release with standbys stored an Agreed for such a log too
+		kept = stableAt(p.local.Log(), agreed)
+	}
+	p.publish(func(s *status) { s.unstable = int64(agreed - kept) })
 }
 
 // store stores verdicts. Their partitions then belong to no goroutine, and are replaced when the metadata arrives.

@@ -129,6 +129,7 @@ func truncatedByEpoch(found *fetch.TruncationError) *verdict {
 func newPartition(l lead) *partition {
 	p := &partition{lead: l, route: newRoute(l.local.Topic.ID, l.topic)}
 	p.status.sourceEnd = model.NoOffset
+	p.status.unstable = Unknown
 	return p
 }
 

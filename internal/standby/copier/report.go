@@ -11,6 +11,9 @@ import (
 // recently is how long the end of a source's log counts as known.
 const recently = 10 * time.Second
 
+// Unknown is a Report's Unstable until the leader has seen a stop, and has read its log for it.
+const Unknown = -1
+
 // Report is the state of the copy of a partition.
 type Report struct {
 	ID          model.TopicIDPartition `json:"id"`
@@ -26,6 +29,9 @@ type Report struct {
 	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
+	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
+	// open there, or to model.NoOffset. A broker of the first release with standbys leaves it out.
+	Unstable int64 `json:"unstable,omitempty"`
 	// Appended is when this leader has last copied records, or zero.
 	Appended time.Time `json:"appended,omitzero"`
 	// Validated means that the log has been compared with the source in this leader epoch. Nothing counts as copied
@@ -39,6 +45,7 @@ type status struct {
 	cursor    fetch.Cursor // at or beyond the log end, if validated
 	validated bool
 	validFrom model.Offset
+	unstable  int64
 	problem   string
 	appended  time.Time
 
@@ -99,6 +106,7 @@ func (p *partition) report(now time.Time) Report {
 		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
 	}
 	r.ValidFrom = s.validFrom
+	r.Unstable = s.unstable
 	r.Appended = s.appended
 	r.Validated = s.validated
 	return r
