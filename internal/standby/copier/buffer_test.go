@@ -9,7 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // allocated counts the bytes that franz-go reads, for which it allocates buffers.
@@ -36,4 +38,26 @@ func TestBacklogIsReadIntoTheLanesBuffer(t *testing.T) {
 	}
 	t.Run("current", func(t *testing.T) { withRig(t, nil, test) })
 	t.Run("without tagged fields", func(t *testing.T) { withOldSource(t, true, test) })
+}
+
+func TestFetchesOfALaneShareOneBuffer(t *testing.T) {
+	withRig(t, nil, func(r *rig) {
+		r.src.write(records(0, "a"))
+		r.create()
+		def, _ := mirror.Find(r.dst.Running().Image(), standby)
+		role := r.src.leader().Role()
+		fetchOnce := r.copiers[1].BacklogFetcher(r.t, def, int32(role.Leader))
+		addressOfBatch := func() *byte {
+			cursor := fetch.NewCursor(topic, topicID, 0, fetch.At(0))
+			got := fetchOnce(r.dst.Context(), fetch.Request{Cursor: cursor, LeaderEpoch: int32(role.Epoch)})
+			if got.Err != nil || len(got.Batches) != 1 {
+				r.t.Fatalf("the result is %+v", got)
+			}
+			return &got.Batches[0].Data[0]
+		}
+		earlier := addressOfBatch()
+		if addressOfBatch() != earlier {
+			r.t.Error("the second response is in another buffer")
+		}
+	})
 }

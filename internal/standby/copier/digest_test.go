@@ -4,6 +4,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/standby/copier"
 )
@@ -43,10 +46,20 @@ func TestOtherDigestStopsTheCopy(t *testing.T) {
 
 func TestBatchThatIsLostAfterItsDigestStopsTheCopy(t *testing.T) {
 	withLargeLastBatch(t, func(r *rig, _ string) {
+		// The batch is lost before any fetch, so only the digest's epoch can show that.
+		digested := make(chan struct{})
+		rewritten := make(chan struct{})
+		stall := responseStall{key: kmsg.DescribeCluster, next: make(chan func(), 1)}
+		stall.next <- func() {
+			close(digested)
+			<-rewritten
+		}
+		r.options = append(r.options, kgo.WithHooks(stall))
 		r.start()
-		r.awaitCopy()
+		<-digested
 		r.src.rewind(1)
 		r.src.write(records(1, "other"), records(2, "more"))
+		close(rewritten)
 		r.awaitStop(mirror.Truncated, 1)
 	})
 }

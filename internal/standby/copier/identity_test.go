@@ -16,15 +16,18 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// A fetchStall holds back the next response to a fetch for as long as a test does something.
-type fetchStall chan func()
+// A responseStall holds back the next response of a kind for as long as a test does something.
+type responseStall struct {
+	key  kmsg.Key
+	next chan func()
+}
 
-func (s fetchStall) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key != kmsg.Fetch.Int16() {
+func (s responseStall) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key != s.key.Int16() {
 		return
 	}
 	select {
-	case stall := <-s:
+	case stall := <-s.next:
 		stall()
 	default:
 	}
@@ -63,13 +66,13 @@ func TestTopicRecreatedBetweenTwoFetchesByNameIsNotMixedWithItsCopy(t *testing.T
 	} {
 		t.Run(name, func(t *testing.T) {
 			withOldSource(t, c.hasIDs, func(r *rig) {
-				stall := make(fetchStall)
+				stall := responseStall{key: kmsg.Fetch, next: make(chan func())}
 				r.options = append(r.options, kgo.WithHooks(stall))
 				r.src.write(records(0, "a"))
 				r.start()
 				time.Sleep(5 * time.Second) // until the partition is in the tail lane
 				recreated := make(chan struct{})
-				stall <- func() { <-recreated }
+				stall.next <- func() { <-recreated }
 				r.src.change(mirror.Change{Drop: []model.UUID{topicID}, Erase: true})
 				r.src.change(mirror.Change{Create: []mirror.NewTopic{{Name: topic, Partitions: 1}}})
 				for i, value := range c.values {
