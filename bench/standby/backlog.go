@@ -64,14 +64,17 @@ func (b *bench) backlogTurn(ctx context.Context, t *table, log *backlog, followe
 	followed.report(t, "follower", log.bytes, 1)
 	for _, factor := range []int16{1, replicas} {
 		name := fmt.Sprint("standby, replication factor ", factor)
-		started, copied, err := b.copyBacklog(ctx, log, factor)
+		used, err := b.copyBacklog(ctx, log, factor)
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		copied.report(t, name, log.bytes, factor)
-		t.add(name+": CPU per replica/follower's", copied.cpu.Seconds()/float64(factor)/followed.cpu.Seconds())
-		t.add(name+": CPU of a start without records, s", started.cpu.Seconds())
-		t.add(name+": growth of a node's memory in that start, MB", float64(started.growth)/1e6)
+		cpuRatio := func(u usage) float64 { return u.cpu.Seconds() / float64(factor) / followed.cpu.Seconds() }
+		used.copy.report(t, name, log.bytes, factor)
+		t.add(name+": CPU per replica/follower's", cpuRatio(used.copy))
+		t.add(name+": CPU of a start without records, s", used.start.cpu.Seconds())
+		t.add(name+": growth of a node's memory in that start, MB", float64(used.start.growth)/1e6)
+		t.add(name+": start and copy, CPU per replica/follower's", cpuRatio(used.total))
+		t.add(name+": start and copy, growth of a node's memory, MB", float64(used.total.growth)/1e6)
 	}
 	return nil
 }
@@ -135,24 +138,37 @@ func (l *backlog) assign(ctx context.Context, followers ...int32) error {
 	})
 }
 
+// standbyUsage has the two parts of a standby's run, and their total. Each counts memory from its own beginning.
+type standbyUsage struct {
+	start, copy, total usage
+}
+
 // copyBacklog measures a new cluster while it becomes the standby of the empty topic, and then from the command that
 // adds the backlog until it has committed all records. So it has been running before, as the follower has.
-func (b *bench) copyBacklog(ctx context.Context, log *backlog, factor int16) (started, copied usage, _ error) {
+func (b *bench) copyBacklog(ctx context.Context, log *backlog, factor int16) (used standbyUsage, _ error) {
 	err := b.withSite(ctx, func(standby *site) (err error) {
-		started, err = newMeter(standby.nodes).measure(ctx, func() error {
-			return standby.follow(ctx, log.source, log.empty, factor)
-		})
-		if err != nil {
-			return err
-		}
-		copied, err = newMeter(standby.nodes).measure(ctx, func() error {
-			topics := []string{log.topic}
-			if err := standby.follow(ctx, log.source, append(topics, log.empty...), factor); err != nil {
+		used.total, err = newMeter(standby.nodes).measure(ctx, func() (err error) {
+			used.start, err = newMeter(standby.nodes).measure(ctx, func() error {
+				return standby.follow(ctx, log.source, log.empty, factor)
+			})
+			if err != nil {
 				return err
 			}
-			return standby.awaitRecords(ctx, topics, log.records)
+			used.copy, err = newMeter(standby.nodes).measure(ctx, func() error {
+				return log.copyTo(ctx, standby, factor)
+			})
+			return err
 		})
 		return err
 	})
-	return started, copied, err
+	return used, err
+}
+
+// copyTo adds the backlog to a standby of the empty topic, and returns when that has committed all records.
+func (l *backlog) copyTo(ctx context.Context, standby *site, factor int16) error {
+	topics := []string{l.topic}
+	if err := standby.follow(ctx, l.source, append(topics, l.empty...), factor); err != nil {
+		return err
+	}
+	return standby.awaitRecords(ctx, topics, l.records)
 }
