@@ -103,6 +103,12 @@ func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result sta
 			promoted++
 		}
 	}
+	if standbyctl.MayBePromoted(err) {
+		if promoted > 0 {
+			err = fmt.Errorf("%w\n%d of %d topics failed over so far", err, promoted, len(result.Topics))
+		}
+		return errors.Join(err, p.printUncertain(result))
+	}
 	gaveUp := errors.As(err, new(*standbyctl.GaveUpError))
 	if !p.req.Execute || promoted == 0 && !gaveUp {
 		return err

@@ -99,6 +99,9 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
+	if standbyctl.MayBePromoted(err) {
+		return errors.Join(p.explain(err, "the topics may have been promoted"), p.printUncertain(result))
+	}
 	if err != nil && !(result.Done && p.req.Execute) {
 		return p.explain(err, "nothing has been promoted")
 	}
@@ -218,6 +221,26 @@ func (p *standbyPromotion) print(status standbyop.Status, result standbyctl.Prom
 		fmt.Fprintln(w, "would make the source the standby of this cluster")
 	}
 	return nil
+}
+
+// printUncertain prints the plan of a promotion or failover whose execution has had no result.
+func (p *standbyPromotion) printUncertain(result standbyctl.Promotion) error {
+	if !p.form.IsText() {
+		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
+	}
+	rows := failoverRows(result.Topics)
+	plain := make([]promotedRow, len(rows))
+	for i, t := range result.Topics {
+		if !t.Promoted {
+			rows[i].State = "unknown"
+		}
+		plain[i] = promotedRow{Topic: t.Name, Partitions: t.Partitions, State: rows[i].State}
+	}
+	if !p.req.Failover {
+		return p.form.Print(p.h.Out, plain)
+	}
+	defer printDiscarded(p.h.Out, result.PromotePlan)
+	return p.form.Print(p.h.Out, rows)
 }
 
 func promotedCounts(result standbyctl.Promotion) string {

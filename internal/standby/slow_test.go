@@ -73,6 +73,32 @@ func TestPromotionInABusyClusterEndsAfterItsWait(t *testing.T) {
 	})
 }
 
+func TestExecutionWithoutAResultMayHavePromoted(t *testing.T) {
+	for command, failover := range map[string]bool{"failover": true, "promote": false} {
+		t.Run(command, func(t *testing.T) {
+			withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+				p.A.CreateTopic("orders", 1, nil)
+				p.B.Follow(name, p.A)
+				p.B.AwaitCheckpoint(name)
+				p.B.Nodes[0].Faults().Add(vfs.Rule{Kind: vfs.OpMkdir, Path: "wide-*", Delay: 900 * time.Millisecond})
+				cluster, _ := watchedControl(p.B)
+				pair := standbyctl.Pair{Name: name, Standby: cluster, Wait: 10 * time.Second}
+				pair.Observe = func(standbyctl.Progress) { // the first report precedes the execution
+					pair.Observe = nil
+					p.A.CreateTopic("wide", 100, nil)
+					pass(10 * time.Second)
+				}
+				req := standbyop.PromoteRequest{Failover: failover, Execute: true}
+				result, err := pair.Promote(context.Background(), req)
+				mentions(t, "error", []string{fmt.Sprint(err)}, "stopped waiting", "may have been promoted", "again")
+				equal(t, "topics in the plan", len(result.Topics), 1)
+				_, err = cluster.Status(context.Background(), name) // waits for the logs
+				must(t, err)
+			})
+		})
+	}
+}
+
 func TestDeletionSucceedsAlthoughItsLogsTakeLong(t *testing.T) {
 	withPair(t, 1, memcluster.Props{"ottla.topic.undelete.ms": "0"}, func(t *testing.T, p *standbytest.Pair) {
 		p.A.CreateTopic("orders", 40, nil)

@@ -56,6 +56,21 @@ func (e *StillReadOnlyError) Error() string { return e.Err.Error() }
 
 func (e *StillReadOnlyError) Unwrap() error { return e.Err }
 
+// UncertainError means that a request to promote has had no result, and may have taken effect.
+type UncertainError struct{ Err error }
+
+func (e *UncertainError) Error() string {
+	return e.Err.Error() + "\nThe topics may have been promoted. Run the command again with the same flags"
+}
+
+func (e *UncertainError) Unwrap() error { return e.Err }
+
+// MayBePromoted reports whether an error of Pair.Promote leaves it open if the topics have been promoted.
+func MayBePromoted(err error) bool {
+	var left *StillReadOnlyError
+	return errors.As(err, new(*UncertainError)) || errors.As(err, &left) && left.MayBePromoted
+}
+
 // ReverseError means that the source cannot become the standby.
 type ReverseError struct {
 	Err error
@@ -291,6 +306,9 @@ func (r *promotion) undo(ctx context.Context, cause error) error {
 	mirrors := r.unpromoted()
 	names := slices.DeleteFunc(r.readOnly, func(name string) bool { return !slices.Contains(mirrors, name) })
 	if len(names) == 0 {
+		if r.uncertain && len(mirrors) > 0 {
+			return &UncertainError{Err: cause}
+		}
 		return cause
 	}
 	if r.uncertain {
