@@ -57,7 +57,8 @@ func handle[Request, Response any](
 	if name == standbyop.Describe {
 		timeout = describeTimeout
 	}
-	readsSource := name == standbyop.Create || name == standbyop.Login || name == standbyop.Resync
+	creates := name == standbyop.Create || name == standbyop.CreateWithoutRegistry
+	readsSource := creates || name == standbyop.Login || name == standbyop.Resync
 	forward.Handle(route, name, right, target, func(ctx context.Context, req Request) (resp Response, err error) {
 		if !s.begin() {
 			return resp, s.stopping()
