@@ -1,11 +1,15 @@
 package standby_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/standbytest"
 )
@@ -37,4 +41,28 @@ func TestSwitchOverWaitsForMembersThatHaveNotCommitted(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSwitchOverWarnsOfGroupsThatTheLoginMayNotDescribe(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		secure(p.A, "copier")
+		p.A.CreateTopic("orders", 1, nil)
+		p.A.CreateTopic("other", 1, nil)
+		grant(p.A, "copier", kadm.NewACLs().Topics("orders"), kadm.OpRead, kadm.OpDescribeConfigs)
+		grant(p.A, "copier", kadm.NewACLs().Groups("*"), kadm.OpDescribe)
+		def := mirror.Standby{Name: name, Client: map[string]string{
+			"bootstrap.servers": "a1" + saslPort,
+			"security.protocol": "SASL_PLAINTEXT",
+			"sasl.mechanism":    config.Plain,
+			"sasl.jaas.config":  fmt.Sprintf(`%s username="copier" password=%q;`, plainModule, passwordOf("copier")),
+		}}
+		p.B.MustCreate(standbyop.CreateRequest{Execute: true, Standby: def})
+		p.A.Client(kgo.ConsumerGroup("unrelated"), kgo.ServerSideBalancer(), kgo.ConsumeTopics("other"))
+		pass(time.Minute)
+		plan, err := p.B.Promote(standbyop.PromoteRequest{Name: name, Execute: true})
+		must(t, err)
+		equal(t, "waiting", fmt.Sprint(plan.Waiting), "[]")
+		equal(t, "done", plan.Done, true)
+		mentions(t, "warnings", plan.Warnings, "does not wait for their members: unrelated")
+	})
 }

@@ -230,7 +230,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	}
 	plan = basePlan(p.chosen, final)
 	plan.Waiting = waiting
-	plan.Warnings = p.warnings()
+	plan.Warnings = append(p.warnings(), hiddenGroupWarnings(final)...)
 	p.noteApart(ctx, &plan, final, p.mirrors())
 	if len(waiting) > 0 || !p.req.Execute {
 		return plan, nil
@@ -385,9 +385,18 @@ func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	}
 	if unknown := cp.UndescribedGroups(); len(unknown) > 0 {
 		waiting = append(waiting, "the source does not report which topics the members of these groups consume: "+
-			listed(unknown)+"; if that lasts, stop them, allow Describe on their topics, or exclude the groups")
+			listed(unknown)+"; if that lasts, stop them, or exclude the groups")
 	}
 	return waiting
+}
+
+// hiddenGroupWarnings names the groups that a switch-over cannot wait for. The reading may be nil.
+func hiddenGroupWarnings(cp *checkpoint.Checkpoint) []string {
+	if cp == nil || len(cp.HiddenGroups()) == 0 {
+		return nil
+	}
+	return []string{"the source refuses to describe these groups, so the promotion does not wait for their members: " +
+		listed(cp.HiddenGroups()) + "; they have no offsets in its topics, and the login may lack Describe on theirs"}
 }
 
 // read returns the state of some topics at the source, or what that has waited for in vain.

@@ -2,11 +2,9 @@ package checkpoint
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -16,8 +14,10 @@ import (
 type subscriptions struct {
 	// topics has, by group, those of a reading that its members subscribe to or are assigned.
 	topics map[string][]model.UUID
-	// unknown has the groups with members for which the source has not reported that.
+	// unknown has the groups with members for which the source has not reported that yet.
 	unknown []string
+	// hidden has those for which it refuses to.
+	hidden []string
 }
 
 // ActiveGroupsOf returns the groups that had members just before ReadWithoutCut read their offsets, and that have an
@@ -34,58 +34,69 @@ func (c *Checkpoint) ActiveGroupsOf(topics []model.UUID) []string {
 	return slices.Compact(active)
 }
 
-// UndescribedGroups returns the groups that may be missing from ActiveGroupsOf, because their topics are unknown.
-func (c *Checkpoint) UndescribedGroups() []string {
-	return slices.DeleteFunc(slices.Clone(c.subscribed.unknown), func(group string) bool {
+// UndescribedGroups returns the groups that may be missing from ActiveGroupsOf, and that a later reading may describe.
+func (c *Checkpoint) UndescribedGroups() []string { return c.withoutOffsets(c.subscribed.unknown) }
+
+// HiddenGroups returns the groups that may be missing from ActiveGroupsOf, and that the source refuses to describe.
+// Kafka does so if the login may not describe one of a group's topics, unless it is a classic group.
+func (c *Checkpoint) HiddenGroups() []string { return c.withoutOffsets(c.subscribed.hidden) }
+
+func (c *Checkpoint) withoutOffsets(groups []string) []string {
+	return slices.DeleteFunc(slices.Clone(groups), func(group string) bool {
 		_, hasOffsets := c.Groups[group]
 		return hasOffsets
 	})
 }
 
-func isClassic(g admin.ListedGroup) bool { return g.Type == "" || g.Type == "classic" }
-
-// readSubscriptions describes those of some groups that have members and can consume topics.
+// readSubscriptions describes those of some groups that may have members. It corrects r.active for the groups that were
+// listed without a state, as all are before Kafka 2.6.
 func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGroup) subscriptions {
-	groups = slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool {
-		return !hasMembers(g) || isClassic(g) && g.Protocol != "consumer"
-	})
-	consumed := r.describeTopics(ctx, groups)
+	groups = slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool { return !hasMembers(g) })
+	described := describeGroups(ctx, r.client, groups)
 	s := subscriptions{topics: map[string][]model.UUID{}}
+	var rebalancing []string
 	for _, g := range groups {
-		names, isDescribed := consumed[g.Group]
-		// A classic group has no subscriptions in its description during a rebalance.
-		isRebalancing := isClassic(g) && len(names) == 0 && !strings.EqualFold(g.State, "Stable")
-		if !isDescribed || isRebalancing {
-			s.unknown = append(s.unknown, g.Group)
+		d := described[g.Group]
+		if d.err == nil && g.State == "" {
+			r.active[g.Group] = d.members > 0
 		}
-		for _, name := range names {
+		switch {
+		case mayPass(d.err):
+			s.unknown = append(s.unknown, g.Group)
+		case d.err != nil:
+			s.hidden = append(s.hidden, g.Group)
+		case d.isRebalancing && d.members > 0 && len(d.topics) == 0:
+			rebalancing = append(rebalancing, g.Group)
+		}
+		for _, name := range d.topics {
 			if t, found := r.topics[name]; found {
 				s.topics[g.Group] = append(s.topics[g.Group], t.ID)
 			}
 		}
 	}
+	// The offsets of a group show its topics well enough, and one that is stuck must not hold back other topics.
+	s.unknown = append(s.unknown, r.neverCommitted(ctx, rebalancing)...)
 	return s
 }
 
-// describeTopics returns the topics of the members of groups. A group that could not be described is missing.
-func (r *reading) describeTopics(ctx context.Context, groups []admin.ListedGroup) map[string][]string {
-	consumed := map[string][]string{}
-	_, shares := splitByType(groups)
-	others := slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool { return g.Type == shareType })
-	for name, membership := range r.admin.DescribeMemberships(ctx, others) {
-		consumed[name] = membership.Topics
+// neverCommitted returns those of some groups for which the source shows no offset in any topic.
+func (r *reading) neverCommitted(ctx context.Context, groups []string) []string {
+	if len(groups) == 0 {
+		return nil
 	}
-	if len(shares) == 0 {
-		return consumed // the request would be for all
+	req := kmsg.NewPtrOffsetFetchRequest()
+	for _, name := range groups {
+		g := kmsg.NewOffsetFetchRequestGroup()
+		g.Group = name
+		req.Groups = append(req.Groups, g)
 	}
-	described, _ := kadm.NewClient(r.client).DescribeShareGroups(ctx, shares...) // it has those that have not failed
-	maps.DeleteFunc(described, func(_ string, g kadm.DescribedShareGroup) bool { return g.Err != nil })
-	for name, g := range described {
-		var topics []string
-		for _, m := range g.Members {
-			topics = append(topics, m.SubscribedTopicNames...)
-		}
-		consumed[name] = topics
+	resp, err := req.RequestWith(ctx, r.client)
+	if err != nil {
+		return groups // the next reading asks again
 	}
-	return consumed
+	committed := map[string]bool{}
+	for _, g := range resp.Groups {
+		committed[g.Group] = len(g.Topics) > 0
+	}
+	return slices.DeleteFunc(groups, func(name string) bool { return committed[name] })
 }

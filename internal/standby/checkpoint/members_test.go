@@ -1,0 +1,52 @@
+package checkpoint_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"ottla.dev/ottla/internal/test/memcluster"
+)
+
+func TestRebalancingGroupCountsUnlessItsOffsetsAreInOtherTopics(t *testing.T) {
+	inCluster(t, 1, memcluster.Props{"group.initial.rebalance.delay.ms": "30000"}, func(t *testing.T, r *rig) {
+		orders := r.topic("orders", 1, nil)
+		r.commit("unrelated", r.topic("other", 1, nil), 0, 0, "")
+		// An automatic commit would wait for a mutex during the rebalance, which stops fake time.
+		r.Client(kgo.ConsumerGroup("unrelated"), kgo.ConsumeTopics("other"), kgo.DisableAutoCommit())
+		r.Client(kgo.ConsumerGroup("new"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		time.Sleep(10 * time.Second)  // fake time, within the first rebalance
+		defer time.Sleep(time.Minute) // the members leave after it
+		c, err := r.reader().ReadWithoutCut(r.Context(), topics(orders), allGroups, nil)
+		r.must(err)
+		if unknown := c.UndescribedGroups(); !slices.Equal(unknown, []string{"new"}) {
+			t.Errorf("got %v", unknown)
+		}
+	})
+}
+
+func TestEmptyGroupsDoNotCountIfTheListingHasNoStates(t *testing.T) {
+	inCluster(t, 1, nil, func(t *testing.T, r *rig) {
+		orders := r.topic("orders", 1, nil)
+		other := r.topic("other", 1, nil)
+		r.commit("idle", orders, 0, 0, "")
+		r.commit("busy", orders, 0, 0, "")
+		r.commit("left", other, 0, 0, "")
+		r.join("busy", orders)
+		r.join("left", other).Close()
+		versions := kversion.Stable()
+		versions.SetMaxKeyVersion(kmsg.ListGroups.Int16(), 3)
+		c, err := r.reader(kgo.MaxVersions(versions)).ReadWithoutCut(r.Context(), topics(orders), allGroups, nil)
+		r.must(err)
+		if active := c.ActiveGroupsOf(nil); !slices.Equal(active, []string{"busy"}) {
+			t.Errorf("active: got %v", active)
+		}
+		if unknown := c.UndescribedGroups(); len(unknown) > 0 {
+			t.Errorf("undescribed: got %v", unknown)
+		}
+	})
+}
