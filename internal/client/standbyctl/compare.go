@@ -91,13 +91,26 @@ func (p *Pair) agreed(ctx context.Context, l *sourceLog, starts kadm.ListedOffse
 		case err != nil:
 			return 0, err
 		case c.anchored && c.differs:
-			return c.offset, nil
+			return p.withoutLost(ctx, l, c.offset, there, here)
 		case c.anchored, from == start && !c.differs:
-			return end, nil
+			return p.withoutLost(ctx, l, end, there, here)
 		case from == start:
 			return l.start, nil
 		}
 	}
+}
+
+// withoutLost lowers an agreed offset if the promoted log has lost the end of its copy, which compareRange takes for
+// compacted. The readers are those of that comparison.
+func (p *Pair) withoutLost(ctx context.Context, l *sourceLog, agreed int64, there, here *reader) (int64, error) {
+	if here.passed >= there.passed {
+		return agreed, nil
+	}
+	kept, err := p.Standby.copyEnd(ctx, l.TopicPartition, int64(l.handover.End))
+	if err != nil || kept < here.passed { // nothing is lost before a record that it has
+		return agreed, err
+	}
+	return min(agreed, max(kept, l.start)), nil
 }
 
 // lastCopied is how far the copy had come at the last checkpoint. It is zero if that is unknown.

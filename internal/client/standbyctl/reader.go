@@ -34,6 +34,8 @@ type reader struct {
 	at        fetch.Position
 	end       int64
 	fetched   []*kgo.Record
+	// passed is the offset after the last skipped record, or 0.
+	passed int64
 }
 
 // A clusterTopic is a topic of one cluster. Its readers share the metadata, which saves each of them a round trip.
@@ -57,7 +59,10 @@ func (t clusterTopic) read(partition int32, isolation fetch.Isolation, from, end
 	}
 }
 
-func (r *reader) skip() { r.fetched = r.fetched[1:] }
+func (r *reader) skip() {
+	r.passed = r.fetched[0].Offset + 1
+	r.fetched = r.fetched[1:]
+}
 
 func (r *reader) peek(ctx context.Context) (*kgo.Record, error) {
 	advanced := time.Now()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -110,10 +111,31 @@ func (w *world) take(s step, disturbedRuns int) {
 			return
 		}
 		mayHaveStopped := s.name == switchOver || s.name == failback
-		if !mayHaveStopped || !slices.ContainsFunc(w.sites(), w.resyncIfStopped) {
+		if !mayHaveStopped || !w.saveIfLost(s, c.err) && !slices.ContainsFunc(w.sites(), w.resyncIfStopped) {
 			w.fatal("M4: the %s fails without a fault: %v", s.name, c.err)
 		}
 	}
+}
+
+// saveIfLost follows the advice of a switch-over whose promoted cluster has lost records in an unclean election before
+// the other became its standby. It reports whether that was the failure.
+func (w *world) saveIfLost(s step, failure error) bool {
+	promoted := s.standby
+	if s.name == failback {
+		promoted = s.standby.other
+	}
+	hasLost := false
+	w.locked(func() { hasLost = slices.ContainsFunc(w.losses, func(x *loss) bool { return x.site == promoted }) })
+	if !hasLost || !strings.Contains(failure.Error(), "--no-switch` saves it") {
+		return false
+	}
+	run := func(ctx context.Context, p *standbyctl.Pair) error {
+		req := standbyctl.FailbackRequest{NoSwitch: true, Saver: &saver{saved: map[string]bool{}}, Execute: true}
+		_, err := p.Failback(ctx, req)
+		return err
+	}
+	w.take(step{name: failback, standby: promoted, requests: 150, targets: w.sites(), run: run}, 0)
+	return true
 }
 
 func (w *world) disturbedRuns() int { return pick(w, 0, 1, 1, 2) }
