@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -19,8 +20,8 @@ func TestRebalancingGroupCountsUnlessItsOffsetsAreInOtherTopics(t *testing.T) {
 		// An automatic commit would wait for a mutex during the rebalance, which stops fake time.
 		r.Client(kgo.ConsumerGroup("unrelated"), kgo.ConsumeTopics("other"), kgo.DisableAutoCommit())
 		r.Client(kgo.ConsumerGroup("new"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
-		time.Sleep(10 * time.Second)  // fake time, within the first rebalance
-		defer time.Sleep(time.Minute) // the members leave after it
+		bubble.Elapse(10 * time.Second)  // within the first rebalance
+		defer bubble.Elapse(time.Minute) // the members leave after it
 		c, err := r.reader().ReadWithoutCut(r.Context(), topics(orders), allGroups, nil)
 		r.must(err)
 		if unknown := c.UndescribedGroups(); !slices.Equal(unknown, []string{"new"}) {
