@@ -28,14 +28,14 @@ const (
 	TierRelease = "4cf7c33"
 	// NoHistoryRelease has no history IDs in its backups.
 	NoHistoryRelease = "7b7fe876"
-	LatestRelease    = "cf8d0e4c"
+	LatestRelease    = "bd587a50"
 )
 
 // Releases returns the released commits, oldest first.
 func Releases() []string {
 	return []string{
 		FirstRelease, JournalRelease, TierRelease, "280d1d3", NoHistoryRelease, "0008527a", "1a4ddef0", "0f700a31",
-		"7dea2691", "8cc439b1", LatestRelease,
+		"7dea2691", "8cc439b1", "cf8d0e4c", LatestRelease,
 	}
 }
 
