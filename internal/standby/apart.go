@@ -15,83 +15,78 @@ import (
 // This file finds the topics that an earlier promotion has set apart from those that are promoted now. Neither their
 // records nor the offsets in them have followed the source since, but the state of the work that uses them has.
 
-// skewAllowance is how far the controller's clock, which dates a promotion, may be ahead of a checkpoint's.
-const skewAllowance = checkpointInterval
-
-// earlierTopics has promoted topics that are in another state of the source than a checkpoint.
-type earlierTopics struct {
-	// written are those to which the source has or may have written between their end and the checkpoint.
-	written []string
-	// movedOn also has those in which only the offsets of the source's groups may differ. It is sorted.
-	movedOn []string
+// isApart reports whether a promoted topic may be in another state of the source than the checkpoint that other topics
+// get now. The source's groups may have read on in it even if it has no new records, and nothing here shows that.
+func (p *promotion) isApart(t topic, cp *checkpoint.Checkpoint) bool {
+	switch {
+	case t.Failover && p.req.Failover:
+		return !t.hasFailedOverTo(cp)
+	case t.Failover || p.req.Failover:
+		// A failover goes back to a checkpoint, and a switch-over on to the source's latest state.
+		return true
+	}
+	// The first switch-over has waited until the source had finished with the topic, and the second has just surveyed it.
+	use, isChecked := p.observed().later[t.id]
+	return !isChecked || use.unknown != nil || use.writes > 0 || use.third != ""
 }
 
-// earlierThan compares the promoted ones among some topics with the checkpoint of a failover or a switch-over.
-func earlierThan(cp *checkpoint.Checkpoint, isFailover bool, topics []topic, seen observations) (e earlierTopics) {
-	if cp == nil {
-		return e
+// hasFailedOverTo reports whether a topic that has failed over has got the state of the standby's last checkpoint.
+func (t topic) hasFailedOverTo(last *checkpoint.Checkpoint) bool {
+	// Each checkpoint after its promotion lacks the topic. So if this one has it, its groups have got these offsets.
+	if _, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id}); !isCovered {
+		return false
 	}
-	// A survey follows each reading for a checkpoint, but another coordinator may have made both.
-	isSurveyed := !isFailover || !seen.surveyed.Before(cp.Time)
-	for _, t := range where(topics, topic.isPromoted) {
-		_, isCovered := entryOf(cp, model.TopicIDPartition{ID: t.id})
-		endedBefore := !isCovered && t.Since.Before(cp.Time.Add(skewAllowance))
-		use, isChecked := seen.later[t.id]
-		isUnchanged := isSurveyed && isChecked && use.unknown == nil && use.writes == 0 && use.third == ""
-		isWritten := endedBefore && !isUnchanged
-		if isWritten {
-			e.written = append(e.written, t.name)
-		}
-		// Only a switch-over waits for the groups, and only a failover returns to a checkpoint.
-		if isWritten || t.Failover && endedBefore || !t.Failover && isFailover {
-			e.movedOn = append(e.movedOn, t.name)
-		}
+	if !last.Instant {
+		return true // all topics keep what was copied, whenever they fail over
 	}
-	return e
+	return !slices.ContainsFunc(t.partitions, func(p partition) bool {
+		saved, _ := entryOf(last, p.id) // it ends at 0 if it was added after the instant
+		return p.Handover != nil && (p.Handover.End != saved.End || p.Handover.Inexact)
+	})
 }
 
 // noteApart adds to a plan what follows if some mirrors get the state of a checkpoint, which may be nil.
 func (p *promotion) noteApart(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, going []topic,
 ) {
-	earlier := earlierThan(cp, p.req.Failover, p.topics(), p.observed())
-	if len(earlier.movedOn) == 0 || len(going) == 0 {
+	if cp == nil {
+		return
+	}
+	apart := where(p.topics(), func(t topic) bool { return t.isPromoted() && p.isApart(t, cp) })
+	if len(apart) == 0 {
 		return
 	}
 	names := namesOf(going)
 	staysPaused := func(s servicetopic.Service) bool { return len(among(s.Topics, names)) == 0 }
-	earlier.describe(plan, slices.DeleteFunc(p.findServices(ctx), staysPaused))
+	starting := slices.DeleteFunc(p.findServices(ctx), staysPaused)
+
+	plan.Apart = namesOf(apart)
+	plan.Instant = false
+	plan.Warnings = append(plan.Warnings, apartWarnings(plan.Apart, starting)...)
 }
 
-// describe adds the topics that are apart to a plan, and the work that they affect in the services that it starts.
-func (e earlierTopics) describe(plan *standbyop.PromotePlan, services []servicetopic.Service) {
+// apartWarnings names the topics that are apart, and the work that they affect in some services.
+func apartWarnings(apart []string, services []servicetopic.Service) (warnings []string) {
 	var jobs []servicetopic.Job
 	var unread []string
-	apart := slices.Clone(e.written)
 	for _, s := range services {
 		jobs = append(jobs, s.Jobs...)
-		apart = append(apart, among(s.Needs(), e.movedOn)...)
 		if s.Unread != nil {
-			apart = append(apart, e.movedOn...)
 			unread = append(unread, fmt.Sprintf("it is unknown whether %s uses them: %v", s.Name, s.Unread))
 		}
 	}
-	if len(apart) == 0 {
-		return
-	}
-	plan.Apart = distinctNames(apart)
-	plan.Instant = false
 	warn := func(text string, names []string) {
 		if len(names) > 0 {
-			plan.Warnings = append(plan.Warnings, text+": "+strings.Join(distinctNames(names), ", "))
+			warnings = append(warnings, text+": "+strings.Join(distinctNames(names), ", "))
 		}
 	}
-	warn("the result is not one instant: these topics were promoted earlier, and the source has or may have written "+
-		"or read them in between, so the others can have the effects of records that these lack or repeat", apart)
+	warn("the result is not one instant: these topics were promoted earlier, in what may be another state of the source, "+
+		"so a transaction with them can be torn, and the others can have the effects of records that these lack or repeat",
+		apart)
 	views, connectors := affectedJobs(jobs, apart)
 	warn(wrongViews, views)
 	warn("these connectors may skip or repeat records; check their offsets", connectors)
-	plan.Warnings = append(plan.Warnings, unread...)
+	return append(warnings, unread...)
 }
 
 // affectedJobs returns the names of the jobs that use some topics, or the output of a query that does.

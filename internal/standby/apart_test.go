@@ -25,6 +25,7 @@ func followServices(p *standbytest.Pair) {
 	for _, topic := range []string{"orders", "clicks", "plain"} {
 		p.A.CreateTopic(topic, 1, nil)
 	}
+	produce(p.A, "plain", 0, "input")
 	p.B.Follow(name, p.A)
 	awaitLastCheckpoint(p.B)
 }
@@ -33,10 +34,11 @@ func TestPromotionNamesTheTopicsThatWerePromotedInAnotherState(t *testing.T) {
 	const work = "create them again: top, totals\n" +
 		"these connectors may skip or repeat records; check their offsets: db\n"
 	for what, c := range map[string]struct {
-		first                    string
-		firstSwitches, switches  bool
-		writes, isLost, restarts bool
-		apart                    string
+		first                   string
+		firstSwitches, switches bool
+		writes, reads           bool
+		isLost, restarts        bool
+		apart                   string
 	}{
 		"an input that the source writes":     {first: "orders", writes: true, apart: "orders"},
 		"an input that a view may read on":    {first: "orders", apart: "orders"},
@@ -44,9 +46,14 @@ func TestPromotionNamesTheTopicsThatWerePromotedInAnotherState(t *testing.T) {
 		"a switch-over before a failover":     {first: "orders", firstSwitches: true, isLost: true, apart: "orders"},
 		"the same checkpoint":                 {first: "orders", isLost: true},
 		"two switch-overs":                    {first: "orders", firstSwitches: true, switches: true},
+		"the same checkpoint after a restart": {first: "plain", isLost: true, restarts: true},
 		"another topic that is written":       {first: "plain", writes: true, apart: "plain"},
-		"another topic that is not written":   {first: "plain"},
-		"another topic that may have been so": {first: "plain", restarts: true, apart: "plain"},
+		"an application's input":              {first: "plain", reads: true, apart: "plain"},
+		"a switch-over of its output":         {first: "plain", reads: true, switches: true, apart: "plain"},
+		"its input in a switch-over":          {first: "plain", firstSwitches: true, isLost: true, apart: "plain"},
+		"a write between two switch-overs": {
+			first: "plain", firstSwitches: true, writes: true, switches: true, apart: "plain",
+		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
@@ -55,6 +62,10 @@ func TestPromotionNamesTheTopicsThatWerePromotedInAnotherState(t *testing.T) {
 				promoteInTime(p.B, standbyop.PromoteRequest{Failover: !c.firstSwitches, Topics: []string{c.first}})
 				if c.writes {
 					produce(p.A, c.first, 0, "only at the source")
+				}
+				if c.reads {
+					commit(p.A, "application", c.first, 1)
+					produce(p.A, "clicks", 0, "output")
 				}
 				if !c.isLost {
 					awaitLastCheckpoint(p.B)
@@ -77,4 +88,46 @@ func TestPromotionNamesTheTopicsThatWerePromotedInAnotherState(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailoverInPartsIsOneInstantOnlyIfEachPartHasReturnedToIt(t *testing.T) {
+	for what, c := range map[string]struct {
+		first   string
+		keepAll bool
+		apart   string
+	}{
+		"the first part has returned":            {first: "debit"},
+		"it has kept later records":              {first: "debit", keepAll: true, apart: "debit"},
+		"it has had no later records to discard": {first: "credit", keepAll: true},
+	} {
+		t.Run(what, func(t *testing.T) {
+			withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+				tearTransaction(p)
+				first := standbyop.PromoteRequest{Failover: true, KeepAll: c.keepAll, Topics: []string{c.first}}
+				promoteInTime(p.B, first)
+				_, err := p.B.Admin().CreatePartitions(t.Context(), 1, c.first)
+				must(t, err)
+				plan := promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+				equal(t, "apart", fmt.Sprint(plan.Apart), "["+c.apart+"]")
+				equal(t, "instant", plan.Instant, c.apart == "")
+			})
+		})
+	}
+}
+
+func TestTopicThatAFailoverLeavesIsApartFromThoseThatHaveKeptAll(t *testing.T) {
+	withPair(t, 1, unbalanced(), func(t *testing.T, p *standbytest.Pair) {
+		broker := followWithSecondBroker(p)
+		place(p.B, "out", 1, 2)
+		lose(p, broker)
+		_, promoted := failOverOnce(p.B, standbyop.PromoteRequest{KeepAll: true})
+		equal(t, "promoted", promoted, "in ")
+		plan, promoted := failOverOnce(p.B, standbyop.PromoteRequest{MaxHeldBackMs: 30_000})
+		equal(t, "promoted while the loss is unknown", promoted, "in ")
+		equal(t, "instant while the loss is unknown", plan.Instant, false)
+		plan, promoted = failOverOnce(p.B, standbyop.PromoteRequest{})
+		equal(t, "promoted", promoted, "in out ")
+		equal(t, "instant", plan.Instant, false)
+		equal(t, "apart", fmt.Sprint(plan.Apart), "[in]")
+	})
 }

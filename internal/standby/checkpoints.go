@@ -300,12 +300,18 @@ func (w *work) apply(ctx context.Context, cp *checkpoint.Checkpoint) error {
 	return err
 }
 
-// claimOffsets hands over to the standby what groups have in the adopted topics that no checkpoint has covered yet.
-func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
-	adopted := where(topics, func(t topic) bool {
-		_, isCovered := entryOf(w.store.Last(w.name), model.TopicIDPartition{ID: t.id})
+// unclaimed returns the adopted ones of some topics that no checkpoint has covered yet.
+func (w *work) unclaimed(topics []topic) []topic {
+	last := w.store.Last(w.name)
+	return where(topics, func(t topic) bool {
+		_, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id})
 		return t.isMirror() && t.Adopted && !isCovered
 	})
+}
+
+// claimOffsets hands over to the standby what groups have in the unclaimed ones of some topics.
+func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
+	adopted := w.unclaimed(topics)
 	groups, err := w.def.Groups.Selector()
 	if err != nil || len(adopted) == 0 {
 		return err

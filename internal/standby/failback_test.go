@@ -77,13 +77,13 @@ func TestFailbackOfAnOpenTransactionWhoseRecordsWereCompacted(t *testing.T) {
 
 // loseAfterCommits leaves A with offsets that B, which has taken over, lacks: "known" has an earlier one there, and
 // "new" has none.
-func loseAfterCommits(p *standbytest.Pair) {
+func loseAfterCommits(p *standbytest.Pair, failover standbyop.PromoteRequest) {
 	p.A.CreateTopic("orders", 1, nil)
 	produce(p.A, "orders", 0, "a", "b")
 	commit(p.A, "known", "orders", 1)
 	p.B.Follow(name, p.A)
 	p.B.AwaitCheckpoint(name)
-	promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+	promoteInTime(p.B, failover)
 	produce(p.A, "orders", 0, "unreplicated")
 	commit(p.A, "known", "orders", 3)
 	commit(p.A, "new", "orders", 3)
@@ -91,7 +91,7 @@ func loseAfterCommits(p *standbytest.Pair) {
 
 func TestAdoptionDiscardsTheOffsetsOfTheDiscardedHistory(t *testing.T) {
 	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
-		loseAfterCommits(p)
+		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true})
 		adoptOrders(p)
 		equal(t, "the offset is ahead of the records", committed(p.A, "known", "orders") > 2, false)
 		p.A.AwaitCheckpoint(name)
@@ -100,25 +100,57 @@ func TestAdoptionDiscardsTheOffsetsOfTheDiscardedHistory(t *testing.T) {
 	})
 }
 
+// adoptWithMembers makes A the standby while both groups of loseAfterCommits have a member there.
+func adoptWithMembers(p *standbytest.Pair) map[string]*kgo.Client {
+	// Without a gap, their offsets are beyond records that they have not read.
+	loseAfterCommits(p, standbyop.PromoteRequest{Failover: true, ReuseOffsets: true})
+	produce(p.B, "orders", 0, "unread", "unread")
+	members := map[string]*kgo.Client{}
+	for _, group := range []string{"known", "new"} {
+		members[group] = p.A.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+	}
+	pass(5 * time.Second)
+	adoptOrders(p)
+	return members
+}
+
 func TestSwitchBackWaitsForTheMembersOfTheFormerSource(t *testing.T) {
 	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
-		loseAfterCommits(p)
-		var members []*kgo.Client
-		for _, group := range []string{"known", "new"} {
-			members = append(members, p.A.Client(
-				kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
-			))
-		}
-		pass(5 * time.Second)
-		adoptOrders(p)
+		members := adoptWithMembers(p)
+		plan, err := p.A.Promote(standbyop.PromoteRequest{Name: name})
+		must(t, err)
+		mentions(t, "waiting before a checkpoint", plan.Waiting, "members in the standby: known, new")
 		p.A.AwaitCheckpoint(name)
-		waitsFor(p.A, "members in the standby: known")
-		for _, member := range members {
-			member.Close()
-		}
+
+		// A group that starts later has never seen the discarded records.
+		commit(p.A, "local", "orders", 1)
+		p.A.Client(kgo.ConsumerGroup("local"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		members["known"].Close()
+		waitsFor(p.A, "members in the standby: new")
+
+		// The member commits the position that it had reached before the adoption.
+		must(t, members["new"].CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 3}))
+		members["new"].Close()
 		promoteInTime(p.A, standbyop.PromoteRequest{})
 		equal(t, "known", committed(p.A, "known", "orders"), 1)
 		equal(t, "new", committed(p.A, "new", "orders"), -1)
+		equal(t, "local", committed(p.A, "local", "orders"), 1)
+	})
+}
+
+func TestFailoverToTheFormerSourceNamesTheGroupsThatKeepTheirOffsets(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		members := adoptWithMembers(p)
+		p.A.AwaitCheckpoint(name)
+		p.Cut(true)
+		req := standbyop.PromoteRequest{Name: name, Failover: true}
+		plan, err := p.A.Promote(req)
+		must(t, err)
+		mentions(t, "the plan", plan.Warnings, "can skip or repeat records: known, new;")
+
+		members["known"].Close()
+		mentions(t, "the result", promoteInTime(p.A, req).Warnings, "can skip or repeat records: new;")
+		equal(t, "known", committed(p.A, "known", "orders"), 1)
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -69,6 +70,14 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	if err != nil {
 		return f, err
 	}
+	selected, err := p.def.Groups.Selector()
+	if err != nil {
+		return f, err
+	}
+	groups := groupsChangedIn(p.mirrors(), changed, selected)
+	var active []string
+	var listing sync.WaitGroup // during the polls, so that a broker that hangs delays the failover only once
+	listing.Go(func() { active = checkpoint.ActiveInTime(ctx, p.local, groups) })
 	p.settle(ctx, func(topics []topic, all polled) []string {
 		f.topics = topics
 		f.polled = all
@@ -77,6 +86,8 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 		f.left = f.obstacles(changed, p.groupsInPlace(ctx, f))
 		return f.waiting()
 	})
+	listing.Wait()
+	f.active = active
 	if len(f.left) > 0 {
 		p.leaveServices(ctx, f.left)
 	}
@@ -134,6 +145,7 @@ type failover struct {
 	polled polled
 	leap   gap.Leap
 	now    time.Time // after the poll
+	active []string  // the groups that are to get offsets, but have members in this cluster
 
 	// unserved has the groups whose offsets cannot be changed, and left the mirrors that cannot be promoted, each with
 	// the reason.
@@ -174,7 +186,6 @@ func (f failover) highestOffset() (highest model.Offset) {
 func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ error) {
 	*plan = basePlan(f.topics, f.last)
 	plan.Groups = append([]string{}, f.last.GroupsOf(idsOf(f.mirrors()))...)
-	plan.Instant = f.toInstant()
 	order = mirror.Promotion{
 		Failover:       true,
 		End:            len(f.req.Topics) == 0 && len(f.left) == 0,
@@ -208,7 +219,9 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 			"or lost since; with --keep-all, the failover keeps all copied records instead, and transactions can be torn",
 			listed(unreachable))
 	}
-	plan.Warnings = f.warnings(torn, unreachable)
+	// A topic that the instant lacks keeps what was copied, with its parts of the transactions that the others discard.
+	plan.Instant = f.toInstant() && len(torn) == 0
+	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), memberWarnings(f.active))
 	plan.Waiting = describeLeft(plan.Topics)
 	return order, nil
 }
@@ -304,7 +317,8 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
 	if adopted := where(uncovered, func(t topic) bool { return t.Adopted }); len(adopted) > 0 {
 		warnf("there is no checkpoint since this cluster became the standby of these topics, so they keep what was "+
-			"copied, and groups keep the offsets that they have here: %s", listed(namesOf(adopted)))
+			"copied, and groups keep the offsets that they have here: %s; a group that had members here at that time "+
+			"can skip records", listed(namesOf(adopted)))
 		uncovered = where(uncovered, func(t topic) bool { return !t.Adopted })
 	}
 	switch {

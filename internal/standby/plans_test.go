@@ -132,6 +132,15 @@ func TestFailoverPlans(t *testing.T) {
 	}
 }
 
+func TestFailoverWithATornTopicThatIsNewerThanTheInstantIsNotOneInstant(t *testing.T) {
+	w := newWorld(func(w *world) { w.leader.Transactional = true })
+	f := failover{topics: []topic{w.topic}, last: &checkpoint.Checkpoint{Instant: true}, polled: w.polled()}
+	var plan standbyop.PromotePlan
+	if _, err := f.plan(&plan); err != nil || !plan.Topics[0].Torn || plan.Instant {
+		t.Errorf("the plan is %+v, %v", plan, err)
+	}
+}
+
 func TestCheckpointNeedsValidatedRecordsOfTheCurrentLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*world)

@@ -351,20 +351,6 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	return now, waiting, nil
 }
 
-// formerMembers returns what to wait for if groups of adopted topics have members here. Those may be left from before a
-// failover, with offsets of records that the adoption has discarded.
-func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) ([]string, error) {
-	adopted := where(topics, func(t topic) bool { return t.Adopted })
-	if len(adopted) == 0 {
-		return nil, nil
-	}
-	stale, err := checkpoint.ActiveGroups(ctx, p.local, cp.GroupsOf(idsOf(adopted)))
-	if len(stale) > 0 {
-		return []string{"these groups have members in the standby: " + listed(stale)}, nil
-	}
-	return nil, err
-}
-
 // areReadOnly reports whether the source has made some topics read-only.
 func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
 	ctx, cancel := context.WithTimeout(ctx, quietTime) // a second reading would begin by then

@@ -103,7 +103,7 @@ type PromotePlan struct {
 	Groups []string        `json:"groups"`
 	// Checkpoint is the time of the one whose group offsets apply, or zero.
 	Checkpoint time.Time `json:"checkpoint,omitzero"`
-	// Instant means that the topics return to the state of the source at that time, and that none is apart.
+	// Instant means that the topics return to the state of the source at that time, and that none is apart or torn.
 	Instant bool `json:"instant"`
 	// Apart has the topics that were promoted earlier, in a state that may not agree with the one that the others get.
 	Apart []string `json:"apart,omitempty"`

@@ -48,7 +48,8 @@ func LowerOffsets(
 }
 
 // Claim makes the offsets of the selected groups in adopted topics count as written by the standby. So Apply deletes
-// those that the source lacks, unless they have changed by then.
+// those that the source lacks, whatever their value is by then: a member that is left from before the adoption can still
+// commit the position that it had reached.
 func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(string) bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -60,11 +61,22 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 		return err
 	}
 	for name, g := range offsets {
-		for id, offset := range g.Offsets {
-			a.ledger.set(name, id, offset.Offset)
+		for id := range g.Offsets {
+			a.ledger.set(name, id, model.NoOffset)
 		}
 	}
 	return a.ledger.save(ctx)
+}
+
+// GroupsWithOffsets returns the groups whose offsets Claim would claim.
+func GroupsWithOffsets(
+	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
+) ([]string, error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	offsets, err := readSelected(ctx, local, topics, selected)
+	return slices.Collect(maps.Keys(offsets)), err
 }
 
 // ActiveGroups returns those of some groups that have members in the standby's cluster, sorted.

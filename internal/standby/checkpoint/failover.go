@@ -84,6 +84,23 @@ func (a *Applier) listOrAssume(ctx context.Context, c *Checkpoint, wanted []stri
 	return listed
 }
 
+// ActiveInTime is ActiveGroups for a cluster that may be degraded. It leaves out the groups whose coordinators do not
+// respond in time, since a failover does not promote their topics.
+func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (active []string) {
+	if len(groups) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
+	defer cancel()
+	listed, _ := admin.New(local, admin.Options{Timeout: stepTimeout}).GroupsInTime(ctx)
+	for _, g := range listed {
+		if hasMembers(g) && slices.Contains(groups, g.Group) {
+			active = append(active, g.Group)
+		}
+	}
+	return active
+}
+
 // InPlace returns those of some groups whose offsets in the topics are those of a checkpoint already. It is for
 // coordinators that accept no writes. It leaves out share groups, and after an error all.
 func InPlace(ctx context.Context, local *kgo.Client, c *Checkpoint, topics []Topic, groups []string) (same []string) {

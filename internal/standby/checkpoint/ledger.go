@@ -9,7 +9,7 @@ import (
 )
 
 // A ledger has the offsets that a standby has written, by group. Only their partitions are stored, which rarely change.
-// The value of an offset that an earlier coordinator wrote is therefore model.NoOffset.
+// The value of an offset that an earlier coordinator wrote is therefore model.NoOffset, which matches any.
 type ledger struct {
 	stored  *Document
 	written map[string]map[model.TopicIDPartition]model.Offset // nil until it is loaded
