@@ -106,7 +106,11 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 			"cluster a standby of this one: run `%s standby create %s --source %s --execute` there, and later "+
 			"`%[2]s standby promote %[3]s`", err, b.h.ottla(), b.pair.Name, b.pair.DefaultReverse[bootstrapServers])
 	}
-	return b.explain(result, status.Source, err)
+	err = b.explain(result, status.Source, err)
+	if result.Switch != nil {
+		return withPromotedRemedy(b.h, *result.Switch, err)
+	}
+	return err
 }
 
 func (b *standbyFailback) explain(result standbyctl.Failback, source string, err error) error {

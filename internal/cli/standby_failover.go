@@ -97,12 +97,7 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 
 // explainIncomplete prints how far a failover has come before an error, and adds how to finish it.
 func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result standbyctl.Promotion, err error) error {
-	var promoted int
-	for _, t := range result.Topics {
-		if t.Promoted {
-			promoted++
-		}
-	}
+	promoted := countPromoted(result)
 	if standbyctl.MayBePromoted(err) {
 		if promoted > 0 {
 			err = fmt.Errorf("%w\n%d of %d topics failed over so far", err, promoted, len(result.Topics))
@@ -121,11 +116,11 @@ func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result sta
 	}
 	outcome := fmt.Sprintf("%d of %s failed over", promoted, human.Count(len(result.Topics), "topic", "topics"))
 	switch {
-	case !gaveUp:
-		return fmt.Errorf("%w\n%s so far", err, outcome)
 	case promoted == len(result.Topics):
-		return fmt.Errorf("%w\n%s. Those partitions accept writes as soon as they have a leader; see `%s cluster health`",
+		return fmt.Errorf("%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
 			err, outcome, p.h.ottla())
+	case !gaveUp:
+		return fmt.Errorf("%w\n%s so far; the same command fails over the others", err, outcome)
 	}
 	return fmt.Errorf("%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
 		"again with the same flags", err, outcome, p.h.ottla(), status.Name)
@@ -238,10 +233,14 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
-	case len(plan.Apart) > 0 && status.Checkpoint.Instant && !keepAll:
+	case status.Checkpoint.Instant && !keepAll:
 		fmt.Fprintf(w, "would return to the checkpoint, and discard %s copied after it; --keep-all would keep those\n",
 			offsets)
-		fmt.Fprintln(w, "the result would not be one instant: transactions with the topics promoted earlier can be torn")
+		others := "the topics that the checkpoint lacks"
+		if len(plan.Apart) > 0 {
+			others = "the topics promoted earlier"
+		}
+		fmt.Fprintf(w, "the result would not be one instant: transactions with %s can be torn\n", others)
 	default:
 		fmt.Fprintf(
 			w,

@@ -102,13 +102,56 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	if standbyctl.MayBePromoted(err) {
 		return errors.Join(p.explain(err, "the topics may have been promoted"), p.printUncertain(result))
 	}
-	if err != nil && !(result.Done && p.req.Execute) {
-		return p.explain(err, "nothing has been promoted")
+	if err == nil {
+		return p.print(status, result, true)
 	}
-	if printErr := p.print(status, result, err == nil); printErr != nil || err == nil {
-		return printErr
+	if !p.req.Execute || !isPromoted(result) {
+		return p.explain(err, outcomeOf(result))
 	}
-	return p.explain(err, "the topics are promoted")
+	// The text tells the user to start the applications, which is too early until the partitions accept writes.
+	if result.Done || !p.form.IsText() {
+		if printErr := p.print(status, result, false); printErr != nil {
+			return errors.Join(err, printErr)
+		}
+	}
+	return withPromotedRemedy(p.h, result, p.explain(err, outcomeOf(result)))
+}
+
+func countPromoted(result standbyctl.Promotion) (promoted int) {
+	for _, t := range result.Topics {
+		if t.Promoted {
+			promoted++
+		}
+	}
+	return promoted
+}
+
+// isPromoted reports whether the standby has confirmed the promotion of all topics of a result.
+func isPromoted(result standbyctl.Promotion) bool {
+	return result.Done || len(result.Topics) > 0 && countPromoted(result) == len(result.Topics)
+}
+
+// outcomeOf describes how far a switch-over that has failed is known to have come.
+func outcomeOf(result standbyctl.Promotion) string {
+	if isPromoted(result) {
+		return "the topics are promoted"
+	}
+	return "nothing has been promoted"
+}
+
+// withPromotedRemedy adds what is left to do to the error of a switch-over that has promoted its topics. Without that,
+// the user would take the failure for one that has changed nothing, and return to the source.
+func withPromotedRemedy(h Host, result standbyctl.Promotion, err error) error {
+	hasRemedy := errors.As(err, new(*standbyctl.ReverseError))
+	if err == nil || hasRemedy || !isPromoted(result) {
+		return err
+	}
+	remedy := "The topics have been promoted, so do not use or release them in the cluster that has handed them over."
+	if !result.Done {
+		remedy += fmt.Sprintf(" Their partitions accept writes as soon as the new leaders are ready; "+
+			"see `%s cluster health` on their cluster.", h.ottla())
+	}
+	return fmt.Errorf("%w\n%s Run the command again with the same flags to finish", err, remedy)
 }
 
 // connect leaves the pair without a source if that is not Ottla, or if it cannot be used and no flag has asked for it.

@@ -1,11 +1,13 @@
 package commands
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
@@ -21,8 +23,8 @@ func (r regions) copyLate(topics ...string) {
 	r.Cut(true)
 }
 
-// loseBrokerOfOrders leaves west with the topic other, and with orders on a broker that is down.
-func (r regions) loseBrokerOfOrders() *memcluster.Node {
+// followWithBrokerOfOrders gives west the topic other, and orders on a second broker.
+func (r regions) followWithBrokerOfOrders() *memcluster.Node {
 	r.B.Stop(r.B.Nodes...)
 	r.B.Props["ottla.rebalance.enable"] = "false"
 	r.B.Start(r.B.Nodes...)
@@ -37,6 +39,12 @@ func (r regions) loseBrokerOfOrders() *memcluster.Node {
 		r.t.Fatal(err)
 	}
 	bubble.Elapse(10 * time.Second)
+	return broker
+}
+
+// loseBrokerOfOrders leaves west with the topic other, and with orders on a broker that is down.
+func (r regions) loseBrokerOfOrders() *memcluster.Node {
+	broker := r.followWithBrokerOfOrders()
 	r.copyLate("orders", "other")
 	broker.Kill()
 	bubble.Elapse(time.Minute)
@@ -113,5 +121,53 @@ func TestAFailoverAfterThatOfAViewsInputIsNotOneInstant(t *testing.T) {
 		r.expect("standby failover dr"+west, 0, "would not be one instant", "discard 1 offset", view)
 		r.omits("standby failover dr --keep-all"+west, "stay whole", "would return")
 		r.expect(failover+west, 0, "is not one instant", "or repeat: orders", view)
+	})
+}
+
+func TestAFailoverAfterOneThatHasKeptAllPromisesNoWholeTransactions(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.must("produce other"+east, "first")
+		r.follow()
+		r.copyLate("orders", "other")
+		r.must(failover+" --topics orders --keep-all"+west, "")
+		r.expect("standby failover dr"+west, 0, "would not be one instant", "or repeat: orders")
+		r.omits("standby failover dr --keep-all"+west, "stay whole")
+	})
+}
+
+func TestASwitchOverWhoseLeadersAreLateSaysThatTheTopicsArePromoted(t *testing.T) {
+	const promote = "standby promote dr --wait 10s --execute" + west
+	inRegions(t, func(_ *testing.T, r regions) {
+		hang := r.followWithBrokerOfOrders().Faults().Add(vfs.Rule{Mutating: true, Hang: true})
+		defer hang.Remove()
+		r.expect(promote, 1, "gave up after 10s", "The topics have been promoted", "Run the command again")
+		r.expect("standby status"+east, 0, "read-only: orders, other")
+
+		hang.Remove()
+		r.expect(promote, 0, "the source is now the standby")
+		r.must("produce orders"+west, "new")
+	})
+}
+
+func TestAnInterruptedFailoverSaysThatAllTopicsHaveFailedOver(t *testing.T) {
+	inRegions(t, func(t *testing.T, r regions) {
+		r.loseBrokerOfOrders()
+		code, text := r.runUntil(failover+" --to-checkpoint"+west, "waiting: ")
+		if code != 1 || !strings.Contains(text, "2 of 2 topics failed over. Their partitions accept writes") {
+			t.Errorf("exit code %d after an interrupt:\n%s", code, text)
+		}
+	})
+}
+
+func TestAFailbackThatEndsAfterItsPromotionSaysSo(t *testing.T) {
+	inRegions(t, func(t *testing.T, r regions) {
+		r.follow()
+		r.must(failover+west, "")
+		r.must(failback+" --no-switch", "")
+		code, text := r.runUntil(failback, "finding where the clusters differ")
+		if code != 1 || !strings.Contains(text, "The topics have been promoted") {
+			t.Errorf("exit code %d after an interrupt:\n%s", code, text)
+		}
+		r.expect(failback, 0, "the source has the topics again")
 	})
 }
