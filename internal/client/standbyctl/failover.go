@@ -6,8 +6,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// addEarlierParts completes the plan of a failover with what earlier requests have done. In a degraded cluster, each
-// promotes the topics that it can, and describes only those.
+// addEarlierParts completes a plan with what earlier requests have done. Each describes only the topics that it promotes:
+// none if it repeats one whose response was lost, and those that it can in the failover of a degraded cluster.
 func addEarlierParts(plan *standbyop.PromotePlan, earlier standbyop.PromotePlan) {
 	before := map[string]standbyop.PromotedTopic{}
 	hasBegun := false

@@ -291,7 +291,10 @@ func (r *promotion) update(plan standbyop.PromotePlan) {
 			plan.Topics[i].Discarded = before.Discarded
 		}
 	}
-	if r.req.Failover {
+	// That repetition describes nothing, not even the warnings. Nor does a part of a failover describe the earlier ones.
+	isMirror := func(t standbyop.PromotedTopic) bool { return !t.Promoted }
+	isRepetition := plan.Checkpoint.IsZero() && !slices.ContainsFunc(plan.Topics, isMirror)
+	if isRepetition || r.req.Failover {
 		addEarlierParts(&plan, r.plan)
 	}
 	if len(r.unpromoted()) > 0 || len(plan.Topics) != len(r.plan.Topics) {
