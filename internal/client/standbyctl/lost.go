@@ -1,12 +1,13 @@
 package standbyctl
 
 import (
+	"cmp"
 	"context"
-	"errors"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -14,35 +15,41 @@ import (
 // lacked records has been elected since. Such a leader fills their offsets, which then look like the work of
 // compaction. But a promotion starts a leader epoch at the handover, and that leader has started its own before it.
 func (c *Cluster) copyEnd(ctx context.Context, of model.TopicPartition, handover int64) (int64, error) {
-	return request(ctx, c, 0, func(ctx context.Context) (int64, error) {
-		current, err := c.leaderEpoch(ctx, of)
-		if err != nil {
-			return 0, err
-		}
-		for epoch := current - 1; epoch >= 0; {
-			found, err := c.epochEnd(ctx, of, current, epoch)
-			switch {
-			case err != nil:
-				return 0, err
-			case found.EndOffset < 0: // the log knows no such epoch
-				return handover, nil
-			case found.EndOffset <= handover:
-				return found.EndOffset, nil
-			}
-			epoch = min(epoch, found.LeaderEpoch) - 1
-		}
-		return handover, nil
-	})
+	return request(ctx, c, 0, func(ctx context.Context) (int64, error) { return c.lastEpochStart(ctx, of, handover) })
 }
 
-func (c *Cluster) leaderEpoch(ctx context.Context, of model.TopicPartition) (int32, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &of.Topic}}
-	resp, err := req.RequestWith(ctx, c.client)
+// lastEpochStart returns the start of the last leader epoch that begins by the end of a handover. A promotion starts an
+// epoch there, and a leader that lacks records starts its own before that. So this shows a loss, unless yet another
+// leader has followed before the first write.
+func (c *Cluster) lastEpochStart(ctx context.Context, of model.TopicPartition, handover int64) (int64, error) {
+	current, err := c.leaderEpoch(ctx, of)
 	if err != nil {
 		return 0, err
 	}
-	for _, t := range resp.Topics {
+	for epoch := current - 1; epoch >= 0; {
+		var req kadm.OffsetForLeaderEpochRequest
+		req.Add(of.Topic, of.Partition, epoch)
+		ends, err := c.kadm.OffsetForLeaderEpoch(ctx, req)
+		found, err := epochEnd(ends, err, of)
+		switch {
+		case err != nil:
+			return 0, err
+		case found.EndOffset < 0: // the log knows no such epoch
+			return handover, nil
+		case found.EndOffset <= handover:
+			return found.EndOffset, nil
+		}
+		epoch = min(epoch, found.LeaderEpoch) - 1
+	}
+	return handover, nil
+}
+
+func (c *Cluster) leaderEpoch(ctx context.Context, of model.TopicPartition) (int32, error) {
+	meta, err := c.metadata(ctx, of.Topic)
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range meta.Topics {
 		for _, p := range t.Partitions {
 			if p.Partition == of.Partition {
 				return p.LeaderEpoch, kerr.ErrorForCode(p.ErrorCode)
@@ -52,25 +59,13 @@ func (c *Cluster) leaderEpoch(ctx context.Context, of model.TopicPartition) (int
 	return 0, kerr.UnknownTopicOrPartition
 }
 
-// epochEnd asks the leader of the current epoch where an earlier one ends.
-func (c *Cluster) epochEnd(
-	ctx context.Context, of model.TopicPartition, current, epoch int32,
-) (found kmsg.OffsetForLeaderEpochResponseTopicPartition, _ error) {
-	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	req.ReplicaID = -1 // a consumer
-	req.Topics = []kmsg.OffsetForLeaderEpochRequestTopic{{
-		Topic: of.Topic,
-		Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{
-			{Partition: of.Partition, CurrentLeaderEpoch: current, LeaderEpoch: epoch},
-		},
-	}}
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil {
-		return found, err
+// epochEnd returns one partition of the results of kadm's OffsetForLeaderEpoch.
+func epochEnd(
+	ends kadm.OffsetsForLeaderEpochs, requestErr error, of model.TopicPartition,
+) (kadm.OffsetForLeaderEpoch, error) {
+	end, found := ends[of.Topic][of.Partition]
+	if !found {
+		return end, cmp.Or(requestErr, admin.ErrNoResult)
 	}
-	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
-		return found, errors.New("the response to OffsetForLeaderEpoch lacks the partition")
-	}
-	found = resp.Topics[0].Partitions[0]
-	return found, kerr.ErrorForCode(found.ErrorCode)
+	return end, end.Err
 }

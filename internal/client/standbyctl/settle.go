@@ -116,11 +116,8 @@ func (c *Cluster) logs(ctx context.Context, topics []string) (logs []sourceLog, 
 			l.start, errs[0] = admin.OffsetOf(ranges.Starts, topic, index)
 			l.stable, errs[1] = admin.OffsetOf(ranges.Stable, topic, index)
 			l.end, errs[2] = admin.OffsetOf(ranges.Ends, topic, index)
-			end, found := ends[topic][index]
-			if !found {
-				end.Err = cmp.Or[error](endsErr, admin.ErrNoResult)
-			}
-			if err := cmp.Or(errs[0], errs[1], errs[2], end.Err); err != nil {
+			end, endErr := epochEnd(ends, endsErr, l.TopicPartition)
+			if err := cmp.Or(errs[0], errs[1], errs[2], endErr); err != nil {
 				return nil, unavailable(l.TopicPartition, err)
 			}
 			l.end = max(l.end, end.EndOffset)
