@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -28,9 +29,31 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	}
 	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{
 		what: "finish its promotion",
-		try:  func() error { return b.seal(p.Log(), *h, r.Epoch) },
+		try: func() error {
+			if err := b.recordLoss(p, *h, r.Epoch); err != nil {
+				return err
+			}
+			return b.seal(p.Log(), *h, r.Epoch)
+		},
 	})
 	return true
+}
+
+// recordLoss has the controller store that a leader's log lacks the end of its copy. The former source may have the only
+// copy of those records, and the sealed log of a compacted topic does not show that they are missing.
+func (b *Broker) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) error {
+	end := p.Log().EndOffset()
+	if end >= h.LostRange().First {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)
+	defer cancel()
+	leader := mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: epoch}
+	change := mirror.Change{Lost: []mirror.PartitionLoss{{PartitionEpoch: leader, From: end}}}
+	if err := b.ChangeMirror(ctx, change); err != nil {
+		return fmt.Errorf("recording that it lacks the copied offsets from %d on: %w", end, err)
+	}
+	return nil
 }
 
 // seal appends what a leader's log lacks of its seal. It needs no sync: the batches are replicated and committed

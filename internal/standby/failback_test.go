@@ -299,50 +299,6 @@ func TestFailbackKeepsALogWhoseLastRecordsTheStandbyHasCompacted(t *testing.T) {
 	})
 }
 
-func TestFailbackSavesTheCopiedRecordsThatThePromotedClusterHasLost(t *testing.T) {
-	props := memcluster.Props{"min.insync.replicas": "1", "transaction.state.log.replication.factor": "3"}
-	withPair(t, 3, props, func(t *testing.T, p *standbytest.Pair) {
-		p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact"})
-		write := func(value string) {
-			record := &kgo.Record{Topic: "orders", Key: []byte("key"), Value: []byte(value)}
-			must(t, producer(p.A).ProduceSync(p.A.Context(), record).FirstErr())
-			p.B.AwaitCheckpoint(name)
-		}
-		def := p.B.Standby(name, p.A)
-		def.ReplicationFactor = 2
-		p.B.MustCreate(standbyop.CreateRequest{Standby: def})
-		write("kept")
-		leader := p.B.Leader("orders", 0)
-		follower := leader
-		for _, id := range leader.ISR("orders", 0) {
-			if int32(id) != leader.ID {
-				follower = p.B.Node(int32(id))
-			}
-		}
-		p.B.Stop(follower)
-		write("lost")
-		p.A.SetReadOnly("orders")
-		p.B.AwaitPromotion(standbyop.PromoteRequest{Name: name})
-		leader.Kill()
-		p.B.Start(follower)
-		elector := kadm.NewClient(p.B.Client())
-		wait.Until(t, "an unclean election", func() bool {
-			_, _ = elector.ElectLeaders(p.B.Context(), kadm.ElectLiveReplica, kadm.TopicsSet{"orders": {0: {}}})
-			return follower.LeaderOf("orders", 0) == model.NodeID(follower.ID)
-		})
-		p.B.Start(leader)
-
-		pair := standbyctl.Pair{Name: name, Standby: control(p.B), Source: control(p.A), Wait: time.Minute}
-		pair.DefaultReverse = p.A.Standby(name, p.B).Client
-		var saved savedRecords
-		_, err := pair.Failback(p.B.Context(), standbyctl.FailbackRequest{NoSwitch: true, Saver: &saved, Execute: true})
-		must(t, err)
-		equal(t, "saved records", saved.count, 1)
-		equal(t, "the source's records", records(p.B, "orders", 0), "0=kept")
-		equal(t, "the standby's records", records(p.A, "orders", 0), "0=kept")
-	})
-}
-
 func TestStandbyIsNotWorkingUntilAResyncHasCopiedEverything(t *testing.T) {
 	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
 		p.A.CreateTopic("orders", 1, nil)

@@ -37,6 +37,7 @@ func (s *Service) handleOperations() {
 	table := s.cfg.Node.Operations()
 	operation.Handle(table, pollOperation, acl.ClusterAction, s.servePoll)
 	operation.Handle(table, standbyop.Verify, acl.Describe, s.verify)
+	operation.Handle(table, standbyop.Lost, operation.CheckedByHandler, s.serveLost)
 	copier.ServeDigests(table, s.broker)
 	handle(s, standbyop.Describe, acl.Describe, s.describe)
 	handle(s, standbyop.Create, acl.Alter, s.create)

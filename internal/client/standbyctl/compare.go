@@ -106,7 +106,7 @@ func (p *Pair) withoutLost(ctx context.Context, l *sourceLog, agreed int64, ther
 	if here.passed >= there.passed {
 		return agreed, nil
 	}
-	kept, err := p.Standby.copyEnd(ctx, l.TopicPartition, int64(l.handover.End))
+	kept, err := p.Standby.copyEnd(ctx, l.TopicPartition, l.handover)
 	if err != nil || kept < here.passed { // nothing is lost before a record that it has
 		return agreed, err
 	}

@@ -9,13 +9,19 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // copyEnd returns where the copied part of a promoted log ends. That is the end of its handover, unless a replica that
-// lacked records has been elected since. Such a leader fills their offsets, which then look like the work of
-// compaction. But a promotion starts a leader epoch at the handover, and that leader has started its own before it.
-func (c *Cluster) copyEnd(ctx context.Context, of model.TopicPartition, handover int64) (int64, error) {
-	return request(ctx, c, 0, func(ctx context.Context) (int64, error) { return c.lastEpochStart(ctx, of, handover) })
+// lacked records has been elected since. Such a leader fills their offsets, which then look like the work of compaction.
+func (c *Cluster) copyEnd(ctx context.Context, of model.TopicPartition, handover mirror.Handover) (int64, error) {
+	if handover.Lost > 0 {
+		return int64(handover.LostRange().First), nil
+	}
+	// An earlier release records no loss, and the election may have followed the survey.
+	return request(ctx, c, 0, func(ctx context.Context) (int64, error) {
+		return c.lastEpochStart(ctx, of, int64(handover.End))
+	})
 }
 
 // lastEpochStart returns the start of the last leader epoch that begins by the end of a handover. A promotion starts an

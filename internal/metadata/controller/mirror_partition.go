@@ -14,7 +14,7 @@ import (
 
 // This file has the steps of a mirror.Change that concern the logs of partitions.
 
-// mirrorPartition is a partition of one of the standby's mirror topics.
+// mirrorPartition is a partition that a change names.
 type mirrorPartition struct {
 	*image.Partition
 	id   model.TopicIDPartition
@@ -38,11 +38,23 @@ func (m *mirrorChange) withPartition(id model.TopicIDPartition, change func(mirr
 	case !m.is(t.ID, mirror.Mirroring):
 		return m.notMirror(t)
 	}
+	p, e := m.partition(id)
+	if e != nil {
+		return e
+	}
+	return change(p)
+}
+
+func (m *mirrorChange) partition(id model.TopicIDPartition) (none mirrorPartition, _ *apiError) {
+	t, e := m.topic(id.ID)
+	if e != nil {
+		return none, e
+	}
 	p, ok := t.Partition(id.Partition)
 	if !ok {
-		return reject(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", t.Name, id.Partition)
+		return none, reject(kerr.UnknownTopicOrPartition, "topic %q has no partition %d", t.Name, id.Partition)
 	}
-	return change(mirrorPartition{p, id, model.TopicPartition{Topic: t.Name, Partition: id.Partition}})
+	return mirrorPartition{p, id, model.TopicPartition{Topic: t.Name, Partition: id.Partition}}, nil
 }
 
 // checkLeaderEpoch returns an error unless a partition had an epoch when the request arrived.
@@ -281,6 +293,26 @@ func (m *mirrorChange) inexact() *apiError {
 			state.Handover = &handover
 			m.edit.SetPartition(id, state)
 		}
+	}
+	return nil
+}
+
+func (m *mirrorChange) lost() *apiError {
+	for _, loss := range m.Lost {
+		state := m.edit.Partition(loss.TopicIDPartition)
+		if state.Handover == nil || loss.From >= state.Handover.LostRange().First {
+			continue
+		}
+		p, e := m.partition(loss.TopicIDPartition)
+		if e != nil {
+			return e
+		}
+		// A deposed leader fills nothing, and its report may be about an earlier handover.
+		if e := m.checkLeaderEpoch(p, loss.LeaderEpoch); e != nil {
+			return e
+		}
+		state.Handover.Lost = int64(state.Handover.End - loss.From)
+		m.edit.SetPartition(p.id, state)
 	}
 	return nil
 }

@@ -239,6 +239,21 @@ func TestRewindLosesNoEarlierOrder(t *testing.T) {
 	w.equal(w.stored(), mirror.Partition{Handover: &mirror.Handover{End: 90, Next: 90}})
 }
 
+func TestHandoverKeepsTheLargestLossOfACurrentLeader(t *testing.T) {
+	w := newStandbyWorld(t)
+	losing := func(epoch model.Epoch, from model.Offset) mirror.Change {
+		return mirror.Change{Lost: []mirror.PartitionLoss{{PartitionEpoch: inEpoch(epoch), From: from}}}
+	}
+	w.accepts(losing(0, 10))
+	w.equal(w.stored(), mirror.Partition{})
+	w.accepts(promoting(90, 90))
+	w.rejects(losing(0, 10), kerr.FencedLeaderEpoch, "from 0 to 1")
+	for _, from := range []model.Offset{80, 70, 75} {
+		w.accepts(losing(1, from))
+	}
+	w.equal(w.stored().Handover, &mirror.Handover{End: 90, Next: 90, Lost: 20})
+}
+
 func TestRewindRaisesTheEpochOfAPartitionWithoutALeader(t *testing.T) {
 	w := newStandbyWorld(t)
 	for _, id := range []string{"1", "2", "3"} {

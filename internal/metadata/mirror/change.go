@@ -9,7 +9,7 @@ const ChangeTag = 10_090
 // Change is a broker's request to the controller. Either all of it is applied, in the order of the fields, or nothing.
 // A part that has already been applied is skipped, so a request can be repeated.
 type Change struct {
-	// Standby is the name to which the other fields refer. ReadOnly, Writable, Obeyed and Inexact need none.
+	// Standby is the name to which the other fields refer. ReadOnly, Writable, Obeyed, Inexact and Lost need none.
 	Standby string `json:"standby,omitempty"`
 	// ValidateOnly reports the result without changing anything.
 	ValidateOnly bool `json:"validate_only,omitempty"`
@@ -35,6 +35,8 @@ type Change struct {
 	Promote *Promotion       `json:"promote,omitempty"`
 	// Inexact sets Handover.Inexact. Partitions without a handover are skipped.
 	Inexact []model.TopicIDPartition `json:"inexact,omitempty"`
+	// Lost raises Handover.Lost. Partitions without a handover are skipped.
+	Lost []PartitionLoss `json:"lost,omitempty"`
 	// Remove deletes the standby, which must have no mirror topic left.
 	Remove bool `json:"remove,omitempty"`
 
@@ -91,6 +93,12 @@ type PartitionRewind struct {
 type PartitionStop struct {
 	PartitionEpoch
 	Stop Stop `json:"stop"`
+}
+
+// PartitionLoss reports that the leader of a promoted partition lacks the copied offsets from one on.
+type PartitionLoss struct {
+	PartitionEpoch
+	From model.Offset `json:"from"`
 }
 
 // Promotion makes mirror topics ordinary ones. It rewinds each partition to the end of its handover, because a replica

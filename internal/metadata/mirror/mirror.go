@@ -154,7 +154,13 @@ type Handover struct {
 	// Inexact means that no replica in the ISR could return to its state at End. Keys that were written again after End
 	// may be missing, or the transactions that were open there may not have been ended.
 	Inexact bool `json:"inexact,omitempty"`
+	// Lost is the largest number of offsets before End that a leader has lacked, as after an unclean election. It has
+	// filled them with placeholders, which look like the work of compaction. Earlier releases neither set nor keep it.
+	Lost int64 `json:"lost,omitempty"`
 }
+
+// LostRange returns the offsets that Lost counts.
+func (h Handover) LostRange() Range { return Range{First: h.End - model.Offset(h.Lost), End: h.End} }
 
 // Stop is the reason why a partition is not copied any more. It lasts until a rewind or a promotion, because the
 // standby may have the only copy of some records, and the evidence for that can disappear from the source.

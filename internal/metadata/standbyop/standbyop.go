@@ -33,6 +33,8 @@ const (
 	Verify = "standby.verify" // VerifyRequest, Verification
 	// States leaves out the topics that the client may not describe.
 	States = "standby.topics" // StatesRequest, StatesResponse
+	// Lost is for a former source that copies promoted topics. It requires Read on each of them.
+	Lost = "standby.lost" // LostRequest, LostResponse
 )
 
 // CreateRequest creates a standby, or replaces the definition of one that has the same source or has ended.
@@ -197,6 +199,16 @@ type StatesResponse struct {
 	Sources map[string]model.ClusterID `json:"sources,omitempty"`
 	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
 	Awaited map[string]string `json:"awaited,omitempty"`
+}
+
+// LostRequest asks which copied offsets some promoted partitions have lost since their promotion.
+type LostRequest struct {
+	Partitions []model.TopicIDPartition `json:"partitions"`
+}
+
+// LostResponse has a range for each requested partition. It is empty if no loss is known.
+type LostResponse struct {
+	Ranges []mirror.Range `json:"ranges"`
 }
 
 // VerifyRequest compares a part of a partition with the source. It covers as much as it can in a few seconds.

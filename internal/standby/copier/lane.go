@@ -236,6 +236,7 @@ func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
 	results := n.source.fetchInto(ctx, &n.buffer, n.broker, requests, opts)
 	n.adapt(time.Since(asked))
 	n.rejectReplaced(ctx, results)
+	n.rejectLost(ctx, results)
 	uncommitted := awaitCommits(ctx, chosen)
 	var starved, served []*partition
 	for i, p := range chosen {
