@@ -54,7 +54,7 @@ func (l *topSample) queryLags(ctx context.Context, adm *kadm.Client, a *admin.Cl
 			found = shareLag(ctx, a, g.Group)
 		} else {
 			found = l.consumerLag(committed[g.Group], members[g.Group].Topics)
-			if _, described := members[g.Group]; !described && g.State != "Empty" {
+			if members[g.Group].Err != nil {
 				found.err = cmp.Or(found.err, errors.New("its members could not be described"))
 			}
 		}

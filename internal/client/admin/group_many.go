@@ -1,79 +1,123 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // Membership is the number of members of a group, what they consume, and what the client may do with the group.
 type Membership struct {
+	// Err is why the group could not be described. The other fields are then empty.
+	Err        error
+	State      string
+	Protocol   string // the protocol type of a classic group, such as "consumer" or "connect"
 	Members    int
-	Topics     []string // subscribed to or assigned, in ascending order; empty for a share group
+	Topics     []string // subscribed to or assigned, in ascending order
 	Operations []kmsg.ACLOperation
 }
 
+// memberships are by group.
+type memberships map[string]Membership
+
 // DescribeMemberships describes many groups with one request for each type and coordinator.
-// A group that could not be described is missing from the result.
+// The result has every group, if only with an error.
 func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) map[string]Membership {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	found := make(map[string]Membership, len(groups))
-	classic := kmsg.NewPtrDescribeGroupsRequest()
-	consumer := kmsg.NewPtrConsumerGroupDescribeRequest()
-	classic.IncludeAuthorizedOperations = true
-	consumer.IncludeAuthorizedOperations = true
-	share := &kmsg.ShareGroupDescribeRequest{IncludeAuthorizedOperations: true}
-	streams := map[int32][]string{}
+	type batch struct {
+		groupType   string
+		coordinator int32
+	}
+	batches := map[batch][]string{}
 	for _, g := range groups {
-		switch g.Type {
-		case shareGroup:
-			share.GroupIDs = append(share.GroupIDs, g.Group)
-		case streamsGroup:
-			streams[g.Coordinator] = append(streams[g.Coordinator], g.Group)
+		b := batch{groupType: cmp.Or(g.Type, classicGroup)}
+		if g.Type == streamsGroup { // the client does not split this request
+			b.coordinator = g.Coordinator
+		}
+		batches[b] = append(batches[b], g.Group)
+	}
+	all := make(memberships, len(groups))
+	for b, names := range batches {
+		var err error
+		switch b.groupType {
+		case classicGroup:
+			err = all.addClassic(ctx, c.cl, names)
 		case consumerGroup:
-			consumer.Groups = append(consumer.Groups, g.Group)
-		case classicGroup, "":
-			classic.Groups = append(classic.Groups, g.Group)
+			err = all.addConsumer(ctx, c.cl, names)
+		case shareGroup:
+			err = all.addShare(ctx, c.cl, names)
+		case streamsGroup:
+			err = all.addStreams(ctx, c.cl.Broker(int(b.coordinator)), names)
+		default:
+			err = kerr.UnsupportedVersion
+		}
+		// If some coordinators fail, the response still has the groups of the others.
+		for _, name := range names {
+			if _, responded := all[name]; !responded {
+				all[name] = Membership{Err: cmp.Or(err, ErrNoResult)}
+			}
 		}
 	}
-	add := func(name string, code int16, members int, operations int32, topics []string) {
-		if code == 0 {
-			slices.Sort(topics)
-			found[name] = Membership{members, slices.Compact(topics), kadm.DecodeACLOperations(operations)}
-		}
+	return all
+}
+
+func (all memberships) add(group string, errorCode int16, operations int32, m Membership) {
+	if err := kerr.ErrorForCode(errorCode); err != nil {
+		all[group] = Membership{Err: err}
+		return
 	}
-	// If some coordinators fail, the response still has the groups of the others.
-	if len(classic.Groups) > 0 {
-		resp, _ := classic.RequestWith(ctx, c.cl)
-		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, classicTopics(&g))
-		}
+	slices.Sort(m.Topics)
+	m.Topics = slices.Compact(m.Topics)
+	m.Operations = kadm.DecodeACLOperations(operations)
+	all[group] = m
+}
+
+func (all memberships) addClassic(ctx context.Context, cluster kmsg.Requestor, names []string) error {
+	req := kmsg.DescribeGroupsRequest{Groups: names, IncludeAuthorizedOperations: true}
+	resp, err := req.RequestWith(ctx, cluster)
+	for _, g := range deref(resp).Groups {
+		m := Membership{State: g.State, Protocol: g.ProtocolType, Members: len(g.Members), Topics: classicTopics(&g)}
+		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
-	if len(consumer.Groups) > 0 {
-		resp, _ := consumer.RequestWith(ctx, c.cl)
-		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, consumerTopics(&g))
-		}
+	return err
+}
+
+func (all memberships) addConsumer(ctx context.Context, cluster kmsg.Requestor, names []string) error {
+	req := kmsg.ConsumerGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}
+	resp, err := req.RequestWith(ctx, cluster)
+	for _, g := range deref(resp).Groups {
+		m := Membership{State: g.State, Members: len(g.Members), Topics: consumerTopics(&g)}
+		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
-	if len(share.GroupIDs) > 0 {
-		resp, _ := share.RequestWith(ctx, c.cl)
-		for _, g := range deref(resp).Groups {
-			add(g.GroupID, g.ErrorCode, len(g.Members), g.AuthorizedOperations, nil)
+	return err
+}
+
+func (all memberships) addShare(ctx context.Context, cluster kmsg.Requestor, names []string) error {
+	req := kmsg.ShareGroupDescribeRequest{GroupIDs: names, IncludeAuthorizedOperations: true}
+	resp, err := req.RequestWith(ctx, cluster)
+	for _, g := range deref(resp).Groups {
+		m := Membership{State: g.GroupState, Members: len(g.Members)}
+		for _, member := range g.Members {
+			m.Topics = append(m.Topics, member.SubscribedTopicNames...)
 		}
+		all.add(g.GroupID, g.ErrorCode, g.AuthorizedOperations, m)
 	}
-	for coordinator, names := range streams { // the client does not split this request
-		resp, _ := (&kmsg.StreamsGroupDescribeRequest{
-			Groups:                      names,
-			IncludeAuthorizedOperations: true,
-		}).RequestWith(ctx, c.cl.Broker(int(coordinator)))
-		for _, g := range deref(resp).Groups {
-			add(g.Group, g.ErrorCode, len(g.Members), g.AuthorizedOperations, streamsTopics(&g))
-		}
+	return err
+}
+
+func (all memberships) addStreams(ctx context.Context, coordinator kmsg.Requestor, names []string) error {
+	req := kmsg.StreamsGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}
+	resp, err := req.RequestWith(ctx, coordinator)
+	for _, g := range deref(resp).Groups {
+		m := Membership{State: g.State, Members: len(g.Members), Topics: streamsTopics(&g)}
+		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
-	return found
+	return err
 }
 
 func classicTopics(g *kmsg.DescribeGroupsResponseGroup) (topics []string) {

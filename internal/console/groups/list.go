@@ -156,7 +156,8 @@ func (d *details) columns() []ui.Column[row] {
 		},
 		{Title: "Kind", Wide: true, Compare: ui.By(row.kind), Cell: func(g row) ui.Node { return g.kind() }},
 		{Title: "Members", Number: true, Wide: true, Cell: func(g row) ui.Node {
-			if m, ok := d.members[g.Group]; ok || g.State == "Empty" {
+			m, loaded := d.members[g.Group]
+			if (loaded && m.Err == nil) || g.State == "Empty" {
 				return ui.Int(m.Members)
 			}
 			return ui.Missing("Not known")

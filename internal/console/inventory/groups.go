@@ -144,8 +144,8 @@ func (l *ClusterLags) addSubscriptions(ctx context.Context, a *admin.Client, c *
 	members := a.DescribeMemberships(ctx, running)
 	for _, listed := range running {
 		g := l.Groups[listed.Group]
-		m, described := members[g.Group]
-		g.Partial = g.Partial || !described
+		m := members[g.Group]
+		g.Partial = g.Partial || m.Err != nil
 		for _, topic := range m.Topics {
 			if c.Topic(topic) != nil {
 				g.Topics[topic] = 0

@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -52,23 +53,23 @@ func (c *Checkpoint) withoutOffsets(groups []string) []string {
 // listed without a state, as all are before Kafka 2.6.
 func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGroup) subscriptions {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool { return !hasMembers(g) })
-	described := describeGroups(ctx, r.client, groups)
+	described := r.admin.DescribeMemberships(ctx, groups)
 	s := subscriptions{topics: map[string][]model.UUID{}}
 	var rebalancing []string
 	for _, g := range groups {
 		d := described[g.Group]
-		if d.err == nil && g.State == "" {
-			r.active[g.Group] = d.members > 0
+		if d.Err == nil && g.State == "" {
+			r.active[g.Group] = d.Members > 0
 		}
 		switch {
-		case mayPass(d.err):
+		case mayPass(d.Err):
 			s.unknown = append(s.unknown, g.Group)
-		case d.err != nil:
+		case d.Err != nil:
 			s.hidden = append(s.hidden, g.Group)
-		case d.isRebalancing && d.members > 0 && len(d.topics) == 0:
+		case lacksSubscriptions(d):
 			rebalancing = append(rebalancing, g.Group)
 		}
-		for _, name := range d.topics {
+		for _, name := range d.Topics {
 			if t, found := r.topics[name]; found {
 				s.topics[g.Group] = append(s.topics[g.Group], t.ID)
 			}
@@ -77,6 +78,12 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 	// The offsets of a group show its topics well enough, and one that is stuck must not hold back other topics.
 	s.unknown = append(s.unknown, r.neverCommitted(ctx, rebalancing)...)
 	return s
+}
+
+// lacksSubscriptions reports whether a classic group of consumers is rebalancing, and so is described without them.
+func lacksSubscriptions(m admin.Membership) bool {
+	isRebalancing := m.Protocol == "consumer" && !strings.EqualFold(m.State, "Stable")
+	return isRebalancing && m.Members > 0 && len(m.Topics) == 0
 }
 
 // neverCommitted returns those of some groups for which the source shows no offset in any topic.
