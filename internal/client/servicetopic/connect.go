@@ -57,8 +57,8 @@ type connector struct {
 	isStopped bool
 	// topics are those that its tasks have used.
 	topics []string
-	// hasTasks means that the last status of one of its tasks is not that of an end.
-	hasTasks bool
+	// workers has the worker ID of each task whose last status is not that of an end.
+	workers []string
 }
 
 func (c *connector) isSink() bool { return c.config["topics"] != "" || c.config["topics.regex"] != "" }
@@ -80,6 +80,7 @@ func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (map[string
 	for key, value := range records {
 		var stored struct {
 			State  string
+			Worker string `json:"worker_id"`
 			Target string `json:"state.v2"`
 			Topic  struct{ Connector, Name string }
 		}
@@ -91,8 +92,9 @@ func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (map[string
 			c.topics = append(c.topics, stored.Topic.Name)
 		}
 		task, isTask := strings.CutPrefix(key, "status-task-")
-		if c := connectors[task[:max(0, strings.LastIndex(task, "-"))]]; c != nil && isTask {
-			c.hasTasks = c.hasTasks || slices.Contains([]string{"RUNNING", "PAUSED", "RESTARTING"}, stored.State)
+		isStarted := isTask && slices.Contains([]string{"RUNNING", "PAUSED", "RESTARTING"}, stored.State)
+		if c := connectors[task[:max(0, strings.LastIndex(task, "-"))]]; c != nil && isStarted {
+			c.workers = append(c.workers, stored.Worker)
 		}
 	}
 	return connectors, err

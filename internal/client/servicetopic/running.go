@@ -2,16 +2,11 @@ package servicetopic
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"ottla.dev/ottla/internal/client/admin"
 )
 
 // Sources has the names of source connectors that may have written records whose offsets they have not stored yet.
@@ -20,6 +15,8 @@ type Sources struct {
 	Pausing []string
 	// Others are those of Kafka's workers, or of a group that is rebalancing.
 	Others []string
+	// hiddenGroups is that of members.
+	hiddenGroups []string
 }
 
 // Waiting returns what a switch-over waits for.
@@ -32,6 +29,10 @@ func (s Sources) Waiting() (waiting []string) {
 		waiting = append(waiting, "these source connectors run at the source, and would repeat records; "+
 			"stop them or their workers: "+strings.Join(s.Others, ", "))
 	}
+	if len(s.Others) > 0 && len(s.hiddenGroups) > 0 {
+		waiting = append(waiting, "if their workers have stopped already, allow the login to describe these groups, "+
+			"which shows that: "+strings.Join(s.hiddenGroups, ", "))
+	}
 	return waiting
 }
 
@@ -40,13 +41,14 @@ func RunningSources(ctx context.Context, cl *kgo.Client, all []Workers) (running
 	if len(all) == 0 {
 		return running, nil
 	}
-	announced, err := announcedConfigs(ctx, cl)
+	live, err := findMembers(ctx, cl)
 	if err != nil {
 		return running, fmt.Errorf("cannot find the source's Connect workers: %w", err)
 	}
+	running.hiddenGroups = live.hiddenGroups
 	for _, w := range all {
-		areOttla := slices.ContainsFunc(w.Configs, func(topic string) bool { return announced[topic] })
-		if !areOttla && !announced[""] {
+		areOttla := slices.ContainsFunc(w.Configs, func(topic string) bool { return live.configs[topic] })
+		if !areOttla && !live.hasOthers() {
 			continue
 		}
 		connectors, err := w.readConnectors(ctx, cl)
@@ -58,7 +60,7 @@ func RunningSources(ctx context.Context, cl *kgo.Client, all []Workers) (running
 			case c.isSink(): // its group shows whether it runs
 			case areOttla && !c.isStopped:
 				running.Pausing = append(running.Pausing, name)
-			case !areOttla && c.hasTasks:
+			case !areOttla && slices.ContainsFunc(c.workers, live.mayInclude): // a killed worker leaves its statuses
 				running.Others = append(running.Others, name)
 			}
 		}
@@ -66,39 +68,4 @@ func RunningSources(ctx context.Context, cl *kgo.Client, all []Workers) (running
 	slices.Sort(running.Pausing)
 	slices.Sort(running.Others)
 	return running, nil
-}
-
-// announcedConfigs returns the config topics of the workers that are members of a group. It has "" for those that do not
-// announce theirs.
-func announcedConfigs(ctx context.Context, cl *kgo.Client) (map[string]bool, error) {
-	listed, err := admin.New(cl, admin.Options{}).ListGroups(ctx)
-	req := kmsg.NewPtrDescribeGroupsRequest()
-	for _, g := range listed {
-		if g.Protocol == "connect" && !strings.EqualFold(g.State, "Empty") {
-			req.Groups = append(req.Groups, g.Group)
-		}
-	}
-	announced := map[string]bool{}
-	if err != nil || len(req.Groups) == 0 {
-		return announced, err
-	}
-	resp, err := req.RequestWith(ctx, cl)
-	if err != nil {
-		return nil, err
-	}
-	for _, g := range resp.Groups {
-		switch g.ErrorCode {
-		case 0, kerr.GroupIDNotFound.Code:
-		case kerr.GroupAuthorizationFailed.Code: // the right to describe the cluster has listed it
-			announced[""] = true
-		default:
-			return nil, fmt.Errorf("group %s: %w", g.Group, kerr.ErrorForCode(g.ErrorCode))
-		}
-		for _, m := range g.Members {
-			var claim struct{ Topics map[string]string }
-			_ = json.Unmarshal(m.ProtocolMetadata, &claim) // that of Kafka's workers is not JSON
-			announced[claim.Topics["config"]] = true
-		}
-	}
-	return announced, nil
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kbin"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -163,31 +165,53 @@ func TestAStandbyCopiesAHostedRegistry(t *testing.T) {
 	}
 }
 
-// joinAsWorker makes a member of a group of Kafka's Connect workers in east, for half an hour.
-func (r regions) joinAsWorker() {
+// joinAsWorker makes a stable group in east with one of Kafka's Connect workers, for half an hour.
+func (r regions) joinAsWorker(group, url string) {
 	const session = 30 * time.Minute
+	metadata := kbin.AppendInt16(nil, 2) // the version
+	metadata = kbin.AppendString(metadata, url)
+	metadata = kbin.AppendInt64(metadata, 0) // the offset in the config topic
 	client := r.A.Client()
 	join := kmsg.NewPtrJoinGroupRequest()
-	join.Group = "connect-cluster"
+	join.Group = group
 	join.ProtocolType = "connect"
 	join.SessionTimeoutMillis = int32(session.Milliseconds())
 	join.RebalanceTimeoutMillis = join.SessionTimeoutMillis
 	join.InstanceID = new("worker") // a static member needs no second request
-	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sessioned", Metadata: []byte{0, 2}}}
-	_, err := join.RequestWith(r.t.Context(), client)
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sessioned", Metadata: metadata}}
+	joined, err := join.RequestWith(r.t.Context(), client)
 	r.check(err)
+	sync := kmsg.SyncGroupRequest{
+		Group: group, Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		ProtocolType: joined.ProtocolType, Protocol: joined.Protocol,
+	}
+	synced, err := sync.RequestWith(r.t.Context(), client)
+	r.check(err)
+	r.check(kerr.ErrorForCode(synced.ErrorCode))
+}
+
+func TestASwitchOverDoesNotWaitForTheConnectorsOfKilledWorkers(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.must("produce connect-configs -s ="+east, `connector-db={"properties":{}}`)
+		r.must("produce connect-status -s ="+east, `status-task-db-0={"state":"RUNNING","worker_id":"killed:8083"}`)
+		r.must("topic create connect-offsets"+east, "")
+		r.follow()
+		r.joinAsWorker("unrelated", "http://alive:8083/")
+		r.joinAsWorker("mirror-maker", "NOTUSED")
+		r.must("standby promote dr --wait 5s --execute"+west, "")
+	})
 }
 
 func TestASwitchOverWaitsForTheSourceConnectorsOfOtherWorkers(t *testing.T) {
 	inRegions(t, func(_ *testing.T, r regions) {
-		const running = `={"state":"RUNNING","worker_id":"w"}` + "\n"
+		const running = `={"state":"RUNNING","worker_id":"w:8083"}` + "\n"
 		r.must("produce connect-configs -s ="+east,
 			`connector-db={"properties":{}}`+"\n"+`connector-out={"properties":{"topics":"orders"}}`)
 		r.must("produce connect-status -s ="+east, "status-task-db-0"+running+"status-task-out-0"+running)
 		r.must("topic create connect-offsets"+east, "")
 		r.follow()
 		r.omits("standby promote dr"+west, "connectors") // no worker runs
-		r.joinAsWorker()
+		r.joinAsWorker("connect-cluster", "http://w:8083/")
 
 		const named = "stop them or their workers: db\n"
 		r.expect("standby promote dr"+west, 0, named)
@@ -196,7 +220,7 @@ func TestASwitchOverWaitsForTheSourceConnectorsOfOtherWorkers(t *testing.T) {
 		if code != 1 || strings.Contains(text, "writable again") {
 			r.t.Errorf("exit code %d; no topic may be read-only while the user stops the connector:\n%s", code, text)
 		}
-		r.must("produce connect-status -s ="+east, `status-task-db-0={"state":"UNASSIGNED","worker_id":"w"}`)
+		r.must("produce connect-status -s ="+east, `status-task-db-0={"state":"UNASSIGNED","worker_id":"w:8083"}`)
 		r.must("standby promote dr --execute"+west, "")
 	})
 }
