@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +25,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
+)
+
+const (
+	minCompactionLag = "min.compaction.lag.ms"
+	maxCompactionLag = "max.compaction.lag.ms"
 )
 
 // restoreTopic copies one topic of a restore point into a running cluster.
@@ -133,6 +141,14 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 		Loss:  []string{lossAfter(p), "group offsets and ACLs, which stay with the old name"},
 	}
 	created, err := r.create(ctx, r.admin.ValidateCreateTopics)
+	if errors.Is(err, kerr.InvalidConfig) && strings.Contains(created.ErrMessage, "> "+maxCompactionLag) {
+		// The minimum takes precedence, so a maximum that equals it keeps the same records.
+		unlimited := strconv.FormatInt(math.MaxInt64, 10)
+		r.topic.Configs[maxCompactionLag] = cmp.Or(r.topic.Configs[minCompactionLag], unlimited)
+		plan.Loss = append(plan.Loss, fmt.Sprintf("%s, which is below %s and becomes %s",
+			maxCompactionLag, minCompactionLag, r.topic.Configs[maxCompactionLag]))
+		created, err = r.create(ctx, r.admin.ValidateCreateTopics)
+	}
 	if errors.Is(err, kerr.InvalidConfig) && r.topic.DropTiering() {
 		plan.Loss = append(plan.Loss, "the configs of tiered storage, which this cluster rejects")
 		created, err = r.create(ctx, r.admin.ValidateCreateTopics)

@@ -38,6 +38,9 @@ func (n *Node) configs() controller.Configs {
 
 		CheckStore:        checkStoreSyntax,
 		CheckGroupTimings: s.ValidateGroupTimings,
+		CheckCompactionLags: func(img *image.Image, old, next map[string]string) error {
+			return n.dynamic.settings(s, img).ValidateCompactionLags(old, next)
+		},
 		CheckTiering: func(img *image.Image, old, next map[string]string) error {
 			return n.dynamic.settings(s, img).ValidateTiering(old, next)
 		},

@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"strconv"
 )
 
@@ -241,4 +242,21 @@ func ValidateTopic(key, val string) error {
 		return &ValueError{Key: key, Value: val, Want: "rejected: " + p.Why}
 	}
 	return nil
+}
+
+// ValidateCompactionLags rejects a change of a topic's overrides that puts min.compaction.lag.ms above
+// max.compaction.lag.ms. old is nil for a new topic.
+//
+// Unlike Kafka, it accepts such a pair if the change leaves both values as they are. Earlier releases have accepted
+// it in topics and in a broker's defaults, and those must not block other changes or new topics.
+func (c *Config) ValidateCompactionLags(old, next map[string]string) error {
+	was := c.Topic(old)
+	t := c.Topic(next)
+	isUnchanged := t.MinCompactionLagMs == was.MinCompactionLagMs && t.MaxCompactionLagMs == was.MaxCompactionLagMs
+	if isUnchanged || t.MinCompactionLagMs <= t.MaxCompactionLagMs {
+		return nil
+	}
+	// Scripts and `ottla restore` match Kafka's wording.
+	return fmt.Errorf("conflict topic config setting min.compaction.lag.ms (%d) > max.compaction.lag.ms (%d)",
+		t.MinCompactionLagMs, t.MaxCompactionLagMs)
 }

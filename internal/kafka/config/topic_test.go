@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -135,6 +136,37 @@ func TestValidateTopicMatchesKafka(t *testing.T) {
 	}
 	if !errors.Is(ValidateTopic("no.such", "1"), ErrUnknown) {
 		t.Error("an unknown key is not ErrUnknown")
+	}
+}
+
+func TestCompactionLagsMustNotBecomeCrossed(t *testing.T) {
+	type configs = map[string]string
+	const minLag = "min.compaction.lag.ms"
+	const maxLag = "max.compaction.lag.ms"
+	ordinary := mustLoad(t, profile("log.cleaner."+maxLag, "100"))
+	crossed, warnings, err := Load(profile("log.cleaner."+minLag, "10", "log.cleaner."+maxLag, "5"))
+	if err != nil || !strings.Contains(fmt.Sprint(warnings), "the minimum applies") {
+		t.Fatalf("crossed defaults: %v, %v", warnings, err)
+	}
+	stored := configs{minLag: "10", maxLag: "5"}
+	for name, c := range map[string]struct {
+		broker    *Config
+		old, next configs
+		isValid   bool
+	}{
+		"crossed":                {ordinary, nil, stored, false},
+		"equal":                  {ordinary, nil, configs{minLag: "5", maxLag: "5"}, true},
+		"above the default":      {ordinary, nil, configs{minLag: "101"}, false},
+		"a removed maximum":      {ordinary, configs{minLag: "200", maxLag: "300"}, configs{minLag: "200"}, false},
+		"still crossed":          {ordinary, stored, configs{minLag: "9", maxLag: "5"}, false},
+		"repaired":               {ordinary, stored, configs{minLag: "10"}, true},
+		"an unrelated change":    {ordinary, stored, configs{minLag: "10", maxLag: "5", "retention.ms": "1"}, true},
+		"inherited by a new one": {crossed, nil, configs{"retention.ms": "1"}, true},
+		"below the broker's own": {crossed, nil, configs{maxLag: "9"}, false},
+	} {
+		if err := c.broker.ValidateCompactionLags(c.old, c.next); (err == nil) != c.isValid {
+			t.Errorf("%s: got %v", name, err)
+		}
 	}
 }
 

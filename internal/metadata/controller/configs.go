@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // These config keys affect the controller's own behaviour.
@@ -338,7 +339,7 @@ func (c *Controller) configChanges(
 		}
 	}
 	if res.Type == image.TopicConfig {
-		if e := c.checkTiering(img, res.Name, old, next); e != nil {
+		if e := c.checkTopicChange(img, res.Name, isMirror(img, res.Name), old, next); e != nil {
 			return recs, e
 		}
 	}
@@ -353,6 +354,24 @@ func (c *Controller) configChanges(
 		}
 	}
 	return append(recs, out...), nil
+}
+
+// checkTopicChange validates the configs of a topic that limit each other. old is nil for a new topic.
+func (c *Controller) checkTopicChange(
+	img *image.Image, topic string, mirrored bool, old, next map[string]string,
+) *apiError {
+	// A mirror takes the lags that its source has. Without its minimum, it would compact records too early.
+	if check := c.cfg.Configs.CheckCompactionLags; check != nil && !mirrored {
+		if err := check(img, old, next); err != nil {
+			return reject(kerr.InvalidConfig, "%s", reply(err))
+		}
+	}
+	return c.checkTiering(img, topic, old, next)
+}
+
+func isMirror(img *image.Image, topic string) bool {
+	t, exists := img.Topic(topic)
+	return exists && mirror.OfTopic(img, t.ID).State == mirror.Mirroring
 }
 
 // tooLong rejects a value that does not fit in a record. Appending to a list can produce one.

@@ -109,6 +109,8 @@ type Configs struct {
 	CheckBroker func(name, key, value string) error
 	CheckGroup  func(key, value string) error
 	CheckClient func(key, value string) error
+	// CheckCompactionLags validates the change of a topic's overrides against the order of the two compaction lags.
+	CheckCompactionLags func(img *image.Image, old, next map[string]string) error
 	// CheckTiering validates the change of a topic's overrides against the rules of tiered storage.
 	CheckTiering func(img *image.Image, old, next map[string]string) error
 	// CheckStore validates the syntax of an object store's location.

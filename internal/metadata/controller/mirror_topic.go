@@ -74,7 +74,7 @@ func (m *mirrorChange) create() *apiError {
 	if total := m.newPartitions(); total > MaxPartitions {
 		return reject(kerr.PolicyViolation, "one request can create %d partitions, not %d", MaxPartitions, total)
 	}
-	topics := &creation{c: m.c, env: m.env, taken: map[string]string{}}
+	topics := &creation{c: m.c, env: m.env, ofMirrors: true, taken: map[string]string{}}
 	for want, n := range distinct(m.Create, func(t *mirror.NewTopic) string { return t.Name }) {
 		t, exists := m.env.Image.Topic(want.Name)
 		switch {

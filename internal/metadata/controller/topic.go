@@ -22,6 +22,8 @@ import (
 type creation struct {
 	c   *Controller
 	env Env
+	// ofMirrors is set if the topics are those of a standby.
+	ofMirrors bool
 	// taken maps the collision keys of this request's new topics to their names.
 	taken map[string]string
 	recs  []record.Metadata
@@ -90,7 +92,7 @@ func (t *creation) topic(
 	if e := t.checkName(want.Topic); e != nil {
 		return resp, e
 	}
-	configs, recs, e := t.c.newTopicConfigs(t.env.Image, want)
+	configs, recs, e := t.c.newTopicConfigs(t.env.Image, want, t.ofMirrors)
 	if e != nil {
 		return resp, e
 	}
@@ -298,7 +300,7 @@ func newPartition(img *image.Image, topic model.UUID, id int32, replicas []model
 // newTopicConfigs validates the configs of a new topic and returns them as a map and as records in
 // request order. For a duplicate key the last value wins.
 func (c *Controller) newTopicConfigs(
-	img *image.Image, want *kmsg.CreateTopicsRequestTopic,
+	img *image.Image, want *kmsg.CreateTopicsRequestTopic, mirrored bool,
 ) (map[string]string, []record.Metadata, *apiError) {
 	configs := make(map[string]string, len(want.Configs))
 	var keys []string
@@ -322,7 +324,7 @@ func (c *Controller) newTopicConfigs(
 		}
 		configs[k.Name] = *k.Value
 	}
-	if e := c.checkTiering(img, want.Topic, nil, configs); e != nil {
+	if e := c.checkTopicChange(img, want.Topic, mirrored, nil, configs); e != nil {
 		return nil, nil, e
 	}
 	res := image.ConfigResource{Type: image.TopicConfig, Name: want.Topic}
