@@ -171,7 +171,7 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	case "@>", "<@", "&&", "array_cat":
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
 	case "array_to_string":
-		if args[0].typ.Element().IsZoned() {
+		if element := args[0].typ.Element(); element.IsZoned() || element.IsJSON() {
 			args[0] = b.castTo(args[0], value.ArrayOf(value.TypeText()))
 		}
 	case "concat", "concat_ws", "format", "quote_nullable":

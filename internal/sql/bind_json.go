@@ -169,10 +169,22 @@ func (b *binder) castToDocument(e *expr, to value.Type, at syntax.Span) *expr {
 
 // parsedElements binds the cast of a text[] to json[] or jsonb[].
 func (b *binder) parsedElements(texts *expr, to value.Type, at syntax.Span) *expr {
-	if to.Element() == value.TypeJSON() {
-		return b.applyTyped(function.ParseSpacedElements, to, at, texts)
+	parsed := b.applyTyped(function.ParseSpacedElements, value.ArrayOf(value.TypeJSON()), at, texts)
+	return b.castDocuments(parsed, to, at)
+}
+
+// castDocuments binds the cast of a json[] or jsonb[] to an array of either type, or of text.
+func (b *binder) castDocuments(array *expr, to value.Type, at syntax.Span) *expr {
+	switch to.Element() {
+	case array.typ.Element():
+		return array
+	case value.TypeJSONB():
+		return b.applyTyped(function.NormalElements, to, at, array)
+	case value.TypeJSON():
+		return b.applyTyped(function.JSONElements, to, at, array)
 	}
-	return b.applyTyped(function.ParseElements, to, at, texts)
+	// The text of the array has that of each document, in which a string keeps its quotes.
+	return b.castAt(b.arrayText(array, at), to, at)
 }
 
 func (b *binder) documentText(e *expr) *expr {

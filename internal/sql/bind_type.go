@@ -116,6 +116,8 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 		e = b.catalogText(e, at)
 	case from.IsJSON() && !isJSONName(to):
 		return b.castAt(b.fromDocument(e, to), to, at)
+	case from.Element().IsJSON() && (to.Element().IsJSON() || to.Element().Kind == value.Text):
+		return b.castDocuments(e, to, at)
 	case from.Kind == value.Array && to.Kind == value.Text:
 		e = b.arrayText(e, at)
 	case b.castsInZone(from, to), from.Element().IsZoned() && to.Element().Kind == value.Text:

@@ -68,11 +68,22 @@ func TestStoredPlanMarksCallsThatEarlierReleasesLack(t *testing.T) {
 }
 
 func TestStoredPlanKeepsTheReleasedCastToArraysOfJSONB(t *testing.T) {
-	v, err := planView(t, topics{"t": nil}, nil,
-		"CREATE MATERIALIZED VIEW v AS SELECT ARRAY[s::text]::jsonb[] AS x FROM t")
+	data := topics{"t": jsonTopic(`{"s":" true"}`)}
+	v, err := planView(t, data, nil,
+		"CREATE MATERIALIZED VIEW v AS SELECT ARRAY[s::text]::jsonb[] = ARRAY['true'::jsonb] AS a FROM t")
 	must(t, err)
-	if !strings.Contains(string(v.Plan), `"parse json elements"`) {
-		t.Errorf("earlier runners would reject %s", v.Plan)
+	// A release parsed the elements as json, and left it at that.
+	released, err := planView(t, data, nil,
+		"CREATE MATERIALIZED VIEW v AS SELECT ARRAY[s::text]::json[] = ARRAY['true'::jsonb] AS a FROM t")
+	must(t, err)
+	released.Plan = []byte(strings.ReplaceAll(string(released.Plan), "parse spaced", "parse"))
+	for want, v := range map[string]view{`{"a":true}`: v, `{"a":false}`: released} {
+		d := v.start(t, driver.Config{})
+		write(t, d, "t", data["t"][0])
+		must(t, d.End())
+		if got := string(read(d, "v")[0].Value); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
 

@@ -187,9 +187,8 @@ func (f flavor) inspectors() []Signature {
 // The operations on documents that the planner inserts. Their names are part of stored plans.
 const (
 	JSONSubscript = "jsonb subscript"
-	ParseJSON     = "parse json"  // of text; other values stay
-	ParseJSONB    = "parse jsonb" // the same
-	ParseElements = "parse json elements"
+	ParseJSON     = "parse json"    // of text; other values stay
+	ParseJSONB    = "parse jsonb"   // the same
 	NormalJSON    = "normal json"   // the cast of json to jsonb
 	JSONElements  = "json elements" // the cast of jsonb[] to json[]
 	JSONElement   = "json element"  // see value.Value.AsElement
@@ -200,7 +199,9 @@ const (
 	JSONOrder     = "jsonb order" // bytes that are equal and sort as the documents do
 	JSONTime      = "json time"   // the text of a timestamp, or an array of those, in the form of ISO 8601
 
-	ParseSpacedElements = "parse spaced json elements" // as ParseElements, but they keep the spaces around them
+	ParseSpacedElements = "parse spaced json elements" // the cast of text[] to json[]
+	ParseElements       = "parse json elements"        // what earlier plans have for that, and for the cast to jsonb[]
+	NormalElements      = "normal json elements"       // the cast of json[] to jsonb[]
 )
 
 func jsonConversions() []Signature {
@@ -217,6 +218,7 @@ func jsonConversions() []Signature {
 		{Name: ParseElements, Params: params{Array}, Returns: "json[]", Run: parseElements},
 		{Name: ParseSpacedElements, Params: params{Array}, Returns: "json[]", Run: parseSpacedElements},
 		conversion(NormalJSON, "jsonb", value.Value.Normal),
+		conversion(NormalElements, "jsonb[]", elementsAsJSONB),
 		conversion(JSONElements, "json[]", elementsAsJSON),
 		conversion(JSONElement, "json", value.Value.AsElement),
 		conversion(JSONText, "text", text(asJSON)),
@@ -265,6 +267,16 @@ func elementsAsJSON(array value.Value) value.Value {
 	for i, v := range all {
 		if !v.IsNull() {
 			all[i], _ = value.ParseDocument(string(value.AppendJSONB(nil, v)), value.TypeJSON())
+		}
+	}
+	return value.ArrayFrom(all)
+}
+
+func elementsAsJSONB(array value.Value) value.Value {
+	all := elements(array)
+	for i, v := range all {
+		if !v.IsNull() {
+			all[i], _ = value.ParseJSONB(string(value.AppendJSONText(nil, v)))
 		}
 	}
 	return value.ArrayFrom(all)
