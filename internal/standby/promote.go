@@ -381,7 +381,7 @@ func hiddenGroupWarnings(cp *checkpoint.Checkpoint) []string {
 	if cp == nil || len(cp.HiddenGroups()) == 0 {
 		return nil
 	}
-	return []string{"the source refuses to describe these groups, so the promotion does not wait for their members: " +
+	return []string{"the topics of these groups are unknown, so the promotion does not wait for their members: " +
 		listed(cp.HiddenGroups()) + "; they have no offsets in its topics, and the login may lack Describe on theirs"}
 }
 

@@ -15,10 +15,11 @@ type Membership struct {
 	// Err is why the group could not be described. The other fields are then empty.
 	Err        error
 	State      string
-	Protocol   string // the protocol type of a classic group, such as "consumer" or "connect"
 	Members    int
 	Topics     []string // subscribed to or assigned, in ascending order
 	Operations []kmsg.ACLOperation
+	// LacksTopics means that the subscription of a classic consumer is missing, as during a rebalance, or is malformed.
+	LacksTopics bool
 }
 
 // memberships are by group.
@@ -81,7 +82,8 @@ func (all memberships) addClassic(ctx context.Context, cluster kmsg.Requestor, n
 	req := kmsg.DescribeGroupsRequest{Groups: names, IncludeAuthorizedOperations: true}
 	resp, err := req.RequestWith(ctx, cluster)
 	for _, g := range deref(resp).Groups {
-		m := Membership{State: g.State, Protocol: g.ProtocolType, Members: len(g.Members), Topics: classicTopics(&g)}
+		m := Membership{State: g.State, Members: len(g.Members)}
+		m.Topics, m.LacksTopics = classicTopics(&g)
 		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
 	return err
@@ -120,17 +122,22 @@ func (all memberships) addStreams(ctx context.Context, coordinator kmsg.Requesto
 	return err
 }
 
-func classicTopics(g *kmsg.DescribeGroupsResponseGroup) (topics []string) {
+func classicTopics(g *kmsg.DescribeGroupsResponseGroup) (topics []string, incomplete bool) {
 	if g.ProtocolType != "consumer" {
-		return nil
+		return nil, false
 	}
 	for _, m := range g.Members {
+		// Some clients omit later fields of the version that they state. The topics come first, and are read anyway.
 		var subscription kmsg.ConsumerMemberMetadata
-		if subscription.ReadFrom(m.ProtocolMetadata) == nil {
-			topics = append(topics, subscription.Topics...)
+		err := subscription.ReadFrom(m.ProtocolMetadata)
+		endsEarly := len(subscription.Topics) == 0 || slices.Contains(subscription.Topics, "")
+		if err != nil && endsEarly {
+			incomplete = true
+			continue
 		}
+		topics = append(topics, subscription.Topics...)
 	}
-	return topics
+	return topics, incomplete
 }
 
 func consumerTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {

@@ -17,7 +17,7 @@ type subscriptions struct {
 	topics map[string][]model.UUID
 	// unknown has the groups with members for which the source has not reported that yet.
 	unknown []string
-	// hidden has those for which it refuses to.
+	// hidden has those for which it refuses to, or has a malformed subscription.
 	hidden []string
 }
 
@@ -40,6 +40,7 @@ func (c *Checkpoint) UndescribedGroups() []string { return c.withoutOffsets(c.su
 
 // HiddenGroups returns the groups that may be missing from ActiveGroupsOf, and that the source refuses to describe.
 // Kafka does so if the login may not describe one of a group's topics, unless it is a classic group.
+// A group with a malformed subscription counts too.
 func (c *Checkpoint) HiddenGroups() []string { return c.withoutOffsets(c.subscribed.hidden) }
 
 func (c *Checkpoint) withoutOffsets(groups []string) []string {
@@ -66,7 +67,9 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 			s.unknown = append(s.unknown, g.Group)
 		case d.Err != nil:
 			s.hidden = append(s.hidden, g.Group)
-		case lacksSubscriptions(d):
+		case d.LacksTopics && strings.EqualFold(d.State, "Stable"): // a later reading would show no more
+			s.hidden = append(s.hidden, g.Group)
+		case d.LacksTopics:
 			rebalancing = append(rebalancing, g.Group)
 		}
 		for _, name := range d.Topics {
@@ -78,12 +81,6 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 	// The offsets of a group show its topics well enough, and one that is stuck must not hold back other topics.
 	s.unknown = append(s.unknown, r.neverCommitted(ctx, rebalancing)...)
 	return s
-}
-
-// lacksSubscriptions reports whether a classic group of consumers is rebalancing, and so is described without them.
-func lacksSubscriptions(m admin.Membership) bool {
-	isRebalancing := m.Protocol == "consumer" && !strings.EqualFold(m.State, "Stable")
-	return isRebalancing && m.Members > 0 && len(m.Topics) == 0
 }
 
 // neverCommitted returns those of some groups for which the source shows no offset in any topic.

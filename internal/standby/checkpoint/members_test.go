@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
@@ -48,6 +49,46 @@ func TestEmptyGroupsDoNotCountIfTheListingHasNoStates(t *testing.T) {
 		}
 		if unknown := c.UndescribedGroups(); len(unknown) > 0 {
 			t.Errorf("undescribed: got %v", unknown)
+		}
+	})
+}
+
+// joinWith makes a stable group of one consumer with a subscription.
+func (r *rig) joinWith(group, subscription string) {
+	r.t.Helper()
+	join := kmsg.NewPtrJoinGroupRequest()
+	join.Group = group
+	join.ProtocolType = "consumer"
+	join.SessionTimeoutMillis = int32((30 * time.Minute).Milliseconds())
+	join.RebalanceTimeoutMillis = join.SessionTimeoutMillis
+	join.InstanceID = new("member") // a static member needs no second request
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte(subscription)}}
+	joined, err := join.RequestWith(r.Context(), r.client)
+	r.must(err)
+	sync := kmsg.SyncGroupRequest{
+		Group: group, Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
+		ProtocolType: joined.ProtocolType, Protocol: joined.Protocol,
+	}
+	synced, err := sync.RequestWith(r.Context(), r.client)
+	r.must(err)
+	r.must(kerr.ErrorForCode(synced.ErrorCode))
+}
+
+func TestGroupWithAnIncompleteSubscriptionIsActiveOrHidden(t *testing.T) {
+	inCluster(t, 1, nil, func(t *testing.T, r *rig) {
+		orders := r.topic("orders", 1, nil)
+		r.commit("idle", orders, 0, 0, "") // it waits for the coordinator
+		// Version 1 with one topic and null user data, but without the owned partitions.
+		const short = "\x00\x01" + "\x00\x00\x00\x01" + "\x00\x06orders" + "\xff\xff\xff\xff"
+		r.joinWith("short", short)
+		r.joinWith("malformed", short[:10])
+		c, err := r.reader().ReadWithoutCut(r.Context(), topics(orders), allGroups, nil)
+		r.must(err)
+		if active := c.ActiveGroupsOf(nil); !slices.Equal(active, []string{"short"}) {
+			t.Errorf("active: got %v", active)
+		}
+		if hidden := c.HiddenGroups(); !slices.Equal(hidden, []string{"malformed"}) {
+			t.Errorf("hidden: got %v", hidden)
 		}
 	})
 }
