@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -28,34 +29,42 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 	// Nothing shows whether an only replica has lost the end of its log while it was down.
 	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
 	mayHaveRestarted := p.rewinds.order.Load() != nil && p.Log().StartOffset() == p.Log().EndOffset()
-	if !r.Recovering && !returnsAlone && !mayHaveRestarted && p.Log().EndOffset() > 0 {
+	// A transaction is open in the remote part if a crash has followed continueChain.
+	unstable, hasOpenTxn := p.Log().UnstableOffset()
+	mayLackMarkers := hasOpenTxn && max(unstable, p.StartOffset()) < p.Log().StartOffset()
+	if !r.Recovering && !returnsAlone && !mayHaveRestarted && !mayLackMarkers && p.Log().EndOffset() > 0 {
 		return false
 	}
+	began := time.Now()
 	b.prepare(p, &p.remote.comparison, r.Epoch, preparatoryWork{
 		what: "compare its log with its remote segments",
-		try:  func() error { return b.continueChain(p, r.Epoch) },
+		try:  func() error { return b.continueChain(p, r.Epoch, began) },
 	})
 	return true
 }
 
-// continueChain restarts the log at the end of its chain, if it ends before that.
-func (b *Broker) continueChain(p *Partition, epoch model.Epoch) error {
+// continueChain restarts the log at the end of its chain, if it ends before that. The transactions that are open there
+// are then open in the log, so they get their markers before it leads.
+func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time) error {
 	stored, err := b.loadChain(p)
 	if err != nil {
 		return err
 	}
+	p.SetChain(stored) // for chainOfLostMarkers
 	c := p.Rewound(stored, 0)
 	if c.End < stored.End && p.Topic.isMirror() { // the source may end the transactions that are open there differently
-		c.End = c.Start
+		c = c.Cut(c.Start, 0)
 	}
 	if c.End <= p.Log().EndOffset() {
 		return nil
 	}
+	open, err := b.txnsAtEnd(p, c, began)
+	if err != nil {
+		return err
+	}
 	b.cfg.Log.Warn("the log ends before the records in the object store; continuing after those",
 		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", c.End)
-	// The transactions that are open at that offset had ended before the upload. Their markers are lost,
-	// so restoring the producer state would leave them open for ever.
-	return p.restartWith(epoch, c.End, nil)
+	return p.restartWith(epoch, c.End, open)
 }
 
 // loadChain reads the committed chain of a partition. It is empty if there is none.

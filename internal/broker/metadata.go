@@ -316,7 +316,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition) bool {
 
 // mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.
 func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
-	if b.awaitsSeal(p, r, handover) {
+	if b.awaitsSeal(p, r, handover) || b.awaitsTieredMarkers(p, r) {
 		return false
 	}
 	b.endDeletedTxns(p, r.Epoch)

@@ -34,6 +34,10 @@ type RemoteLogs interface {
 	OffsetForTime(ctx context.Context, c *chain.Chain, ts int64, limit model.Offset) (storage.OffsetTime, bool, error)
 	// MaxTimestamp finds the first record below limit with the largest timestamp, if that is least or later.
 	MaxTimestamp(ctx context.Context, c *chain.Chain, least int64, limit model.Offset) (storage.OffsetTime, bool, error)
+	// OpenTxnsAt returns the state of the producers whose transactions are open after the records below end.
+	OpenTxnsAt(ctx context.Context, c *chain.Chain, end model.Offset) ([]format.ProducerEntry, error)
+	// AbortedAt returns the aborted transactions that overlap an offset of the chain.
+	AbortedAt(ctx context.Context, c *chain.Chain, offset model.Offset) ([]format.AbortedTxn, error)
 }
 
 // RemoteRead selects batches of a chain, which must have the offset From.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,15 +28,23 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	if p.Log().EndOffset() >= h.Next && (!open || unstable >= h.End) {
 		return false
 	}
-	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{
-		what: "finish its promotion",
-		try: func() error {
-			if err := b.recordLoss(p, *h, r.Epoch); err != nil {
+	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	began := time.Now()
+	seal := func() error {
+		if err := b.recordLoss(p, *h, r.Epoch); err != nil {
+			return err
+		}
+		if err := b.sealGap(p.Log(), *h, r.Epoch); err != nil {
+			return err
+		}
+		if mayLackMarkers {
+			if err := b.endTieredTxns(p, c, r.Epoch, began); err != nil {
 				return err
 			}
-			return b.seal(p.Log(), *h, r.Epoch)
-		},
-	})
+		}
+		return b.sealTxns(p.Log(), *h, r.Epoch)
+	}
+	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
 	return true
 }
 
@@ -56,9 +65,9 @@ func (b *Broker) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 	return nil
 }
 
-// seal appends what a leader's log lacks of its seal. It needs no sync: the batches are replicated and committed
+// sealGap appends what a leader's log lacks of its gap. A seal needs no sync: the batches are replicated and committed
 // like any others, ahead of the first new record.
-func (b *Broker) seal(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
+func (b *Broker) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
 	defer b.dirRewinds[log.LogDir()].takeTurn()()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
@@ -70,7 +79,12 @@ func (b *Broker) seal(log *storage.Log, h mirror.Handover, epoch model.Epoch) er
 			}
 		}
 	}
+	return nil
+}
 
+// sealTxns ends the copied transactions that are open.
+func (b *Broker) sealTxns(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
+	defer b.dirRewinds[log.LogDir()].takeTurn()()
 	var markers []*storage.Append
 	for _, m := range sealingMarkers(h, log.Producers(), b.cfg.Clock.Read().Steady.UnixMilli()) {
 		markers = append(markers, &storage.Append{Batch: m, Epoch: epoch})

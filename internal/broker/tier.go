@@ -21,6 +21,8 @@ type remote struct {
 	leaderStart atomic.Int64
 	// comparison is that of the log with the chain (adopt.go).
 	comparison preparation
+	// markers is the writing of the lost markers that the chain proves (txntier.go).
+	markers preparation
 }
 
 // Partitions yields all partitions that have a replica on this node.

@@ -86,7 +86,7 @@ func (p *Partition) endsBeforeLeading(t *brokenTxn) bool {
 	return slices.ContainsFunc(p.Log().Producers(), func(s producer.Info) bool { return s.TxnStart == t.TxnStart })
 }
 
-// awaitOutcomes retries askOutcomes for coordinatorGrace.
+// awaitOutcomes retries askOutcomes for outcomeGrace.
 func (b *Broker) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, error) {
 	var doubts []txn.Doubt
 	for _, t := range broken {
@@ -101,7 +101,7 @@ func (b *Broker) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, 
 	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
 	for {
 		found, err := b.askOutcomes(p, doubts)
-		overdue := time.Since(began) >= coordinatorGrace
+		overdue := time.Since(began) >= outcomeGrace
 		if err == nil || overdue && p.Topic.Settings().UncleanElection {
 			return found, nil
 		}

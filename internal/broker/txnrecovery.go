@@ -18,8 +18,9 @@ import (
 // election repeats the work. The same applies after an accepted loss.
 // See docs/internals/transactions.md.
 
-// coordinatorGrace is how long a partition with unclean.leader.election.enable waits for transaction coordinators.
-const coordinatorGrace = 5 * time.Second
+// outcomeGrace is how long a partition with unclean.leader.election.enable waits for the transaction coordinators, and
+// for the object store.
+const outcomeGrace = 5 * time.Second
 
 // openTxn is a transaction that has records in a log, and may have lost its marker.
 type openTxn struct {
@@ -54,7 +55,7 @@ func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
 		what:     "resolve its open transactions",
 		maxPause: maxBackoff / 4, // coordinators are often still loading
 		try: func() error {
-			overdue := time.Since(began) >= coordinatorGrace
+			overdue := time.Since(began) >= outcomeGrace
 			return b.endOpenTxns(p, r.Epoch, overdue && p.Topic.Settings().UncleanElection)
 		},
 	})
@@ -76,20 +77,31 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 // endOpenTxns durably ends the log's open transactions, except those that are open at their coordinators too. With
 // force, it does not wait for a coordinator that is unavailable.
 func (b *Broker) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
-	log := p.Log()
-	var open []openTxn
+	open := p.openTxns()
 	var doubts []txn.Doubt
-	for _, state := range log.Producers() {
-		if state.TxnStart != model.NoOffset {
-			open = append(open, openTxn{state.Producer, state.TxnStart, state.CoordinatorEpoch})
-			by := state.Producer
-			doubts = append(doubts, txn.Doubt{Partition: p.Name(), ProducerID: by.ID, Epoch: by.Epoch})
-		}
+	for _, t := range open {
+		doubts = append(doubts, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
 	}
 	found, err := b.askOutcomes(p, doubts)
 	if err != nil && (!force || b.ctx.Err() != nil) { // a shutdown says nothing about the coordinators
 		return coordinatorNeeded(err)
 	}
+	return b.writeLostMarkers(p, epoch, open, found)
+}
+
+// openTxns waits for the log's writer.
+func (p *Partition) openTxns() (open []openTxn) {
+	for _, state := range p.Log().Producers() {
+		if state.TxnStart != model.NoOffset {
+			open = append(open, openTxn{state.Producer, state.TxnStart, state.CoordinatorEpoch})
+		}
+	}
+	return open
+}
+
+// writeLostMarkers durably gives transactions their outcomes. It aborts those that have none.
+func (b *Broker) writeLostMarkers(p *Partition, epoch model.Epoch, open []openTxn, found txnOutcomes) error {
+	log := p.Log()
 	for _, t := range open {
 		outcome := cmp.Or(found[t.by.ID], txn.Unknown)
 		b.reportOutcome(p, t, outcome) // first, so that a crash cannot hide a loss

@@ -5,6 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/test/bubble"
@@ -61,6 +65,37 @@ func TestTieredMirrorFailsOverAtItsRewindLimit(t *testing.T) {
 		c.Produce(topic, 0, 50, 100)
 		wait.Until(t, "uploads", func() bool { return c.Offset(topic, 0, tiertest.EarliestLocal) > afterGap })
 		c.Expect(topic, 0, 0, 100)
+	})
+}
+
+// The seal aborts the transactions that are open, but consumers have this one as committed from the store.
+func TestUncleanLeaderSealsATieredTransactionWithItsOutcome(t *testing.T) {
+	configs := tiertest.Tiered()
+	configs["unclean.leader.election.enable"] = "true"
+	withMirror(t, 3, configs, func(t *testing.T, c cluster) {
+		move := kadm.AlterPartitionAssignmentsReq{topic: {0: {2, 3}}}
+		_, err := c.Admin().AlterPartitionAssignments(c.Context(), move)
+		must(t, err)
+		bubble.Elapse(10 * time.Second)
+		c.brokers = c.brokers[1:] // the first keeps the chain available
+		c.copy(numbered(0, 1)...)
+		away := c.followers()[0]
+		c.Stop(away)
+		c.copy(inTxn(1, "committed"))
+		c.copy(numbered(2, 20)...)
+		c.copy(batch.EndTxnMarker(model.Producer{ID: mirror.CopiedProducerID(1)}, true, 0, time.Now().UnixMilli()))
+		replica(c.leader()).SetRewindLimit(21)
+		wait.Until(t, "an upload", func() bool { return c.Offset(topic, 0, tiertest.LatestTiered) > 1 })
+		c.promote(mirror.Handover{End: 21, Stable: 21, Next: 21})
+		c.Stop(c.leader())
+		c.Start(away)
+		must(t, c.send(c.Client(), "new"))
+
+		atSeal := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(21)}}
+		got := c.Client(kgo.ConsumePartitions(atSeal), kgo.KeepControlRecords()).PollFetches(c.Context()).Records()
+		if kind, err := batch.ParseControlKey(got[0].Key); err != nil || kind != batch.Commit {
+			t.Errorf("the first record after the copy is %+v, want a commit marker", got[0])
+		}
 	})
 }
 

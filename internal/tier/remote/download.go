@@ -60,7 +60,7 @@ func (r *Reader) metadataRequest(e chain.Entry) request {
 			if err != nil {
 				return content{}, err
 			}
-			meta.Producers = nil // no read needs them, and they can be many
+			meta.Producers = withOpenTxns(meta.Producers) // nothing needs the others, and they can be many
 			return content{meta: meta}, nil
 		},
 	}

@@ -104,21 +104,26 @@ func (s *search) blocks(ctx context.Context, e chain.Entry, m *segment.Meta) err
 		parts[i] = part{index: i, start: max(b.Offset, e.Start), end: min(offsetOf(m, i+1), e.End), maxTime: b.MaxTime}
 	}
 	return s.visit(parts, func(p part) error {
-		release, err := s.r.acquireSlot(ctx)
-		if err != nil {
-			return err
-		}
-		defer release()
-		err = s.r.download(ctx, e.Key, m, span{first: p.index, end: p.index + 1}, func(block []byte) error {
+		return s.r.scanBlocks(ctx, e.Key, m, span{first: p.index, end: p.index + 1}, func(block []byte) error {
 			return eachBatch(block, p.start, p.end, s.records)
 		})
-		if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
-			return cmp.Or(ctx.Err(), err)
-		}
-		failed := item{key: key{entry: e.Key, suffix: segment.LogSuffix}, err: classify(err)}
-		s.r.reportFailure(&failed)
-		return failed.err
 	})
+}
+
+// scanBlocks downloads blocks of a segment without caching them.
+func (r *Reader) scanBlocks(ctx context.Context, entry string, m *segment.Meta, s span, use func([]byte) error) error {
+	release, err := r.acquireSlot(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	err = r.download(ctx, entry, m, s, use)
+	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+		return cmp.Or(ctx.Err(), err)
+	}
+	failed := item{key: key{entry: entry, suffix: segment.LogSuffix}, err: classify(err)}
+	r.reportFailure(&failed)
+	return failed.err
 }
 
 func (s *search) records(b batch.Batch) error {

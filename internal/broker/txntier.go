@@ -1,0 +1,167 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/coord/txn"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/storage/format"
+)
+
+// A segment is uploaded only after all its transactions have ended, and together with their outcomes. So a transaction
+// that is open in a log but has records in the chain has lost its marker. Consumers of those records get the outcome
+// from the store, and a standby gets it from the marker. The store therefore decides before anything else does.
+
+// awaitsTieredMarkers reports whether a replica must not start to lead in a role yet. It then starts to write those
+// markers, which applies the role again. The caller holds b.applying, and has fenced the log.
+func (b *Broker) awaitsTieredMarkers(p *Partition, r *Role) bool {
+	step := &p.remote.markers
+	if step.finished == r.Epoch {
+		return false
+	}
+	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	if !mayLackMarkers && step.started != r.Epoch {
+		return false
+	}
+	began := time.Now()
+	b.prepare(p, step, r.Epoch, preparatoryWork{
+		what: "resolve its tiered transactions",
+		try:  func() error { return b.endTieredTxns(p, c, r.Epoch, began) },
+	})
+	return true
+}
+
+// chainOfLostMarkers returns the chain if it may have a transaction that is open in the log. Only a leader that may have
+// lost records has compared the two in its epoch. The caller holds b.applying.
+func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found bool) {
+	unstable, hasOpenTxn := p.Log().UnstableOffset()
+	loaded := p.Chain()
+	isCompared := loaded != nil && epoch > 0 && p.remote.comparison.finished == epoch
+	if !hasOpenTxn || !isCompared || p.Topic.isMirror() { // a mirror gets its markers from the source
+		return c, false
+	}
+	c = p.Rewound(*loaded, 0)
+	return c, max(unstable, c.Start) < c.End
+}
+
+// endTieredTxns durably ends the log's open transactions whose outcomes a chain has. began is the time of the first
+// attempt.
+func (b *Broker) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, began time.Time) error {
+	open := slices.DeleteFunc(p.openTxns(), func(t openTxn) bool { return !p.sharesOffset(c, max(t.first, c.Start)) })
+	if len(open) == 0 {
+		return nil
+	}
+	found := make(txnOutcomes)
+	err := b.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+		for _, t := range open {
+			outcome, err := tieredOutcome(ctx, logs, &c, t)
+			if err != nil {
+				return err
+			}
+			found[t.by.ID] = outcome
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	proved := slices.DeleteFunc(open, func(t openTxn) bool { return found[t.by.ID] == "" })
+	return b.writeLostMarkers(p, epoch, proved, found)
+}
+
+// sharesOffset reports whether a chain has the same records as the log up to and including an offset.
+func (p *Partition) sharesOffset(c chain.Chain, offset model.Offset) bool {
+	log := p.Log()
+	if offset >= min(c.End, log.EndOffset()) {
+		return false
+	}
+	if offset < log.StartOffset() { // the replica has no other history than the chain's
+		return true
+	}
+	local, isKnown := log.EpochOf(offset)
+	remote := model.NoEpoch
+	for _, e := range c.Epochs() {
+		if e.Start <= offset {
+			remote = e.Epoch
+		}
+	}
+	return isKnown && local == remote
+}
+
+// tieredOutcome returns the outcome of a transaction that is open within a chain, or "" if that does not prove one.
+func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openTxn) (txn.Outcome, error) {
+	aborted, err := logs.AbortedAt(ctx, c, max(t.first, c.Start))
+	switch {
+	case err != nil:
+		return "", err
+	case slices.ContainsFunc(aborted, func(a format.AbortedTxn) bool { return a.Producer == t.by.ID }):
+		return txn.Aborted, nil
+	case t.first >= c.Start:
+		return txn.Committed, nil
+	}
+	// A replica that was added after the deletion of its first records does not know it, and uploads while it is open.
+	known, err := logs.OpenTxnsAt(ctx, c, c.End)
+	if err != nil || !slices.ContainsFunc(known, func(e format.ProducerEntry) bool { return e.TxnStart == t.first }) {
+		return "", err
+	}
+	return txn.Committed, nil
+}
+
+// txnsAtEnd returns the state of the producers whose transactions are open at the end of a chain.
+func (b *Broker) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (open []format.ProducerEntry, _ error) {
+	if len(c.Entries) == 0 {
+		return nil, nil
+	}
+	err := b.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+		found, err := logs.OpenTxnsAt(ctx, &c, c.End)
+		if err == nil {
+			open = found
+		}
+		return err
+	})
+	return open, err
+}
+
+// askStore runs a query for a replica that has been preparing to lead since began. If the replica must do without the
+// result, because an object is lost or the store has had its grace period, it reports that and returns nil.
+func (b *Broker) askStore(p *Partition, began time.Time, query func(context.Context, RemoteLogs) error) error {
+	ctx := b.ctx
+	mayHaveTxns := b.mayHaveTxns(p)
+	isOptional := p.Topic.Settings().UncleanElection || !mayHaveTxns
+	if isOptional {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, outcomeGrace)
+		defer cancel()
+	}
+	err := errNoStore
+	if logs := b.remote(); logs != nil {
+		err = query(ctx, logs)
+	}
+	if err == nil || b.ctx.Err() != nil {
+		return err
+	}
+	isOverdue := isOptional && time.Since(began) >= outcomeGrace
+	if !isOverdue && !errors.Is(err, ErrRemoteLost) {
+		return fmt.Errorf("tiered transactions may have lost their markers (%w); bring the store back, or set "+
+			"unclean.leader.election.enable=true on the topic to do without it", err)
+	}
+	if mayHaveTxns {
+		b.events.unresolved.Add(1)
+		b.cfg.Log.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
+			"partition", p.Name().String(), "error", err)
+	}
+	return nil
+}
+
+// mayHaveTxns reports whether this cluster has ever had a transactional producer, or has copied the partition.
+func (b *Broker) mayHaveTxns(p *Partition) bool {
+	img := b.Image()
+	_, hasCoordinators := img.Topic(model.TxnTopic)
+	return hasCoordinators || p.Topic.isMirror() || mirror.OfPartition(img, p.id()).Handover != nil
+}
