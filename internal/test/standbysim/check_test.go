@@ -21,7 +21,7 @@ func (w *world) check(v view, leftAfter time.Time) {
 		case !leftAfter.IsZero() && e.site == w.standby && (e.committed().IsZero() || !e.committed().Before(leftAfter)):
 			e.leftBehind = true
 		case e.committed().IsZero():
-		case w.mayBeLost(e):
+		case w.mayBeLost(e) || w.isUnproved(e):
 			w.count(recordsOfUncleans)
 		default:
 			w.violation("M5: %v is missing; it was committed at %v", e, e.committed().Sub(w.report.start))
@@ -189,7 +189,7 @@ func (w *world) checkSaved(from *site, saved map[string]bool) {
 		case !e.leftBehind || e.site != from || e.settled || e.committed().IsZero():
 		case saved[e.id]:
 			w.count(savedRecords)
-		case !mayBeCompacted && !w.mayBeDeleted(e) && !w.mayBeLost(e):
+		case !mayBeCompacted && !w.mayBeDeleted(e) && !w.mayBeLost(e) && !w.isUnproved(e):
 			w.violation("M9: %v is neither in its topic nor saved", e)
 		}
 		e.settled = e.leftBehind

@@ -171,13 +171,21 @@ func (l *ledger) mayBeLost(e *entry) bool {
 	})
 }
 
+// isUnproved reports whether an unclean election has lost the marker of a record's transaction, and has reported that.
+func (l *ledger) isUnproved(e *entry) bool {
+	return e.txn != nil && slices.ContainsFunc(e.txn.entries, func(first *entry) bool {
+		return first.partition == e.partition && l.hasLossIn(e.Topic) && l.log.hasUnproved(e.site, first.place)
+	})
+}
+
 func (l *ledger) hasLossIn(topics ...string) bool {
 	return slices.ContainsFunc(l.losses, func(x *loss) bool { return slices.Contains(topics, x.Topic) })
 }
 
 // mayBeTorn reports whether a part of a transaction may be visible without the rest.
 func (l *ledger) mayBeTorn(txn *transaction) bool {
-	return txn.entries[0].sent.Before(l.keptAll) || slices.ContainsFunc(txn.entries, l.mayBeLost)
+	return txn.entries[0].sent.Before(l.keptAll) || slices.ContainsFunc(txn.entries, l.mayBeLost) ||
+		slices.ContainsFunc(txn.entries, l.isUnproved)
 }
 
 // isSuperseded reports whether a later record of the same cluster has the key of a record.

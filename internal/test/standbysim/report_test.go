@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -93,6 +94,15 @@ func (r *report) handler(site string) slog.Handler {
 	}
 	text := slog.NewTextHandler(r, &slog.HandlerOptions{ReplaceAttr: withoutTime})
 	return text.WithAttrs([]slog.Attr{slog.String("site", site)})
+}
+
+// hasUnproved reports whether a cluster has logged that it cannot prove the outcome of the transaction that starts at
+// a place.
+func (r *report) hasUnproved(s *site, start place) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	const line = `committed records may be lost[^"]*" site=%s on=\d+ partition=%v producer_id=\d+ first_offset=%d\n`
+	return regexp.MustCompile(fmt.Sprintf(line, s.name, start.partition, start.offset)).Match(r.journal.Bytes())
 }
 
 func (r *report) note(format string, args ...any) { fmt.Fprintf(r, "==== "+format, args...) }
