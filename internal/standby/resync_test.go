@@ -1,6 +1,8 @@
 package standby_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,4 +78,61 @@ func resyncIntoATransaction(t *testing.T, p *standbytest.Pair) {
 		pass(3 * time.Minute) // until only the store has the records
 	}
 	equal(t, "records", records(p.B, "orders", 0), "0=old")
+}
+
+func TestResyncRestoresAKeyThatTheSourceHadReplacedWithALostRecord(t *testing.T) {
+	props := memcluster.Props{"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.initial.task.delay.ms": "0"}
+	for kind, restarts := range map[string]bool{"same leader": false, "restarted standby": true} {
+		t.Run(kind, func(t *testing.T) {
+			withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+				copyHoleAndLoseItsReason(t, p, restarts)
+				status := awaitState(p.B, condition.Failed, "orders-0 has stopped")
+				if status.Checkpoint != nil {
+					t.Errorf("the copy that lacks the key has the checkpoint %+v", status.Checkpoint)
+				}
+				_, err := p.B.Resync(standbyop.ResyncRequest{Name: name, Execute: true})
+				must(t, err)
+				p.B.AwaitCheckpoint(name)
+				equal(t, "the first record", strings.Fields(records(p.B, "orders", 0))[0], "0=old")
+			})
+		})
+	}
+}
+
+// copyHoleAndLoseItsReason has the source compact offset 0 away, and lose the later record before that is copied.
+func copyHoleAndLoseItsReason(t *testing.T, p *standbytest.Pair, restartsStandby bool) {
+	const fillers = 4
+	p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
+	write := func(key, value string) {
+		client := producer(p.A, kgo.ProducerBatchCompression(kgo.NoCompression()))
+		record := &kgo.Record{Topic: "orders", Key: []byte(key), Value: []byte(value)}
+		must(t, client.ProduceSync(p.A.Context(), record).FirstErr())
+		pass(2 * time.Second) // so that the next one starts a segment
+	}
+	write("key", "old")
+	for i := range fillers { // the first response has only one of them
+		write(fmt.Sprint(i), strings.Repeat("x", 800_000))
+	}
+	source := p.A.Node(1)
+	older := source.Disk.CrashClone(nil)
+	write("key", "lost")
+	write("other", "lost")
+	wait.Until(t, "compaction", func() bool { return !strings.HasPrefix(records(p.A, "orders", 0), "0=") })
+
+	p.SetDelay(200 * time.Millisecond)
+	p.B.Follow(name, p.A)
+	standby := p.B.Node(1)
+	wait.Until(t, "a part of the copy", func() bool { return standby.Broker().Topic("orders").Partition(0).High() > 0 })
+	p.Cut(true)
+	source.Kill()
+	source.Disk = older
+	p.A.Start(source)
+	for range 3 { // the log passes its former end
+		write("other", "new")
+	}
+	if restartsStandby {
+		p.B.Stop(standby)
+		p.B.Start(standby)
+	}
+	p.Cut(false)
 }

@@ -30,10 +30,10 @@ func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches 
 		return err
 	}
 	if next.hasHoles {
+		p.noteHoles(r)
 		if err := p.checkTombstones(asked); err != nil {
 			return err
 		}
-		p.invalidateBelow(r.HighWatermark)
 	}
 	p.publish(func(s *status) { s.cursor = r.Cursor }) // before the high watermark can pass the old one
 	if err := n.write(p, next); err != nil {
@@ -41,18 +41,15 @@ func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches 
 	}
 	p.cursor = r.Cursor
 	p.noteProgress(r, asked)
+	p.followDoubt(r) // first, since it needs a result that is newer than the proof
 	if err := n.link.followProof(ctx, p); err != nil {
 		return err
 	}
-	p.publish(func(s *status) { s.validated = !p.progress.proof.isDue })
+	p.publish(func(s *status) { s.validated = !p.doubt.isUnbounded() })
 	if err := n.raiseStart(ctx, p); err != nil {
 		return err
 	}
 	return p.checkOpenTxn(r)
-}
-
-func (p *partition) invalidateBelow(end int64) {
-	p.publish(func(s *status) { s.validFrom = max(s.validFrom, model.Offset(end)) })
 }
 
 // plan returns the batches that take the log to the end of a result.
@@ -166,7 +163,7 @@ func missingMarker(txnStart model.Offset) *verdict {
 // isSettled reports whether the partition needs no further response until the source has more records.
 func (p *partition) isSettled() bool {
 	g := &p.progress
-	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !g.proof.isDue
+	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !p.doubt.isUnbounded()
 }
 
 func (p *partition) openTxns() []producer.Info {

@@ -119,13 +119,13 @@ func (p *partition) resetProgress(saved Saved) {
 	_, hasOpenTxns := p.local.Log().UnstableOffset()
 	p.progress = progress{
 		fresh:      p.progress.fresh,
-		proof:      p.progress.proof,
 		start:      p.progress.start,
 		isNew:      isEmpty && !hasMissed && !hasRun && p.check.saved.Offset != int64(p.end),
 		endedTxn:   model.NoOffset,
 		hasOwnTxns: hasOpenTxns,
 	}
 	if !isEmpty && !hasRun {
+		p.inheritDoubt(saved)
 		p.deriveFreshness(saved, time.Now())
 	}
 }
@@ -171,9 +171,6 @@ func (n *lane) compare(ctx context.Context, p *partition, r *fetch.Result, batch
 		return truncatedByEpoch(p.check.truncation)
 	default:
 		p.phase = copying
-		if mayCompact(p.local) && p.end > 0 && p.check.saved.Offset != int64(p.end) {
-			p.invalidateBelow(r.HighWatermark) // an earlier leader may have copied compacted offsets
-		}
 	}
 	return nil
 }

@@ -40,6 +40,12 @@ type absences struct {
 	mayCompact bool
 	// search, if not nil, gets the records that compaction removes only for a reason that the other side's log shows.
 	search *search
+	// tombstones, if not nil, gets the tombstones.
+	tombstones *search
+}
+
+func (a absences) isFull() bool {
+	return a.search.isFull() || (a.tombstones != nil && a.tombstones.isFull())
 }
 
 // An entry is a record in a comparison.
@@ -47,6 +53,7 @@ type entry struct {
 	offset       model.Offset
 	key, content digest
 	isMarker     bool
+	isTombstone  bool
 	// mayExpire means that compaction can remove the record whatever follows it: it is a tombstone or a marker, or has
 	// no key.
 	mayExpire bool
@@ -144,11 +151,12 @@ func (c *comparison) expand(s *side, from, to model.Offset) error {
 		}
 		text = appendContent(text[:0], b, r)
 		s.entries = append(s.entries, entry{
-			offset:    r.Offset,
-			key:       sha256.Sum256(r.Key),
-			content:   sha256.Sum256(text),
-			mayExpire: b.Control() || r.Key == nil || r.Value == nil,
-			isMarker:  b.Control(),
+			offset:      r.Offset,
+			key:         sha256.Sum256(r.Key),
+			content:     sha256.Sum256(text),
+			mayExpire:   b.Control() || r.Key == nil || r.Value == nil,
+			isMarker:    b.Control(),
+			isTombstone: !b.Control() && r.Key != nil && r.Value == nil,
 		})
 	}
 	return nil
@@ -205,6 +213,9 @@ func (c *comparison) lacks(absent absences, e entry) {
 	c.Compacted++
 	if absent.search != nil && !e.mayExpire {
 		absent.search.add(e.key, e.offset)
+	}
+	if absent.tombstones != nil && e.isTombstone {
+		absent.tombstones.add(e.key, e.offset)
 	}
 }
 

@@ -255,6 +255,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			l.fail(p, err)
 		} else if isListed { // otherwise it has been retired
 			p.via = p.route
+			p.doubt.isConfirmed = false
 			p.isRecalled.Store(false)
 			l.lane(ctx, p.via.leader.ID, backlog).add(p)
 		}

@@ -199,6 +199,20 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 	return reading{}, fmt.Errorf("reading the source at offset %d: %w", from, err)
 }
 
+// checkHighWatermark returns an error while a new leader hides records that the last one had committed, and may have
+// compacted with. Only a request for the latest offset shows that (KIP-207).
+func (l *remoteLog) checkHighWatermark(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_, err := l.source.ListOffset(ctx, l.route.leader, fetch.OffsetQuery{
+		Topic:     l.name.Topic,
+		Partition: l.name.Partition,
+		Timestamp: fetch.Latest,
+		Isolation: fetch.ReadUncommitted,
+	})
+	return err
+}
+
 // locate looks up the leader, after a pause if one was known.
 func (l *remoteLog) locate(ctx context.Context) error {
 	if l.route.leader.Epoch >= 0 {

@@ -42,6 +42,8 @@ type partition struct {
 	check    check
 	short    suspicion // that the source's log ends before this one
 	progress progress
+	doubt    doubt
+	proof    proof
 	failures int // consecutive ones
 	retryAt  time.Time
 	verdict  *verdict
@@ -55,7 +57,6 @@ type partition struct {
 // progress is what a partition remembers between the fetches of its copying phase.
 type progress struct {
 	fresh freshness
-	proof proof
 	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
 	isAtEnd bool
 	behind  int

@@ -172,7 +172,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 
 func (v *verifier) compareSome(ctx context.Context) error {
 	deadline := time.Now().Add(verifyTime)
-	for v.Next < v.To && !v.inStandby.search.isFull() && !v.inSource.search.isFull() {
+	for v.Next < v.To && !v.inStandby.isFull() && !v.inSource.isFull() {
 		got, err := v.remote.read(ctx, v.Next, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: verifyBytes})
 		if err != nil {
 			return err

@@ -1,0 +1,124 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// A hole is a range of offsets whose records compaction has removed. A copy with a hole is right only once it has the
+// later records that replaced them. If the source loses those first, in an unclean election, its new leader can have
+// the removed records again, and no comparison of the ends of the logs shows that. This file tracks the holes that wait
+// for their later records. If the source may have lost any, a proof (proof.go) decides.
+
+// A doubt describes the holes of a log whose later records it may still lack. Its zero value means that there are none.
+type doubt struct {
+	// from is at or before the first of them.
+	from model.Offset
+	// since is a time at which the source had nothing that the log lacks.
+	since time.Time
+	// until is a high watermark of the source below which the later records are. If it is model.NoOffset, the next
+	// response that needs no proof provides it.
+	until model.Offset
+	// epoch is that of the source's leader that had those records.
+	epoch int32
+	// canValidate means that the source's log has leader epochs, which the old message formats lack.
+	canValidate bool
+	// isConfirmed means that the leader to which the partition is assigned has those records too.
+	isConfirmed bool
+}
+
+func (d *doubt) isOpen() bool { return d.until != 0 }
+
+// isUnbounded reports whether it is unknown what the holes wait for, as it is until a proof has ended.
+func (d *doubt) isUnbounded() bool { return d.until == model.NoOffset }
+
+// inheritDoubt covers the holes that earlier leaders may have copied. A checkpoint is saved only when the log has the
+// later records of all its holes, so only those after the last one count.
+func (p *partition) inheritDoubt(saved Saved) {
+	from := p.local.StartOffset()
+	if saved.End <= p.end { // otherwise the log has lost records of the checkpoint
+		from = max(from, saved.End)
+	}
+	if !mayCompact(p.local) || from >= p.end || p.isJustAdopted(saved) {
+		return
+	}
+	p.doubt = doubt{
+		from:  from,
+		since: later(p.topic.Since, saved.Time),
+		until: model.NoOffset,
+		// No earlier leader of the source has served them, so they are sound if this one still leads.
+		epoch: max(saved.Position.Epoch, 0),
+	}
+}
+
+// isJustAdopted reports whether nothing has been copied into the log since a failback has rewound it.
+func (p *partition) isJustAdopted(saved Saved) bool {
+	order := p.stored.Rewind
+	isFirstLeader := order != nil && order.Epoch == p.epoch && p.end <= order.Offset
+	return p.topic.Adopted && saved.End == 0 && isFirstLeader
+}
+
+// noteHoles is called before the holes of a result are copied.
+func (p *partition) noteHoles(r *fetch.Result) {
+	if !p.doubt.isOpen() {
+		p.doubt = doubt{from: p.end, since: p.progress.fresh.since, isConfirmed: true}
+	}
+	if !p.doubt.isUnbounded() && int64(p.doubt.until) < r.HighWatermark {
+		p.doubtUntil(r)
+	}
+}
+
+// doubtUntil makes the holes, and with them all checkpoints, wait for the records that the source had at a result.
+func (p *partition) doubtUntil(r *fetch.Result) {
+	p.doubt.until = max(model.Offset(r.HighWatermark), p.end)
+	p.doubt.epoch = p.via.leader.Epoch
+	p.doubt.canValidate = p.via.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
+	// After a loss this lowers it, since the source may never reach its former end again.
+	p.publish(func(s *status) { s.validFrom = p.doubt.until })
+}
+
+// followDoubt is called after a result has been copied.
+func (p *partition) followDoubt(r *fetch.Result) {
+	if p.doubt.isUnbounded() && !p.proof.isDue {
+		p.doubtUntil(r)
+	}
+	// From here on, a loss of the later records is one of copied records, which stops the copy.
+	if !p.doubt.isUnbounded() && p.end >= p.doubt.until {
+		p.doubt = doubt{}
+	}
+}
+
+// confirmDoubts finds out whether the leader has the records that the holes of newly assigned partitions wait for, and
+// requires a proof where it cannot show that. It adds the errors of partitions to failed.
+func (n *lane) confirmDoubts(ctx context.Context, parts []*partition, failed map[*partition]error) {
+	var requests []fetch.Request
+	var asked []*partition
+	for _, p := range parts {
+		d := &p.doubt
+		switch {
+		case !d.isOpen() || d.isConfirmed || failed[p] != nil:
+		case d.canValidate:
+			requests = append(requests, p.requestAt(fetch.Position{Offset: int64(d.until), Epoch: d.epoch}))
+			asked = append(asked, p)
+		case d.epoch != fetch.NoEpoch && d.epoch == p.via.leader.Epoch:
+			d.isConfirmed = true
+		default:
+			p.requireProof()
+		}
+	}
+	for i, r := range n.source.ValidateAll(ctx, n.broker, requests) {
+		p := asked[i]
+		switch {
+		case r.Err == nil && p.via.leader.Epoch != fetch.NoEpoch:
+			p.doubt.isConfirmed = true
+		case r.Err == nil, errors.As(r.Err, new(*fetch.TruncationError)):
+			p.requireProof()
+		default:
+			failed[p] = r.Err
+		}
+	}
+}

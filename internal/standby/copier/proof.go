@@ -1,0 +1,266 @@
+package copier
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// A proof compares the holes of a doubt with the source, once the copy has caught up. The copy goes on meanwhile, but
+// counts as not validated.
+type proof struct {
+	isDue bool
+	// result and cancel are nil until it has started.
+	result <-chan error
+	cancel context.CancelFunc
+}
+
+var errOtherLeader = fmt.Errorf("the source's leader has changed: %w", kerr.FencedLeaderEpoch)
+
+// requireProof has the current leader of the source resolve an open doubt. It discards a proof that has started.
+func (p *partition) requireProof() {
+	if p.proof.cancel != nil {
+		p.proof.cancel()
+	}
+	p.proof = proof{isDue: true}
+	// A proof accepts a hole because of any later record at the source. So the doubt outlasts it, until those are copied.
+	p.doubt.until = model.NoOffset
+	p.doubt.epoch = p.via.leader.Epoch
+	p.doubt.canValidate = false
+	p.doubt.isConfirmed = true
+	p.publish(func(s *status) { s.validated = false })
+}
+
+// followProof starts a proof that is due when the copy has caught up, and takes its result.
+func (l *link) followProof(ctx context.Context, p *partition) error {
+	if p.proof.isDue && p.proof.result == nil && p.progress.isAtEnd {
+		ctx, cancel := context.WithCancel(ctx)
+		result := make(chan error, 1)
+		v := &prover{link: l, p: p, remote: l.remoteLog(p), doubt: p.doubt, end: p.end}
+		l.running.Go(func() {
+			defer cancel()
+			result <- v.run(ctx)
+		})
+		p.proof.result = result
+		p.proof.cancel = cancel
+	}
+	select {
+	case err := <-p.proof.result:
+		p.proof = proof{isDue: err != nil}
+		return err
+	default:
+		return nil
+	}
+}
+
+// A prover carries out a proof in its own goroutine.
+type prover struct {
+	link   *link
+	p      *partition // of which it uses only the fields that never change
+	remote *remoteLog
+	doubt  doubt
+	end    model.Offset // of the log when the proof started
+}
+
+// run returns a verdict unless compaction explains all that differs between the logs.
+func (v *prover) run(ctx context.Context) error {
+	v.link.searches <- struct{}{}
+	defer func() { <-v.link.searches }()
+	leader := v.remote.route.leader
+	err := v.prove(ctx)
+	if v.remote.route.leader != leader { // it has read two logs, which may differ
+		err = errOtherLeader
+	}
+	if err != nil {
+		return fmt.Errorf("comparing the compacted offsets of the copy with the source: %w", err)
+	}
+	return nil
+}
+
+func (v *prover) prove(ctx context.Context) error {
+	hole, err := v.firstHole(ctx)
+	if err != nil || hole >= v.end {
+		return err
+	}
+	if err := v.remote.checkHighWatermark(ctx); err != nil {
+		return err
+	}
+	if err := v.compare(ctx, hole, v.end); err != nil || !v.isOverdue() {
+		return err
+	}
+	// A tombstone in a hole may have left no other trace than that the source lacks an earlier record.
+	return v.compare(ctx, 0, hole)
+}
+
+// isOverdue reports whether the source may have removed a tombstone or a marker that the log lacks.
+func (v *prover) isOverdue() bool {
+	return v.p.mayMiss(freshness{since: v.doubt.since}, time.Now())
+}
+
+// stop returns the verdict for a difference. Nothing is agreed, so a resync copies the partition again.
+func (v *prover) stop(at model.Offset, what string) *verdict {
+	if v.isOverdue() {
+		return newStop(mirror.Compacted, "the copy took longer than delete.retention.ms, and has missed what the "+
+			"source had compacted its log with: at offset %d, %s", at, what)
+	}
+	return newStop(mirror.Truncated, "the source has lost records with which it had compacted its log before that "+
+		"was copied: at offset %d, %s", at, what)
+}
+
+// interruption returns an error if nothing waits for the proof any more.
+func (v *prover) interruption(ctx context.Context) error {
+	if v.p.isRetired.Load() {
+		return context.Canceled
+	}
+	return ctx.Err()
+}
+
+// firstHole returns an offset at or just before the first hole of the doubt, or the end if the log has none. A copy that
+// keeps up has none, and its proof then costs the source nothing.
+func (v *prover) firstHole(ctx context.Context) (model.Offset, error) {
+	local := v.p.local
+	gaps := v.link.gapsOf(local)
+	hasOffsets := func(from, to model.Offset) bool { return from < to && gaps.Count(int64(from), int64(to)) > 0 }
+	from := max(v.doubt.from, local.StartOffset())
+	for from < v.end {
+		if err := v.interruption(ctx); err != nil {
+			return 0, err
+		}
+		batches, _, err := readLocal(ctx, local, from, readBytes)
+		if err != nil || len(batches) == 0 {
+			return from, err
+		}
+		for _, b := range batches {
+			lacksRecords := b.Count() <= b.LastOffsetDelta() && hasOffsets(b.BaseOffset(), b.NextOffset())
+			if lacksRecords || hasOffsets(from, b.BaseOffset()) {
+				return from, nil
+			}
+			from = b.NextOffset()
+		}
+	}
+	return v.end, nil
+}
+
+// compare compares a range of offsets as Verify does, and also examines the tombstones that only the source has.
+func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
+	var tombstones *search
+	for from < to {
+		part := v.link.newVerifier(v.p.local, v.remote, from, to)
+		// The holes show that the source compacts the topic, whatever the mirror's cleanup policy is.
+		part.inStandby.mayCompact = true
+		part.inSource.mayCompact = true
+		if tombstones == nil {
+			tombstones = newSearch(v.link.cfg.Codecs, part.readDecided)
+		}
+		part.inStandby.tombstones = tombstones
+		if err := v.finish(ctx, part); err != nil {
+			return err
+		}
+		if part.To < to {
+			return errLagging
+		}
+		from = part.Next
+		// Examining them can take both whole logs, so the parts share that.
+		if tombstones.isFull() || from >= to {
+			if err := v.checkDeletions(ctx, part, tombstones); err != nil {
+				return err
+			}
+			tombstones = nil
+		}
+	}
+	return nil
+}
+
+// finish returns a verdict if a verifier finds a difference.
+func (v *prover) finish(ctx context.Context, part *verifier) error {
+	for isDone := false; !isDone; {
+		err := v.interruption(ctx)
+		if err == nil {
+			isDone, err = part.advance(ctx)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	switch {
+	case part.hasCorrupt: // no fault of the source; a replica can repair it
+		return batch.ErrCorrupt
+	case part.Different > 0:
+		return v.stop(part.Differences[0].Offset, part.Differences[0].What)
+	}
+	return nil
+}
+
+// checkDeletions returns a verdict if the log has a value of a key whose last record at the source is a tombstone that
+// the log lacks. Without such a value, it is only one that another replica has let expire. logs provides the readers.
+func (v *prover) checkDeletions(ctx context.Context, logs *verifier, tombstones *search) error {
+	last, err := v.unexplained(ctx, tombstones)
+	if err != nil || len(last) == 0 {
+		return err
+	}
+	deletedAt := map[digest]model.Offset{}
+	for key, offsets := range tombstones.unexplained {
+		if at := offsets[len(offsets)-1]; at >= last[0] { // the source has compacted the earlier ones meanwhile
+			deletedAt[key] = at
+		}
+	}
+	for from := model.Offset(0); from < last[len(last)-1]; {
+		values := newSearch(v.link.cfg.Codecs, logs.readLocal, logs.readDecided)
+		for from < last[len(last)-1] && !values.isFull() {
+			if from, err = v.addDeleted(ctx, logs, from, deletedAt, values); err != nil {
+				return err
+			}
+		}
+		kept, err := v.unexplained(ctx, values)
+		if err != nil {
+			return err
+		}
+		if len(kept) > 0 {
+			return v.stop(kept[0], "the standby has a record that the source has deleted with a tombstone")
+		}
+	}
+	return nil
+}
+
+// addDeleted reads the log once, and adds the records that precede a tombstone of their key to a search. It returns
+// where to continue.
+func (v *prover) addDeleted(
+	ctx context.Context, logs *verifier, from model.Offset, deletedAt map[digest]model.Offset, values *search,
+) (model.Offset, error) {
+	if err := v.interruption(ctx); err != nil {
+		return 0, err
+	}
+	got, err := logs.readLocal(ctx, from)
+	if err != nil {
+		return 0, err
+	}
+	if got.next <= from { // a rewind has shortened the log, and so ends this leader epoch
+		return 0, context.Canceled
+	}
+	return got.next, eachRecord(v.link.cfg.Codecs, got.batches, func(b batch.Batch, r batch.Record) {
+		hasValue := !b.Control() && r.Key != nil && r.Value != nil
+		if key := sha256.Sum256(r.Key); hasValue && r.Offset >= got.from && r.Offset < deletedAt[key] {
+			values.add(key, r.Offset)
+		}
+	})
+}
+
+// unexplained finishes a search, and returns its result.
+func (v *prover) unexplained(ctx context.Context, s *search) ([]model.Offset, error) {
+	for !s.isDone() {
+		if err := v.interruption(ctx); err != nil {
+			return nil, err
+		}
+		if err := s.step(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return s.result(ctx)
+}
