@@ -175,6 +175,19 @@ func TestCheckpointNeedsValidatedRecordsOfTheCurrentLeader(t *testing.T) {
 	}
 }
 
+func TestSwitchOverWaitsForACopyThatWasCompactedWithLostRecords(t *testing.T) {
+	for validFrom, waits := range map[model.Offset]bool{100: false, 101: true} {
+		w := newWorld(func(w *world) {
+			w.saved.End = 100
+			w.leader.Stable = 100
+			w.report.ValidFrom = validFrom
+		})
+		if _, waiting := planSwitchOver([]topic{w.topic}, w.checkpoint(), w.polled()); (len(waiting) > 0) != waits {
+			t.Errorf("with a copy that is valid from %d, it waits for %q", validFrom, waiting)
+		}
+	}
+}
+
 func TestRewindLimits(t *testing.T) {
 	instant := newWorld(nil).checkpoint()
 	ordered := newWorld(notInstant).checkpoint()

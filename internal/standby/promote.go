@@ -432,6 +432,8 @@ func planSwitchOver(
 			return "the source still gets records"
 		case !reported || !report.Validated || leader.High < want.End:
 			return cmp.Or(report.Problem, "the last records have yet to be copied")
+		case report.ValidFrom > want.End: // the copier has yet to notice that the source has lost records
+			return "the copy has compacted offsets that have yet to be compared with the source"
 		case leader.Stable < want.End:
 			return "a transaction is open in the copy"
 		}
