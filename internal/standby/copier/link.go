@@ -23,6 +23,8 @@ const (
 	// At most maxSearches partitions look for the Agreed of their stops at a time, each for at most searchTime.
 	maxSearches = 8
 	searchTime  = 20 * time.Second
+	// maxProofs is separate, since a proof can take hours, and a resync waits for the searches.
+	maxProofs = 8
 	// maxVerdicts limits the size of a change.
 	maxVerdicts = 200
 )
@@ -36,6 +38,7 @@ type link struct {
 	wake        wakeup.Signal
 	copiedBytes prometheus.Counter
 	searches    chan struct{} // has an element for each
+	proofs      chan struct{} // likewise
 	running     sync.WaitGroup
 	// sources has a client for each kind of lane, and then one for all else. They are set before any lane starts.
 	sources [laneKinds + 1]*source
@@ -59,6 +62,7 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 		wake:        wakeup.New(),
 		copiedBytes: c.copied.WithLabelValues(standby.Name),
 		searches:    make(chan struct{}, maxSearches),
+		proofs:      make(chan struct{}, maxProofs),
 		lanes:       map[laneID]*lane{},
 	}
 }

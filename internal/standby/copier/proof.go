@@ -71,8 +71,8 @@ type prover struct {
 
 // run returns a verdict unless compaction explains all that differs between the logs.
 func (v *prover) run(ctx context.Context) error {
-	v.link.searches <- struct{}{}
-	defer func() { <-v.link.searches }()
+	v.link.proofs <- struct{}{}
+	defer func() { <-v.link.proofs }()
 	leader := v.remote.route.leader
 	err := v.prove(ctx)
 	if v.remote.route.leader != leader { // it has read two logs, which may differ
