@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
@@ -42,21 +41,20 @@ func TestBacklogIsReadIntoTheLanesBuffer(t *testing.T) {
 
 func TestFetchesOfALaneShareOneBuffer(t *testing.T) {
 	withRig(t, nil, func(r *rig) {
-		r.src.write(records(0, "a"))
+		r.src.write(large(0), large(1), large(2), large(3))
+		r.dst.leader()
 		r.create()
 		def, _ := mirror.Find(r.dst.Running().Image(), standby)
-		role := r.src.leader().Role()
-		fetchOnce := r.copiers[1].BacklogFetcher(r.t, def, int32(role.Leader))
-		addressOfBatch := func() *byte {
-			cursor := fetch.NewCursor(topic, topicID, 0, fetch.At(0))
-			got := fetchOnce(r.dst.Context(), fetch.Request{Cursor: cursor, LeaderEpoch: int32(role.Epoch)})
-			if got.Err != nil || len(got.Batches) != 1 {
-				r.t.Fatalf("the result is %+v", got)
+		fetchOnce := r.copiers[1].BacklogFetcher(r.t, def)
+		addressOfBuffer := func() *byte {
+			buffer := fetchOnce(r.dst.Context())
+			if cap(buffer) < largeBytes {
+				r.t.Fatalf("the lane has kept a buffer of %d bytes", cap(buffer))
 			}
-			return &got.Batches[0].Data[0]
+			return &buffer[:1][0]
 		}
-		earlier := addressOfBatch()
-		if addressOfBatch() != earlier {
+		earlier := addressOfBuffer()
+		if addressOfBuffer() != earlier {
 			r.t.Error("the second response is in another buffer")
 		}
 	})

@@ -3,24 +3,42 @@ package copier
 import (
 	"context"
 	"testing"
+	"time"
 
-	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// BacklogFetcher returns a function that fetches from a broker as one backlog lane does.
-func (c *Copier) BacklogFetcher(
-	t *testing.T, standby mirror.Standby, broker int32,
-) func(context.Context, fetch.Request) fetch.Result {
+// BacklogFetcher returns a function that has a backlog lane fetch readBytes of a standby's only partition, and returns
+// the lane's buffer. The partition must not catch up.
+func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(context.Context) []byte {
 	t.Helper()
 	l := newLink(c, standby, nil)
 	t.Cleanup(l.close)
-	if err := l.connectAll(); err != nil {
+	led, _ := c.ledPartitions()
+	p := newPartition(led[standby.Name][0])
+	found, err := l.lookUp(t.Context(), []*partition{p})
+	if err == nil {
+		p.via = p.route
+		_, err = p.via.update(found.of(p.local.Name()), time.Now())
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	var buffer []byte
-	return func(ctx context.Context, req fetch.Request) fetch.Result {
-		opts := fetch.Options{MaxBytes: readBytes}
-		return l.sources[backlog].fetchInto(ctx, &buffer, broker, []fetch.Request{req}, opts)[0]
+	n := &lane{
+		link:   l,
+		source: l.sources[backlog],
+		broker: p.via.leader.ID,
+		kind:   backlog,
+		parts:  map[model.TopicPartition]*partition{p.local.Name(): p},
+		queue:  []*partition{p},
+	}
+	n.setBusy(true)
+	return func(ctx context.Context) []byte {
+		n.fetchBytes = readBytes
+		if err := n.fetchBacklog(ctx); err != nil {
+			t.Fatal(err)
+		}
+		return n.buffer
 	}
 }
