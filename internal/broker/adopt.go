@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
 // A leader that was elected uncleanly, or whose disk has lost data, may have less than the object store.
@@ -22,17 +23,15 @@ func (b *Broker) SetChains(c Chains) { b.chains = c }
 
 // awaitsChain reports whether a replica must not start to lead in a role yet. It then starts the
 // comparison, which applies the role again. The caller holds b.applying.
-func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
+func (b *Broker) awaitsChain(p *Partition, r *Role, handover *mirror.Handover) bool {
 	if b.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.comparison.finished == r.Epoch {
 		return false
 	}
 	// Nothing shows whether an only replica has lost the end of its log while it was down.
 	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
 	mayHaveRestarted := p.rewinds.order.Load() != nil && p.Log().StartOffset() == p.Log().EndOffset()
-	// A transaction is open in the remote part if a crash has followed continueChain.
-	unstable, hasOpenTxn := p.Log().UnstableOffset()
-	mayLackMarkers := hasOpenTxn && max(unstable, p.StartOffset()) < p.Log().StartOffset()
-	if !r.Recovering && !returnsAlone && !mayHaveRestarted && !mayLackMarkers && p.Log().EndOffset() > 0 {
+	mayHaveLost := r.Recovering || returnsAlone || mayHaveRestarted || p.Log().EndOffset() == 0
+	if !mayHaveLost && !p.showsLostMarker(handover) {
 		return false
 	}
 	began := time.Now()
@@ -41,6 +40,19 @@ func (b *Broker) awaitsChain(p *Partition, r *Role) bool {
 		try:  func() error { return b.continueChain(p, r.Epoch, began) },
 	})
 	return true
+}
+
+// showsLostMarker reports whether an earlier leader epoch has left a transaction open that seems to be uploaded.
+func (p *Partition) showsLostMarker(handover *mirror.Handover) bool {
+	unstable, hasOpenTxn := p.Log().UnstableOffset()
+	if !hasOpenTxn {
+		return false
+	}
+	uploaded := p.Log().StartOffset() // a crash may have followed continueChain
+	if c := p.Chain(); c != nil && handover != nil && unstable < handover.End {
+		uploaded = max(uploaded, c.End) // as a mirror, it has waited for the source's marker
+	}
+	return max(unstable, p.StartOffset()) < uploaded
 }
 
 // continueChain restarts the log at the end of its chain, if it ends before that. The transactions that are open there

@@ -269,7 +269,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	handover := b.noteOrders(p)
 	ready := false
 	err := error(nil)
-	if b.mayFence(p, r, part) {
+	if b.mayFence(p, r, part, handover) {
 		ready, err = b.fence(p, r)
 	}
 	if err != nil {
@@ -301,7 +301,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 
 // mayFence reports whether the replica's log has the end with which it can take a role. If not, the work that it
 // needs applies the role again.
-func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition) bool {
+func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover *mirror.Handover) bool {
 	switch {
 	case p.leadsIn(r):
 		return true
@@ -311,7 +311,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition) bool {
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	return !p.ineligible(part) && !b.awaitsChain(p, r)
+	return !p.ineligible(part) && !b.awaitsChain(p, r, handover)
 }
 
 // mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.

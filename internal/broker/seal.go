@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/storage/producer"
 )
 
 // The log of a promoted partition is sealed if it reaches Handover.Next, and no transaction that began below
@@ -29,6 +29,7 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 		return false
 	}
 	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	copied := min(p.Log().EndOffset(), h.LostRange().First)
 	began := time.Now()
 	seal := func() error {
 		if err := b.recordLoss(p, *h, r.Epoch); err != nil {
@@ -42,7 +43,7 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 				return err
 			}
 		}
-		return b.sealTxns(p.Log(), *h, r.Epoch)
+		return b.sealTxns(p, *h, copied, r.Epoch)
 	}
 	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
 	return true
@@ -82,32 +83,40 @@ func (b *Broker) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 	return nil
 }
 
-// sealTxns ends the copied transactions that are open.
-func (b *Broker) sealTxns(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
-	defer b.dirRewinds[log.LogDir()].takeTurn()()
+// sealTxns ends the copied transactions that are open in a log which has had the copy up to an offset.
+func (b *Broker) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
+	defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
+	now := b.cfg.Clock.Read().Steady.UnixMilli()
 	var markers []*storage.Append
-	for _, m := range sealingMarkers(h, log.Producers(), b.cfg.Clock.Read().Steady.UnixMilli()) {
-		markers = append(markers, &storage.Append{Batch: m, Epoch: epoch})
+	for _, t := range p.openTxns() {
+		if t.first >= h.End {
+			continue
+		}
+		outcome := sealedOutcome(h, copied, t)
+		if outcome == txn.Unknown {
+			b.reportOutcome(p, t, outcome)
+		}
+		markers = append(markers, &storage.Append{Batch: t.marker(outcome == txn.Committed, now), Epoch: epoch})
 	}
-	if err := appendAndWait(log, markers...); err != nil {
+	if err := appendAndWait(p.Log(), markers...); err != nil {
 		return fmt.Errorf("ending the copied transactions: %w", err)
 	}
 	return nil
 }
 
-// sealingMarkers returns the markers of the transactions that a handover ends.
-func sealingMarkers(h mirror.Handover, producers []producer.Info, now int64) (markers []batch.Batch) {
-	for _, state := range producers {
-		if state.TxnStart == model.NoOffset || state.TxnStart >= h.End {
-			continue
-		}
-		t := openTxn{state.Producer, state.TxnStart, state.CoordinatorEpoch}
-		// An adopted log has IDs that were never mapped.
-		isProducer := func(id int64) bool { return mirror.CopiedProducerID(id) == mirror.CopiedProducerID(t.by.ID) }
-		commit := t.first < h.CommitBelow && slices.ContainsFunc(h.Commit, isProducer)
-		markers = append(markers, t.marker(commit, now))
+// sealedOutcome returns what a handover decides for an open transaction. If the log lacks the end of the copy, that may
+// be an earlier transaction of its producer, whose marker is lost.
+func sealedOutcome(h mirror.Handover, copied model.Offset, t openTxn) txn.Outcome {
+	// An adopted log has IDs that were never mapped.
+	isProducer := func(id int64) bool { return mirror.CopiedProducerID(id) == mirror.CopiedProducerID(t.by.ID) }
+	commits := t.first < h.CommitBelow && slices.ContainsFunc(h.Commit, isProducer)
+	switch {
+	case commits && copied >= h.CommitBelow:
+		return txn.Committed
+	case commits || copied < h.End:
+		return txn.Unknown
 	}
-	return markers
+	return txn.Aborted
 }
 
 // appendAndWait returns when the batches have been written, with the first error.

@@ -207,12 +207,19 @@ func numbered(from, end int) (batches []batch.Batch) {
 }
 
 // inTxn returns the first batch of a transaction of the source.
-func inTxn(producer int64, value string) batch.Batch {
+func inTxn(producer int64, value string) batch.Batch { return inTxnOfEpoch(producer, 0, value) }
+
+func inTxnOfEpoch(producer int64, epoch int16, value string) batch.Batch {
 	options := batch.Plain(0, 0)
-	options.Producer = model.Producer{ID: mirror.CopiedProducerID(producer)}
+	options.Producer = model.Producer{ID: mirror.CopiedProducerID(producer), Epoch: epoch}
 	options.Sequence = 0
 	options.Transactional = true
 	return build(options, "", value)
+}
+
+// endTxn returns the marker of a transaction of inTxn.
+func endTxn(producer int64, commit bool) batch.Batch {
+	return batch.EndTxnMarker(model.Producer{ID: mirror.CopiedProducerID(producer)}, commit, 0, time.Now().UnixMilli())
 }
 
 // expect checks the committed records from an offset on. Each is given as OFFSET=VALUE.

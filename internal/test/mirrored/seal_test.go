@@ -96,6 +96,24 @@ func TestUncleanLeaderSealsAShorterLog(t *testing.T) {
 	})
 }
 
+// The handover commits the producer's second transaction, and the new leader has only a part of its first.
+func TestUncleanLeaderSealsNoAbortedTransactionWithACommit(t *testing.T) {
+	withMirror(t, 2, tiertest.Props{"unclean.leader.election.enable": "true"}, func(t *testing.T, c cluster) {
+		c.copy(numbered(0, 1)[0], inTxn(1, "aborted"))
+		away := c.followers()[0]
+		c.Stop(away)
+		c.copy(endTxn(1, false), inTxnOfEpoch(1, 1, "committed"))
+		c.promote(mirror.Handover{End: 4, Stable: 3, Next: 4, Commit: []int64{1}, CommitBelow: 4})
+		c.Stop(c.leader())
+		c.Start(away)
+		must(t, c.send(c.Client(), "new"))
+		c.expect(0, "0=0", "5=new")
+		if len(away.Logged("committed records may be lost")) != 1 {
+			t.Error("the leader has not reported that it cannot prove the outcome")
+		}
+	})
+}
+
 func TestUndeletedMirrorHasNoOpenTransaction(t *testing.T) {
 	withMirror(t, 1, nil, func(t *testing.T, c cluster) {
 		c.copy(inTxn(1, "aborted"), numbered(1, 2)[0])

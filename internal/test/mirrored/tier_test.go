@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/test/bubble"
+	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -71,32 +72,56 @@ func TestTieredMirrorFailsOverAtItsRewindLimit(t *testing.T) {
 // The seal aborts the transactions that are open, but consumers have this one as committed from the store.
 func TestUncleanLeaderSealsATieredTransactionWithItsOutcome(t *testing.T) {
 	configs := tiertest.Tiered()
+	delete(configs, "local.retention.bytes")
 	configs["unclean.leader.election.enable"] = "true"
-	withMirror(t, 3, configs, func(t *testing.T, c cluster) {
-		move := kadm.AlterPartitionAssignmentsReq{topic: {0: {2, 3}}}
-		_, err := c.Admin().AlterPartitionAssignments(c.Context(), move)
-		must(t, err)
-		bubble.Elapse(10 * time.Second)
-		c.brokers = c.brokers[1:] // the first keeps the chain available
-		c.copy(numbered(0, 1)...)
-		away := c.followers()[0]
-		c.Stop(away)
-		c.copy(inTxn(1, "committed"))
-		c.copy(numbered(2, 20)...)
-		c.copy(batch.EndTxnMarker(model.Producer{ID: mirror.CopiedProducerID(1)}, true, 0, time.Now().UnixMilli()))
-		replica(c.leader()).SetRewindLimit(21)
-		wait.Until(t, "an upload", func() bool { return c.Offset(topic, 0, tiertest.LatestTiered) > 1 })
-		c.promote(mirror.Handover{End: 21, Stable: 21, Next: 21})
-		c.Stop(c.leader())
-		c.Start(away)
-		must(t, c.send(c.Client(), "new"))
-
-		atSeal := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(21)}}
-		got := c.Client(kgo.ConsumePartitions(atSeal), kgo.KeepControlRecords()).PollFetches(c.Context()).Records()
-		if kind, err := batch.ParseControlKey(got[0].Key); err != nil || kind != batch.Commit {
-			t.Errorf("the first record after the copy is %+v, want a commit marker", got[0])
-		}
+	t.Run("elected after the promotion, without its records", func(t *testing.T) {
+		withMirror(t, 3, configs, func(t *testing.T, c cluster) {
+			c, away := c.tierACommit(1)
+			c.promote(mirror.Handover{End: 21, Stable: 21, Next: 21})
+			c.Stop(c.leader())
+			c.Start(away)
+			c.expectCommitAt(21)
+		})
 	})
+	t.Run("elected before it, with its records", func(t *testing.T) {
+		withMirror(t, 3, configs, func(t *testing.T, c cluster) {
+			c, away := c.tierACommit(20)
+			c.Stop(c.leader())
+			c.Start(away)
+			bubble.Elapse(10 * time.Second)
+			c.promote(mirror.Handover{End: 20, Stable: 1, Next: 20})
+			c.expectCommitAt(20)
+		})
+	})
+}
+
+// tierACommit has the leader upload a transaction's record at offset 1, but not its marker at 20. It returns the
+// cluster of the two replicas, and the follower, which was stopped at an offset.
+func (c cluster) tierACommit(followerEnd int) (cluster, *memcluster.Node) {
+	move := kadm.AlterPartitionAssignmentsReq{topic: {0: {2, 3}}}
+	_, err := c.Admin().AlterPartitionAssignments(c.Context(), move)
+	must(c.T, err)
+	bubble.Elapse(10 * time.Second)
+	c.brokers = c.brokers[1:] // the first keeps the chain available
+	batches := append(numbered(0, 20), endTxn(1, true))
+	batches[1] = inTxn(1, "committed")
+	c.copy(batches[:followerEnd]...)
+	away := c.followers()[0]
+	c.Stop(away)
+	c.copy(batches[followerEnd:]...)
+	replica(c.leader()).SetRewindLimit(21)
+	wait.Until(c.T, "an upload", func() bool { return c.Offset(topic, 0, tiertest.LatestTiered) > 1 })
+	return c, away
+}
+
+func (c cluster) expectCommitAt(offset int64) {
+	c.T.Helper()
+	must(c.T, c.send(c.Client(), "new"))
+	from := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(offset)}}
+	got := c.Client(kgo.ConsumePartitions(from), kgo.KeepControlRecords()).PollFetches(c.Context()).Records()
+	if kind, err := batch.ParseControlKey(got[0].Key); err != nil || kind != batch.Commit {
+		c.T.Errorf("the record at offset %d is %+v, want a commit marker", offset, got[0])
+	}
 }
 
 func TestChainFollowsARewind(t *testing.T) {
