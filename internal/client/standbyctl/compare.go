@@ -107,7 +107,9 @@ func (p *Pair) withoutLost(ctx context.Context, l *sourceLog, agreed int64, ther
 		return agreed, nil
 	}
 	kept, err := p.Standby.copyEnd(ctx, l.TopicPartition, l.handover)
-	if err != nil || kept < here.passed { // nothing is lost before a record that it has
+	// An epoch that starts before a record that it has shows no loss. A stored loss is the largest of several.
+	isRefuted := kept < here.passed && l.handover.Lost == 0
+	if err != nil || isRefuted {
 		return agreed, err
 	}
 	return min(agreed, max(kept, l.start)), nil

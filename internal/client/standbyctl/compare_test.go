@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
@@ -117,5 +118,14 @@ func TestTheFileHasTheCommittedRecordsThatOnlyTheSourceHas(t *testing.T) {
 		if err != nil || !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, %v; want %q", name, got, err, c.want)
 		}
+	}
+}
+
+// One leader has lacked the offsets from 80 on, and its successor, which never followed it, those from 95 on.
+func TestAStoredLossCountsAlthoughALaterLeaderHasSomeOfItsRecords(t *testing.T) {
+	l := &sourceLog{handover: mirror.Handover{End: 100, Lost: 20}}
+	agreed, err := new(Pair).withoutLost(t.Context(), l, 100, &reader{passed: 100}, &reader{passed: 95})
+	if err != nil || agreed != 80 {
+		t.Errorf("got %d, %v; want 80", agreed, err)
 	}
 }
