@@ -8,12 +8,25 @@ import (
 
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
 // This file finds the topics that an earlier promotion has set apart from those that are promoted now. Neither their
 // records nor the offsets in them have followed the source since, but the state of the work that uses them has.
+
+// promotedEarlier returns the topics that a standby has promoted, in the order of their names. Unlike topicsOf, it
+// includes those that a switch-over in the other direction has made read-only since.
+func promotedEarlier(img *image.Image, standby string) (topics []topic) {
+	for t := range img.Topics() {
+		if m := mirror.OfTopic(img, t.ID); m.Standby == standby && m.State != mirror.Mirroring {
+			topics = append(topics, topicOf(img, t))
+		}
+	}
+	return topics
+}
 
 // isApart reports whether a promoted topic may be in another state of the source than the checkpoint that other topics
 // get now. The source's groups may have read on in it even if it has no new records, and nothing here shows that.
@@ -26,6 +39,7 @@ func (p *promotion) isApart(t topic, cp *checkpoint.Checkpoint) bool {
 		return true
 	}
 	// The first switch-over has waited until the source had finished with the topic, and the second has just surveyed it.
+	// A survey leaves out a read-only topic, which the source may have taken back.
 	use, isChecked := p.observed().later[t.id]
 	return !isChecked || use.unknown != nil || use.writes > 0 || use.third != ""
 }
@@ -52,7 +66,7 @@ func (p *promotion) noteApart(
 	if cp == nil {
 		return
 	}
-	apart := where(p.topics(), func(t topic) bool { return t.isPromoted() && p.isApart(t, cp) })
+	apart := where(promotedEarlier(p.broker.Image(), p.name), func(t topic) bool { return p.isApart(t, cp) })
 	if len(apart) == 0 {
 		return
 	}

@@ -131,3 +131,19 @@ func TestTopicThatAFailoverLeavesIsApartFromThoseThatHaveKeptAll(t *testing.T) {
 		equal(t, "apart", fmt.Sprint(plan.Apart), "[in]")
 	})
 }
+
+func TestPromotedTopicThatIsReadOnlyNowIsStillCompared(t *testing.T) {
+	for first, apart := range map[string]string{"debit": "[debit]", "credit": "[]"} {
+		t.Run(first, func(t *testing.T) {
+			withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+				tearTransaction(p)
+				promoteInTime(p.B, standbyop.PromoteRequest{Failover: true, KeepAll: true, Topics: []string{first}})
+				p.B.CreateTopic("own", 1, nil)
+				p.B.SetReadOnly(first, "own")
+				plan := promoteInTime(p.B, standbyop.PromoteRequest{Failover: true})
+				equal(t, "apart", fmt.Sprint(plan.Apart), apart)
+				equal(t, "instant", plan.Instant, apart == "[]")
+			})
+		})
+	}
+}
