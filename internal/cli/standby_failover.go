@@ -216,12 +216,14 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		return // there is nothing to choose yet
 	}
 	var beyond int64
+	var discarded int64 // a topic that the checkpoint lacks keeps its records
 	var next int64
 	for _, t := range plan.Topics {
 		beyond += t.BeyondCheckpoint
+		discarded += t.Discarded
 		next = max(next, int64(t.NextOffset))
 	}
-	offsets := human.Count(beyond, "offset", "offsets")
+	offsets := human.Count(discarded, "offset", "offsets")
 	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint)))
 	switch {
 	case plan.Instant:
@@ -245,10 +247,11 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		fmt.Fprintf(
 			w,
 			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be torn\n",
-			offsets,
+			human.Count(beyond, "offset", "offsets"),
 		)
-		if status.Checkpoint.Instant && len(plan.Apart) == 0 {
-			fmt.Fprintln(w, "without --keep-all they would be discarded, and transactions would stay whole")
+		// This plan does not show whether all topics can return to the instant, so it promises nothing for that.
+		if status.Checkpoint.Instant {
+			fmt.Fprintln(w, "the plan without --keep-all shows the result of a return to the checkpoint")
 		}
 	}
 	switch {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/bubble"
@@ -132,6 +133,26 @@ func TestAFailoverAfterOneThatHasKeptAllPromisesNoWholeTransactions(t *testing.T
 		r.must(failover+" --topics orders --keep-all"+west, "")
 		r.expect("standby failover dr"+west, 0, "would not be one instant", "or repeat: orders")
 		r.omits("standby failover dr --keep-all"+west, "stay whole")
+	})
+}
+
+func TestAFailoverPromisesNothingForATopicThatIsNewerThanTheCheckpoint(t *testing.T) {
+	inRegions(t, func(t *testing.T, r regions) {
+		r.holdBackCheckpoints()
+		r.A.CreateTopic("young", 1, nil)
+		writer := r.A.Client(kgo.TransactionalID("writer"))
+		if err := writer.BeginTransaction(); err != nil {
+			t.Fatal(err)
+		}
+		if err := writer.ProduceSync(t.Context(), &kgo.Record{Topic: "young"}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		r.must("produce orders"+east, "late")
+		bubble.Elapse(15 * time.Second)
+		r.Cut(true)
+		r.omits("standby failover dr --keep-all"+west, "stay whole")
+		r.expect("standby failover dr --to-checkpoint"+west, 0, "discard 1 offset copied", "would not be one instant")
+		r.expect("standby failover dr --keep-all"+west, 0, "would keep the 2 offsets")
 	})
 }
 
