@@ -66,6 +66,9 @@ func (c *coordinator) holdBack(reason string) {
 
 func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) error {
 	topics := where(w.topics(), topic.isFollowing)
+	if err := w.claimOffsets(ctx, topics); err != nil {
+		return err
+	}
 	if stop := firstStop(topics); stop != "" || len(topics) == 0 {
 		return errorOf(stop)
 	}
@@ -94,9 +97,6 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 		// A leader may have changed, or a log may have been rewound, since the poll.
 		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
 			return outdated(reason)
-		}
-		if err := w.claimOffsets(ctx, topics); err != nil {
-			return err
 		}
 		w.observe(func(o *observations) {
 			if !o.saving {
@@ -298,25 +298,6 @@ func (w *work) apply(ctx context.Context, cp *checkpoint.Checkpoint) error {
 		})
 	}
 	return err
-}
-
-// unclaimed returns the adopted ones of some topics that no checkpoint has covered yet.
-func (w *work) unclaimed(topics []topic) []topic {
-	last := w.store.Last(w.name)
-	return where(topics, func(t topic) bool {
-		_, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id})
-		return t.isMirror() && t.Adopted && !isCovered
-	})
-}
-
-// claimOffsets hands over to the standby what groups have in the unclaimed ones of some topics.
-func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
-	adopted := w.unclaimed(topics)
-	groups, err := w.def.Groups.Selector()
-	if err != nil || len(adopted) == 0 {
-		return err
-	}
-	return w.current.applier(w.name).Claim(ctx, forCheckpoint(adopted), groups)
 }
 
 // commitOffsets leaves out the topics that are no mirrors. The caller has the turn.

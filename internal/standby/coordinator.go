@@ -48,6 +48,9 @@ type coordinator struct {
 	// spareSource is nil, or the one that the last request of a switch-over has returned.
 	spareSource atomic.Pointer[borrowedSource]
 
+	// claimed has as keys the adoptions whose offsets have been claimed. Nothing outdates that.
+	claimed sync.Map
+
 	state sync.Mutex
 	// epoch ends when an operation outdates what the background work has read so far.
 	epoch    context.Context

@@ -2,6 +2,7 @@ package standby_test
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,14 +21,7 @@ import (
 )
 
 // adoptOrders makes A the standby of B, which has taken over the topic orders in a failover.
-func adoptOrders(p *standbytest.Pair) {
-	end := p.B.Status(name).Topics[0].Partitions[0].Handover.End
-	p.A.SetReadOnly("orders")
-	p.A.MustCreate(standbyop.CreateRequest{
-		Standby: p.A.Standby(name, p.B),
-		Adopt:   map[string][]model.Offset{"orders": {end}},
-	})
-}
+func adoptOrders(p *standbytest.Pair) { adopt(p, "orders") }
 
 func TestProducersAfterAFailoverGetNoIDOfTheSource(t *testing.T) {
 	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
@@ -151,6 +145,73 @@ func TestFailoverToTheFormerSourceNamesTheGroupsThatKeepTheirOffsets(t *testing.
 		members["known"].Close()
 		mentions(t, "the result", promoteInTime(p.A, req).Warnings, "can skip or repeat records: new;")
 		equal(t, "known", committed(p.A, "known", "orders"), 1)
+	})
+}
+
+func TestSwitchBackDiscardsTheFirstCommitOfAMemberOfTheFormerSource(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("other", 1, nil)
+		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true, ReuseOffsets: true, Topics: []string{"orders"}})
+		produce(p.B, "orders", 0, "unread", "unread")
+		member := p.A.Client(kgo.ConsumerGroup("slow"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		p.A.Client(kgo.ConsumerGroup("unrelated"), kgo.ConsumeTopics("other"))
+		pass(5 * time.Second)
+		adopt(p, "orders", "orders")
+		p.A.AwaitCheckpoint(name)
+
+		must(t, member.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
+		waitsFor(p.A, "members in the standby: slow")
+		member.Close()
+		promoteInTime(p.A, standbyop.PromoteRequest{})
+		equal(t, "slow", committed(p.A, "slow", "orders"), -1)
+	})
+}
+
+// adopt makes A the standby of some topics of B, and adopts one that B has promoted.
+func adopt(p *standbytest.Pair, topic string, selected ...string) {
+	topics := p.B.Status(name).Topics
+	i := slices.IndexFunc(topics, func(t standbyop.TopicStatus) bool { return t.Name == topic })
+	def := p.A.Standby(name, p.B)
+	def.Topics.Include = selected
+	p.A.SetReadOnly(topic)
+	p.A.MustCreate(standbyop.CreateRequest{
+		Standby: def,
+		Adopt:   map[string][]model.Offset{topic: {topics[i].Partitions[0].Handover.End}},
+	})
+}
+
+func TestGroupThatStartsOnAnAdoptedTopicKeepsItsOffsets(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		p.A.CreateTopic("other", 1, nil)
+		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true})
+		adopt(p, "orders", "orders")
+		p.Cut(true)
+		pass(5 * time.Second)
+		equal(t, "there is a checkpoint", p.A.Status(name).Checkpoint != nil, false)
+		commit(p.A, "early", "orders", 1)
+		p.Cut(false)
+		p.A.AwaitCheckpoint(name)
+		equal(t, "after the first checkpoint", committed(p.A, "early", "orders"), 1)
+
+		// Another adoption discards the checkpoint, which is how a new coordinator knows of the claim.
+		p.A.Stop(p.A.Node(1))
+		p.A.Start(p.A.Node(1))
+		p.A.AwaitCheckpoint(name)
+		commit(p.A, "late", "orders", 1)
+		adopt(p, "other", "orders", "other")
+		p.A.AwaitCheckpoint(name)
+		equal(t, "after another adoption", committed(p.A, "late", "orders"), 1)
+		equal(t, "a group of the discarded history", committed(p.A, "new", "orders"), -1)
+	})
+}
+
+func TestFailoverBeforeTheFirstCheckpointOfAnAdoptionNamesTheGroups(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		members := adoptWithMembers(p)
+		p.Cut(true)
+		members["new"].Close()
+		plan := promoteInTime(p.A, standbyop.PromoteRequest{Failover: true})
+		mentions(t, "warnings", plan.Warnings, "no checkpoint since", "became the standby: known, new;")
 	})
 }
 

@@ -74,10 +74,9 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	if err != nil {
 		return f, err
 	}
-	groups := groupsChangedIn(p.mirrors(), changed, selected)
-	var active []string
+	var kept keptOffsets
 	var listing sync.WaitGroup // during the polls, so that a broker that hangs delays the failover only once
-	listing.Go(func() { active = checkpoint.ActiveInTime(ctx, p.local, groups) })
+	listing.Go(func() { kept = p.findKeptOffsets(ctx, f.last, changed, selected) })
 	p.settle(ctx, func(topics []topic, all polled) []string {
 		f.topics = topics
 		f.polled = all
@@ -87,7 +86,7 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 		return f.waiting()
 	})
 	listing.Wait()
-	f.active = active
+	f.kept = kept
 	if len(f.left) > 0 {
 		p.leaveServices(ctx, f.left)
 	}
@@ -145,7 +144,7 @@ type failover struct {
 	polled polled
 	leap   gap.Leap
 	now    time.Time // after the poll
-	active []string  // the groups that are to get offsets, but have members in this cluster
+	kept   keptOffsets
 
 	// unserved has the groups whose offsets cannot be changed, and left the mirrors that cannot be promoted, each with
 	// the reason.
@@ -221,7 +220,7 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	}
 	// A topic that the instant lacks keeps what was copied, with its parts of the transactions that the others discard.
 	plan.Instant = f.toInstant() && len(torn) == 0
-	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), memberWarnings(f.active))
+	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), f.kept.warnings())
 	plan.Waiting = describeLeft(plan.Topics)
 	return order, nil
 }
@@ -317,8 +316,7 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
 	if adopted := where(uncovered, func(t topic) bool { return t.Adopted }); len(adopted) > 0 {
 		warnf("there is no checkpoint since this cluster became the standby of these topics, so they keep what was "+
-			"copied, and groups keep the offsets that they have here: %s; a group that had members here at that time "+
-			"can skip records", listed(namesOf(adopted)))
+			"copied, and groups keep the offsets that they have here: %s", listed(namesOf(adopted)))
 		uncovered = where(uncovered, func(t topic) bool { return !t.Adopted })
 	}
 	switch {

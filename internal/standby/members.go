@@ -4,13 +4,60 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file finds the groups that have members in the standby's own cluster, which keep a promotion from setting their
-// offsets. In a former source, those can be the offsets of records that an adoption has discarded.
+// This file finds the groups of the standby's own cluster to which a promotion cannot give the source's offsets. In a
+// former source, theirs can be the offsets of records that an adoption has discarded.
+
+// An adoption is one time that a topic has become a mirror.
+type adoption struct {
+	topic model.UUID
+	nanos int64
+}
+
+func (t topic) adoption() adoption { return adoption{topic: t.id, nanos: t.Since.UnixNano()} }
+
+// claimOffsets hands over to the standby the offsets of the groups that use the adopted ones of some topics. It does so
+// once, and before anything waits for the source, because a group that starts on the mirror later must keep its own.
+func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
+	isUnclaimed := func(t topic) bool {
+		_, isClaimed := w.claimed.Load(t.adoption())
+		return t.isFollowing() && t.Adopted && !isClaimed
+	}
+	selected, err := w.def.Groups.Selector()
+	if err != nil || !slices.ContainsFunc(topics, isUnclaimed) {
+		return err
+	}
+	err = w.writeFor(ctx, w.def, func(ctx context.Context) error {
+		if err := w.store.Sync(ctx); err != nil {
+			return err
+		}
+		unclaimed := where(w.reread(topics), isUnclaimed)
+		// The coordinator that has taken a checkpoint of a topic has made the claim first.
+		due := adoptedSince(w.store.Last(w.name), unclaimed)
+		if err := w.current.applier(w.name).Claim(ctx, forCheckpoint(due), selected); err != nil {
+			return err
+		}
+		for _, t := range unclaimed {
+			w.claimed.Store(t.adoption(), true)
+		}
+		return nil
+	})
+	return during("reading the offsets of the groups in this cluster", err)
+}
+
+// adoptedSince returns those of some topics that are adopted mirrors, and that a checkpoint lacks. It may be nil.
+func adoptedSince(last *checkpoint.Checkpoint, topics []topic) []topic {
+	return where(topics, func(t topic) bool {
+		_, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id})
+		return t.isFollowing() && t.Adopted && !isCovered
+	})
+}
 
 // formerMembers returns what a switch-over waits for if groups of adopted topics have members here. That includes the
 // groups that the source lacks, unless they have begun to read the topics after the standby had claimed their offsets.
@@ -23,16 +70,14 @@ func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint
 	if err != nil {
 		return nil, err
 	}
+	if err := p.claimOffsets(ctx, adopted); err != nil {
+		return nil, err
+	}
 	changed, err := checkpoint.ChangedTopics(ctx, cp, p.store.Ledger(p.name))
 	if err != nil {
 		return nil, err
 	}
-	unclaimed, err := checkpoint.GroupsWithOffsets(ctx, p.local, forCheckpoint(p.unclaimed(adopted)), selected)
-	if err != nil {
-		return nil, err
-	}
-	groups := slices.Concat(groupsChangedIn(adopted, changed, selected), unclaimed)
-	stale, err := checkpoint.ActiveGroups(ctx, p.local, groups)
+	stale, err := checkpoint.ActiveGroups(ctx, p.local, groupsChangedIn(adopted, changed, selected))
 	if len(stale) > 0 {
 		return []string{"these groups have members in the standby: " + listed(stale)}, nil
 	}
@@ -53,12 +98,44 @@ func groupsChangedIn(topics []topic, changed map[string][]model.UUID, selected f
 	return groups
 }
 
-// memberWarnings names the groups that a failover, which waits for none, cannot give their offsets.
-func memberWarnings(active []string) []string {
-	if len(active) == 0 {
-		return nil
+// keptOffsets has the groups that keep the offsets that they have here in a failover, which waits for none.
+type keptOffsets struct {
+	// active has those that are to get the checkpoint's offsets, but have members.
+	active []string
+	// adopted has those of the adopted topics that the checkpoint lacks. unknown is why it may lack some.
+	adopted []string
+	unknown error
+}
+
+// findKeptOffsets takes a few seconds at most. changed is the result of checkpoint.ChangedTopics for last.
+func (p *promotion) findKeptOffsets(
+	ctx context.Context, last *checkpoint.Checkpoint, changed map[string][]model.UUID, selected func(string) bool,
+) (k keptOffsets) {
+	var listing sync.WaitGroup
+	listing.Go(func() {
+		k.active = checkpoint.ActiveInTime(ctx, p.local, groupsChangedIn(p.mirrors(), changed, selected))
+	})
+	k.adopted, k.unknown = checkpoint.UsersInTime(ctx, p.local, forCheckpoint(adoptedSince(last, p.chosen)), selected)
+	listing.Wait()
+	return k
+}
+
+// warnings names all groups, however many they are, since the user must check each.
+func (k keptOffsets) warnings() (warnings []string) {
+	if len(k.active) > 0 {
+		warnings = append(warnings, fmt.Sprintf("these groups have members in this cluster, so they keep the offsets "+
+			"that they have here, and can skip or repeat records: %s; stop the members before the failover, or reset "+
+			"the offsets after it", strings.Join(k.active, ", ")))
 	}
-	return []string{fmt.Sprintf("these groups have members in this cluster, so they keep the offsets that they have "+
-		"here, and can skip or repeat records: %s; stop the members before the failover, or reset the offsets after it",
-		listed(active))}
+	const risk = "can repeat records, or skip some if they had members when this cluster became the standby"
+	switch {
+	case k.unknown != nil:
+		warnings = append(warnings, fmt.Sprintf(
+			"the groups of the topics without a checkpoint %s; it is unknown which they are: %v", risk, k.unknown))
+	case len(k.adopted) > 0:
+		warnings = append(warnings, fmt.Sprintf(
+			"these groups use topics without a checkpoint, and %s: %s; check their offsets",
+			risk, strings.Join(k.adopted, ", ")))
+	}
+	return warnings
 }

@@ -322,6 +322,13 @@ func TestAFailoverRightAfterASwitchOverDoesNotDenyTheOffsetsOfGroups(t *testing.
 	}
 }
 
+func TestAFailoverSaysSoIfItCannotNameTheGroupsOfAnAdoptedTopic(t *testing.T) {
+	warnings := keptOffsets{adopted: []string{"some"}, unknown: errNoResponse}.warnings()
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "unknown which they are") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+}
+
 func TestATopicThatAFailoverHasLeftStillShowsWhyItHadStopped(t *testing.T) {
 	w := newWorld(nil)
 	w.partition().Stop = &mirror.Stop{Cause: leftByFailover}

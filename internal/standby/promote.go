@@ -255,9 +255,6 @@ func (p *promotion) execute(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, order mirror.Promotion,
 ) error {
 	if cp != nil {
-		if err := p.claimOffsets(ctx, p.reread(p.chosen)); err != nil {
-			return during("reading the offsets of the groups in this cluster", err)
-		}
 		// Another request may have promoted some meanwhile, and their groups may have moved on.
 		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))
 		if err != nil {

@@ -20,7 +20,11 @@ func LowerOffsets(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
 	ends map[model.TopicIDPartition]model.Offset,
 ) error {
-	offsets, err := readSelected(ctx, local, topics, selected)
+	listed, err := listLocalGroups(ctx, local, selected)
+	if err != nil {
+		return err
+	}
+	offsets, err := readListed(ctx, local, listed, newTopicSet(topics))
 	if err != nil {
 		return err
 	}
@@ -47,36 +51,65 @@ func LowerOffsets(
 	return nil
 }
 
-// Claim makes the offsets of the selected groups in adopted topics count as written by the standby. So Apply deletes
-// those that the source lacks, whatever their value is by then: a member that is left from before the adoption can still
-// commit the position that it had reached.
+// Claim makes the offsets of the selected groups that use adopted topics count as written by the standby, in all
+// partitions. So Apply deletes those that the source lacks, whatever they are by then: a member that is left from before
+// the adoption can still commit the position that it had reached, also where its group has had no offset.
 func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(string) bool) error {
+	if len(topics) == 0 {
+		return nil
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err := a.ledger.load(ctx); err != nil {
 		return err
 	}
-	offsets, err := readSelected(ctx, a.client, topics, selected)
+	users, err := readUsers(ctx, a.client, topics, selected)
 	if err != nil {
 		return err
 	}
-	for name, g := range offsets {
-		for id := range g.Offsets {
-			a.ledger.set(name, id, model.NoOffset)
+	for _, t := range topics {
+		for group := range users[t.ID] {
+			for index := range t.Partitions {
+				a.ledger.set(group, model.TopicIDPartition{ID: t.ID, Partition: index}, model.NoOffset)
+			}
 		}
 	}
 	return a.ledger.save(ctx)
 }
 
-// GroupsWithOffsets returns the groups whose offsets Claim would claim.
-func GroupsWithOffsets(
+// readUsers returns, for each of some topics, the selected groups of the standby's cluster that have an offset in it, or
+// a member that consumes it. Only its offsets show the topics of a classic group that is rebalancing.
+func readUsers(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
-) ([]string, error) {
-	if len(topics) == 0 {
-		return nil, nil
+) (map[model.UUID]map[string]bool, error) {
+	listed, err := listLocalGroups(ctx, local, selected)
+	if err != nil {
+		return nil, err
 	}
-	offsets, err := readSelected(ctx, local, topics, selected)
-	return slices.Collect(maps.Keys(offsets)), err
+	set := newTopicSet(topics)
+	users := map[model.UUID]map[string]bool{}
+	for _, t := range topics {
+		users[t.ID] = map[string]bool{}
+	}
+	// The members come first, because one that leaves in between may commit as it does.
+	active := slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !hasMembers(g) })
+	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
+		if mayPass(m.Err) {
+			return nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
+		}
+		for _, name := range m.Topics {
+			if t, found := set[name]; found {
+				users[t.ID][group] = true
+			}
+		}
+	}
+	offsets, err := readListed(ctx, local, listed, set)
+	for group, g := range offsets {
+		for id := range g.Offsets {
+			users[id.ID][group] = true
+		}
+	}
+	return users, err
 }
 
 // ActiveGroups returns those of some groups that have members in the standby's cluster, sorted.
@@ -98,19 +131,14 @@ func listLocalGroups(ctx context.Context, local *kgo.Client, selected func(strin
 	return slices.DeleteFunc(listed, func(g admin.ListedGroup) bool { return !selected(g.Group) }), nil
 }
 
-// readSelected returns the offsets that the selected groups of the standby's cluster have in some topics.
-func readSelected(
-	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
+// readListed returns the offsets that some groups of the standby's cluster have in some topics.
+func readListed(
+	ctx context.Context, local *kgo.Client, listed []admin.ListedGroup, topics topicSet,
 ) (groupOffsets, error) {
-	listed, err := listLocalGroups(ctx, local, selected)
-	if err != nil {
-		return nil, err
-	}
 	consumers, shares := splitByType(listed)
-	set := newTopicSet(topics)
 	offsets := groupOffsets{}
-	if _, err := readOffsets(ctx, local, offsetQuery{groups: consumers, topics: set}, offsets); err != nil {
+	if _, err := readOffsets(ctx, local, offsetQuery{groups: consumers, topics: topics}, offsets); err != nil {
 		return nil, err
 	}
-	return offsets, readShareOffsets(ctx, local, shares, set, offsets)
+	return offsets, readShareOffsets(ctx, local, shares, topics, offsets)
 }

@@ -157,11 +157,8 @@ func (a *Applier) readLocal(
 			idle = append(idle, g)
 		}
 	}
-	consumers, shares := splitByType(idle)
-	if _, err := readOffsets(ctx, a.client, offsetQuery{groups: consumers, topics: topics}, local.offsets); err != nil {
-		return local, err
-	}
-	return local, readShareOffsets(ctx, a.client, shares, topics, local.offsets)
+	local.offsets, err = readListed(ctx, a.client, idle, topics)
+	return local, err
 }
 
 // plan returns the change of a group in the topics, and brings the ledger up to date for it.

@@ -101,6 +101,22 @@ func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (acti
 	return active
 }
 
+// UsersInTime returns the selected groups of the standby's cluster that have an offset in one of some topics, or consume
+// one, sorted. It fails if a coordinator does not respond in time.
+func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool) ([]string, error) {
+	if len(topics) == 0 {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
+	defer cancel()
+	users, err := readUsers(ctx, local, topics, selected)
+	all := map[string]bool{}
+	for _, groups := range users {
+		maps.Copy(all, groups)
+	}
+	return slices.Sorted(maps.Keys(all)), err
+}
+
 // InPlace returns those of some groups whose offsets in the topics are those of a checkpoint already. It is for
 // coordinators that accept no writes. It leaves out share groups, and after an error all.
 func InPlace(ctx context.Context, local *kgo.Client, c *Checkpoint, topics []Topic, groups []string) (same []string) {
