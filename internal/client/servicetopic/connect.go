@@ -53,6 +53,7 @@ func FindWorkers(ctx context.Context, cl *kgo.Client, topics []string) (all []Wo
 
 // A connector is what the topics of its workers have about it.
 type connector struct {
+	name      string
 	config    map[string]string
 	isStopped bool
 	// topics are those that its tasks have used.
@@ -67,49 +68,81 @@ func (c *connector) writesTables() bool {
 	return strings.Contains(c.config["connector.class"], "IcebergSink")
 }
 
-// readConnectors returns them by name.
-func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (map[string]*connector, error) {
-	records, err := readLatest(ctx, cl, slices.Concat(w.Configs, w.Statuses)...)
-	connectors := map[string]*connector{}
-	for key, value := range records {
-		var stored struct{ Properties map[string]string }
-		if name, isConfig := strings.CutPrefix(key, "connector-"); isConfig && json.Unmarshal(value, &stored) == nil {
-			connectors[name] = &connector{config: stored.Properties}
+// readConnectors reads each topic by itself: if they are those of several groups, each may have a connector of the same
+// name, and the records of one must not replace those of another. Such connectors all get the statuses of that name.
+func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (all []*connector, _ error) {
+	for _, topic := range w.Configs {
+		records, err := readLatest(ctx, cl, topic)
+		all = append(all, connectorsOf(records)...)
+		if err != nil {
+			return all, err
 		}
 	}
+	byName := map[string][]*connector{}
+	for _, c := range all {
+		byName[c.name] = append(byName[c.name], c)
+	}
+	for _, topic := range w.Statuses {
+		records, err := readLatest(ctx, cl, topic)
+		addStatuses(byName, records)
+		if err != nil {
+			return all, err
+		}
+	}
+	return all, nil
+}
+
+// connectorsOf takes the records of a config topic.
+func connectorsOf(records map[string][]byte) (all []*connector) {
+	for key, value := range records {
+		var stored struct{ Properties map[string]string }
+		name, isConfig := strings.CutPrefix(key, "connector-")
+		if !isConfig || json.Unmarshal(value, &stored) != nil {
+			continue
+		}
+		var target struct {
+			State string `json:"state.v2"`
+		}
+		_ = json.Unmarshal(records["target-state-"+name], &target) // the workers skip an invalid one too
+		all = append(all, &connector{name: name, config: stored.Properties, isStopped: target.State == "STOPPED"})
+	}
+	return all
+}
+
+// addStatuses takes the records of a status topic.
+func addStatuses(byName map[string][]*connector, records map[string][]byte) {
 	for key, value := range records {
 		var stored struct {
 			State  string
 			Worker string `json:"worker_id"`
-			Target string `json:"state.v2"`
 			Topic  struct{ Connector, Name string }
 		}
 		_ = json.Unmarshal(value, &stored) // the workers skip an invalid one too
-		if name, isTarget := strings.CutPrefix(key, "target-state-"); isTarget && connectors[name] != nil {
-			connectors[name].isStopped = stored.Target == "STOPPED"
-		}
-		if c := connectors[stored.Topic.Connector]; c != nil && strings.HasPrefix(key, "status-topic-") {
-			c.topics = append(c.topics, stored.Topic.Name)
-		}
 		task, isTask := strings.CutPrefix(key, "status-task-")
-		isStarted := isTask && slices.Contains([]string{"RUNNING", "PAUSED", "RESTARTING"}, stored.State)
-		if c := connectors[task[:max(0, strings.LastIndex(task, "-"))]]; c != nil && isStarted {
-			c.workers = append(c.workers, stored.Worker)
+		switch {
+		case strings.HasPrefix(key, "status-topic-"):
+			for _, c := range byName[stored.Topic.Connector] {
+				c.topics = append(c.topics, stored.Topic.Name)
+			}
+		case isTask && slices.Contains([]string{"RUNNING", "PAUSED", "RESTARTING"}, stored.State):
+			name := task[:max(0, strings.LastIndex(task, "-"))] // the task's number follows
+			for _, c := range byName[name] {
+				c.workers = append(c.workers, stored.Worker)
+			}
 		}
 	}
-	return connectors, err
 }
 
 // service leaves out the stopped connectors, which need nothing until they are resumed.
 func (w Workers) service(ctx context.Context, cl *kgo.Client, topics []string) Service {
 	s := Service{Name: "Connect", Topics: slices.Concat(w.Configs, w.Offsets, w.Statuses)}
-	var connectors map[string]*connector
+	var connectors []*connector
 	connectors, s.Unread = w.readConnectors(ctx, cl)
-	for name, c := range connectors {
+	for _, c := range connectors {
 		if c.isStopped {
 			continue
 		}
-		s.Jobs = append(s.Jobs, Job{Name: name, IsConnector: true, Uses: c.uses(topics)})
+		s.Jobs = append(s.Jobs, Job{Name: c.name, IsConnector: true, Uses: c.uses(topics)})
 		if c.writesTables() && !slices.Contains(s.Topics, model.IcebergTopic) {
 			s.Topics = append(s.Topics, model.IcebergTopic)
 		}

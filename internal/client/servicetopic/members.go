@@ -4,10 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -24,7 +22,9 @@ type members struct {
 	configs map[string]bool
 	// addresses has the host and port that each of Kafka's workers advertises. These do not announce their topics.
 	addresses []string
-	// hasUnknown means that a member shows neither, as during a rebalance.
+	// assigned has the connectors that are assigned to those, if only with a task.
+	assigned []string
+	// hasUnknown means that a member does not show these, as during a rebalance.
 	hasUnknown bool
 	// hiddenGroups are the groups of workers that the login may not describe.
 	hiddenGroups []string
@@ -35,34 +35,60 @@ func (m *members) isIncomplete() bool { return m.hasUnknown || len(m.hiddenGroup
 // hasOthers reports whether there may be workers besides those of configs.
 func (m *members) hasOthers() bool { return len(m.addresses) > 0 || m.isIncomplete() }
 
-// mayInclude reports whether the worker ID in a status may be that of one of those others.
-func (m *members) mayInclude(worker string) bool {
-	// The ID is the advertised address, except in a dedicated MirrorMaker, where it is like "east->west".
-	return m.isIncomplete() || !isAddress(worker) || slices.Contains(m.addresses, worker)
+// mayRun reports whether those others may run a task of a connector. The statuses alone do not show that, because a
+// killed worker leaves its own.
+func (m *members) mayRun(c *connector) bool {
+	return slices.ContainsFunc(c.workers, func(worker string) bool {
+		// A worker's ID is its advertised address, except in a dedicated MirrorMaker, where it is like "east->west".
+		// Only the assignment shows that one, and the worker that is about to take over a killed one's task.
+		return m.isIncomplete() || slices.Contains(m.addresses, worker) || slices.Contains(m.assigned, c.name)
+	})
 }
 
-func isAddress(text string) bool {
-	_, port, _ := net.SplitHostPort(text)
-	_, err := strconv.ParseUint(port, 10, 16)
-	return err == nil
-}
-
-// add takes the metadata with which a worker has joined its group.
-func (m *members) add(metadata []byte) {
+// add takes the metadata with which a worker has joined its group, and the assignment that it got.
+func (m *members) add(metadata, assignment []byte) {
 	var claim struct{ Topics map[string]string }
 	if json.Unmarshal(metadata, &claim) == nil && claim.Topics["config"] != "" {
 		m.configs[claim.Topics["config"]] = true
 		return
 	}
-	// In each version of Kafka's protocol, the URL follows the version number.
 	r := kbin.Reader{Src: metadata}
-	r.Int16()
+	version := r.Int16()
 	advertised, err := url.Parse(r.String())
+	r.Int64() // the offset in the config topic
+	if version >= incrementalVersion {
+		m.addAssigned(r.NullableBytes())
+	}
+	m.addAssigned(assignment)
 	if err != nil || !r.Ok() {
 		m.hasUnknown = true
 		return
 	}
 	m.addresses = append(m.addresses, advertised.Host)
+}
+
+// incrementalVersion is the first version of Kafka's protocol for workers in which an assignment has only the changes.
+// The metadata then ends with what the worker had before, in the form of an assignment.
+const incrementalVersion = 1
+
+// addAssigned reads the fields that an assignment has in each version of that protocol.
+func (m *members) addAssigned(assignment []byte) {
+	if len(assignment) == 0 {
+		return
+	}
+	r := kbin.Reader{Src: assignment}
+	r.Int16()      // the version
+	r.Int16()      // the error
+	_ = r.String() // the leader
+	_ = r.String() // its URL
+	r.Int64()      // the offset in the config topic
+	for range r.ArrayLen() {
+		m.assigned = append(m.assigned, r.String())
+		for range r.ArrayLen() {
+			r.Int32() // a task
+		}
+	}
+	m.hasUnknown = m.hasUnknown || !r.Ok()
 }
 
 func findMembers(ctx context.Context, cl *kgo.Client) (*members, error) {
@@ -90,7 +116,7 @@ func findMembers(ctx context.Context, cl *kgo.Client) (*members, error) {
 			return nil, fmt.Errorf("group %s: %w", g.Group, kerr.ErrorForCode(g.ErrorCode))
 		}
 		for _, m := range g.Members {
-			found.add(m.ProtocolMetadata)
+			found.add(m.ProtocolMetadata, m.MemberAssignment)
 		}
 	}
 	slices.Sort(found.hiddenGroups)

@@ -55,17 +55,19 @@ func RunningSources(ctx context.Context, cl *kgo.Client, all []Workers) (running
 		if err != nil {
 			return running, fmt.Errorf("cannot find the source's connectors, so stop their workers: %w", err)
 		}
-		for name, c := range connectors {
+		for _, c := range connectors {
 			switch {
 			case c.isSink(): // its group shows whether it runs
 			case areOttla && !c.isStopped:
-				running.Pausing = append(running.Pausing, name)
-			case !areOttla && slices.ContainsFunc(c.workers, live.mayInclude): // a killed worker leaves its statuses
-				running.Others = append(running.Others, name)
+				running.Pausing = append(running.Pausing, c.name)
+			case !areOttla && live.mayRun(c):
+				running.Others = append(running.Others, c.name)
 			}
 		}
 	}
 	slices.Sort(running.Pausing)
 	slices.Sort(running.Others)
+	running.Pausing = slices.Compact(running.Pausing)
+	running.Others = slices.Compact(running.Others)
 	return running, nil
 }

@@ -110,29 +110,27 @@ func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 	return s
 }
 
-// readLatest returns the last committed value of each key in some topics, without the deleted ones.
-func readLatest(ctx context.Context, cl *kgo.Client, topics ...string) (map[string][]byte, error) {
+// readLatest returns the last committed value of each key in a topic, without the deleted ones.
+func readLatest(ctx context.Context, cl *kgo.Client, topic string) (map[string][]byte, error) {
 	latest := map[string][]byte{}
 	retained := 0
-	for _, name := range topics {
-		err := readTopic(ctx, cl, name, func(r *kgo.Record) error {
-			key := string(r.Key)
-			if old, found := latest[key]; found {
-				retained -= len(key) + len(old)
-				delete(latest, key)
-			}
-			if r.Value != nil {
-				retained += len(key) + len(r.Value)
-				latest[key] = slices.Clone(r.Value)
-			}
-			if retained > maxRetained {
-				return fmt.Errorf("it has more than %d MiB", maxRetained>>20)
-			}
-			return nil
-		})
-		if err != nil {
-			return latest, fmt.Errorf("cannot read topic %s: %w", name, err)
+	err := readTopic(ctx, cl, topic, func(r *kgo.Record) error {
+		key := string(r.Key)
+		if old, found := latest[key]; found {
+			retained -= len(key) + len(old)
+			delete(latest, key)
 		}
+		if r.Value != nil {
+			retained += len(key) + len(r.Value)
+			latest[key] = slices.Clone(r.Value)
+		}
+		if retained > maxRetained {
+			return fmt.Errorf("it has more than %d MiB", maxRetained>>20)
+		}
+		return nil
+	})
+	if err != nil {
+		return latest, fmt.Errorf("cannot read topic %s: %w", topic, err)
 	}
 	return latest, nil
 }

@@ -165,10 +165,11 @@ func TestAStandbyCopiesAHostedRegistry(t *testing.T) {
 	}
 }
 
-// joinAsWorker makes a stable group in east with one of Kafka's Connect workers, for half an hour.
-func (r regions) joinAsWorker(group, url string) {
+// joinAsWorker makes a stable group in east with one of Kafka's Connect workers, for half an hour. The worker is
+// assigned a task of each of the connectors.
+func (r regions) joinAsWorker(group, url string, connectors ...string) {
 	const session = 30 * time.Minute
-	metadata := kbin.AppendInt16(nil, 2) // the version
+	metadata := kbin.AppendInt16(nil, 0) // the version
 	metadata = kbin.AppendString(metadata, url)
 	metadata = kbin.AppendInt64(metadata, 0) // the offset in the config topic
 	client := r.A.Client()
@@ -178,16 +179,62 @@ func (r regions) joinAsWorker(group, url string) {
 	join.SessionTimeoutMillis = int32(session.Milliseconds())
 	join.RebalanceTimeoutMillis = join.SessionTimeoutMillis
 	join.InstanceID = new("worker") // a static member needs no second request
-	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "sessioned", Metadata: metadata}}
+	join.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: "default", Metadata: metadata}}
 	joined, err := join.RequestWith(r.t.Context(), client)
 	r.check(err)
 	sync := kmsg.SyncGroupRequest{
 		Group: group, Generation: joined.Generation, MemberID: joined.MemberID, InstanceID: join.InstanceID,
 		ProtocolType: joined.ProtocolType, Protocol: joined.Protocol,
 	}
+	sync.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{
+		{MemberID: joined.MemberID, MemberAssignment: workerAssignment(connectors)},
+	}
 	synced, err := sync.RequestWith(r.t.Context(), client)
 	r.check(err)
 	r.check(kerr.ErrorForCode(synced.ErrorCode))
+}
+
+func workerAssignment(connectors []string) []byte {
+	const headerBytes = 16 // the version, the error, the leader's empty ID and URL, and the offset in the config topic
+	assignment := kbin.AppendArrayLen(make([]byte, headerBytes), len(connectors))
+	for _, name := range connectors {
+		assignment = kbin.AppendString(assignment, name)
+		assignment = kbin.AppendArrayLen(assignment, 1)
+		assignment = kbin.AppendInt32(assignment, 0) // the task
+	}
+	return assignment
+}
+
+// addWorkerTopics creates the topics of a group of workers in east, with a connector and the status of its task. Their
+// names do not show that they belong together.
+func (r regions) addWorkerTopics(suffix, connector, state, worker string) {
+	const compact = " --config cleanup.policy=compact"
+	r.must("topic create configs."+suffix+" status."+suffix+compact+east, "")
+	r.must("produce configs."+suffix+" -s ="+east, "connector-"+connector+`={"properties":{}}`)
+	r.must("produce status."+suffix+" -s ="+east,
+		"status-task-"+connector+`-0={"state":"`+state+`","worker_id":"`+worker+`"}`)
+}
+
+func TestASwitchOverWaitsForADedicatedMirrorMakerOnlyWhileItRuns(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.addWorkerTopics("a", "MirrorSourceConnector", "RUNNING", "a->b")
+		r.follow()
+		r.joinAsWorker("unrelated", "http://alive:8083/", "db")
+		r.omits("standby promote dr"+west, "MirrorSourceConnector")
+		r.joinAsWorker("a-mm2", "http://mirror:8083/", "MirrorSourceConnector")
+		r.expect("standby promote dr"+west, 0, "stop them or their workers: MirrorSourceConnector\n")
+	})
+}
+
+func TestAStoppedConnectorDoesNotHideARunningOneOfTheSameName(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.addWorkerTopics("a", "db", "UNASSIGNED", "old:8083")
+		r.addWorkerTopics("b", "db", "RUNNING", "w:8083")
+		r.addWorkerTopics("c", "db", "UNASSIGNED", "old:8083")
+		r.follow()
+		r.joinAsWorker("b", "http://w:8083/", "db")
+		r.expect("standby promote dr"+west, 0, "stop them or their workers: db\n")
+	})
 }
 
 func TestASwitchOverDoesNotWaitForTheConnectorsOfKilledWorkers(t *testing.T) {
