@@ -82,6 +82,7 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 			return cmp.Or(out.Write(rows), out.Flush())
 		}
 	}
+	out = withoutShadowed(out, q.Columns)
 	if q.assignment != nil {
 		q.assignment.Output = out
 		out = q.assignment

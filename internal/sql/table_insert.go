@@ -105,8 +105,15 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 
 // assign converts a value that is not NULL. Unlike a cast, it does not cut text off, except for spaces.
 func (a *assignment) assign(v value.Value, from, to value.Type) (value.Value, error) {
-	if from == value.TypeJSONB() && to == value.TypeJSON() {
+	switch {
+	case from == value.TypeJSONB() && to == value.TypeJSON():
 		v, _ = value.ParseDocument(string(value.AppendJSONB(nil, v)), to) // the text of jsonb is valid
+	case from == value.TypeJSONB() && to.Kind == value.Text:
+		v = value.String(string(value.AppendJSONB(nil, v)))
+		from = value.TypeText()
+	case from == value.TypeJSON() && to.Kind == value.Text:
+		v = value.String(string(value.AppendJSONText(nil, v)))
+		from = value.TypeText()
 	}
 	converted, err := value.CastInZone(v, from, to, a.zone.Location())
 	if err != nil || to.Kind != value.Text || !to.Sized {

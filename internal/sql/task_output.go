@@ -210,6 +210,7 @@ func (r *exchangeReader) push() (err error) {
 type resultWriter struct {
 	task    *task
 	output  int
+	jsonb   jsonbColumns
 	values  *Encoder
 	keys    *Encoder       // nil if rows do not change
 	index   map[string]int // into pending, by key
@@ -231,6 +232,10 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 		}
 	}
 	w := &resultWriter{task: t, output: output, values: NewEncoder(columns)}
+	w.jsonb = jsonbColumnsOf(each(p.output.Columns, func(c TableColumn) value.Type {
+		t, _ := value.ParseType(c.Result) // the type stays unknown if there is none
+		return t
+	}))
 	if p.output.Keyed {
 		w.values = newEncoder(columns)
 		w.index = map[string]int{}
@@ -255,7 +260,7 @@ func (*resultWriter) Advance(int64) error { return nil }
 
 func (w *resultWriter) Push(batch []Change) (err error) {
 	const maxPending = 1 << 20
-	for _, c := range batch {
+	for _, c := range w.jsonb.dropShadowed(batch) {
 		if w.keys == nil {
 			if r := w.values.Encode(c.Value); w.fits(c, len(r.Key)+len(r.Value)+len(r.Kinds)) {
 				err = w.emit(r)
