@@ -69,7 +69,35 @@ func TestVerifyCountsARecordAsCompactedOnlyWithEvidence(t *testing.T) {
 			configs:   compacted(),
 			source:    log{tombstone(1, "a")},
 			copy:      log{records(0, "a")},
-			different: []model.Offset{0},
+			different: []model.Offset{0, 1},
+		},
+		"a tombstone that the copy has missed": {
+			configs:   compacted(),
+			source:    log{records(0, "a"), tombstone(1, "a")},
+			copy:      log{records(0, "a")},
+			different: []model.Offset{1},
+		},
+		"a tombstone that the source has lost": {
+			configs:   compacted(),
+			source:    log{records(0, "a")},
+			copy:      log{records(0, "a"), tombstone(1, "a")},
+			different: []model.Offset{1},
+		},
+		"an expired tombstone": {configs: compacted(), source: log{records(0, "a"), tombstone(1, "a")}},
+		"a replaced tombstone": {
+			configs: compacted(),
+			source:  log{records(0, "a"), records(2, "a")},
+			copy:    log{records(0, "a"), tombstone(1, "a"), records(2, "a")},
+		},
+		"an aborted tombstone": {
+			configs: compacted(),
+			source:  log{records(0, "a")},
+			copy:    append(log{records(0, "a")}, abortedTombstone(1, "a")...),
+		},
+		"a tombstone of an aborted value": {
+			configs: compacted(),
+			source:  log{transaction(1, 0, "a"), marker(1, 1, false), tombstone(2, "a")},
+			copy:    log{transaction(1, 0, "a"), marker(1, 1, false)},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -223,8 +251,42 @@ func TestVerifyFindsAMissingTombstoneAfterAnOpenTransaction(t *testing.T) {
 		r.src.write(open, tombstone(3, "a"), last, marker(1, 10, true))
 		r.dst.write(records(0, "a"), records(1, "b"), open, last)
 		r.create()
-		if v := r.verify(); !slices.Equal(offsetsOf(v.Differences), []model.Offset{0}) {
+		if v := r.verify(); !slices.Equal(offsetsOf(v.Differences), []model.Offset{0, 3}) {
 			r.t.Errorf("Verify = %+v", v)
+		}
+	})
+}
+
+func TestVerifyExaminesTheTombstonesOfSeveralRequestsTogether(t *testing.T) {
+	withRig(t, keepsTombstones(), func(r *rig) {
+		const parts = 4
+		r.src.write(records(0, "kept"))
+		r.dst.write(records(0, "kept"))
+		for i := range model.Offset(parts) {
+			r.src.write(tombstone(10*i+1, fmt.Sprint("expired", i)))
+			for j := range model.Offset(3) {
+				r.src.write(large(10*i + 2 + j))
+				r.dst.write(large(10*i + 2 + j))
+			}
+		}
+		r.src.write(tombstone(50, "kept"), records(51, "last"))
+		r.dst.write(records(51, "last"))
+		r.src.Net.SetDelay(func(string, string) time.Duration { return 100 * time.Millisecond })
+		r.create()
+		req := standbyop.VerifyRequest{Name: standby, Topic: topic, To: model.NoOffset}
+		for {
+			v, err := r.copiers[1].Verify(r.dst.Context(), req)
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			if v.Resume != "" {
+				req.Resume = v.Resume
+				continue
+			}
+			if v.Next < v.To || v.Compacted != parts || fmt.Sprint(offsetsOf(v.Differences)) != "[50]" {
+				r.t.Errorf("Verify = %+v", v)
+			}
+			return
 		}
 	})
 }

@@ -40,12 +40,8 @@ type absences struct {
 	mayCompact bool
 	// search, if not nil, gets the records that compaction removes only for a reason that the other side's log shows.
 	search *search
-	// tombstones, if not nil, gets the tombstones.
-	tombstones *search
-}
-
-func (a absences) isFull() bool {
-	return a.search.isFull() || (a.tombstones != nil && a.tombstones.isFull())
+	// deletions is nil if search is, and gets the tombstones.
+	deletions *deletionCheck
 }
 
 // An entry is a record in a comparison.
@@ -211,11 +207,12 @@ func (c *comparison) lacks(absent absences, e entry) {
 		return
 	}
 	c.Compacted++
-	if absent.search != nil && !e.mayExpire {
+	switch {
+	case absent.search == nil:
+	case e.isTombstone:
+		absent.deletions.tombstones.add(e.key, e.offset)
+	case !e.mayExpire:
 		absent.search.add(e.key, e.offset)
-	}
-	if absent.tombstones != nil && e.isTombstone {
-		absent.tombstones.add(e.key, e.offset)
 	}
 }
 

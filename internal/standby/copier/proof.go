@@ -2,7 +2,6 @@ package copier
 
 import (
 	"context"
-	"crypto/sha256"
 	"fmt"
 	"time"
 
@@ -148,18 +147,13 @@ func (v *prover) firstHole(ctx context.Context) (model.Offset, error) {
 	return v.end, nil
 }
 
-// compare compares a range of offsets as Verify does, and also examines the tombstones that only the source has.
+// compare compares a range of offsets as Verify does.
 func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
-	var tombstones *search
 	for from < to {
 		part := v.link.newVerifier(v.p.local, v.remote, from, to)
 		// The holes show that the source compacts the topic, whatever the mirror's cleanup policy is.
 		part.inStandby.mayCompact = true
 		part.inSource.mayCompact = true
-		if tombstones == nil {
-			tombstones = newSearch(v.link.cfg.Codecs, part.readDecided)
-		}
-		part.inStandby.tombstones = tombstones
 		if err := v.finish(ctx, part); err != nil {
 			return err
 		}
@@ -167,13 +161,6 @@ func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
 			return errLagging
 		}
 		from = part.Next
-		// Examining them can take both whole logs, so the parts share that.
-		if tombstones.isFull() || from >= to {
-			if err := v.checkDeletions(ctx, part, tombstones); err != nil {
-				return err
-			}
-			tombstones = nil
-		}
 	}
 	return nil
 }
@@ -196,71 +183,4 @@ func (v *prover) finish(ctx context.Context, part *verifier) error {
 		return v.stop(part.Differences[0].Offset, part.Differences[0].What)
 	}
 	return nil
-}
-
-// checkDeletions returns a verdict if the log has a value of a key whose last record at the source is a tombstone that
-// the log lacks. Without such a value, it is only one that another replica has let expire. logs provides the readers.
-func (v *prover) checkDeletions(ctx context.Context, logs *verifier, tombstones *search) error {
-	last, err := v.unexplained(ctx, tombstones)
-	if err != nil || len(last) == 0 {
-		return err
-	}
-	deletedAt := map[digest]model.Offset{}
-	for key, offsets := range tombstones.unexplained {
-		if at := offsets[len(offsets)-1]; at >= last[0] { // the source has compacted the earlier ones meanwhile
-			deletedAt[key] = at
-		}
-	}
-	for from := model.Offset(0); from < last[len(last)-1]; {
-		values := newSearch(v.link.cfg.Codecs, logs.readLocal, logs.readDecided)
-		for from < last[len(last)-1] && !values.isFull() {
-			if from, err = v.addDeleted(ctx, logs, from, deletedAt, values); err != nil {
-				return err
-			}
-		}
-		kept, err := v.unexplained(ctx, values)
-		if err != nil {
-			return err
-		}
-		if len(kept) > 0 {
-			return v.stop(kept[0], "the standby has a record that the source has deleted with a tombstone")
-		}
-	}
-	return nil
-}
-
-// addDeleted reads the log once, and adds the records that precede a tombstone of their key to a search. It returns
-// where to continue.
-func (v *prover) addDeleted(
-	ctx context.Context, logs *verifier, from model.Offset, deletedAt map[digest]model.Offset, values *search,
-) (model.Offset, error) {
-	if err := v.interruption(ctx); err != nil {
-		return 0, err
-	}
-	got, err := logs.readLocal(ctx, from)
-	if err != nil {
-		return 0, err
-	}
-	if got.next <= from { // a rewind has shortened the log, and so ends this leader epoch
-		return 0, context.Canceled
-	}
-	return got.next, eachRecord(v.link.cfg.Codecs, got.batches, func(b batch.Batch, r batch.Record) {
-		hasValue := !b.Control() && r.Key != nil && r.Value != nil
-		if key := sha256.Sum256(r.Key); hasValue && r.Offset >= got.from && r.Offset < deletedAt[key] {
-			values.add(key, r.Offset)
-		}
-	})
-}
-
-// unexplained finishes a search, and returns its result.
-func (v *prover) unexplained(ctx context.Context, s *search) ([]model.Offset, error) {
-	for !s.isDone() {
-		if err := v.interruption(ctx); err != nil {
-			return nil, err
-		}
-		if err := s.step(ctx); err != nil {
-			return nil, err
-		}
-	}
-	return s.result(ctx)
 }

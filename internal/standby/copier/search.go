@@ -179,6 +179,21 @@ func (s *search) result(ctx context.Context) ([]model.Offset, error) {
 	return nil, nil
 }
 
+// lastOfEachKey is result, but returns only the last offset of each key.
+func (s *search) lastOfEachKey(ctx context.Context) (map[digest]model.Offset, error) {
+	last := map[digest]model.Offset{}
+	present, err := s.result(ctx)
+	if err != nil || len(present) == 0 {
+		return last, err
+	}
+	for key, offsets := range s.unexplained {
+		if at := offsets[len(offsets)-1]; at >= present[0] {
+			last[key] = at
+		}
+	}
+	return last, nil
+}
+
 func eachRecord(codecs *batch.Codecs, batches []batch.Batch, visit func(batch.Batch, batch.Record)) error {
 	for _, b := range batches {
 		if b.Count() == 0 {

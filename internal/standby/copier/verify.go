@@ -28,7 +28,8 @@ const (
 	verifyBytes = 4 << 20
 )
 
-// A verifier compares the offsets that it gets through in verifyTime, and then explains what one side lacks of them.
+// A verifier compares a part of a range, which is what it gets through in verifyTime, and then explains what one side
+// lacks of it. Examining a tombstone can take both whole logs, so once it has one, it adds further parts first.
 type verifier struct {
 	*comparison
 
@@ -37,7 +38,8 @@ type verifier struct {
 	from   model.Offset // as it was requested
 	remote *remoteLog
 
-	hasCompared bool
+	hasCompared bool // the current part
+	isChecking  bool // the tombstones, after the last part
 }
 
 func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, to model.Offset) *verifier {
@@ -45,8 +47,12 @@ func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, t
 	v.remote = remote
 	v.Next = max(from, local.StartOffset())
 	v.To = to
-	v.inStandby.search = newSearch(c.cfg.Codecs, v.readDecided)
-	v.inSource.search = newSearch(c.cfg.Codecs, v.readLocal, v.readDecided)
+	source := []logReader{v.readDecided}
+	standby := []logReader{v.readLocal, v.readDecided}
+	v.inStandby.search = newSearch(c.cfg.Codecs, source...)
+	v.inStandby.deletions = newDeletionCheck(c.cfg.Codecs, source, standby)
+	v.inSource.search = newSearch(c.cfg.Codecs, standby...)
+	v.inSource.deletions = newDeletionCheck(c.cfg.Codecs, standby, source)
 	return v
 }
 
@@ -157,22 +163,63 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 		}
 	}
 	deadline := time.Now().Add(searchStepTime)
-	for _, s := range []*search{v.inStandby.search, v.inSource.search} {
-		for !s.isDone() {
+	if isDone, err := stepUntil(ctx, deadline, v.inStandby.search, v.inSource.search); !isDone {
+		return false, err
+	}
+	if err := v.reportUnexplained(ctx); err != nil {
+		return false, err
+	}
+	if v.wantsAnotherPart() {
+		v.hasCompared = false
+		return false, nil
+	}
+	v.isChecking = true
+	if isDone, err := stepUntil(ctx, deadline, v.inStandby.deletions, v.inSource.deletions); !isDone {
+		return false, err
+	}
+	v.reportMissedDeletions()
+	sorting.By(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
+	return true, nil
+}
+
+// A task is work that can pause between its steps.
+type task interface {
+	isDone() bool
+	step(ctx context.Context) error
+}
+
+func stepUntil(ctx context.Context, deadline time.Time, tasks ...task) (isDone bool, _ error) {
+	for _, t := range tasks {
+		for !t.isDone() {
 			if time.Now().After(deadline) {
 				return false, nil
 			}
-			if err := s.step(ctx); err != nil {
+			if err := t.step(ctx); err != nil {
 				return false, err
 			}
 		}
 	}
-	return true, v.reportUnexplained(ctx)
+	return true, nil
+}
+
+// wantsAnotherPart reports whether it has tombstones that can wait for those of further offsets.
+func (v *verifier) wantsAnotherPart() bool {
+	hasTombstones := v.inStandby.deletions.tombstones.added+v.inSource.deletions.tombstones.added > 0
+	return hasTombstones && !v.isChecking && v.canCompare()
+}
+
+func (v *verifier) canCompare() bool {
+	for _, absent := range []absences{v.inStandby, v.inSource} {
+		if absent.search.isFull() || absent.deletions.tombstones.isFull() {
+			return false
+		}
+	}
+	return v.Next < v.To
 }
 
 func (v *verifier) compareSome(ctx context.Context) error {
 	deadline := time.Now().Add(verifyTime)
-	for v.Next < v.To && !v.inStandby.isFull() && !v.inSource.isFull() {
+	for v.canCompare() {
 		got, err := v.remote.read(ctx, v.Next, fetch.Options{Isolation: fetch.ReadUncommitted, MaxBytes: verifyBytes})
 		if err != nil {
 			return err
@@ -213,18 +260,29 @@ func (v *verifier) readLocal(ctx context.Context, from model.Offset) (reading, e
 	return got, err
 }
 
-// reportUnexplained turns the records that the searches have not explained into differences.
+// reportUnexplained turns the records that the searches have not explained into differences, and empties the searches.
 func (v *verifier) reportUnexplained(ctx context.Context) error {
-	for _, absent := range []absences{v.inStandby, v.inSource} {
+	for _, absent := range []*absences{&v.inStandby, &v.inSource} {
 		offsets, err := absent.search.result(ctx)
 		if err != nil {
 			return err
 		}
-		v.Compacted -= int64(len(offsets))
-		for _, offset := range offsets {
-			v.differ(standbyop.Difference{Offset: offset, What: absent.what + ", and compaction does not explain that"})
-		}
+		v.reportNotCompacted(offsets, absent.what+", and compaction does not explain that")
+		absent.search = newSearch(v.codecs, absent.search.logs...)
 	}
-	sorting.By(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
 	return nil
+}
+
+func (v *verifier) reportMissedDeletions() {
+	for _, absent := range []absences{v.inStandby, v.inSource} {
+		v.reportNotCompacted(absent.deletions.result(), absent.what+", a tombstone, and still has a value of its key")
+	}
+}
+
+// reportNotCompacted turns records that have been counted as compacted into differences.
+func (v *verifier) reportNotCompacted(offsets []model.Offset, what string) {
+	v.Compacted -= int64(len(offsets))
+	for _, offset := range offsets {
+		v.differ(standbyop.Difference{Offset: offset, What: what})
+	}
 }
