@@ -125,7 +125,6 @@ func (p *partition) resetProgress(saved Saved) {
 		hasOwnTxns: hasOpenTxns,
 	}
 	if !isEmpty && !hasRun {
-		p.inheritDoubt(saved)
 		p.deriveFreshness(saved, time.Now())
 	}
 }

@@ -185,6 +185,10 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]lead, running *
 			c.links[name] = l
 			running.Go(func() { l.run(linkCtx) })
 		}
-		c.links[name].setLeads(leads)
+		// The link's goroutine cannot start this work, because it may be waiting for a source that hangs.
+		l := c.links[name]
+		for _, p := range l.setLeads(leads) {
+			running.Go(func() { l.narrowDoubt(ctx, p) })
+		}
 	}
 }

@@ -36,32 +36,6 @@ func (d *doubt) isOpen() bool { return d.until != 0 }
 // isUnbounded reports whether it is unknown what the holes wait for, as it is until a proof has ended.
 func (d *doubt) isUnbounded() bool { return d.until == model.NoOffset }
 
-// inheritDoubt covers the holes that earlier leaders may have copied. A checkpoint is saved only when the log has the
-// later records of all its holes, so only those after the last one count.
-func (p *partition) inheritDoubt(saved Saved) {
-	from := p.local.StartOffset()
-	if saved.End <= p.end { // otherwise the log has lost records of the checkpoint
-		from = max(from, saved.End)
-	}
-	if !mayCompact(p.local) || from >= p.end || p.isJustAdopted(saved) {
-		return
-	}
-	p.doubt = doubt{
-		from:  from,
-		since: later(p.topic.Since, saved.Time),
-		until: model.NoOffset,
-		// No earlier leader of the source has served them, so they are sound if this one still leads.
-		epoch: max(saved.Position.Epoch, 0),
-	}
-}
-
-// isJustAdopted reports whether nothing has been copied into the log since a failback has rewound it.
-func (p *partition) isJustAdopted(saved Saved) bool {
-	order := p.stored.Rewind
-	isFirstLeader := order != nil && order.Epoch == p.epoch && p.end <= order.Offset
-	return p.topic.Adopted && saved.End == 0 && isFirstLeader
-}
-
 // noteHoles is called before the holes of a result are copied.
 func (p *partition) noteHoles(r *fetch.Result) {
 	if !p.doubt.isOpen() {
@@ -77,8 +51,19 @@ func (p *partition) doubtUntil(r *fetch.Result) {
 	p.doubt.until = max(model.Offset(r.HighWatermark), p.end)
 	p.doubt.epoch = p.via.leader.Epoch
 	p.doubt.canValidate = p.via.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
-	// After a loss this lowers it, since the source may never reach its former end again.
-	p.publish(func(s *status) { s.validFrom = p.doubt.until })
+	p.publishDoubt()
+}
+
+// publishDoubt is called after the offsets of a doubt have changed, except when its later records have been copied. The
+// high watermark may not have reached those.
+func (p *partition) publishDoubt() {
+	p.publish(func(s *status) {
+		s.doubtFrom = p.doubt.from
+		s.isUnbounded = p.doubt.isUnbounded()
+		if !s.isUnbounded { // after a loss this lowers it, since the source may never reach its former end again
+			s.validFrom = p.doubt.until
+		}
+	})
 }
 
 // followDoubt is called after a result has been copied.

@@ -279,19 +279,42 @@ func TestNewLeaderComparesOnlyHolesThatMayBeWrong(t *testing.T) {
 }
 
 func TestAdoptedLogIsNotComparedBecauseOfItsOwnHoles(t *testing.T) {
+	for name, copied := range map[string]batches{"first leader": nil, "later leader": {records(10, "copied")}} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, keepsTombstones(), func(r *rig) {
+				log := around(nil, records(9, "k"))
+				r.elect(slices.Concat(log, copied)...)
+				r.dst.write(log...)
+				r.adopt(10)
+				r.dst.write(copied...)
+				r.start()
+				r.awaitCopy()
+				r.wantReceivedBelow(largeBytes / 2)
+			})
+		})
+	}
+}
+
+func TestHolesThatWereCopiedIntoAnAdoptedLogAreCompared(t *testing.T) {
 	withRig(t, keepsTombstones(), func(r *rig) {
-		log := around(nil, records(9, "k"))
-		r.elect(log...)
-		r.dst.write(log...)
-		handover := mirror.Handover{End: 10, Stable: 10, Next: 10}
-		promoted := mirror.PromotedTopic{ID: topicID, Partitions: []mirror.Handover{handover}}
-		r.dst.change(mirror.Change{Promote: &mirror.Promotion{Topics: []mirror.PromotedTopic{promoted}}})
-		r.dst.change(mirror.Change{ReadOnly: []model.UUID{topicID}})
+		r.elect(records(0, "own"), records(1, "k"), records(2, "other"))
+		r.dst.write(records(0, "own"))
+		r.adopt(1)
+		r.dst.write(records(2, "other"))
 		r.start()
-		at := mirror.PartitionEpoch{TopicIDPartition: first, LeaderEpoch: model.NoEpoch}
-		rewind := mirror.PartitionRewind{PartitionEpoch: at, Offset: handover.End}
-		r.dst.change(mirror.Change{Adopt: []model.UUID{topicID}, Rewinds: []mirror.PartitionRewind{rewind}})
-		r.awaitCopy()
-		r.wantReceivedBelow(largeBytes / 2)
+		r.awaitStop(mirror.Truncated, model.NoOffset)
 	})
+}
+
+// adopt promotes the mirror, and makes it one again. It waits until the order is removed, which can precede the start
+// of the copier in a cluster that had no standby.
+func (r *rig) adopt(end model.Offset) {
+	handover := mirror.Handover{End: end, Stable: end, Next: end}
+	promoted := mirror.PromotedTopic{ID: topicID, Partitions: []mirror.Handover{handover}}
+	r.dst.change(mirror.Change{Promote: &mirror.Promotion{Topics: []mirror.PromotedTopic{promoted}}})
+	r.dst.change(mirror.Change{ReadOnly: []model.UUID{topicID}})
+	at := mirror.PartitionEpoch{TopicIDPartition: first, LeaderEpoch: model.NoEpoch}
+	rewind := mirror.PartitionRewind{PartitionEpoch: at, Offset: end}
+	r.dst.change(mirror.Change{Adopt: []model.UUID{topicID}, Rewinds: []mirror.PartitionRewind{rewind}})
+	wait.Until(r.t, "the end of the order", func() bool { return r.dst.stored().Rewind == nil })
 }

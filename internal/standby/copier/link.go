@@ -67,8 +67,9 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 	}
 }
 
-// setLeads starts and ends copies, so that there is one for each lead that is not stopped.
-func (l *link) setLeads(leads []lead) {
+// setLeads starts and ends copies, so that there is one for each lead that is not stopped. It returns the new ones
+// that it has not parked, since they need narrowDoubt first.
+func (l *link) setLeads(leads []lead) (doubted []*partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.parts
@@ -87,6 +88,11 @@ func (l *link) setLeads(leads []lead) {
 		if now.stored.Stop != nil {
 			p.status.problem = (&verdict{stop: now.stored.Stop}).Error()
 		}
+		l.inheritDoubt(p)
+		if p.doubt.isOpen() {
+			doubted = append(doubted, p)
+			continue
+		}
 		l.parked = append(l.parked, p)
 		l.wake.Raise()
 	}
@@ -96,6 +102,7 @@ func (l *link) setLeads(leads []lead) {
 	if len(old) > 0 {
 		l.sweepLocked()
 	}
+	return doubted
 }
 
 func (l *link) sweepLocked() {

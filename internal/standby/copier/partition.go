@@ -1,6 +1,7 @@
 package copier
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -132,6 +133,14 @@ func newPartition(l lead) *partition {
 	p.status.sourceEnd = model.NoOffset
 	p.status.unstable = Unknown
 	return p
+}
+
+// interruption returns an error if nothing waits for work on the partition any more.
+func (p *partition) interruption(ctx context.Context) error {
+	if p.isRetired.Load() {
+		return context.Canceled
+	}
+	return ctx.Err()
 }
 
 func (p *partition) read() status {

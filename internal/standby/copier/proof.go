@@ -34,6 +34,7 @@ func (p *partition) requireProof() {
 	p.doubt.epoch = p.via.leader.Epoch
 	p.doubt.canValidate = false
 	p.doubt.isConfirmed = true
+	p.publishDoubt()
 	p.publish(func(s *status) { s.validated = false })
 }
 
@@ -84,7 +85,7 @@ func (v *prover) run(ctx context.Context) error {
 }
 
 func (v *prover) prove(ctx context.Context) error {
-	hole, err := v.firstHole(ctx)
+	hole, err := v.link.firstHole(ctx, v.p, v.doubt.from, v.end)
 	if err != nil || hole >= v.end {
 		return err
 	}
@@ -113,40 +114,6 @@ func (v *prover) stop(at model.Offset, what string) *verdict {
 		"was copied: at offset %d, %s", at, what)
 }
 
-// interruption returns an error if nothing waits for the proof any more.
-func (v *prover) interruption(ctx context.Context) error {
-	if v.p.isRetired.Load() {
-		return context.Canceled
-	}
-	return ctx.Err()
-}
-
-// firstHole returns an offset at or just before the first hole of the doubt, or the end if the log has none. A copy that
-// keeps up has none, and its proof then costs the source nothing.
-func (v *prover) firstHole(ctx context.Context) (model.Offset, error) {
-	local := v.p.local
-	gaps := v.link.gapsOf(local)
-	hasOffsets := func(from, to model.Offset) bool { return from < to && gaps.Count(int64(from), int64(to)) > 0 }
-	from := max(v.doubt.from, local.StartOffset())
-	for from < v.end {
-		if err := v.interruption(ctx); err != nil {
-			return 0, err
-		}
-		batches, _, err := readLocal(ctx, local, from, readBytes)
-		if err != nil || len(batches) == 0 {
-			return from, err
-		}
-		for _, b := range batches {
-			lacksRecords := b.Count() <= b.LastOffsetDelta() && hasOffsets(b.BaseOffset(), b.NextOffset())
-			if lacksRecords || hasOffsets(from, b.BaseOffset()) {
-				return from, nil
-			}
-			from = b.NextOffset()
-		}
-	}
-	return v.end, nil
-}
-
 // compare compares a range of offsets as Verify does.
 func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
 	for from < to {
@@ -168,7 +135,7 @@ func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
 // finish returns a verdict if a verifier finds a difference.
 func (v *prover) finish(ctx context.Context, part *verifier) error {
 	for isDone := false; !isDone; {
-		err := v.interruption(ctx)
+		err := v.p.interruption(ctx)
 		if err == nil {
 			isDone, err = part.advance(ctx)
 		}

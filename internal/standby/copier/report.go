@@ -29,6 +29,10 @@ type Report struct {
 	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
+	// DoubtFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
+	// unknown for the offsets from there on. A broker of an earlier release leaves both out.
+	DoubtFrom model.Offset `json:"doubt_from,omitempty"`
+	Unbounded bool         `json:"unbounded,omitempty"`
 	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
 	// open there, or to model.NoOffset. A broker of the first release with standbys leaves it out.
 	Unstable int64 `json:"unstable,omitempty"`
@@ -40,14 +44,21 @@ type Report struct {
 	Problem   string `json:"problem,omitempty"`
 }
 
+// MayLackKeysAt reports whether a log that is cut at an offset may have holes without the records that replaced them.
+func (r Report) MayLackKeysAt(end model.Offset) bool {
+	return r.DoubtFrom < end && (r.Unbounded || end < r.ValidFrom)
+}
+
 // status is the part of a partition that other goroutines than its owner read.
 type status struct {
 	cursor    fetch.Cursor // at or beyond the log end, if validated
 	validated bool
-	validFrom model.Offset
 	unstable  int64
 	problem   string
 	appended  time.Time
+
+	doubtFrom, validFrom model.Offset
+	isUnbounded          bool
 
 	sourceEnd model.Offset
 	seen      time.Time // when the source had that end
@@ -106,6 +117,8 @@ func (p *partition) report(now time.Time) Report {
 		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
 	}
 	r.ValidFrom = s.validFrom
+	r.DoubtFrom = s.doubtFrom
+	r.Unbounded = s.isUnbounded
 	r.Unstable = s.unstable
 	r.Appended = s.appended
 	r.Validated = s.validated
