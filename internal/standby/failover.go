@@ -83,7 +83,7 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 		f.unserved = f.unservedAmong(changed, p.pollCoordinators(ctx))
 		f.now = time.Now()
 		f.left = f.obstacles(changed, p.groupsInPlace(ctx, f))
-		return f.waiting()
+		return append(f.waiting(), f.awaitedReports()...)
 	})
 	listing.Wait()
 	f.kept = kept
@@ -220,7 +220,7 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	}
 	// A topic that the instant lacks keeps what was copied, with its parts of the transactions that the others discard.
 	plan.Instant = f.toInstant() && len(torn) == 0
-	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), f.kept.warnings())
+	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), f.missingKeyWarnings(order), f.kept.warnings())
 	plan.Waiting = describeLeft(plan.Topics)
 	return order, nil
 }

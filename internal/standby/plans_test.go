@@ -188,6 +188,44 @@ func TestSwitchOverWaitsForACopyThatWasCompactedWithLostRecords(t *testing.T) {
 	}
 }
 
+func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T) {
+	doubt := func(from, until model.Offset) func(*world) {
+		return func(w *world) {
+			w.report.DoubtFrom = from
+			w.report.ValidFrom = until
+			w.report.Unbounded = until == 0
+		}
+	}
+	unreported := func(w *world) {
+		w.leader.MayCompact = true
+		w.report.LeaderEpoch--
+	}
+	for name, c := range map[string]struct {
+		change                func(*world)
+		atInstant, keepingAll bool
+	}{
+		"no holes":                          {},
+		"caught up":                         {change: doubt(85, 100)},
+		"catching up":                       {change: doubt(85, 101), keepingAll: true},
+		"holes that are not committed":      {change: doubt(100, 120)},
+		"before a proof":                    {change: doubt(85, 0), keepingAll: true},
+		"an instant that was copied again":  {change: doubt(50, 90), atInstant: true},
+		"a leader that has no report":       {change: unreported, keepingAll: true},
+		"no report of an uncompacted topic": {change: func(w *world) { w.report.LeaderEpoch-- }},
+	} {
+		w := newWorld(c.change)
+		for keepAll, want := range map[bool]bool{false: c.atInstant, true: c.keepingAll} {
+			f := failover{topics: []topic{w.topic}, last: w.checkpoint(), polled: w.polled()}
+			f.req.KeepAll = keepAll
+			var plan standbyop.PromotePlan
+			_, err := f.plan(&plan)
+			if err != nil || strings.Contains(fmt.Sprint(plan.Warnings), "may lack keys") != want {
+				t.Errorf("%s, keeping all: %t: got %q, %v", name, keepAll, plan.Warnings, err)
+			}
+		}
+	}
+}
+
 func TestRewindLimits(t *testing.T) {
 	instant := newWorld(nil).checkpoint()
 	ordered := newWorld(notInstant).checkpoint()

@@ -69,6 +69,8 @@ type replica struct {
 	Stable        model.Offset `json:"stable,omitempty"`
 	High          model.Offset `json:"high,omitempty"`
 	End           model.Offset `json:"end,omitempty"`
+	// MayCompact means that the source may compact the topic.
+	MayCompact bool `json:"may_compact,omitempty"`
 	// LacksReplicas means that the ISR is too small for writes with acks=all.
 	LacksReplicas bool `json:"lacks_replicas,omitempty"`
 	// Written is the time of the poll. A coordinator of the first release with standbys takes it for that of the last
@@ -125,6 +127,7 @@ func describeReplica(p *broker.Partition) replica {
 	r.Transactional = slices.ContainsFunc(p.Log().Producers(), func(info producer.Info) bool {
 		return info.TxnStart != model.NoOffset || info.CoordinatorEpoch >= 0
 	})
+	r.MayCompact = p.Topic.Settings().Compact || p.Topic.Mirror().OwnPolicy
 	// In ascending order, because all of them may grow meanwhile.
 	r.Start = p.StartOffset()
 	r.Stable = p.Stable()

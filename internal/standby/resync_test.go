@@ -81,10 +81,9 @@ func resyncIntoATransaction(t *testing.T, p *standbytest.Pair) {
 }
 
 func TestResyncRestoresAKeyThatTheSourceHadReplacedWithALostRecord(t *testing.T) {
-	props := memcluster.Props{"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.initial.task.delay.ms": "0"}
 	for kind, restarts := range map[string]bool{"same leader": false, "restarted standby": true} {
 		t.Run(kind, func(t *testing.T) {
-			withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+			withPair(t, 1, quickCompaction(), func(t *testing.T, p *standbytest.Pair) {
 				copyHoleAndLoseItsReason(t, p, restarts)
 				status := awaitState(p.B, condition.Failed, "orders-0 has stopped")
 				if status.Checkpoint != nil {
@@ -99,14 +98,23 @@ func TestResyncRestoresAKeyThatTheSourceHadReplacedWithALostRecord(t *testing.T)
 	}
 }
 
-// copyHoleAndLoseItsReason has the source compact offset 0 away, and lose the later record before that is copied.
-func copyHoleAndLoseItsReason(t *testing.T, p *standbytest.Pair, restartsStandby bool) {
+func quickCompaction() memcluster.Props {
+	return memcluster.Props{"log.roll.ms": "1000", "log.cleaner.backoff.ms": "500", "log.initial.task.delay.ms": "0"}
+}
+
+func writeOrder(s *standbytest.Site, key, value string) error {
+	client := producer(s, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	record := &kgo.Record{Topic: "orders", Key: []byte(key), Value: []byte(value)}
+	return client.ProduceSync(s.Context(), record).FirstErr()
+}
+
+// copyHole has the source compact offset 0 away, and returns when the standby has the hole, but not the later record.
+// forget kills the source, and gives it a disk without that record.
+func copyHole(t *testing.T, p *standbytest.Pair) (forget func()) {
 	const fillers = 4
 	p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0"})
 	write := func(key, value string) {
-		client := producer(p.A, kgo.ProducerBatchCompression(kgo.NoCompression()))
-		record := &kgo.Record{Topic: "orders", Key: []byte(key), Value: []byte(value)}
-		must(t, client.ProduceSync(p.A.Context(), record).FirstErr())
+		must(t, writeOrder(p.A, key, value))
 		pass(2 * time.Second) // so that the next one starts a segment
 	}
 	write("key", "old")
@@ -123,16 +131,25 @@ func copyHoleAndLoseItsReason(t *testing.T, p *standbytest.Pair, restartsStandby
 	p.B.Follow(name, p.A)
 	standby := p.B.Node(1)
 	wait.Until(t, "a part of the copy", func() bool { return standby.Broker().Topic("orders").Partition(0).High() > 0 })
+	return func() {
+		source.Kill()
+		source.Disk = older
+	}
+}
+
+// copyHoleAndLoseItsReason has the source lose the later record of copyHole before that is copied.
+func copyHoleAndLoseItsReason(t *testing.T, p *standbytest.Pair, restartsStandby bool) {
+	forget := copyHole(t, p)
 	p.Cut(true)
-	source.Kill()
-	source.Disk = older
-	p.A.Start(source)
+	forget()
+	p.A.Start(p.A.Node(1))
 	for range 3 { // the log passes its former end
-		write("other", "new")
+		must(t, writeOrder(p.A, "other", "new"))
+		pass(2 * time.Second)
 	}
 	if restartsStandby {
-		p.B.Stop(standby)
-		p.B.Start(standby)
+		p.B.Stop(p.B.Node(1))
+		p.B.Start(p.B.Node(1))
 	}
 	p.Cut(false)
 }
