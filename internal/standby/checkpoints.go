@@ -252,6 +252,7 @@ func hasShrunk(cp *checkpoint.Checkpoint, all polled) bool {
 func completed(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
 	for id, p := range cp.Partitions {
 		p.Position = all.reports[id].Position
+		p.NextEpoch = all.reports[id].LeaderEpoch + 1
 		cp.Partitions[id] = p
 	}
 	return cp

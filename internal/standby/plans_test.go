@@ -226,6 +226,13 @@ func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T
 	}
 }
 
+func TestCheckpointHasTheEpochAfterThatOfItsLeader(t *testing.T) {
+	w := newWorld(nil)
+	if got := completed(w.checkpoint(), w.polled()).Partitions[w.partition().id].NextEpoch; got != 4 {
+		t.Errorf("the next epoch is %d, want 4", got)
+	}
+}
+
 func TestRewindLimits(t *testing.T) {
 	instant := newWorld(nil).checkpoint()
 	ordered := newWorld(notInstant).checkpoint()

@@ -54,6 +54,8 @@ type Partition struct {
 	Keep model.Offset
 	// Position is where the copy was when it had reached End. The caller of Read sets it.
 	Position fetch.Position
+	// NextEpoch follows the mirror's leader epoch at that time, or is 0 if that is unknown. The caller of Read sets it too.
+	NextEpoch model.Epoch
 }
 
 // Group has the committed offsets of a group, or the start offsets of a share group.
@@ -115,7 +117,7 @@ func (p Partition) hasRecordsOf(q Partition) bool {
 // hasBodyOf reports whether two checkpoints differ in nothing but their time and kind.
 func (c *Checkpoint) hasBodyOf(other *Checkpoint) bool {
 	samePartition := func(p, q Partition) bool {
-		return p.hasRecordsOf(q) && p.Keep == q.Keep && p.Position == q.Position
+		return p.hasRecordsOf(q) && p.Keep == q.Keep && p.Position == q.Position && p.NextEpoch == q.NextEpoch
 	}
 	sameGroup := func(g, h Group) bool { return g.Share == h.Share && maps.Equal(g.Offsets, h.Offsets) }
 	return maps.EqualFunc(c.Partitions, other.Partitions, samePartition) &&

@@ -29,6 +29,7 @@ type (
 		Keep          *model.Offset `json:"keep,omitempty"`
 		Position      int64         `json:"position"`
 		PositionEpoch int32         `json:"position_epoch"`
+		NextEpoch     model.Epoch   `json:"next_epoch,omitempty"`
 	}
 	storedGroup struct {
 		Name   string                      `json:"name"`
@@ -109,7 +110,7 @@ func decodeBody(data []byte) (*Checkpoint, error) {
 func storePartition(index int32, p Partition) storedPartition {
 	stored := storedPartition{
 		Index: index, Start: p.Start, Stable: p.Stable, End: p.End, Commit: p.Commit,
-		Position: p.Position.Offset, PositionEpoch: p.Position.Epoch,
+		Position: p.Position.Offset, PositionEpoch: p.Position.Epoch, NextEpoch: p.NextEpoch,
 	}
 	if p.Keep != model.NoOffset {
 		stored.Keep = new(p.Keep)
@@ -121,6 +122,7 @@ func loadPartition(stored storedPartition) (int32, Partition) {
 	p := newPartition(stored.Start, stored.Stable, stored.End)
 	p.Commit = stored.Commit
 	p.Position = fetch.Position{Offset: stored.Position, Epoch: stored.PositionEpoch}
+	p.NextEpoch = stored.NextEpoch
 	if stored.Keep != nil {
 		p.Keep = *stored.Keep
 	}

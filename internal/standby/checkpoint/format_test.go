@@ -59,6 +59,21 @@ func storeWith(records ...*kgo.Record) *Store {
 	return &Store{view: v}
 }
 
+func TestNextEpochIsStored(t *testing.T) {
+	want := version1()
+	id := model.TopicIDPartition{ID: model.UUID{1}}
+	p := want.Partitions[id]
+	p.NextEpoch = 5
+	want.Partitions[id] = p
+	body, err := encodeBody(want)
+	if err != nil || !strings.Contains(string(body), `"next_epoch":5`) {
+		t.Fatalf("the body is %s, %v", body, err)
+	}
+	if got, err := decodeBody(body); err != nil || !got.hasBodyOf(want) || got.hasBodyOf(version1()) {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
+}
+
 func TestVersion1IsReadAndWritten(t *testing.T) {
 	s := storeWith(version1Records(t)...)
 	if got := s.Last("dr"); !reflect.DeepEqual(got, version1()) {

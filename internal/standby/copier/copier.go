@@ -61,6 +61,8 @@ type Saved struct {
 	Time time.Time
 	// Position is the source's position at End or beyond. Its epoch is fetch.NoEpoch if that is unknown.
 	Position fetch.Position
+	// NextEpoch is the mirror's first leader epoch after the checkpoint, or 0 if that is unknown.
+	NextEpoch model.Epoch
 }
 
 // Copier copies the mirror partitions that a broker leads. Its methods are safe for concurrent use.

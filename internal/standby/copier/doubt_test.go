@@ -221,6 +221,21 @@ func TestTombstoneThatHasExpiredSinceTheLossIsFoundBeforeTheHoles(t *testing.T) 
 	})
 }
 
+func TestHolesThatWereCopiedAgainBelowTheCheckpointAreCompared(t *testing.T) {
+	withRig(t, keepsTombstones(), func(r *rig) {
+		other := records(0, "other")
+		r.dst.write(around(batches{other, records(2, "k")})...)
+		next := r.dst.leader().Role().Epoch + 1
+		r.saved.Store(&copier.Saved{End: 7, Time: time.Now(), Position: fetch.Position{Offset: 7}, NextEpoch: next})
+		// The next leader lacks most of that, and copies it after the source has replaced the key.
+		r.dst.rewind(1)
+		r.dst.write(around(nil)...)
+		r.elect(around(batches{other, records(2, "k")})...)
+		r.start()
+		r.awaitStop(mirror.Truncated, model.NoOffset)
+	})
+}
+
 func TestCleanElectionReadsNoHoleAgain(t *testing.T) {
 	for name, late := range map[string]batches{"idle": nil, "with later records": {records(10, "later")}} {
 		t.Run(name, func(t *testing.T) {
@@ -265,7 +280,8 @@ func TestNewLeaderComparesOnlyHolesThatMayBeWrong(t *testing.T) {
 				r.dst.write(c.log...)
 				if c.saved > 0 {
 					position := fetch.Position{Offset: int64(c.saved)}
-					r.saved.Store(&copier.Saved{End: c.saved, Time: time.Now(), Position: position})
+					r.saved.Store(&copier.Saved{End: c.saved, Time: time.Now(), Position: position, NextEpoch: 1})
+					r.dst.rewind(r.dst.leader().High()) // only to start an epoch
 				}
 				if !c.sameLeader {
 					r.elect(c.log...)

@@ -42,8 +42,10 @@ func (p *partition) soundEnd(saved Saved) model.Offset {
 		return kept
 	}
 	// A checkpoint is saved only when that is true of its end. But an unclean election can lose some of its records,
-	// which may have replaced any earlier ones.
-	if saved.End > log.EndOffset() {
+	// which may have replaced any earlier ones. If another leader has copied them again, they have its epoch.
+	epoch, _ := log.EpochOf(saved.End - 1)
+	isCopiedAgain := saved.NextEpoch > 0 && epoch >= saved.NextEpoch
+	if isCopiedAgain || saved.End > log.EndOffset() {
 		return 0
 	}
 	return saved.End
