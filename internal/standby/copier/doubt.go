@@ -1,8 +1,6 @@
 package copier
 
 import (
-	"context"
-	"errors"
 	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
@@ -74,36 +72,5 @@ func (p *partition) followDoubt(r *fetch.Result) {
 	// From here on, a loss of the later records is one of copied records, which stops the copy.
 	if !p.doubt.isUnbounded() && p.end >= p.doubt.until {
 		p.doubt = doubt{}
-	}
-}
-
-// confirmDoubts finds out whether the leader has the records that the holes of newly assigned partitions wait for, and
-// requires a proof where it cannot show that. It adds the errors of partitions to failed.
-func (n *lane) confirmDoubts(ctx context.Context, parts []*partition, failed map[*partition]error) {
-	var requests []fetch.Request
-	var asked []*partition
-	for _, p := range parts {
-		d := &p.doubt
-		switch {
-		case !d.isOpen() || d.isConfirmed || failed[p] != nil:
-		case d.canValidate:
-			requests = append(requests, p.requestAt(fetch.Position{Offset: int64(d.until), Epoch: d.epoch}))
-			asked = append(asked, p)
-		case d.epoch != fetch.NoEpoch && d.epoch == p.via.leader.Epoch:
-			d.isConfirmed = true
-		default:
-			p.requireProof()
-		}
-	}
-	for i, r := range n.source.ValidateAll(ctx, n.broker, requests) {
-		p := asked[i]
-		switch {
-		case r.Err == nil && p.via.leader.Epoch != fetch.NoEpoch:
-			p.doubt.isConfirmed = true
-		case r.Err == nil, errors.As(r.Err, new(*fetch.TruncationError)):
-			p.requireProof()
-		default:
-			failed[p] = r.Err
-		}
 	}
 }

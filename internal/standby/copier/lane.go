@@ -219,6 +219,7 @@ func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
 	news := slices.DeleteFunc(slices.Clone(chosen), func(p *partition) bool { return p.phase != unchecked })
 	failed := n.startChecks(ctx, news)
 	n.confirmDoubts(ctx, chosen, failed)
+	n.findEpochStarts(ctx, chosen)
 	var requests []fetch.Request
 	chosen = slices.DeleteFunc(chosen, func(p *partition) bool {
 		if err := failed[p]; err != nil {

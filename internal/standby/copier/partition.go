@@ -48,6 +48,8 @@ type partition struct {
 	failures int // consecutive ones
 	retryAt  time.Time
 	verdict  *verdict
+	// epochStart is that of the last leader that has been asked for it.
+	epochStart epochStart
 	// identified is when a check last found that the source had not replaced the topic, or zero.
 	identified time.Time
 

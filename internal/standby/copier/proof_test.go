@@ -51,10 +51,11 @@ func (r *rig) filterRequests(allows func(kmsg.Request) bool) {
 	r.options = append(r.options, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		to := r.address.Load()
 		conn, err := to.Net.Dialer(copierHost)(ctx, network, addr)
-		if err != nil || to != leader {
-			return conn, err
+		if err != nil {
+			return nil, err
 		}
-		return filteredConn{conn, allows}, nil
+		isAllowed := func(req kmsg.Request) bool { return to != leader || allows(req) }
+		return filteredConn{countedConn{conn, &r.received}, isAllowed}, nil
 	}))
 }
 
