@@ -37,9 +37,10 @@ func TestResultsAndViewsHaveNoShadowedMembersOfJSONB(t *testing.T) {
 }
 
 func TestInsertWritesNoShadowedMembersOfJSONB(t *testing.T) {
-	tables := []sql.Table{declare(t, "t", "CREATE TABLE t (a jsonb, b text, c text)")}
+	tables := []sql.Table{declare(t, "t", "CREATE TABLE t (a jsonb, b text, c text, d text)")}
 	statements, err := syntax.Parse(
-		"INSERT INTO t VALUES ('" + shadowing + `'::json, '{"b":1,"a":2,"a":3}'::jsonb, '{"a":2, "a":3}'::json)`)
+		"INSERT INTO t VALUES ('" + shadowing + `'::json, '{"b":1,"a":2,"a":3}'::jsonb, '{"a":2, "a":3}'::json, ` +
+			`'{"id":"abc"}'::jsonb->'id')`)
 	must(t, err)
 	q, err := sql.Prepare(t.Context(), statements[0], sql.Options{
 		Source: &memorySource{topics: topics{"t": nil}},
@@ -50,7 +51,8 @@ func TestInsertWritesNoShadowedMembersOfJSONB(t *testing.T) {
 	defer q.Close()
 	out := &insertedRecords{encoder: sql.NewEncoder(q.Columns)}
 	must(t, q.Run(t.Context(), out))
-	want := `{"a":` + unshadowed + `,"b":` + quoted(`{"a": 3, "b": 1}`) + `,"c":` + quoted(`{"a":2, "a":3}`) + "}"
+	want := `{"a":` + unshadowed + `,"b":` + quoted(`{"a": 3, "b": 1}`) + `,"c":` + quoted(`{"a":2, "a":3}`) +
+		`,"d":"abc"}`
 	if got := string(out.records[0].Value); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -108,6 +108,7 @@ func (a *assignment) assign(v value.Value, from, to value.Type) (value.Value, er
 	switch {
 	case from == value.TypeJSONB() && to == value.TypeJSON():
 		v, _ = value.ParseDocument(string(value.AppendJSONB(nil, v)), to) // the text of jsonb is valid
+	case !hasItems(v): // a string gives its content, as when the column of a persistent INSERT is read
 	case from == value.TypeJSONB() && to.Kind == value.Text:
 		v = value.String(string(value.AppendJSONB(nil, v)))
 		from = value.TypeText()
