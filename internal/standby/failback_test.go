@@ -167,6 +167,24 @@ func TestSwitchBackDiscardsTheFirstCommitOfAMemberOfTheFormerSource(t *testing.T
 	})
 }
 
+func TestAClaimWaitsForTheRebalanceOfAGroupWithoutOffsets(t *testing.T) {
+	props := memcluster.Props{"group.initial.rebalance.delay.ms": "30000"}
+	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
+		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true, ReuseOffsets: true})
+		member := p.A.Client(kgo.ConsumerGroup("slow"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+		pass(5 * time.Second)
+		adopt(p, "orders", "orders")
+		waitsFor(p.A, "group slow shows no topics")
+		pass(time.Minute)
+		p.A.AwaitCheckpoint(name)
+
+		must(t, member.CommitRecords(t.Context(), &kgo.Record{Topic: "orders", Offset: 2}))
+		member.Close()
+		promoteInTime(p.A, standbyop.PromoteRequest{})
+		equal(t, "slow", committed(p.A, "slow", "orders"), -1)
+	})
+}
+
 // adopt makes A the standby of some topics of B, and adopts one that B has promoted.
 func adopt(p *standbytest.Pair, topic string, selected ...string) {
 	topics := p.B.Status(name).Topics

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -78,7 +79,8 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 }
 
 // readUsers returns, for each of some topics, the selected groups of the standby's cluster that have an offset in it, or
-// a member that consumes it. Only its offsets show the topics of a classic group that is rebalancing.
+// a member that consumes it. Only its offsets show the topics of a classic group that is rebalancing, so one that
+// has none is an error until the rebalance ends.
 func readUsers(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
 ) (map[model.UUID]map[string]bool, error) {
@@ -93,15 +95,23 @@ func readUsers(
 	}
 	// The members come first, because one that leaves in between may commit as it does.
 	active := slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !hasMembers(g) })
+	var rebalancing []string
 	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
 		if mayPass(m.Err) {
 			return nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
+		}
+		if hidesTopicsForNow(m) {
+			rebalancing = append(rebalancing, group)
 		}
 		for _, name := range m.Topics {
 			if t, found := set[name]; found {
 				users[t.ID][group] = true
 			}
 		}
+	}
+	if unknown := neverCommitted(ctx, local, rebalancing); len(unknown) > 0 {
+		return nil, fmt.Errorf("the standby's group %s shows no topics while it rebalances: %w",
+			slices.Min(unknown), kerr.RebalanceInProgress)
 	}
 	offsets, err := readListed(ctx, local, listed, set)
 	for group, g := range offsets {

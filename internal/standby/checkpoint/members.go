@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -67,10 +68,10 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 			s.unknown = append(s.unknown, g.Group)
 		case d.Err != nil:
 			s.hidden = append(s.hidden, g.Group)
-		case d.LacksTopics && strings.EqualFold(d.State, "Stable"): // a later reading would show no more
-			s.hidden = append(s.hidden, g.Group)
-		case d.LacksTopics:
+		case hidesTopicsForNow(d):
 			rebalancing = append(rebalancing, g.Group)
+		case d.LacksTopics:
+			s.hidden = append(s.hidden, g.Group)
 		}
 		for _, name := range d.Topics {
 			if t, found := r.topics[name]; found {
@@ -79,12 +80,17 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 		}
 	}
 	// The offsets of a group show its topics well enough, and one that is stuck must not hold back other topics.
-	s.unknown = append(s.unknown, r.neverCommitted(ctx, rebalancing)...)
+	s.unknown = append(s.unknown, neverCommitted(ctx, r.client, rebalancing)...)
 	return s
 }
 
-// neverCommitted returns those of some groups for which the source shows no offset in any topic.
-func (r *reading) neverCommitted(ctx context.Context, groups []string) []string {
+// hidesTopicsForNow reports whether a later description of a group may show topics that this one lacks.
+func hidesTopicsForNow(m admin.Membership) bool {
+	return m.LacksTopics && !strings.EqualFold(m.State, "Stable")
+}
+
+// neverCommitted returns those of some groups for which a cluster shows no offset in any topic.
+func neverCommitted(ctx context.Context, client *kgo.Client, groups []string) []string {
 	if len(groups) == 0 {
 		return nil
 	}
@@ -94,7 +100,7 @@ func (r *reading) neverCommitted(ctx context.Context, groups []string) []string 
 		g.Group = name
 		req.Groups = append(req.Groups, g)
 	}
-	resp, err := req.RequestWith(ctx, r.client)
+	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		return groups // the next reading asks again
 	}
