@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // maxStaleAttempts is how often a position beyond the end of a log is blamed on stale metadata.
@@ -38,45 +40,79 @@ func (r *Result) needsValidation() bool { return r.Cursor.needsValidation(r.lead
 // validate checks that the leader has the records before each cursor (KIP-320), and sets the error
 // of each result for which it does not confirm that.
 func validate(ctx context.Context, broker kmsg.Requestor, results []*Result) {
-	if len(results) == 0 {
-		return
-	}
-	resp, err := send[*kmsg.OffsetForLeaderEpochResponse](ctx, broker, newEpochRequest(results))
-	if err != nil {
-		fail(results, err)
-		return
-	}
-	pending := byPartition(results)
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			r := pending.take(t.Topic, p.Partition)
-			if r == nil {
-				continue
-			}
-			r.Err = kerr.ErrorForCode(p.ErrorCode)
-			if r.Err == nil {
-				r.Err = r.compareLogs(ctx, broker, Position{Offset: p.EndOffset, Epoch: p.LeaderEpoch})
-			}
+	queries := make([]EpochQuery, len(results))
+	for i, r := range results {
+		queries[i] = EpochQuery{
+			Name:        model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition},
+			LeaderEpoch: r.leaderEpoch,
+			Epoch:       r.Cursor.epochToValidate(),
 		}
 	}
-	pending.fail(&RequestError{Key: kmsg.OffsetForLeaderEpoch, Err: errNotInResponse})
+	for i, found := range FindEpochEnds(ctx, broker, queries) {
+		r := results[i]
+		r.Err = found.Err
+		if r.Err == nil {
+			r.Err = r.compareLogs(ctx, broker, found.End)
+		}
+	}
 }
 
-func newEpochRequest(results []*Result) *kmsg.OffsetForLeaderEpochRequest {
+// An EpochQuery asks for a leader's last epoch that is not above Epoch, and where that ends.
+type EpochQuery struct {
+	Name model.TopicPartition
+	// LeaderEpoch is the current epoch according to the metadata that named the leader.
+	LeaderEpoch int32
+	Epoch       int32
+}
+
+// An EpochResult is the outcome of an EpochQuery.
+type EpochResult struct {
+	End Position
+	Err error
+}
+
+// FindEpochEnds returns a result for each query, with at most one request. The queries must name different partitions.
+func FindEpochEnds(ctx context.Context, leader kmsg.Requestor, queries []EpochQuery) []EpochResult {
+	if len(queries) == 0 {
+		return nil
+	}
+	resp, err := send[*kmsg.OffsetForLeaderEpochResponse](ctx, leader, newEpochRequest(queries))
+	if err != nil {
+		return slices.Repeat([]EpochResult{{Err: err}}, len(queries))
+	}
+	results := make([]EpochResult, len(queries))
+	indexes := make(map[model.TopicPartition]int, len(queries))
+	unanswered := &RequestError{Key: kmsg.OffsetForLeaderEpoch, Err: errNotInResponse}
+	for i, q := range queries {
+		results[i].Err = unanswered
+		indexes[q.Name] = i
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if i, isAsked := indexes[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}]; isAsked {
+				results[i].End = Position{Offset: p.EndOffset, Epoch: p.LeaderEpoch}
+				results[i].Err = kerr.ErrorForCode(p.ErrorCode)
+			}
+		}
+	}
+	return results
+}
+
+func newEpochRequest(queries []EpochQuery) *kmsg.OffsetForLeaderEpochRequest {
 	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
 	req.ReplicaID = consumerReplicaID
-	for _, r := range results {
-		i := slices.IndexFunc(req.Topics, func(t kmsg.OffsetForLeaderEpochRequestTopic) bool {
-			return t.Topic == r.Cursor.Topic
-		})
-		if i < 0 {
+	indexes := map[string]int{}
+	for _, q := range queries {
+		i, isListed := indexes[q.Name.Topic]
+		if !isListed {
 			i = len(req.Topics)
-			req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: r.Cursor.Topic})
+			indexes[q.Name.Topic] = i
+			req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: q.Name.Topic})
 		}
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{
-			Partition:          r.Cursor.Partition,
-			CurrentLeaderEpoch: r.leaderEpoch,
-			LeaderEpoch:        r.Cursor.epochToValidate(),
+			Partition:          q.Name.Partition,
+			CurrentLeaderEpoch: q.LeaderEpoch,
+			LeaderEpoch:        q.Epoch,
 		})
 	}
 	return req

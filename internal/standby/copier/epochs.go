@@ -1,15 +1,9 @@
 package copier
 
 import (
-	"cmp"
 	"context"
-	"errors"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // This file uses the source's leader epochs to show that a new leader has the records that holes wait for (doubt.go).
@@ -46,8 +40,8 @@ func (n *lane) findEpochStarts(ctx context.Context, parts []*partition) {
 	n.findEpochEnds(ctx, queries)
 	for _, q := range queries {
 		q.p.epochStart = epochStart{epoch: q.p.doubt.epoch}
-		if q.err == nil {
-			q.p.epochStart.earlier = q.end
+		if q.Err == nil {
+			q.p.epochStart.earlier = q.End
 		}
 	}
 }
@@ -73,9 +67,9 @@ func (n *lane) confirmDoubts(ctx context.Context, parts []*partition, failed map
 	n.findEpochEnds(ctx, queries)
 	for _, q := range queries {
 		switch {
-		case q.err != nil:
-			failed[q.p] = q.err
-		case q.end.Epoch == q.epoch && q.end.Offset >= int64(q.p.doubt.until):
+		case q.Err != nil:
+			failed[q.p] = q.Err
+		case q.End.Epoch == q.epoch && q.End.Offset >= int64(q.p.doubt.until):
 			q.p.doubt.isConfirmed = true
 		default:
 			q.p.requireProof()
@@ -83,16 +77,13 @@ func (n *lane) confirmDoubts(ctx context.Context, parts []*partition, failed map
 	}
 }
 
-// An epochQuery asks for a leader's last epoch that is not above one, and where that ends.
+// An epochQuery is a fetch.EpochQuery for a partition, with its result.
 type epochQuery struct {
+	fetch.EpochResult
+
 	p     *partition
 	epoch int32
-
-	end fetch.Position
-	err error
 }
-
-var errNotInResponse = errors.New("the response lacks the partition")
 
 // findEpochEnds sets the results of queries, with one request.
 func (n *lane) findEpochEnds(ctx context.Context, queries []epochQuery) {
@@ -101,43 +92,11 @@ func (n *lane) findEpochEnds(ctx context.Context, queries []epochQuery) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := newEpochRequest(queries).RequestWith(ctx, n.source.Broker(n.broker))
-	unanswered := &fetch.RequestError{Key: kmsg.OffsetForLeaderEpoch, Err: cmp.Or(err, errNotInResponse)}
-	byName := map[model.TopicPartition]*epochQuery{}
-	for i := range queries {
-		queries[i].err = unanswered
-		byName[queries[i].p.local.Name()] = &queries[i]
+	asked := make([]fetch.EpochQuery, len(queries))
+	for i, q := range queries {
+		asked[i] = fetch.EpochQuery{Name: q.p.local.Name(), LeaderEpoch: q.p.via.leader.Epoch, Epoch: q.epoch}
 	}
-	if err != nil {
-		return
+	for i, result := range fetch.FindEpochEnds(ctx, n.source.Broker(n.broker), asked) {
+		queries[i].EpochResult = result
 	}
-	for _, t := range resp.Topics {
-		for _, got := range t.Partitions {
-			if q := byName[model.TopicPartition{Topic: t.Topic, Partition: got.Partition}]; q != nil {
-				q.end = fetch.Position{Offset: got.EndOffset, Epoch: got.LeaderEpoch}
-				q.err = kerr.ErrorForCode(got.ErrorCode)
-			}
-		}
-	}
-}
-
-func newEpochRequest(queries []epochQuery) *kmsg.OffsetForLeaderEpochRequest {
-	req := kmsg.NewPtrOffsetForLeaderEpochRequest()
-	req.ReplicaID = int32(model.NoNode) // a consumer
-	indexes := map[string]int{}
-	for _, q := range queries {
-		name := q.p.local.Name()
-		i, isListed := indexes[name.Topic]
-		if !isListed {
-			i = len(req.Topics)
-			indexes[name.Topic] = i
-			req.Topics = append(req.Topics, kmsg.OffsetForLeaderEpochRequestTopic{Topic: name.Topic})
-		}
-		req.Topics[i].Partitions = append(req.Topics[i].Partitions, kmsg.OffsetForLeaderEpochRequestTopicPartition{
-			Partition:          name.Partition,
-			CurrentLeaderEpoch: q.p.via.leader.Epoch,
-			LeaderEpoch:        q.epoch,
-		})
-	}
-	return req
 }
