@@ -30,9 +30,6 @@ func (r *rewinds) hasObeyed(order *mirror.Rewind) bool {
 	return model.Epoch(r.obeyed.Load()) >= order.Epoch
 }
 
-// RewindEpoch returns the leader epoch of the last rewind that this process has carried out, or 0. It outlasts the order.
-func (p *Partition) RewindEpoch() model.Epoch { return model.Epoch(p.rewinds.obeyed.Load()) }
-
 // errRewindAwaitsRepair keeps a truncation from hiding the loss of records that came after the order.
 var errRewindAwaitsRepair = errors.New("the log must get its lost records back before it is rewound")
 

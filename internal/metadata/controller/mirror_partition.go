@@ -132,6 +132,9 @@ func (m *mirrorChange) rewindTo(p mirrorPartition, want *mirror.PartitionRewind)
 	if want.Missed != nil || state.Missed != nil && want.Offset < state.Missed.End {
 		state.Missed = want.Missed
 	}
+	if isAdoption := mirror.OfTopic(m.before, p.id.ID).State == mirror.ReadOnly; isAdoption {
+		state.AdoptionEpoch = p.LeaderEpoch + 1
+	}
 	m.order(p, state, mirror.Rewind{Offset: want.Offset, Restart: want.Restart})
 	return nil
 }
@@ -276,6 +279,7 @@ func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
 	}
 	state := m.edit.Partition(p.id)
 	state.Handover = &h
+	state.AdoptionEpoch = 0
 	m.order(p, state, mirror.Rewind{Offset: h.End})
 	if h.Next == h.End {
 		return nil

@@ -324,8 +324,10 @@ func TestPromotedTopicCanBeSealedUntilItIsAdopted(t *testing.T) {
 	failback.Adopt = ids
 	failback.Create = []mirror.NewTopic{{Name: "orders", SourceID: ordersID, Partitions: 3}}
 	w.accepts(failback)
-	w.equal(w.stored(), mirror.Partition{Rewind: &mirror.Rewind{Epoch: 2, Offset: 6}})
+	w.equal(w.stored(), mirror.Partition{Rewind: &mirror.Rewind{Epoch: 2, Offset: 6}, AdoptionEpoch: 2})
 	w.equal(len(mirror.TopicsOf(w.img, "dr", mirror.Mirroring)), 1)
+	w.accepts(rewinding(2, 5, false))
+	w.equal(w.stored().AdoptionEpoch, model.Epoch(2))
 }
 
 func TestKafkasRequestsLeaveMirrorsAlone(t *testing.T) {

@@ -101,6 +101,9 @@ type Partition struct {
 	Stop     *Stop     `json:"stop,omitempty"`
 	// Missed has the last offsets that the source deleted before they were copied.
 	Missed *Range `json:"missed,omitempty"`
+	// AdoptionEpoch is the leader epoch of the rewind that has made an adopted partition a mirror. Its records of earlier
+	// epochs were not copied since. Earlier releases neither set nor keep it.
+	AdoptionEpoch model.Epoch `json:"adoption_epoch,omitempty"`
 }
 
 // Range is the offsets from First up to, but without, End.

@@ -295,14 +295,25 @@ func TestNewLeaderComparesOnlyHolesThatMayBeWrong(t *testing.T) {
 }
 
 func TestAdoptedLogIsNotComparedBecauseOfItsOwnHoles(t *testing.T) {
-	for name, copied := range map[string]batches{"first leader": nil, "later leader": {records(10, "copied")}} {
+	for name, c := range map[string]struct {
+		copied   batches
+		restarts bool
+	}{
+		"first leader":    {},
+		"later leader":    {copied: batches{records(10, "copied")}},
+		"after a restart": {restarts: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, keepsTombstones(), func(r *rig) {
 				log := around(nil, records(9, "k"))
-				r.elect(slices.Concat(log, copied)...)
+				r.elect(slices.Concat(log, c.copied)...)
 				r.dst.write(log...)
 				r.adopt(10)
-				r.dst.write(copied...)
+				r.dst.write(c.copied...)
+				if c.restarts {
+					r.dst.Stop(r.dst.Nodes[0])
+					r.dst.Start(r.dst.Nodes[0])
+				}
 				r.start()
 				r.awaitCopy()
 				r.wantReceivedBelow(largeBytes / 2)
@@ -312,14 +323,21 @@ func TestAdoptedLogIsNotComparedBecauseOfItsOwnHoles(t *testing.T) {
 }
 
 func TestHolesThatWereCopiedIntoAnAdoptedLogAreCompared(t *testing.T) {
-	withRig(t, keepsTombstones(), func(r *rig) {
-		r.elect(records(0, "own"), records(1, "k"), records(2, "other"))
-		r.dst.write(records(0, "own"))
-		r.adopt(1)
-		r.dst.write(records(2, "other"))
-		r.start()
-		r.awaitStop(mirror.Truncated, model.NoOffset)
-	})
+	for name, resyncs := range map[string]bool{"later leader": false, "after a resync": true} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, keepsTombstones(), func(r *rig) {
+				r.elect(records(0, "own"), records(1, "k"), records(2, "other"))
+				r.dst.write(records(0, "own"))
+				r.adopt(1)
+				r.dst.write(records(2, "other"))
+				if resyncs {
+					r.dst.rewind(3)
+				}
+				r.start()
+				r.awaitStop(mirror.Truncated, model.NoOffset)
+			})
+		})
+	}
 }
 
 // adopt promotes the mirror, and makes it one again. It waits until the order is removed, which can precede the start
@@ -328,6 +346,7 @@ func (r *rig) adopt(end model.Offset) {
 	handover := mirror.Handover{End: end, Stable: end, Next: end}
 	promoted := mirror.PromotedTopic{ID: topicID, Partitions: []mirror.Handover{handover}}
 	r.dst.change(mirror.Change{Promote: &mirror.Promotion{Topics: []mirror.PromotedTopic{promoted}}})
+	wait.Until(r.t, "the end of the promotion", func() bool { return r.dst.stored().Rewind == nil })
 	r.dst.change(mirror.Change{ReadOnly: []model.UUID{topicID}})
 	at := mirror.PartitionEpoch{TopicIDPartition: first, LeaderEpoch: model.NoEpoch}
 	rewind := mirror.PartitionRewind{PartitionEpoch: at, Offset: end}

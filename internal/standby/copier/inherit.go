@@ -37,8 +37,8 @@ func (l *link) inheritDoubt(p *partition) {
 func (p *partition) soundEnd(saved Saved) model.Offset {
 	log := p.local.Log()
 	if p.topic.Adopted && saved.End == 0 {
-		// What the rewind of a failback has kept was not copied.
-		_, kept := log.EpochEnd(p.local.RewindEpoch() - 1)
+		// What the rewind of a failback has kept was not copied. If its epoch is unknown, no offset is sound.
+		_, kept := log.EpochEnd(p.stored.AdoptionEpoch - 1)
 		return kept
 	}
 	// A checkpoint is saved only when that is true of its end. But an unclean election can lose some of its records,
