@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/copier"
+	"ottla.dev/ottla/internal/test/bubble"
 )
 
 func tombstone(offset model.Offset, key string) batch.Batch {
@@ -287,6 +288,33 @@ func TestVerifyExaminesTheTombstonesOfSeveralRequestsTogether(t *testing.T) {
 				r.t.Errorf("Verify = %+v", v)
 			}
 			return
+		}
+	})
+}
+
+func TestVerifyDecidesAboutATombstoneBeforeTheEndOfALongLog(t *testing.T) {
+	withRig(t, keepsTombstones(), func(r *rig) {
+		r.src.write(tombstone(0, "expired"))
+		for i := range model.Offset(20) {
+			r.src.write(large(i + 1))
+			r.dst.write(large(i + 1))
+		}
+		r.src.Net.SetDelay(func(string, string) time.Duration { return 100 * time.Millisecond })
+		r.create()
+		req := standbyop.VerifyRequest{Name: standby, Topic: topic, To: model.NoOffset}
+		for {
+			v, err := r.copiers[1].Verify(r.dst.Context(), req)
+			if err != nil {
+				r.t.Fatal(err)
+			}
+			if v.Resume == "" {
+				if v.Next >= v.To || v.Compacted != 1 || v.Different != 0 {
+					r.t.Errorf("Verify = %+v", v)
+				}
+				return
+			}
+			req.Resume = v.Resume
+			bubble.Elapse(59 * time.Second) // as if the part had taken that long
 		}
 	})
 }

@@ -23,6 +23,9 @@ const (
 	// have replaced those which one side lacks.
 	verifyTime     = 2 * time.Second
 	searchStepTime = 5 * time.Second
+	// gatherTime is how long a verifier adds parts to one with a tombstone. Until it ends, no progress shows, and an
+	// error loses all its work.
+	gatherTime = time.Minute
 	// resumeTime is how long an unfinished search waits for the next request.
 	resumeTime  = time.Minute
 	verifyBytes = 4 << 20
@@ -38,6 +41,7 @@ type verifier struct {
 	from   model.Offset // as it was requested
 	remote *remoteLog
 
+	gatherUntil time.Time
 	hasCompared bool // the current part
 	isChecking  bool // the tombstones, after the last part
 }
@@ -45,6 +49,7 @@ type verifier struct {
 func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, to model.Offset) *verifier {
 	v := &verifier{comparison: c.newComparison(local), local: local, epoch: local.Role().Epoch, from: from}
 	v.remote = remote
+	v.gatherUntil = time.Now().Add(gatherTime)
 	v.Next = max(from, local.StartOffset())
 	v.To = to
 	source := []logReader{v.readDecided}
@@ -205,7 +210,8 @@ func stepUntil(ctx context.Context, deadline time.Time, tasks ...task) (isDone b
 // wantsAnotherPart reports whether it has tombstones that can wait for those of further offsets.
 func (v *verifier) wantsAnotherPart() bool {
 	hasTombstones := v.inStandby.deletions.tombstones.added+v.inSource.deletions.tombstones.added > 0
-	return hasTombstones && !v.isChecking && v.canCompare()
+	isGathering := !v.isChecking && time.Now().Before(v.gatherUntil)
+	return hasTombstones && isGathering && v.canCompare()
 }
 
 func (v *verifier) canCompare() bool {
