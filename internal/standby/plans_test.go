@@ -189,38 +189,58 @@ func TestSwitchOverWaitsForACopyThatWasCompactedWithLostRecords(t *testing.T) {
 }
 
 func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T) {
-	doubt := func(from, until model.Offset) func(*world) {
+	const (
+		lacks   = "may lack keys"
+		unknown = "it is unknown whether"
+	)
+	doubt := func(holes copier.Holes, from, until model.Offset) func(*world) {
 		return func(w *world) {
+			w.report.Holes = holes
 			w.report.DoubtFrom = from
 			w.report.ValidFrom = until
 			w.report.Unbounded = until == 0
 		}
 	}
+	known := func(from, until model.Offset) func(*world) { return doubt(copier.HolesKnown, from, until) }
 	unreported := func(w *world) {
 		w.leader.MayCompact = true
 		w.report.LeaderEpoch--
 	}
 	for name, c := range map[string]struct {
 		change                func(*world)
-		atInstant, keepingAll bool
+		atInstant, keepingAll string
+		waits                 bool // if it would warn
 	}{
 		"no holes":                          {},
-		"caught up":                         {change: doubt(85, 100)},
-		"catching up":                       {change: doubt(85, 101), keepingAll: true},
-		"holes that are not committed":      {change: doubt(100, 120)},
-		"before a proof":                    {change: doubt(85, 0), keepingAll: true},
-		"an instant that was copied again":  {change: doubt(50, 90), atInstant: true},
-		"a leader that has no report":       {change: unreported, keepingAll: true},
+		"caught up":                         {change: known(85, 100)},
+		"catching up":                       {change: known(85, 101), keepingAll: lacks},
+		"holes that are not committed":      {change: known(100, 120)},
+		"before a proof":                    {change: known(85, 0), keepingAll: lacks},
+		"an instant that was copied again":  {change: known(50, 90), atInstant: lacks},
+		"a leader that has no report":       {change: unreported, keepingAll: unknown, waits: true},
 		"no report of an uncompacted topic": {change: func(w *world) { w.report.LeaderEpoch-- }},
+		"a leader that has given up":        {change: doubt(copier.HolesUnknown, 85, 0), keepingAll: unknown},
+		"an earlier release":                {change: doubt(copier.HolesUnreported, 0, 101), keepingAll: lacks},
+		"a leader that still looks": {
+			change: doubt(copier.HolesPending, 85, 0), keepingAll: unknown, waits: true,
+		},
+		"a leader that still looks below the instant": {
+			change: doubt(copier.HolesPending, 50, 0), atInstant: unknown, keepingAll: unknown, waits: true,
+		},
 	} {
 		w := newWorld(c.change)
-		for keepAll, want := range map[bool]bool{false: c.atInstant, true: c.keepingAll} {
+		for keepAll, want := range map[bool]string{false: c.atInstant, true: c.keepingAll} {
 			f := failover{topics: []topic{w.topic}, last: w.checkpoint(), polled: w.polled()}
 			f.req.KeepAll = keepAll
 			var plan standbyop.PromotePlan
 			_, err := f.plan(&plan)
-			if err != nil || strings.Contains(fmt.Sprint(plan.Warnings), "may lack keys") != want {
-				t.Errorf("%s, keeping all: %t: got %q, %v", name, keepAll, plan.Warnings, err)
+			for _, warning := range []string{lacks, unknown} {
+				if err != nil || strings.Contains(fmt.Sprint(plan.Warnings), warning) != (warning == want) {
+					t.Errorf("%s, keeping all: %t: got %q, %v", name, keepAll, plan.Warnings, err)
+				}
+			}
+			if awaited := f.awaitedReports(); (len(awaited) > 0) != (c.waits && want != "") {
+				t.Errorf("%s, keeping all: %t: it waits for %q", name, keepAll, awaited)
 			}
 		}
 	}

@@ -38,6 +38,7 @@ func (d *doubt) isUnbounded() bool { return d.until == model.NoOffset }
 func (p *partition) noteHoles(r *fetch.Result) {
 	if !p.doubt.isOpen() {
 		p.doubt = doubt{from: p.end, since: p.progress.fresh.since, isConfirmed: true}
+		p.publish(func(s *status) { s.holes = HolesKnown })
 	}
 	if !p.doubt.isUnbounded() && int64(p.doubt.until) < r.HighWatermark {
 		p.doubtUntil(r)

@@ -294,6 +294,32 @@ func TestNewLeaderComparesOnlyHolesThatMayBeWrong(t *testing.T) {
 	}
 }
 
+func TestNewLeaderLooksForHolesOnlyBrieflyAndReportsWhatItKnows(t *testing.T) {
+	for name, c := range map[string]struct {
+		isBusy bool
+		holes  copier.Holes
+		takes  time.Duration
+	}{
+		"behind searches":         {holes: copier.HolesKnown},
+		"behind other partitions": {isBusy: true, holes: copier.HolesUnknown, takes: 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, keepsTombstones(), func(r *rig) {
+				r.dst.write(records(0, "k"))
+				r.create()
+				start := time.Now()
+				before, after := r.copiers[1].Narrow(r.dst.Context(), mirror.Standby{Name: standby}, c.isBusy)
+				if took := time.Since(start); took != c.takes {
+					r.t.Errorf("it has taken %v, want %v", took, c.takes)
+				}
+				if before.Holes != copier.HolesPending || after.Holes != c.holes || after.Unbounded != c.isBusy {
+					r.t.Errorf("the report is first %+v, and then %+v", before, after)
+				}
+			})
+		})
+	}
+}
+
 func TestAdoptedLogIsNotComparedBecauseOfItsOwnHoles(t *testing.T) {
 	for name, c := range map[string]struct {
 		copied   batches

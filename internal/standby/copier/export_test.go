@@ -42,3 +42,20 @@ func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(conte
 		return n.buffer
 	}
 }
+
+// Narrow makes a standby's only partition inherit a doubt while searches, and optionally other partitions' narrowings,
+// have all their slots. It returns the reports before and after the partition has looked for its first hole.
+func (c *Copier) Narrow(ctx context.Context, standby mirror.Standby, isBusy bool) (before, after Report) {
+	l := newLink(c, standby, nil)
+	for range maxSearches {
+		l.searches <- struct{}{}
+	}
+	for isBusy && len(l.narrowings) < maxNarrowings {
+		l.narrowings <- struct{}{}
+	}
+	led, _ := c.ledPartitions()
+	p := l.setLeads(led[standby.Name])[0]
+	before = p.report(time.Now())
+	l.narrowDoubt(ctx, p)
+	return before, p.report(time.Now())
+}

@@ -10,7 +10,8 @@ import (
 // This file finds the holes that earlier leaders of a mirror have left in doubt (doubt.go). It needs no source, since a
 // failover must know of them too.
 
-// narrowTime is how long a new leader looks for the first hole before it starts to copy.
+// narrowTime is how long a new leader looks for the first hole before it starts to copy. It includes the wait for a
+// slot, so no number of partitions delays the copy for longer.
 const narrowTime = 2 * time.Second
 
 // inheritDoubt doubts all offsets of a new partition that earlier leaders may have copied with holes. It does no I/O.
@@ -31,6 +32,7 @@ func (l *link) inheritDoubt(p *partition) {
 		epoch: max(saved.Position.Epoch, 0),
 	}
 	p.publishDoubt()
+	p.publish(func(s *status) { s.holes = HolesPending })
 }
 
 // soundEnd returns an offset below which the log is known to have the later records of all holes.
@@ -54,16 +56,26 @@ func (p *partition) soundEnd(saved Saved) model.Offset {
 // narrowDoubt moves an inherited doubt to its first hole, and then parks the partition. A copy that has kept up has no
 // hole, and so no doubt.
 func (l *link) narrowDoubt(ctx context.Context, p *partition) {
-	l.searches <- struct{}{}
-	defer func() { <-l.searches }()
 	ctx, cancel := context.WithTimeout(ctx, narrowTime)
 	defer cancel()
 	end := p.local.Log().EndOffset()
-	p.doubt.from, _ = l.firstHole(ctx, p, p.doubt.from, end) // after an error, the rest stays in doubt
+	var err error
+	select {
+	case l.narrowings <- struct{}{}:
+		p.doubt.from, err = l.firstHole(ctx, p, p.doubt.from, end)
+		<-l.narrowings
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	holes := HolesKnown
+	if err != nil { // the rest stays in doubt
+		holes = HolesUnknown
+	}
 	if p.doubt.from >= end {
 		p.doubt = doubt{}
 	}
 	p.publishDoubt()
+	p.publish(func(s *status) { s.holes = holes })
 	l.park(p)
 }
 

@@ -25,6 +25,8 @@ const (
 	searchTime  = 20 * time.Second
 	// maxProofs is separate, since a proof can take hours, and a resync waits for the searches.
 	maxProofs = 8
+	// maxNarrowings is separate too, since a search can hang on the source, and a failover waits for the narrowings.
+	maxNarrowings = 8
 	// maxVerdicts limits the size of a change.
 	maxVerdicts = 200
 )
@@ -39,6 +41,7 @@ type link struct {
 	copiedBytes prometheus.Counter
 	searches    chan struct{} // has an element for each
 	proofs      chan struct{} // likewise
+	narrowings  chan struct{} // likewise
 	running     sync.WaitGroup
 	// sources has a client for each kind of lane, and then one for all else. They are set before any lane starts.
 	sources [laneKinds + 1]*source
@@ -63,6 +66,7 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 		copiedBytes: c.copied.WithLabelValues(standby.Name),
 		searches:    make(chan struct{}, maxSearches),
 		proofs:      make(chan struct{}, maxProofs),
+		narrowings:  make(chan struct{}, maxNarrowings),
 		lanes:       map[laneID]*lane{},
 	}
 }

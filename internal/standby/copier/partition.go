@@ -134,6 +134,7 @@ func newPartition(l lead) *partition {
 	p := &partition{lead: l, route: newRoute(l.local.Topic.ID, l.topic)}
 	p.status.sourceEnd = model.NoOffset
 	p.status.unstable = Unknown
+	p.status.holes = HolesKnown
 	return p
 }
 

@@ -14,6 +14,17 @@ const recently = 10 * time.Second
 // Unknown is a Report's Unstable until the leader has seen a stop, and has read its log for it.
 const Unknown = -1
 
+// Holes is what a leader knows about the holes from a Report's DoubtFrom on.
+type Holes int8
+
+// The values are sent between brokers.
+const (
+	HolesUnreported Holes = iota // its release has no DoubtFrom
+	HolesKnown                   // it has copied or found one there, if it has a doubt
+	HolesPending                 // it is new, and still looks for one
+	HolesUnknown                 // it has given up looking
+)
+
 // Report is the state of the copy of a partition.
 type Report struct {
 	ID          model.TopicIDPartition `json:"id"`
@@ -30,9 +41,10 @@ type Report struct {
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
 	// DoubtFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
-	// unknown for the offsets from there on. A broker of an earlier release leaves both out.
+	// unknown for the offsets from there on. A broker of an earlier release leaves out all three.
 	DoubtFrom model.Offset `json:"doubt_from,omitempty"`
 	Unbounded bool         `json:"unbounded,omitempty"`
+	Holes     Holes        `json:"holes,omitempty"`
 	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
 	// open there, or to model.NoOffset. A broker of the first release with standbys leaves it out.
 	Unstable int64 `json:"unstable,omitempty"`
@@ -59,6 +71,7 @@ type status struct {
 
 	doubtFrom, validFrom model.Offset
 	isUnbounded          bool
+	holes                Holes
 
 	sourceEnd model.Offset
 	seen      time.Time // when the source had that end
@@ -119,6 +132,7 @@ func (p *partition) report(now time.Time) Report {
 	r.ValidFrom = s.validFrom
 	r.DoubtFrom = s.doubtFrom
 	r.Unbounded = s.isUnbounded
+	r.Holes = s.holes
 	r.Unstable = s.unstable
 	r.Appended = s.appended
 	r.Validated = s.validated
