@@ -41,6 +41,7 @@ type verifier struct {
 	from   model.Offset // as it was requested
 	remote *remoteLog
 
+	// gatherUntil is zero in a proof, which shows no progress and gains nothing from more reads.
 	gatherUntil time.Time
 	hasCompared bool // the current part
 	isChecking  bool // the tombstones, after the last part
@@ -49,7 +50,6 @@ type verifier struct {
 func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, to model.Offset) *verifier {
 	v := &verifier{comparison: c.newComparison(local), local: local, epoch: local.Role().Epoch, from: from}
 	v.remote = remote
-	v.gatherUntil = time.Now().Add(gatherTime)
 	v.Next = max(from, local.StartOffset())
 	v.To = to
 	source := []logReader{v.readDecided}
@@ -80,6 +80,7 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 	v := c.resume(req.Resume)
 	if v == nil || v.local != local || v.epoch != local.Role().Epoch || v.from != req.From {
 		v = c.newVerifier(local, nil, req.From, c.verifiedEnd(local, req.To))
+		v.gatherUntil = time.Now().Add(gatherTime)
 	}
 	v.remote = &remoteLog{
 		source: src,
@@ -210,8 +211,8 @@ func stepUntil(ctx context.Context, deadline time.Time, tasks ...task) (isDone b
 // wantsAnotherPart reports whether it has tombstones that can wait for those of further offsets.
 func (v *verifier) wantsAnotherPart() bool {
 	hasTombstones := v.inStandby.deletions.tombstones.added+v.inSource.deletions.tombstones.added > 0
-	isGathering := !v.isChecking && time.Now().Before(v.gatherUntil)
-	return hasTombstones && isGathering && v.canCompare()
+	hasTime := v.gatherUntil.IsZero() || time.Now().Before(v.gatherUntil)
+	return hasTombstones && hasTime && !v.isChecking && v.canCompare()
 }
 
 func (v *verifier) canCompare() bool {
