@@ -48,7 +48,8 @@ type coordinator struct {
 	// spareSource is nil, or the one that the last request of a switch-over has returned.
 	spareSource atomic.Pointer[borrowedSource]
 
-	// claimed has as keys the adoptions whose offsets have been claimed. Nothing outdates that.
+	// claimed has the adoptions whose offsets have been claimed, each with the groups that have hidden their topics so
+	// far. Nothing outdates that.
 	claimed sync.Map
 
 	state sync.Mutex

@@ -167,14 +167,15 @@ func TestSwitchBackDiscardsTheFirstCommitOfAMemberOfTheFormerSource(t *testing.T
 	})
 }
 
-func TestAClaimWaitsForTheRebalanceOfAGroupWithoutOffsets(t *testing.T) {
+func TestAGroupThatRebalancesWithoutOffsetsIsClaimedLater(t *testing.T) {
 	props := memcluster.Props{"group.initial.rebalance.delay.ms": "30000"}
 	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
 		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true, ReuseOffsets: true})
 		member := p.A.Client(kgo.ConsumerGroup("slow"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
 		pass(5 * time.Second)
 		adopt(p, "orders", "orders")
-		waitsFor(p.A, "group slow shows no topics")
+		p.A.AwaitCheckpoint(name)
+		waitsFor(p.A, "show no topics while they rebalance: slow")
 		pass(time.Minute)
 		p.A.AwaitCheckpoint(name)
 

@@ -24,31 +24,62 @@ func (t topic) adoption() adoption { return adoption{topic: t.id, nanos: t.Since
 
 // claimOffsets hands over to the standby the offsets of the groups that use the adopted ones of some topics. It does so
 // once, and before anything waits for the source, because a group that starts on the mirror later must keep its own.
+// It repeats that only for the groups that have hidden their topics.
 func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 	isUnclaimed := func(t topic) bool {
 		_, isClaimed := w.claimed.Load(t.adoption())
 		return t.isFollowing() && t.Adopted && !isClaimed
 	}
+	isIncomplete := func(t topic) bool { return t.isFollowing() && t.Adopted && len(w.hiddenGroups(t)) > 0 }
+	isDue := slices.ContainsFunc(topics, isUnclaimed) || slices.ContainsFunc(topics, isIncomplete)
 	selected, err := w.def.Groups.Selector()
-	if err != nil || !slices.ContainsFunc(topics, isUnclaimed) {
+	if err != nil || !isDue {
 		return err
 	}
 	err = w.writeFor(ctx, w.def, func(ctx context.Context) error {
 		if err := w.store.Sync(ctx); err != nil {
 			return err
 		}
-		unclaimed := where(w.reread(topics), isUnclaimed)
+		current := w.reread(topics)
+		incomplete := where(current, isIncomplete)
+		hidden := w.hiddenGroups(incomplete...)
+		wasHidden := func(group string) bool { return slices.Contains(hidden, group) }
+		if err := w.claim(ctx, incomplete, wasHidden); err != nil {
+			return err
+		}
 		// The coordinator that has taken a checkpoint of a topic has made the claim first.
-		due := adoptedSince(w.store.Last(w.name), unclaimed)
-		if err := w.current.applier(w.name).Claim(ctx, forCheckpoint(due), selected); err != nil {
+		unclaimed := where(current, isUnclaimed)
+		if err := w.claim(ctx, adoptedSince(w.store.Last(w.name), unclaimed), selected); err != nil {
 			return err
 		}
 		for _, t := range unclaimed {
-			w.claimed.Store(t.adoption(), true)
+			w.claimed.LoadOrStore(t.adoption(), []string(nil))
 		}
 		return nil
 	})
 	return during("reading the offsets of the groups in this cluster", err)
+}
+
+// claim claims some topics for some groups. The caller has the turn.
+func (w *work) claim(ctx context.Context, topics []topic, selected func(string) bool) error {
+	hidden, err := w.current.applier(w.name).Claim(ctx, forCheckpoint(topics), selected)
+	if err != nil {
+		return err
+	}
+	for _, t := range topics {
+		w.claimed.Store(t.adoption(), hidden)
+	}
+	return nil
+}
+
+// hiddenGroups returns the groups that the claims of some topics still wait for.
+func (w *work) hiddenGroups(topics ...topic) (groups []string) {
+	for _, t := range topics {
+		if hidden, isClaimed := w.claimed.Load(t.adoption()); isClaimed {
+			groups = append(groups, hidden.([]string)...)
+		}
+	}
+	return distinctNames(groups)
 }
 
 // adoptedSince returns those of some topics that are adopted mirrors, and that a checkpoint lacks. It may be nil.
@@ -72,6 +103,9 @@ func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint
 	}
 	if err := p.claimOffsets(ctx, adopted); err != nil {
 		return nil, err
+	}
+	if hidden := p.hiddenGroups(adopted...); len(hidden) > 0 {
+		return []string{"these groups of the standby show no topics while they rebalance: " + listed(hidden)}, nil
 	}
 	changed, err := checkpoint.ChangedTopics(ctx, cp, p.store.Ledger(p.name))
 	if err != nil {
@@ -134,7 +168,7 @@ func (k keptOffsets) warnings() (warnings []string) {
 			"the groups of the topics without a checkpoint %s; it is unknown which they are: %v", risk, k.unknown))
 	case len(k.adopted) > 0:
 		warnings = append(warnings, fmt.Sprintf(
-			"these groups use topics without a checkpoint, and %s: %s; check their offsets",
+			"these groups may use topics without a checkpoint, and %s: %s; check their offsets",
 			risk, strings.Join(k.adopted, ", ")))
 	}
 	return warnings

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -55,18 +54,19 @@ func LowerOffsets(
 // Claim makes the offsets of the selected groups that use adopted topics count as written by the standby, in all
 // partitions. So Apply deletes those that the source lacks, whatever they are by then: a member that is left from before
 // the adoption can still commit the position that it had reached, also where its group has had no offset.
-func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(string) bool) error {
+// It returns the groups that hide their topics for now, for which the caller must repeat it.
+func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(string) bool) (hidden []string, _ error) {
 	if len(topics) == 0 {
-		return nil
+		return nil, nil
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err := a.ledger.load(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	users, err := readUsers(ctx, a.client, topics, selected)
+	users, hidden, err := readUsers(ctx, a.client, topics, selected)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, t := range topics {
 		for group := range users[t.ID] {
@@ -75,21 +75,21 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 			}
 		}
 	}
-	return a.ledger.save(ctx)
+	return hidden, a.ledger.save(ctx)
 }
 
 // readUsers returns, for each of some topics, the selected groups of the standby's cluster that have an offset in it, or
 // a member that consumes it. Only its offsets show the topics of a classic group that is rebalancing, so one that
-// has none is an error until the rebalance ends.
+// has none is hidden until the rebalance ends.
 func readUsers(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
-) (map[model.UUID]map[string]bool, error) {
+) (users map[model.UUID]map[string]bool, hidden []string, _ error) {
 	listed, err := listLocalGroups(ctx, local, selected)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	set := newTopicSet(topics)
-	users := map[model.UUID]map[string]bool{}
+	users = map[model.UUID]map[string]bool{}
 	for _, t := range topics {
 		users[t.ID] = map[string]bool{}
 	}
@@ -98,7 +98,7 @@ func readUsers(
 	var rebalancing []string
 	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
 		if mayPass(m.Err) {
-			return nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
+			return nil, nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
 		}
 		if hidesTopicsForNow(m) {
 			rebalancing = append(rebalancing, group)
@@ -109,17 +109,14 @@ func readUsers(
 			}
 		}
 	}
-	if unknown := neverCommitted(ctx, local, rebalancing); len(unknown) > 0 {
-		return nil, fmt.Errorf("the standby's group %s shows no topics while it rebalances: %w",
-			slices.Min(unknown), kerr.RebalanceInProgress)
-	}
+	hidden = neverCommitted(ctx, local, rebalancing)
 	offsets, err := readListed(ctx, local, listed, set)
 	for group, g := range offsets {
 		for id := range g.Offsets {
 			users[id.ID][group] = true
 		}
 	}
-	return users, err
+	return users, hidden, err
 }
 
 // ActiveGroups returns those of some groups that have members in the standby's cluster, sorted.

@@ -102,15 +102,18 @@ func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (acti
 }
 
 // UsersInTime returns the selected groups of the standby's cluster that have an offset in one of some topics, or consume
-// one, sorted. It fails if a coordinator does not respond in time.
+// one or may, sorted. It fails if a coordinator does not respond in time.
 func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool) ([]string, error) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
 	defer cancel()
-	users, err := readUsers(ctx, local, topics, selected)
+	users, hidden, err := readUsers(ctx, local, topics, selected)
 	all := map[string]bool{}
+	for _, group := range hidden {
+		all[group] = true
+	}
 	for _, groups := range users {
 		maps.Copy(all, groups)
 	}
