@@ -1,6 +1,7 @@
 package standby_test
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -152,6 +153,22 @@ func TestAdoptedCopyStopsIfThePromotedClusterLosesRecordsAfterTheComparison(t *t
 		must(t, err)
 		awaitState(c.A, condition.Working, "")
 		equal(t, "records after a resync", records(c.A, "orders", 0), "0=first")
+	})
+}
+
+func TestFailbackGoesOnIfAnEarlierRunRewindsTheLogsThatItReads(t *testing.T) {
+	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
+		loseAfterCommits(p, standbyop.PromoteRequest{Failover: true, ReuseOffsets: true})
+		c := fragileCopy{Pair: p}
+		savedEarlier := 0
+		_, err := c.failBack(standbyctl.Compare, sync.OnceFunc(func() {
+			var err error
+			savedEarlier, err = c.failBack(standbyctl.Save, func() {})
+			must(t, err)
+		}))
+		must(t, err)
+		equal(t, "the earlier run has saved records", savedEarlier > 0, true)
+		equal(t, "records", records(p.A, "orders", 0), records(p.B, "orders", 0))
 	})
 }
 

@@ -70,7 +70,7 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 		if err := p.Source.SetReadOnly(ctx, r.named(Rewind), true); err != nil {
 			return result, fmt.Errorf("cannot make the source's topics read-only: %w", err)
 		}
-		if err := p.reverse(ctx, &s, &r, req.Saver); err != nil {
+		if err := p.reverse(ctx, &s, &r, req.Saver); err != nil && !p.isReversed(ctx, req.Exclude) {
 			return result, err
 		}
 	}
@@ -80,6 +80,17 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 	promotion, err := p.switched().Promote(ctx, standbyop.PromoteRequest{Execute: true})
 	result.Switch = &promotion
 	return result, err
+}
+
+// isReversed reports whether the former source follows all promoted topics by now. The request of an interrupted run
+// can take effect while the next run reads the logs that it rewinds. That run has saved their records before.
+func (p *Pair) isReversed(ctx context.Context, exclude []string) bool {
+	s, err := p.survey(ctx)
+	if err != nil {
+		return false
+	}
+	r, err := s.reversal(exclude)
+	return err == nil && !r.pending && len(r.named(Follow)) > 0
 }
 
 // switched returns the pair in which the former source is the standby.
