@@ -184,10 +184,18 @@ func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, erro
 	switch {
 	case r.Offset > end && r.Broker != restoring && p.HistoryInDoubt():
 		return nil, ErrNotLeader
+	case r.Offset > end && r.Replica < 0 && p.awaitsGapTo(end, r.Offset):
+		return nil, ErrNotLeader
 	case r.Offset > end && r.Replica < 0 && p.mayGrowTo(r.Offset):
 		return p.awaitChain(seen), nil
 	}
 	return nil, &storage.RangeError{Offset: r.Offset, Start: start, End: end}
+}
+
+// awaitsGapTo reports whether a mirror's log ends in a gap that reaches an offset. The gap is stored before its
+// placeholder is copied, and a group whose offset is in the gap gets the gap's end from then on.
+func (p *Partition) awaitsGapTo(end, offset model.Offset) bool {
+	return p.Topic.isMirror() && int64(offset) <= p.Gaps().Skip(int64(end))
 }
 
 func (s *Slice) setOffsets(start, stable, high model.Offset) {

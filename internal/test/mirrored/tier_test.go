@@ -54,6 +54,25 @@ func TestMirrorWithGapsIsTiered(t *testing.T) {
 	})
 }
 
+func TestConsumerAtTheEndOfAGapThatIsNotCopiedYetIsNotReset(t *testing.T) {
+	withMirror(t, 1, nil, func(t *testing.T, c cluster) {
+		c.copy(numbered(0, 20)...)
+		c.change(mirror.Change{Gaps: []mirror.PartitionGaps{
+			{TopicIDPartition: first, Gaps: []mirror.Range{{First: 20, End: afterGap}}},
+		}})
+		from := map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().At(afterGap)}}
+		consumer := c.Client(kgo.ConsumePartitions(from), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
+		bubble.Elapse(5 * time.Second)
+		c.copyLeap(20)
+		c.copy(numbered(20, 21)...)
+		fetches := consumer.PollFetches(c.Context())
+		must(t, fetches.Err())
+		if got := fetches.Records()[0].Offset; got != afterGap {
+			t.Errorf("the first record has the offset %d", got)
+		}
+	})
+}
+
 func TestTieredMirrorFailsOverAtItsRewindLimit(t *testing.T) {
 	withMirror(t, 2, tiertest.Tiered(), func(t *testing.T, c cluster) {
 		c.copy(numbered(0, 100)...)

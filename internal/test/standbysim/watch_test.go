@@ -10,10 +10,12 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/test/memcluster"
 )
 
 const (
@@ -75,13 +77,21 @@ func (w *world) inspect(s *site, client *kgo.Client) {
 			continue
 		}
 		w.count(checkedOffsets)
-		if min(offset, after[p]) > end {
+		// An offset in a gap is reported as the gap's end, also before the placeholder is copied. Consumers wait there.
+		if offset = min(offset, after[p]); offset > end && !s.endsInGapTo(p, end, offset) {
 			w.violation("M3: the group is at %d in %v of %s, which ends at %d", offset, p, s.name, end)
 		}
 	}
 	if status.State == condition.Working && again.State == condition.Working {
 		w.checkCheckpoint(s, status.Checkpoint.Time, ends)
 	}
+}
+
+// endsInGapTo reports whether a node knows of a gap from the end of a log to an offset.
+func (s *site) endsInGapTo(p partition, end, offset int64) bool {
+	return slices.ContainsFunc(s.running(), func(n *memcluster.Node) bool {
+		return gap.OfPartition(n.Image(), p).Skip(end) == offset
+	})
 }
 
 // checkStatus returns whether some partition has stopped.
