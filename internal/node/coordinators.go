@@ -94,5 +94,5 @@ func (k coordinatorKind) creationObstacle(img *image.Image, factor int) string {
 	if factor > live {
 		return fmt.Sprintf("%s=%d exceeds the %s", k.factor, factor, human.Count(live, "live broker", "live brokers"))
 	}
-	return fmt.Sprintf("%s=%d exceeds the brokers that are not draining, cordoned or stopping", k.factor, factor)
+	return fmt.Sprintf("%s=%d exceeds the brokers that are not draining or cordoned", k.factor, factor)
 }

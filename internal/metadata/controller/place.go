@@ -39,7 +39,11 @@ type rack struct {
 }
 
 // newPlacer returns a placer for the brokers that may receive replicas. It excludes brokers that
-// are in controlled shutdown, are draining, or have only cordoned log directories.
+// are draining or have only cordoned log directories.
+//
+// A broker in controlled shutdown counts as fenced: it can get followers, which catch up when it returns.
+// Otherwise a rolling restart of three nodes would reject every new topic with three replicas, and a larger
+// cluster would leave out the stopped broker's rack. The flag stays set until the broker registers again.
 func newPlacer(img *image.Image, r *rand.Rand) *placer {
 	p := &placer{rand: r}
 	byName := map[string]*rack{}
@@ -48,7 +52,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 			p.draining++
 			continue
 		}
-		if b.InControlledShutdown || allCordoned(b) {
+		if allCordoned(b) {
 			continue
 		}
 		name := ""
@@ -61,7 +65,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 			byName[name] = k
 			p.racks = append(p.racks, k)
 		}
-		if b.Fenced {
+		if b.Fenced || b.InControlledShutdown {
 			k.fenced = append(k.fenced, b.ID)
 		} else {
 			k.leaders = append(k.leaders, b.ID)
