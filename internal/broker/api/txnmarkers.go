@@ -139,7 +139,8 @@ func markerCode(err error) int16 {
 }
 
 // describeProducers handles DescribeProducers (key 61, version 0, KIP-664), which returns a
-// partition's producer state. Tools use it to find hanging transactions.
+// partition's producer state. Tools use it to find hanging transactions. A follower responds from its
+// own log, because kafka-transactions.sh find-hanging asks one broker about all of its replicas.
 func (c call) describeProducers() {
 	req := c.msg.(*kmsg.DescribeProducersRequest)
 	resp := kmsg.NewPtrDescribeProducersResponse()
@@ -157,8 +158,11 @@ func (c call) describeProducers() {
 				err = kerr.InvalidTopicException
 			case !may:
 				err = denied(acl.Topic)
-			case err == nil:
-				_, err = p.Lead(model.NoEpoch)
+			case err != nil:
+			case p.Role().Dead != nil:
+				err = p.Role().Dead
+			case p.Log() == nil:
+				err = kerr.NotLeaderForPartition
 			}
 			if err != nil {
 				out.ErrorCode = code(err)
