@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"maps"
 	"math"
 	"os"
@@ -75,6 +76,11 @@ func providerSources() config.Sources {
 // reconfigured applies dynamic broker configs to the components outside package broker: connection
 // limits, listener security and the object store.
 func (n *Node) reconfigured(s *config.Config) {
+	n.reconfigureListeners(s)
+	n.useStore(s.Store())
+}
+
+func (n *Node) reconfigureListeners(s *config.Config) {
 	for i, l := range n.limits {
 		l.Set(n.connectionLimits(s, i == 1))
 	}
@@ -82,7 +88,23 @@ func (n *Node) reconfigured(s *config.Config) {
 		p.own.Set(listenerLimits(s, p.Name))
 	}
 	n.reconfigureSecurity(s)
-	n.useStore(s.Store())
+}
+
+// followControllerConfigs applies dynamic configs, such as max.connections or a new keystore, to the listeners of a
+// dedicated controller until ctx ends. On every other node, the broker follows the metadata and calls reconfigured.
+func (n *Node) followControllerConfigs(ctx context.Context) error {
+	metadata := n.quorum.Metadata()
+	var applied *config.Config
+	for {
+		img := metadata.Image()
+		if s := n.dynamic.settings(n.cfg.Settings, img); s != applied {
+			n.reconfigureListeners(s)
+			applied = s
+		}
+		if err := metadata.Wait(ctx, img.Offset()+1); err != nil {
+			return err
+		}
+	}
 }
 
 // applied applies a new metadata image to the components outside package broker.

@@ -97,6 +97,13 @@ func (g *controllerHandler) MaxRequest(key, version int16) int64 {
 	return 64 << 10
 }
 
+// Drain implements handler.
+func (g *controllerHandler) Drain() {
+	if s := g.api.Load(); s != nil {
+		s.Drain()
+	}
+}
+
 // Close completes the requests that are waiting.
 func (g *controllerHandler) Close() {
 	if s := g.api.Load(); s != nil {

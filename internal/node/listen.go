@@ -47,7 +47,9 @@ type port struct {
 // handler serves a port's requests. It is an api.Server or a controllerHandler.
 type handler interface {
 	api.Backend
-	// Close completes the requests that are waiting.
+	// Drain completes the requests that are waiting, unless they wait for the controller.
+	Drain()
+	// Close completes all requests that are waiting.
 	Close()
 }
 
@@ -204,9 +206,22 @@ func (p *port) close(ctx context.Context) {
 		p.socket.Close()
 		return
 	}
-	p.handler.Close()
+	p.handler.Drain()
 	_ = p.wire.Shutdown(ctx) // the only possible error is that ctx ended first
+	p.handler.Close()
 	<-p.done
+}
+
+// closePorts closes the broker listeners before the controller listeners. A client's last request may need the
+// active controller, and this node learns from Raft messages who that is.
+func (n *Node) closePorts(ctx context.Context) {
+	for _, controller := range []bool{false, true} {
+		for _, p := range n.ports {
+			if p.controller == controller {
+				p.close(ctx)
+			}
+		}
+	}
 }
 
 // Addr returns the address to which the named listener is bound, or "" if there is no such

@@ -179,6 +179,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.run(run, "log directory maintenance", n.upkeep)
 	n.run(run, "disk monitor", n.watchDisks)
 	n.run(run, "clock monitor", n.watchClock)
+	if n.broker == nil && n.quorum != nil {
+		n.run(run, "dynamic configs", n.followControllerConfigs)
+	}
 	return n, nil
 }
 
@@ -464,7 +467,8 @@ func (n *Node) settings() *config.Config {
 // shutdownGrace is how long a shutdown waits for controlled shutdown and requests in flight.
 const shutdownGrace = 5 * time.Second
 
-// resignGrace is how long the active controller waits for another to take over at shutdown.
+// resignGrace is how long the active controller waits at shutdown for its last changes to commit, and
+// then again for another controller to take over.
 const resignGrace = time.Second
 
 // Close stops the node: it performs a controlled shutdown, lets requests in flight finish, and
@@ -493,13 +497,14 @@ func (n *Node) close(ctx context.Context) error {
 		}
 	}
 	if n.quorum != nil {
+		commit, committed := context.WithTimeout(grace, resignGrace)
+		n.quorum.Drain(commit)
+		committed()
 		resign, done := context.WithTimeout(grace, resignGrace)
 		n.quorum.Resign(resign)
 		done()
 	}
-	for _, p := range n.ports {
-		p.close(grace)
-	}
+	n.closePorts(grace)
 	if n.stop != nil {
 		n.stop()
 	}

@@ -127,9 +127,12 @@ type Server struct {
 	table  [lastKey + 1]*entry
 	shapes [lastKey + 1]codec.Shape
 
-	// ctx is canceled when the Server closes, which aborts blocked handlers.
+	// ctx is canceled by Drain, which aborts blocked handlers.
 	ctx    context.Context
 	cancel context.CancelFunc
+	// forwarding is the context of requests that wait for the controller. Only Close cancels it.
+	forwarding     context.Context
+	stopForwarding context.CancelFunc
 
 	sessions      *sessions
 	errorCounter  *errorCounter
@@ -160,6 +163,7 @@ func NewServer(cfg Config) *Server {
 	s.maxDecoded = cfg.Memory.Decoded(cfg.Settings)
 	s.oversized.Interval = 10 * time.Second
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.forwarding, s.stopForwarding = context.WithCancel(context.Background())
 	for i := range entries {
 		e := &entries[i]
 		if e.serve != nil && e.on&s.listener() != 0 {
@@ -178,8 +182,16 @@ func NewServer(cfg Config) *Server {
 	return s
 }
 
-// Close aborts blocked handlers and long polls, which then send their responses.
+// Close is like Drain, but also aborts the requests that wait for the controller.
 func (s *Server) Close() {
+	s.Drain()
+	s.stopForwarding()
+}
+
+// Drain aborts blocked handlers and long polls, which then send their responses. A request that has
+// been forwarded to the controller goes on, because a client cannot safely repeat it: if an aborted
+// CreateTopics has taken effect, the second attempt fails with TOPIC_ALREADY_EXISTS.
+func (s *Server) Drain() {
 	s.cancel()
 	if s.cfg.Broker != nil {
 		s.cfg.Broker.WakePolls()

@@ -56,7 +56,7 @@ func (c call) forwardWithTimeout(timeout int32) (kmsg.Response, error) {
 	if timeout <= 0 {
 		return nil, kerr.RequestTimedOut
 	}
-	ctx, cancel := context.WithTimeout(c.s.ctx, max(time.Duration(timeout)*time.Millisecond, time.Second))
+	ctx, cancel := context.WithTimeout(c.s.forwarding, max(time.Duration(timeout)*time.Millisecond, time.Second))
 	defer cancel()
 	if c.within != nil {
 		stop := context.AfterFunc(c.within, cancel)
@@ -79,7 +79,11 @@ func (c call) forwardAndWait(ctx context.Context) (resp kmsg.Response, err error
 		if resp, err = c.s.cfg.Controller.Forward(ctx, c.msg, c.requester()); err != nil {
 			return
 		}
-		if err := c.s.cfg.Controller.WaitCaughtUp(ctx); err != nil {
+		// A stopping broker responds at once, because it serves no further request that could miss the change.
+		applying, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(c.s.ctx, cancel)()
+		if err := c.s.cfg.Controller.WaitCaughtUp(applying); err != nil && c.s.ctx.Err() == nil {
 			c.s.cfg.Log.Warn("controller committed the change, but this broker has not applied it yet", "error", err)
 		}
 	})

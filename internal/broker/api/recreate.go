@@ -34,7 +34,13 @@ func (c call) awaitHeldTopics(req kmsg.CreateTopicsRequest, resp *kmsg.CreateTop
 		if len(held) == 0 || time.Until(deadline) < 2*backoff.Max {
 			return
 		}
-		c.usage.exclude(func() { _ = backoff.Wait(c.s.ctx) }) // if the server closes, forwarding fails too
+		c.usage.exclude(func() { _ = backoff.Wait(c.s.ctx) })
+		if c.s.ctx.Err() != nil { // this node is stopping, and NOT_CONTROLLER makes the client ask another
+			for _, result := range held {
+				result.ErrorCode = kerr.NotController.Code
+			}
+			return
+		}
 		req.Topics = slices.DeleteFunc(slices.Clone(req.Topics), func(t kmsg.CreateTopicsRequestTopic) bool {
 			return held[t.Topic] == nil
 		})

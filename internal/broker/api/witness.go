@@ -71,6 +71,9 @@ func (h *WitnessServer) MaxRequest(_, _ int16) int64 { return maxWitnessRequest 
 // Close does nothing, because no request waits.
 func (h *WitnessServer) Close() {}
 
+// Drain does nothing, like Close.
+func (h *WitnessServer) Drain() {}
+
 // Serve implements wire.Handler.
 func (h *WitnessServer) Serve(r *wire.Request) {
 	if kmsg.Key(r.Key) == kmsg.ApiVersions {

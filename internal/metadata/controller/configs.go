@@ -142,7 +142,9 @@ func (c *Controller) checkResource(img *image.Image, res image.ConfigResource) *
 		if strconv.FormatInt(id, 10) != res.Name {
 			return reject(kerr.InvalidRequest, "The resource name of broker %d must be %d, not %q.", id, id, res.Name)
 		}
-		if _, ok := img.Broker(model.NodeID(id)); !ok {
+		_, isBroker := img.Broker(model.NodeID(id))
+		_, isController := img.Controller(model.NodeID(id)) // a dedicated controller uses this resource type too
+		if !isBroker && !isController {
 			return reject(kerr.BrokerIDNotRegistered, "Broker %d is not registered.", id)
 		}
 	case image.ClientMetricsConfig, image.GroupConfig:

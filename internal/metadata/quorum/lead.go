@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -114,13 +115,16 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	c := &q.core
 	q.maybeSnapshot(g)
 	l := c.leading
+	if c.drained != nil {
+		q.rejectWaiting()
+		if l == nil || len(l.flight) == 0 {
+			c.drained()
+		}
+		return nil
+	}
 	if l == nil {
-		if len(c.waiting) > 0 && c.lead != raft.None {
-			err := q.notLeader()
-			for _, w := range c.waiting {
-				w.done <- reply{err: err}
-			}
-			c.waiting = nil
+		if c.lead != raft.None {
+			q.rejectWaiting()
 		}
 		return nil
 	}
@@ -162,6 +166,32 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 		return q.decide([]controller.Result{{Records: []record.Metadata{record.NewNoOpRecord()}}}, nil)
 	}
 	return nil
+}
+
+// rejectWaiting fails the calls that have not been handled with a NotLeaderError.
+func (q *Quorum) rejectWaiting() {
+	for _, w := range q.core.waiting {
+		w.done <- reply{err: q.notLeader()}
+	}
+	q.core.waiting = nil
+}
+
+// Drain prepares a shutdown. From now on this controller rejects every request as a follower does. Drain
+// returns when the changes in flight are committed and have their responses, or when ctx is done.
+//
+// Say a leader resigns while a CreateTopics is in flight. The caller gets NOT_CONTROLLER, the next leader
+// commits the topic all the same, and the repeated request fails with TOPIC_ALREADY_EXISTS.
+func (q *Quorum) Drain(ctx context.Context) {
+	ctx, drained := context.WithCancel(ctx)
+	defer drained()
+	if len(q.Status().Voters) < 2 { // no other controller could take the requests
+		return
+	}
+	q.inbox.post(func() { q.core.drained = drained })
+	select {
+	case <-ctx.Done():
+	case <-q.done:
+	}
 }
 
 func (q *Quorum) env() controller.Env {

@@ -53,6 +53,8 @@ type core struct {
 	// while this node leads.
 	contacts map[uint64]contact
 	waiting  []*call // calls not handled yet
+	// drained is set by Drain, and is called whenever no proposal is in flight.
+	drained func()
 
 	refilling    refilling
 	snapshots    snapshotting

@@ -66,6 +66,15 @@
 //	S20 the in-sync replicas are byte-identical afterwards
 //	S21 no aborted record is visible, and the last stable offset reaches the end of the log
 //
+// # Availability
+//
+// TestOrdinaryDays stops, kills or drains one node at a time, and reassigns partitions, so a majority
+// is always healthy. Its groups and transactions are first used during such an event.
+//
+//	S22 creating, extending, configuring and deleting a topic succeed, with only the retries
+//	    of Kafka's admin client, also at the moment at which a node stops or starts
+//	S23 every producer, consumer, transaction and share group makes progress while the node is away
+//
 // # Reproducibility
 //
 // On the seeded runtime of tools/seeded, a seed determines a run completely. This command, from the

@@ -384,7 +384,10 @@ func (w *world) drainOrFill() {
 		return
 	}
 	h := brokers[w.rng.IntN(len(brokers))]
-	what := []string{"drain", "fill"}[w.rng.IntN(2)]
+	w.setRebalanceTask(h, []string{"drain", "fill"}[w.rng.IntN(2)])
+}
+
+func (w *world) setRebalanceTask(h *host, what string) {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	rr := kmsg.NewIncrementalAlterConfigsRequestResource()
 	rr.ResourceType = kmsg.ConfigResourceTypeBroker

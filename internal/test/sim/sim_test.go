@@ -156,11 +156,16 @@ func (w *world) checkRecovery(workers []worker) {
 		w.restartFailed()
 		return w.inSync()
 	})
+	w.awaitProgress("all clients to make progress", workers)
+}
+
+// awaitProgress waits until each worker has completed several more operations.
+func (w *world) awaitProgress(what string, workers []worker) {
 	before := make([]int64, len(workers))
 	for i, x := range workers {
 		before[i], _ = x.done()
 	}
-	w.within(time.Minute, "all clients to make progress", func() string {
+	w.within(time.Minute, what, func() string {
 		w.history.checkLeaders()
 		for i, x := range workers {
 			if n, why := x.done(); n < before[i]+3 {
