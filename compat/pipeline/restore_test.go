@@ -422,10 +422,23 @@ func destroyAndRestore(t *testing.T, exe string) {
 	if !s.mayBeAhead("copy") || s.mayBeAhead("lines") {
 		t.Error("exactly the sink should warn that its target may be ahead")
 	}
+	s.awaitRestoreWarning(true)
 	s.rest(s.connect).Do("POST", "/connectors/copy/restart", nil, nil)
 	if s.mayBeAhead("copy") {
 		t.Error("the warning has outlasted a restart of the connector")
 	}
+	s.awaitRestoreWarning(false)
+}
+
+// awaitRestoreWarning waits until health has, or no longer has, the warning in the sink's status.
+func (s *site) awaitRestoreWarning(want bool) {
+	wait.Within(s.T, testbed.Timeout, "health to agree with the connector's status", func() error {
+		report, _ := s.command("cluster", "health").CombinedOutput()
+		if strings.Contains(string(report), "connector copy: the cluster was restored") != want {
+			return fmt.Errorf("health reports: %s", report)
+		}
+		return nil
+	})
 }
 
 func (s *site) mayBeAhead(connector string) bool {

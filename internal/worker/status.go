@@ -39,7 +39,6 @@ func (w *Worker) status(c store.Connector) Status {
 		}
 	}
 	s.Runtime = w.ownRuntime()
-	w.warnOfRestore(c, &s)
 	return w.withWarnings(s)
 }
 
@@ -71,7 +70,7 @@ func (w *Worker) state(c store.Connector, task int) State {
 	w.mu.Lock()
 	owner, owned := w.plan.Workers[w.plan.Owners[u]]
 	if a := w.local[u]; a != nil {
-		status = store.Status{State: a.status(), Revision: a.revision}
+		status = store.Status{State: w.localState(c, a.runner), Revision: a.revision}
 		owner = w.cfg.WorkerID
 		owned = true
 	}
@@ -85,6 +84,16 @@ func (w *Worker) state(c store.Connector, task int) State {
 		return State{State: store.Restarting, WorkerID: owner, Version: w.cfg.Version}
 	}
 	return status.State
+}
+
+// localState returns the state of a unit that runs on this worker. The REST interface and the status topic, from which
+// the brokers report health, both get it from here, so they have the same warnings.
+func (w *Worker) localState(c store.Connector, r *runner) State {
+	state := r.status()
+	if !r.unit.IsTask() {
+		w.warnOfRestore(c, &state)
+	}
+	return state
 }
 
 // statusLoop publishes apart from the reconcile loop, so that a slow status topic delays no task.
@@ -137,9 +146,9 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 	connectors, _ := w.configs.All()
 	w.mu.Lock()
 	for u, a := range w.local {
-		now := store.Status{State: a.status(), Generation: w.plan.Generation, Revision: a.revision}
-		old := stored[u]
 		c, _ := w.configs.Get(u.Connector)
+		now := store.Status{State: w.localState(c, a.runner), Generation: w.plan.Generation, Revision: a.revision}
+		old := stored[u]
 
 		// Other workers show a unit as UNASSIGNED or RESTARTING until the stored revision has reached
 		// that of its config and of its restart requests, so a new revision alone can require a write.
