@@ -191,18 +191,21 @@ func createDemoTopics(ctx context.Context, broker string) error {
 // demoConsumer is a member of one of the demo's groups.
 type demoConsumer struct {
 	group, client, topic string
-	slow                 bool // falls behind for a minute, then catches up, and so on
+	slow                 bool // reads half as fast as records arrive, and so falls behind
 }
 
 func (c demoConsumer) run(ctx context.Context, client *kgo.Client) {
 	defer client.Close()
+	const (
+		slowRate = 20 // about 40 page views arrive each second
+		// The slow consumer catches up at the end of each hour, before retention deletes its unread records.
+		cycleSeconds   = 3600
+		catchUpSeconds = 10
+	)
 	for second := 0; ; second++ {
 		limit := 0 // none
-		if c.slow {
-			limit = 15
-			if second%90 >= 60 { // about 40 page views arrive each second
-				limit = 100
-			}
+		if c.slow && second%cycleSeconds < cycleSeconds-catchUpSeconds {
+			limit = slowRate
 		}
 		client.PollRecords(ctx, limit)
 		_ = client.CommitUncommittedOffsets(ctx) // the next commit makes up for a failed one
