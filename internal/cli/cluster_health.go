@@ -20,6 +20,9 @@ With --all, it lists everything that should run, and its state: listeners, certi
 coordinators, services, connectors, tasks, views, tables and the backup schedule. Other problems
 are then printed to standard error.
 
+A check that cannot run is skipped, with a warning that names the cause or the missing right. The
+checks need Describe and DescribeConfigs on the cluster and on all topics.
+
 The exit code is 0 if there are no problems or only warnings, and 3 if a problem is bad:
 
   - a disk that is full, stalled, read-only or has failed

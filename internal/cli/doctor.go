@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,7 +11,6 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -21,8 +19,8 @@ level (bad or warn), and a description with the cause and the fix.
 
 Cluster checks: those of 'ottla cluster health', topics with one replica, leader imbalance,
 replication factors above the number of brokers, disks that are filling up, and stalled groups
-and transactions. Groups are sampled twice; --for sets the interval. A group is stalled if its
-records have waited much longer than it usually takes to commit.
+and transactions. Groups are sampled twice; --for sets the interval. A member is stalled if it has
+records to read, and has advanced no offset for much longer than it usually takes to commit.
 
 Object store checks: each broker writes, reads, lists and deletes a small object, and looks for
 the objects of its tiered partitions. All brokers must see the same store.
@@ -35,6 +33,7 @@ SQL and Connect checks: Ottla's nodes report the views, connectors, tasks and Ic
 do not work or have warnings. On other clusters, doctor checks the views itself, and the connectors
 of the worker at --connect-url. That also adds those of a Java cluster, and restarted tasks.
 
+A check that cannot run is skipped, with a warning that names the cause or the missing right.
 The exit code is 3 if a problem has the level bad, and 0 otherwise.`
 
 type doctorFlags struct {
@@ -82,7 +81,10 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 	if err != nil {
 		return err
 	}
-	checked := fmt.Sprintf("this machine (a 4 KB fsync takes %v)", machine.Fsync.Round(10*time.Microsecond))
+	checked := "this machine"
+	if machine.Fsync > 0 {
+		checked += fmt.Sprintf(" (a 4 KB fsync takes %v)", machine.Fsync.Round(10*time.Microsecond))
+	}
 	var found []admin.Problem
 	var reported []condition.Entry
 	err = c.withHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
@@ -117,8 +119,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		found = h.Services.Diagnose(ctx, worker, found, reported)
 		checked = "connectors, " + checked
 	}
-	found = append(found, machine.Problems...)
-	sorting.By(found, func(a, b admin.Problem) int { return cmp.Compare(a.Level, b.Level) })
+	found = admin.Summarize(append(found, machine.Problems...))
 	if len(found) == 0 && f.form.IsText() {
 		fmt.Fprintln(h.Out, h.wording().Pick("no problems found", "all is well"))
 	} else if err := printProblems(h.Out, f.form, found); err != nil {

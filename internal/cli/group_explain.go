@@ -14,8 +14,8 @@ const groupExplainLong = `Explains why a group makes no progress, and suggests a
 a rebalance and the members that delay it, idle members, lag without commits, offsets pending
 in a transaction, records that are not visible yet, and consumers that are slower than the producers.
 
-The group is sampled twice (--for sets the interval) and nothing is changed. A partition is
-stalled if its records have waited much longer than the group usually takes between commits.
+The group is sampled twice (--for sets the interval) and nothing is changed. A member is stalled
+if it has records to read, and has advanced no offset for much longer than it usually takes to commit.
 The commit times and the members of a classic group's last generation are stored only in
 __consumer_offsets. The command reads that topic if necessary, and reports it if access is denied.`
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -14,7 +15,10 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -28,6 +32,10 @@ func (services) Diagnose(
 	all, outage, err := c.statuses(ctx, nil)
 	if err != nil && strings.Contains(err.Error(), pausedPrefix) { // another cluster runs the connectors
 		return found
+	}
+	if status := restclient.Status(err); status == http.StatusUnauthorized || status == http.StatusForbidden {
+		check := admin.Check{Subject: "the worker's connectors", Remedy: "use a login that may list connectors"}
+		return append(found, check.Skipped(err)...)
 	}
 	if err != nil {
 		return append(found, admin.Problem{
@@ -60,10 +68,19 @@ func (services) DiagnoseQueries(
 	}
 	s := &session.Session{Connect: connect, Timeout: timeout}
 	queries, err := s.Queries(ctx)
-	if err != nil { // most users may not read the catalog, and the cluster's checks report an outage
-		return nil
+	check := admin.Check{
+		Subject: "materialized views",
+		Right:   "Read on the topics " + catalog.Topic + " and " + catalog.ReportTopic,
 	}
-	return workcheck.QueryProblems(queries)
+	switch {
+	case err == nil:
+		return workcheck.QueryProblems(queries)
+	case len(reported) > 0: // the nodes have looked for views with their own rights
+		return nil
+	case sqlstate.Of(err) == sqlstate.InsufficientPrivilege:
+		return check.Denied()
+	}
+	return check.Skipped(err)
 }
 
 // javaOutage is the one problem for an unreachable Java cluster and all its connectors.

@@ -27,6 +27,9 @@ type Cluster struct {
 	ReassignmentsErr error // the error from listing the running reassignments
 	TasksErr         error // the error from reading a live broker's rebalance task
 
+	minISRErr    error // why the MinISR of some partitions is unknown, and so 0
+	quorumDenied bool  // the user may not describe the quorum
+
 	hidesFenced bool // Brokers has only the live ones, because the cluster is older than Kafka 4.0
 
 	// factors maps each *.replication.factor broker property to its largest value on any broker.

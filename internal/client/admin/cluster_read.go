@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -27,7 +28,16 @@ import (
 func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	return c.readCluster(ctx, AnyBroker(c.cl), nil)
+	s, err := c.readCluster(ctx, AnyBroker(c.cl), nil)
+	switch { // only health checks can do without these parts
+	case err != nil:
+		return nil, err
+	case s.minISRErr != nil:
+		return nil, s.minISRErr
+	case errclass.Denied(s.TasksErr):
+		return nil, s.TasksErr
+	}
+	return s, nil
 }
 
 // readCluster reads the state of the cluster from one source, which is the client or a particular
@@ -43,9 +53,7 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 		return nil, err
 	}
 	minISR, err := minISRs(ctx, source, meta.Topics.Names())
-	if err != nil {
-		return nil, err
-	}
+	s.minISRErr = err
 	// These requests depend on the active controller or on individual brokers, and any of them may
 	// use up the timeout, so they run concurrently. They write to different fields.
 	var moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition
@@ -201,7 +209,7 @@ func (s *Cluster) addPartitions(
 	return nil
 }
 
-// minISRs returns the min.insync.replicas of each topic.
+// minISRs returns the min.insync.replicas of each topic. With an error, it returns the values that it could read.
 func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[string]int, error) {
 	const key = "min.insync.replicas"
 	out := make(map[string]int)
@@ -220,10 +228,11 @@ func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[strin
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", key, err)
 	}
+	var failed error
 	for _, r := range resp.Resources {
 		err := ResponseError(r.ErrorCode, r.ErrorMessage)
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it may have been deleted since it was listed
-			return nil, fmt.Errorf("reading %s of topic %s: %w", key, r.ResourceName, err)
+			failed = cmp.Or(failed, fmt.Errorf("reading %s of topic %s: %w", key, r.ResourceName, err))
 		}
 		for _, c := range r.Configs {
 			if c.Name == key && c.Value != nil {
@@ -231,7 +240,7 @@ func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[strin
 			}
 		}
 	}
-	return out, nil
+	return out, failed
 }
 
 // readTasks reads each live broker's rebalance task and replication factor properties from its
@@ -242,7 +251,7 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 	}
 	configs, err := Retry(ctx, func() (kadm.ResourceConfigs, error) { return adm.DescribeBrokerConfigs(ctx, ids...) })
 	var shard *kadm.ShardErrors
-	if err != nil && !errors.As(err, &shard) {
+	if err != nil && !errors.As(err, &shard) && !errclass.Denied(err) {
 		return fmt.Errorf("reading the rebalance tasks of the brokers: %w", err)
 	}
 	if err != nil {
@@ -290,7 +299,8 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 		err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 	}
 	if err != nil {
-		if !IsUnsupported(err) && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		s.quorumDenied = errors.Is(err, kerr.ClusterAuthorizationFailed)
+		if !IsUnsupported(err) && !s.quorumDenied {
 			s.QuorumErr = err
 		}
 		return

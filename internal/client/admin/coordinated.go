@@ -168,7 +168,7 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 func (c *Client) readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (map[int32]leadership, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	// The broker logs each denial. A request for all topics costs more, but causes none, and shows a later grant.
-	if _, isHidden := c.hidden.Load(topic); !isHidden {
+	if !c.isHidden(topic) {
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	}
 	req.AllowAutoTopicCreation = false

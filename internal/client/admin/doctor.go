@@ -10,42 +10,38 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // Diagnose returns the problems of s, a result of InspectCluster, and those of further checks: replica placement, clock
 // skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
-// interval apart. If a check fails, the problems found so far are returned with the error.
+// interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
 func (c *Client) Diagnose(ctx context.Context, s *Cluster, interval time.Duration) ([]Problem, error) {
 	found := slices.Concat(s.Health(), s.placement(), s.impossibleFactors(), s.hiddenMinInsync())
 	if s.controllerTime != 0 {
 		found = append(found, checkClockSkew(time.UnixMilli(s.controllerTime).Sub(s.localTime))...)
 	}
-	disks, err := c.checkDisks(ctx, s)
-	if err != nil {
-		return append(found, disks...), fmt.Errorf("describing log directories: %w", err)
+	run := func(check Check, find func(context.Context, *Cluster) ([]Problem, error)) {
+		problems, err := find(ctx, s)
+		found = slices.Concat(found, problems, check.Skipped(err))
 	}
-	corrupt, err := c.checkCorruption(ctx, s)
+	if s.nodesDenied() { // without that right, brokers list only the user's own groups, and report no error
+		found = slices.Concat(found, spaceCheck.Denied(), corruptionCheck.Denied(), groupListCheck.Denied())
+	} else {
+		run(spaceCheck, c.checkDisks)
+		run(corruptionCheck, c.checkCorruption)
+	}
 	own := s.withoutCopiedServices(c.standbyStates(ctx))
-	ofServices := s.withoutReported(slices.Concat(c.checkSchemaTopics(ctx, own), c.checkStateTopics(ctx, own)))
-	found = slices.Concat(found, disks, corrupt, ofServices)
-	if err != nil {
-		return found, err
+	ofServices := slices.Concat(c.checkSchemaTopics(ctx, own), c.checkStateTopics(ctx, own))
+	found = slices.Concat(found, s.withoutReported(ofServices), c.checkGroups(ctx, interval))
+	run(openTxnCheck, c.checkTransactions)
+	if c.isHidden(model.OffsetsTopic) { // the listing of the groups has tried it; other topics are omitted silently
+		found = append(found, hiddenTopicCheck.Denied()...)
 	}
-	groups, err := c.checkGroups(ctx, interval)
-	found = append(found, groups...)
-	if err != nil {
-		return found, fmt.Errorf("checking groups: %w", err)
-	}
-	txns, err := c.checkTransactions(ctx, s)
-	if err != nil {
-		err = fmt.Errorf("checking transactions: %w", err)
-	}
-	return append(found, txns...), err
+	return found, ctx.Err()
 }
 
 // placement reports topics with replication factor 1, and leader imbalance between brokers.
@@ -188,146 +184,6 @@ func checkSpace(where string, total, usable int64) []Problem {
 	}}
 }
 
-// checkGroups samples all groups twice, interval apart, and reports those that make too little progress.
-func (c *Client) checkGroups(ctx context.Context, interval time.Duration) (found []Problem, err error) {
-	listed, err := c.ListGroups(ctx)
-	if errors.Is(err, errNoCoordinator) { // Health reports that, and the other groups can still be checked
-		err = nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	unread := make(map[string]error)
-	defer func() {
-		for _, g := range listed {
-			if err := unread[g.Group]; err != nil {
-				found = append(found, Problem{
-					Warn,
-					fmt.Sprintf("%s could not be checked (first: %s): %v",
-						human.Count(len(unread), "group", "groups"), g.Group, err),
-					fixExplain(g.Group),
-				})
-				return
-			}
-		}
-	}()
-	sample := func() (map[string]*Group, error) {
-		all := make(map[string]*Group)
-		for _, g := range listed {
-			now, err := c.DescribeGroup(ctx, g.Group)
-			if ctx.Err() != nil {
-				return nil, ctx.Err()
-			}
-			if err == nil {
-				all[g.Group] = now
-				err = now.LagErr()
-			}
-			if err != nil && !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, errUnsupportedGroupType) { // deleted groups and unsupported group types have no offsets to check
-				unread[g.Group] = err
-			}
-		}
-		return all, nil
-	}
-	before, err := sample()
-	if err != nil || len(before) == 0 {
-		return nil, err
-	}
-	if err := retry.Sleep(ctx, interval); err != nil {
-		return nil, err
-	}
-	after, err := sample()
-	sampled := time.Now()
-	for _, g := range listed {
-		if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
-			found = append(found, c.shareProblems(ctx, was, now)...)
-			found = append(found, c.groupProblems(ctx, was, now, interval, sampled)...)
-		}
-	}
-	return found, err
-}
-
-// groupProblems judges two samples of a group. Its arguments are those of judgeStalls.
-func (c *Client) groupProblems(
-	ctx context.Context, was, now *Group, interval time.Duration, sampled time.Time,
-) []Problem {
-	why := now.stuck(was)
-	if now.Type == shareGroup {
-		why = c.shareStall(ctx, was, now)
-	} else if now.State == "Stable" {
-		if neglected := now.neglected(was); why != "" || len(neglected) > 0 { // it may only commit rarely
-			if found := c.judgeStalls(ctx, was, now, interval, sampled).problems(now, neglected); len(found) > 0 {
-				return found
-			}
-		}
-		return c.measurePace(ctx, was, now, interval).problems(now)
-	}
-	if why == "" || c.copiedBy(ctx, now) != "" {
-		return nil
-	}
-	fix := fixExplain(now.Group)
-	if len(now.Members) == 0 {
-		fix = "start its consumers, or delete the group if it is unused; " + fix
-	}
-	return []Problem{{Warn, fmt.Sprintf("group %s %s", now.Group, why), fix}}
-}
-
-func fixExplain(group string) string {
-	return fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(group))
-}
-
-// stuck compares the group with an earlier sample and describes why it made no progress in between.
-// It returns "" if the group is progressing or has nothing to consume. For a group that commits
-// offsets, judgeStalls decides whether that is a stall.
-func (g *Group) stuck(was *Group) string {
-	switch g.State {
-	case "Stable":
-	case "Empty", "Dead":
-		var facts []string
-		if g.Lag > 0 {
-			facts = append(facts, " and is "+g.behind())
-		}
-		if uncommitted := g.Uncommitted(); uncommitted != "" {
-			facts = append(facts, ": "+uncommitted)
-		}
-		if len(facts) == 0 {
-			return ""
-		}
-		return "has no members" + strings.Join(facts, "")
-	default:
-		if g.State == was.State && g.Epoch == was.Epoch {
-			return fmt.Sprintf("is stuck in state %s, which blocks consumption", g.State)
-		}
-		return ""
-	}
-	var still []string
-	for _, p := range g.Partitions {
-		i := slices.IndexFunc(was.Partitions, func(q GroupPartition) bool {
-			return q.Topic == p.Topic && q.Partition == p.Partition
-		})
-		if i < 0 || p.Lag == nil || was.Partitions[i].Lag == nil {
-			continue
-		}
-		q := was.Partitions[i]
-		if g.Type == shareGroup && (*p.Lag < *q.Lag || p.End != nil && q.End != nil && *p.End-*p.Lag > *q.End-*q.Lag) {
-			continue // it has finished with records after its start offset
-		}
-		// The partition has lag in both samples, and its committed offset has not changed.
-		if q := was.Partitions[i]; *q.Lag > 0 && *p.Lag > 0 && (p.Committed == nil) == (q.Committed == nil) &&
-			(p.Committed == nil || *p.Committed == *q.Committed) {
-			still = append(still, p.name())
-		}
-	}
-	if len(still) == 0 {
-		return ""
-	}
-	symptom := "commits no offsets"
-	if g.Type == shareGroup {
-		symptom = "finishes no records"
-	}
-	return fmt.Sprintf("is stalled on %s (first: %s): it has members and lag, but %s",
-		human.Count(len(still), "partition", "partitions"), still[0], symptom)
-}
-
 // longTxn is how long a transaction may be open before it is reported as long-running. For
 // comparison, transaction.max.timeout.ms defaults to 15 minutes.
 const longTxn = 5 * time.Minute
@@ -342,7 +198,20 @@ func (c *Client) checkTransactions(ctx context.Context, s *Cluster) (found []Pro
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
+	// One denied topic would fail the request for all topics.
+	if denied := c.forbidden(ctx, kmsg.ACLOperationRead, scope.Topics()); len(denied) > 0 {
+		check := openTxnCheck
+		check.Subject += fmt.Sprintf(" in %s (first: %s)", human.Count(len(denied), "topic", "topics"), denied[0])
+		found = check.Denied()
+		for _, topic := range denied {
+			delete(scope, topic)
+		}
+	}
 	open, err := c.openTxns(ctx, scope)
+	open, hidden := c.withoutHiddenTxns(ctx, open)
+	if hidden {
+		found = append(found, hangingTxnCheck.Denied()...)
+	}
 	for _, o := range open {
 		name := fmt.Sprintf("%s-%d", o.Topic, o.Partition)
 		held := fmt.Sprintf("read_committed consumers of %s are blocked at offset %d", name, o.Start)

@@ -37,7 +37,7 @@ func (c *Client) checkSharing(ctx context.Context, writer int32, readers []int32
 	)[0]
 	if a.err != nil {
 		what := fmt.Sprintf("broker %d could not check that all brokers use the same object store: %v", writer, a.err)
-		return []Problem{{Warn, what, "run `ottla doctor` again"}}
+		return []Problem{{Warn, what, skippedPrefix + "run `ottla doctor` again"}}
 	}
 	if len(a.value.Apart) == 0 {
 		return nil
@@ -96,15 +96,19 @@ func storeProblems(answers []answer[status.CheckResponse]) (found []Problem) {
 	if a, ids := where(func(a answer[status.CheckResponse]) bool {
 		return a.err != nil && !errors.Is(a.err, operation.ErrUnsupported)
 	}); ids != nil {
-		what := fmt.Sprintf("the object store of %s could not be checked: %v", brokerNames(ids), a.err)
-		found = append(found, Problem{Warn, what, "check your rights and the broker's log, or raise --timeout"})
+		check := Check{
+			Subject: "the object store of " + brokerNames(ids),
+			Right:   describeCluster,
+			Remedy:  "check the broker's log, or raise --timeout",
+		}
+		found = append(found, check.Skipped(a.err)...)
 	}
 	if a, ids := where(func(a answer[status.CheckResponse]) bool {
 		return a.value.Unchecked > 0 && a.value.ProbeError == ""
 	}); ids != nil {
 		what := fmt.Sprintf("%s did not look for the objects of every tiered partition: %s",
 			brokerNames(ids), a.value.Error)
-		found = append(found, Problem{Warn, what, "run `ottla doctor` again"})
+		found = append(found, Problem{Warn, what, skippedPrefix + "run `ottla doctor` again"})
 	}
 	if a, ids := where(func(a answer[status.CheckResponse]) bool { return len(a.value.Missing) > 0 }); ids != nil {
 		count := 0

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -204,30 +203,6 @@ func TestGroupFindings(t *testing.T) {
 				t.Errorf("%s: finding %d is\n%s\nwant\n%s", name, i, f.What, c.want[i])
 			}
 		}
-	}
-}
-
-func TestAMemberGetsOneVerdictOnItsLatePartitions(t *testing.T) {
-	late := verdict{progress: notDue, waited: 20 * time.Second, timeout: 30 * time.Second, usual: 5 * time.Second}
-	overdue := late
-	overdue.progress = stalled
-	g := Group{State: "Stable", Type: classicGroup, Members: []Member{
-		{ID: "a", Assigned: PartitionSet{"t": {0, 1}}}, {ID: "b", Assigned: PartitionSet{"t": {2, 3}}},
-	}}
-	stalls := stallReport{verdicts: make(map[model.TopicPartition]verdict)}
-	for i, v := range []verdict{overdue, late, late, late} {
-		p := GroupPartition{Topic: "t", Partition: int32(i), Committed: at(1), End: at(9), Member: g.Members[i/2].ID}
-		g.Partitions = append(g.Partitions, p)
-		stalls.verdicts[p.id()] = v
-	}
-	stalls.alignByMember(&g)
-	found := g.compare(&g, 2*time.Second, stalls, nil)
-	want := []string{"It is stalled", "It is stalled", "is behind on t:2,3. It may be stalled"}
-	if !slices.EqualFunc(found, want, func(f Finding, part string) bool { return strings.Contains(f.What, part) }) {
-		t.Fatalf("got %v, want findings with %q", found, want)
-	}
-	if !strings.Contains(found[0].Fix, "frozen or hung") {
-		t.Errorf("the advice lacks a cause: %s", found[0].Fix)
 	}
 }
 

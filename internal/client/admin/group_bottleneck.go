@@ -25,6 +25,9 @@ func (p pace) bottleneck(g *Group) (skew, fix string) {
 	if p.over == 0 {
 		return "", ""
 	}
+	if len(g.Members) == 0 { // the consumers assign partitions themselves, so their number is unknown
+		return "", "make the consumers process records faster, or spread the partitions over more of them"
+	}
 	slowest := g.slowest()
 	size := human.Count(len(g.Members), "member", "members") + " for " +
 		human.Count(len(g.Partitions), "partition", "partitions")

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
@@ -62,20 +63,31 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	if second.State == "NotReady" {
 		return []Finding{second.notReady()}, nil
 	}
+	return c.explainConsumers(ctx, first, second, interval)
+}
+
+// explainConsumers explains two samples of a group whose consumers commit offsets.
+func (c *Client) explainConsumers(
+	ctx context.Context, first, second *Group, interval time.Duration,
+) ([]Finding, error) {
 	var unread error
 	var stalls stallReport
 	var pace paceReport
 	if second.isConsuming() {
 		stalls = c.judgeStalls(ctx, first, second, interval, time.Now())
-		pace = c.measurePace(ctx, first, second, interval)
+	} else if second.State == "Empty" {
+		stalls = c.judgeEmpty(ctx, first, second, interval, time.Now())
+	}
+	if second.isConsuming() || stalls.selfAssigned {
+		pace = c.measurePace(ctx, first, second, interval, stalls)
 	}
 	compared := first.compare(second, interval, stalls, sync.OnceValue(func() *groupLog {
-		l := c.readGroupLog(ctx, name)
+		l := c.readGroupLog(ctx, second.Group)
 		unread = l.err
 		return l
 	}))
 	found, remarks := splitByFix(compared)
-	found = append(found, pace.findings(second, stalls.anyStalledOrLate())...)
+	found = append(found, pace.findings()...)
 	found = append(found, remarks...)
 	found = append(found, second.uncommittedFindings()...)
 	if unread != nil {
@@ -87,7 +99,7 @@ func (c *Client) ExplainGroup(ctx context.Context, name string, interval time.Du
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	pending, err := c.pendingFindings(ctx, second)
+	pending, err := c.pendingFindings(ctx, first, second)
 	if found = append(pending, found...); len(found) == 0 {
 		found = []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State), ""}}
 	}
@@ -112,6 +124,9 @@ func (g *Group) compare(
 	now *Group, interval time.Duration, stalls stallReport, readLog func() *groupLog,
 ) []Finding {
 	found := now.stateFindings(g.State == now.State && g.Epoch == now.Epoch, interval, readLog)
+	if now.State == "Empty" {
+		found = stalls.emptyGroupFindings(now, found)
+	}
 	found = append(found, now.topicFindings()...)
 	found = append(found, now.memberFindings()...)
 	for i := range now.Partitions {
@@ -125,7 +140,7 @@ func (g *Group) compare(
 		}
 		found = append(found, now.partitionFindings(was, p, stalls)...)
 	}
-	return append(found, stalls.lateFindings(now)...)
+	return append(found, stalls.memberFindings(now)...)
 }
 
 // stateFindings explains the state of the group as a whole. still is true if the previous sample
@@ -365,8 +380,9 @@ func (g *Group) lagFindings(was, p *GroupPartition, stalls stallReport) []Findin
 	}
 	i := slices.IndexFunc(g.Members, func(m Member) bool { return m.ID == p.Member })
 	moved := was != nil && p.Committed != nil && (was.Committed == nil || *was.Committed != *p.Committed)
+	hasReadAll := stalls.verdicts[p.id()].progress == nothingToRead
 	switch {
-	case p.Stable != nil && *p.Stable < *p.End && *begin >= *p.Stable:
+	case p.Stable != nil && *p.Stable < *p.End && (*begin >= *p.Stable || hasReadAll):
 		return []Finding{{
 			fmt.Sprintf(
 				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
@@ -390,14 +406,18 @@ func (g *Group) lagFindings(was, p *GroupPartition, stalls stallReport) []Findin
 				p.name(), *begin, p.recordsFrom(*begin)),
 			"",
 		}}
+	case hasReadAll:
+		return []Finding{{What: fmt.Sprintf("%s has no committed record left to read: its lag of %d counts only "+
+			"transaction markers, aborted records or offsets that compaction has removed.",
+			p.name(), p.recordsFrom(*begin))}}
 	case i < 0:
 		return []Finding{{
 			fmt.Sprintf("%s has a lag of %s and is not assigned to any member.",
 				p.name(), human.Count(p.recordsFrom(*begin), "record", "records")),
 			"if a rebalance is in progress, it will assign the partition; otherwise no member subscribes to the topic any more",
 		}}
-	case stalls.verdicts[p.id()].mayBeStalled():
-		return nil // lateFindings has one warning for all partitions of the member
+	case stalls.isOfMember(p):
+		return nil
 	}
 	return []Finding{stalls.finding(p, &g.Members[i], *begin)}
 }
@@ -407,10 +427,11 @@ func (g *Group) isConsuming() bool { return g.State == "Stable" || g.State == "R
 
 // pendingFindings reports offset commits that are pending in open transactions, and explains those
 // transactions.
-func (c *Client) pendingFindings(ctx context.Context, g *Group) ([]Finding, error) {
+func (c *Client) pendingFindings(ctx context.Context, was, g *Group) ([]Finding, error) {
 	pending := make(PartitionSet)
+	samples := groupEvidence{group: g, before: was.byID()}
 	for _, p := range g.Partitions {
-		if p.Pending {
+		if bool(p.Pending) && !samples.advanced(&p) { // a healthy transactional consumer often has a commit pending
 			pending[p.Topic] = append(pending[p.Topic], p.Partition)
 		}
 	}
@@ -433,6 +454,12 @@ func (c *Client) pendingFindings(ctx context.Context, g *Group) ([]Finding, erro
 	scope := make(kadm.TopicsSet)
 	scope.Add(model.OffsetsTopic, model.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
 	open, err := c.openTxns(ctx, scope)
+	open, hidden := c.withoutHiddenTxns(ctx, open)
+	if hidden || errclass.Denied(err) {
+		found[0].Fix = "the transaction must commit or abort; to see its producer, run this with Read on " +
+			model.OffsetsTopic + " and " + hangingTxnCheck.Right
+		err = nil
+	}
 	for i := range open {
 		found = append(found, open[i].explain(time.Now()))
 	}

@@ -7,19 +7,22 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Two samples a few seconds apart cannot tell a stalled consumer from one that commits rarely. A
-// partition is therefore stalled only if its records have waited much longer than the group has
-// recently taken between commits. This file holds that rule; group_stall.go collects its inputs.
+// Two samples a few seconds apart cannot tell a stalled consumer from a consumer that commits rarely. This file
+// derives from __consumer_offsets how a member usually commits; group_verdict.go compares its silence with that.
 
 const (
-	// keptCommits is the number of recent commits from which a partition's usual interval is taken.
-	keptCommits = 32
+	// A member's usual behaviour is taken from its last keptCommits commits, or from its last keptTime if that has
+	// more. A consumer that commits a batch record by record would otherwise show no pause between batches.
+	keptCommits    = 32
+	keptTime       = 2 * time.Minute
+	maxKeptCommits = 4096
 	// minStallTimeout is three times the default of auto.commit.interval.ms.
 	minStallTimeout = 15 * time.Second
 	// defaultStallTimeout applies without a history. It exceeds the longest common default, the minute of
 	// Connect's offset.flush.interval.ms.
 	defaultStallTimeout = 75 * time.Second
-	// maxPause limits the effect of one long pause, which may only be a time without records.
+	// maxPause is the default of max.poll.interval.ms, and so the longest that a batch usually takes. It also limits
+	// the effect of one long pause between commits, which may only be a time without records.
 	maxPause = 5 * time.Minute
 	// keptRecent is the least number of a group's latest commits that a history keeps for group_pace.go.
 	keptRecent = 1 << 16
@@ -41,12 +44,55 @@ type offsetCommit struct {
 
 // partitionCommits holds the recent commits of one partition.
 type partitionCommits struct {
-	times  []time.Time // at most keptCommits, including those that repeat an offset
-	offset int64
-	// advanced is the time of the first commit of offset, and changed reports whether the history has
-	// another offset before it.
-	advanced time.Time
-	changed  bool
+	offset  int64
+	commits commitSeries
+	// advances has only the commits that changed the offset. Java's auto commit also repeats an offset.
+	advances commitSeries
+}
+
+// A commitSeries is a list of commits in the order of their times.
+type commitSeries []commitStep
+
+type commitStep struct {
+	at      time.Time
+	records int64 // by how much it moved the offsets; 0 for the first known commit
+}
+
+// with appends a commit, and drops the commits that no longer count as recent.
+func (s commitSeries) with(next commitStep) commitSeries {
+	if len(s) > 0 && s.last().Equal(next.at) { // another partition of the same request
+		s[len(s)-1].records += next.records
+		return s
+	}
+	for len(s) >= maxKeptCommits || len(s) >= keptCommits && next.at.Sub(s[1].at) > keptTime {
+		s = s[1:]
+	}
+	return append(s, next)
+}
+
+// last returns the time of the last commit, or the zero time.
+func (s commitSeries) last() time.Time {
+	if len(s) == 0 {
+		return time.Time{}
+	}
+	return s[len(s)-1].at
+}
+
+// after returns the commits that are later than t.
+func (s commitSeries) after(t time.Time) commitSeries {
+	for len(s) > 0 && !s[0].at.After(t) {
+		s = s[1:]
+	}
+	return s
+}
+
+// mergeCommits makes one series of the commits of several partitions.
+func mergeCommits(steps []commitStep) (merged commitSeries) {
+	slices.SortFunc(steps, func(a, b commitStep) int { return a.at.Compare(b.at) })
+	for _, step := range steps {
+		merged = merged.with(step)
+	}
+	return merged
 }
 
 func (h *commitHistory) addCommit(tp model.TopicPartition, offset int64, at time.Time) {
@@ -54,54 +100,129 @@ func (h *commitHistory) addCommit(tp model.TopicPartition, offset int64, at time
 		h.recent = slices.Delete(h.recent, 0, keptRecent)
 	}
 	h.recent = append(h.recent, offsetCommit{tp, offset, at})
-	c := h.partitions[tp]
-	switch {
-	case c == nil:
+	c, known := h.partitions[tp]
+	if !known {
 		if h.partitions == nil {
 			h.partitions = make(map[model.TopicPartition]*partitionCommits)
 		}
-		c = &partitionCommits{offset: offset, advanced: at}
+		c = &partitionCommits{offset: offset}
 		h.partitions[tp] = c
-	case c.offset != offset:
-		c.offset = offset
-		c.advanced = at
-		c.changed = true
 	}
-	c.times = append(c.times[max(0, len(c.times)-keptCommits+1):], at)
+	step := commitStep{at: at, records: offset - c.offset}
+	c.offset = offset
+	c.commits = c.commits.with(step)
+	if !known || step.records != 0 {
+		c.advances = c.advances.with(step)
+	}
 }
 
-// covers reports whether earlier records of the log would add nothing to the verdict on a partition.
+// of returns the commits of a partition, which may be none.
+func (h *commitHistory) of(tp model.TopicPartition) partitionCommits { return deref(h.partitions[tp]) }
+
+// offsetAt returns the offset that was committed at a time, if the recent advances reach back that far.
+func (c partitionCommits) offsetAt(t time.Time) (offset int64, known bool) {
+	later := c.advances.after(t)
+	offset = c.offset
+	for _, step := range later {
+		offset -= step.records
+	}
+	return offset, len(later) < len(c.advances)
+}
+
+// covers reports whether earlier records of the log would add little to the verdict on a partition.
 func (h *commitHistory) covers(tp model.TopicPartition) bool {
-	c := h.partitions[tp]
-	return c != nil && len(c.times) == keptCommits && (c.changed || c.times[keptCommits-1].Sub(c.advanced) > 3*maxPause)
+	c := h.of(tp)
+	if len(c.commits) < keptCommits {
+		return false
+	}
+	longEnough := len(c.commits) == maxKeptCommits || c.commits.last().Sub(c.commits[0].at) >= paceWindow
+	showsLastAdvance := len(c.advances) > 1 || c.commits.last().Sub(c.advances.last()) > 3*maxPause
+	return longEnough && showsLastAdvance
 }
 
-// stallTimeout returns how long records may wait for a commit, and the usual time between commits, which
-// is 0 if it is unknown.
-func (h *commitHistory) stallTimeout(c *partitionCommits) (timeout, usual time.Duration) {
+// A cadence is how often a consumer commits.
+type cadence struct {
+	usual   time.Duration // the median time between commits; 0 if too few are known
+	longest time.Duration
+}
+
+func (h *commitHistory) cadenceOf(s commitSeries) cadence {
 	var gaps []time.Duration
-	for i := 1; i < len(c.times); i++ {
+	for i := 1; i < len(s); i++ {
 		// A gap with a rebalance in it may be the time for which the consumers were stopped.
-		during := func(t time.Time) bool { return t.After(c.times[i-1]) && t.Before(c.times[i]) }
+		during := func(t time.Time) bool { return t.After(s[i-1].at) && t.Before(s[i].at) }
 		if !slices.ContainsFunc(h.rebalances, during) {
-			gaps = append(gaps, c.times[i].Sub(c.times[i-1]))
+			gaps = append(gaps, s[i].at.Sub(s[i-1].at))
 		}
 	}
-	if len(gaps) == 0 {
-		return defaultStallTimeout, 0
-	}
 	slices.Sort(gaps)
-	usual = gaps[len(gaps)/2]
-	timeout = max(minStallTimeout, 3*usual, min(2*gaps[len(gaps)-1], maxPause))
-	if len(gaps) == 1 {
-		timeout = max(timeout, defaultStallTimeout)
+	switch len(gaps) {
+	case 0:
+		return cadence{}
+	case 1:
+		return cadence{longest: gaps[0]}
 	}
-	return timeout, usual
+	return cadence{usual: gaps[len(gaps)/2], longest: gaps[len(gaps)-1]}
 }
 
-// isLate reports whether a wait has outlasted two of a group's usual commit intervals. That may be long before
-// its timeout ends, but the group's earlier pace may no longer describe it.
-func isLate(waited, usual time.Duration) bool { return usual > 0 && waited > max(minDelay, 2*usual) }
+// timeout returns how long records may wait for a commit.
+func (c cadence) timeout() time.Duration {
+	if c.usual == 0 {
+		return max(defaultStallTimeout, 3*c.longest)
+	}
+	return max(minStallTimeout, 3*c.usual, min(2*c.longest, maxPause))
+}
+
+// isLate reports whether a wait has outlasted two usual intervals, and clearly the longest recent one. That may be
+// long before the timeout ends, but the earlier pace may no longer describe the consumer.
+func (c cadence) isLate(waited time.Duration) bool {
+	unusual := c.usual > 0 && waited > max(2*minDelay, 2*c.usual, c.longest*5/4)
+	return unusual || waited >= c.timeout()
+}
+
+// A commitPattern is how the owner of some partitions has recently committed in all of them together.
+type commitPattern struct {
+	cadence
+	commits, advances commitSeries
+	// repeating means that the member still commits, but only the offsets that it has already committed.
+	repeating bool
+}
+
+func (h *commitHistory) patternOf(owned []*GroupPartition, now time.Time) commitPattern {
+	var commits, advances []commitStep
+	for _, p := range owned {
+		commits = append(commits, h.of(p.id()).commits...)
+		advances = append(advances, h.of(p.id()).advances...)
+	}
+	m := commitPattern{commits: mergeCommits(commits), advances: mergeCommits(advances)}
+	m.cadence = h.cadenceOf(m.commits)
+	m.repeating = m.usual > 0 && m.commits.last().After(m.advances.last()) && !m.isLate(now.Sub(m.commits.last()))
+	if m.repeating { // it may poll with its partitions paused, while other threads work on a batch
+		m.longest = max(m.longest, h.cadenceOf(m.advances).longest)
+	}
+	return m
+}
+
+// largestStep returns the most records that one recent commit has covered.
+func (m commitPattern) largestStep() (records int64) {
+	for _, step := range m.advances {
+		records = max(records, step.records)
+	}
+	return records
+}
+
+// fixedStep returns the number of records that each of the last commits has covered, or 0 if they differ.
+func (m commitPattern) fixedStep() int64 {
+	const compared = 3
+	if len(m.advances) < compared {
+		return 0
+	}
+	last := m.advances[len(m.advances)-compared:]
+	if slices.ContainsFunc(last, func(s commitStep) bool { return s.records != last[0].records }) {
+		return 0
+	}
+	return last[0].records
+}
 
 // membersSince returns when the current members got their chance to consume: the last rebalance or,
 // for consumers that keep crashing, the first of a series with less than pause between them.
@@ -113,75 +234,4 @@ func (h *commitHistory) membersSince(pause time.Duration) (since time.Time) {
 		since = t
 	}
 	return since
-}
-
-// standstill is the evidence about a partition that has lag and whose committed offset is the same
-// in two samples.
-type standstill struct {
-	partition model.TopicPartition
-	committed int64 // -1 if the group has never committed an offset
-	now       time.Time
-	observed  time.Duration // for how long the samples show unconsumed records
-
-	history *commitHistory // nil if it could not be read
-	// next is the timestamp of the first unconsumed record, if nextKnown. It is zero if only
-	// transaction markers follow.
-	next      time.Time
-	nextKnown bool
-}
-
-// progress is the verdict on a standstill.
-type progress int
-
-const (
-	undecided progress = iota // the evidence is missing, and the samples are too close together
-	notDue                    // the next commit is not overdue
-	stalled
-)
-
-// verdict is the judgment of a standstill, with the figures behind it.
-type verdict struct {
-	progress progress
-	waited   time.Duration // a lower bound for how long records have waited
-	timeout  time.Duration
-	usual    time.Duration // the usual time between commits; 0 if unknown
-	// doubtful is set for a stall that rests on a record timestamp from long before the last commit.
-	// The record may be part of a backlog, or may have just arrived with the time of an old event.
-	doubtful bool
-}
-
-// mayBeStalled reports whether a commit is late, but not yet overdue.
-func (v verdict) mayBeStalled() bool { return v.progress == notDue && isLate(v.waited, v.usual) }
-
-func (s standstill) judge() verdict {
-	v := verdict{progress: notDue, waited: s.observed, timeout: defaultStallTimeout}
-	if s.observed == 0 || s.nextKnown && s.next.IsZero() { // the record has just arrived, or is only a marker
-		return v
-	}
-	// Records have waited since the latest of three events: the record was written, the offset before
-	// it was committed, and the members joined. None suffices alone: the record may be part of an old
-	// backlog, and the topic may have been idle.
-	since := s.next
-	if s.history != nil {
-		commits := deref(s.history.partitions[s.partition])
-		v.timeout, v.usual = s.history.stallTimeout(&commits)
-		if !commits.advanced.IsZero() && commits.offset != s.committed { // it has committed since the second sample
-			return v
-		}
-		v.doubtful = s.observed < v.timeout && s.next.Before(commits.advanced.Add(-v.timeout))
-		since = slices.MaxFunc(
-			[]time.Time{since, commits.advanced, s.history.membersSince(v.timeout)}, time.Time.Compare,
-		)
-	}
-	complete := s.history != nil && s.nextKnown
-	if complete {
-		v.waited = max(v.waited, s.now.Sub(since))
-	}
-	switch {
-	case v.waited >= v.timeout:
-		v.progress = stalled
-	case !complete && s.now.Sub(since) >= v.timeout:
-		v.progress = undecided
-	}
-	return v
 }

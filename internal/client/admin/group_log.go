@@ -25,6 +25,7 @@ type groupLog struct {
 	history    commitHistory
 	generation kmsg.GroupMetadataValue
 	written    human.Timestamp          // when the generation was written
+	oldest     time.Time                // of the first record that was read, of any group
 	open       map[int64][]batch.Record // records of open transactions, by producer ID
 
 	err error // set if the log could not be read to its end; the other fields are then invalid
@@ -118,6 +119,9 @@ func (l *groupLog) applyBatch(codecs *batch.Codecs, fetched fetch.Batch) error {
 }
 
 func (l *groupLog) applyRecord(r batch.Record) {
+	if l.oldest.IsZero() {
+		l.oldest = time.UnixMilli(r.Timestamp)
+	}
 	if len(r.Key) < 2 {
 		return
 	}

@@ -3,12 +3,14 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -54,6 +56,7 @@ func (p pace) String() string {
 
 // paceReport describes a group that is behind. Its zero value is for a group that keeps up.
 type paceReport struct {
+	group     *Group        // only the partitions that count for the pace have a Lag
 	partition string        // the one with the most lag
 	age       time.Duration // of that partition's oldest unread record
 	pace      pace          // zero if it could not be measured
@@ -61,7 +64,17 @@ type paceReport struct {
 	// silence is the time since the group last advanced an offset, if its next commit is late. The pace then
 	// describes only the time before: the group may be working through a larger batch, or may have frozen.
 	silence time.Duration
+	// stallReported is set if a verdict warns of a stall.
+	stallReported bool
+	// unmeasured is why there is no pace.
+	unmeasured error
 }
+
+// The reasons for a missing pace, apart from failed requests.
+var (
+	errFewCommits    = errors.New("too few recent commits are known")
+	errOldTimestamps = errors.New("the timestamps of its records are not the times of writing")
+)
 
 // checkpoint holds the committed offsets and end offsets of a group's partitions at one time.
 type checkpoint struct {
@@ -70,36 +83,60 @@ type checkpoint struct {
 }
 
 // measurePace finds out whether a running group keeps up with the producers. The samples are interval apart.
-func (c *Client) measurePace(ctx context.Context, was, now *Group, interval time.Duration) paceReport {
+func (c *Client) measurePace(
+	ctx context.Context, was, now *Group, interval time.Duration, stalls stallReport,
+) paceReport {
+	now = now.withLagOfSpeed(stalls)
 	if now.committedLag() == 0 {
 		return paceReport{}
 	}
 	worst := now.slowest()
-	offset, behind := worst.next()
-	if !behind {
-		return paceReport{}
-	}
-	next := Position{Topic: worst.Topic, Partition: worst.Partition, Offset: offset}
+	next := worst.nextPosition()
 	at := c.clusterTime(ctx)
 	sampled := now.paceBetween(was.checkpoint(at.Add(-interval)), now.checkpoint(at))
-	var report paceReport
-	if written := c.RecordTimes(ctx, []Position{next})[next]; !written.IsZero() {
-		report = paceReport{partition: worst.name(), age: at.Sub(written)}
-		if report.age < minDelay { // a consumer that keeps up costs no read of the log
-			return paceReport{}
-		}
-		measured, ok := c.paceFromHistory(ctx, now, worst.id(), at, report)
+	report := paceReport{group: now, partition: worst.name(), stallReported: stalls.anyStalledOrLate(now)}
+	records, err := c.firstRecords(ctx, []Position{next}, recordQuery{count: 1})
+	switch {
+	case err != nil:
+		report.unmeasured = fmt.Errorf("its next record cannot be read: %w", err)
+	case len(records[next]) == 0 || at.Sub(records[next][0].at) < minDelay:
+		return paceReport{} // a consumer that keeps up costs no read of the log
+	case records[next][0].at.UnixMilli() < 0:
+		report.unmeasured = errOldTimestamps
+	default:
+		report.age = at.Sub(records[next][0].at)
+		measured, err := c.paceFromHistory(ctx, &worst, at, report)
 		// The history finds writes by their timestamps, and so misses those of a backfill or a mirror.
-		missesWrites := measured.pace.over > 0 && measured.pace.written == 0 && sampled.written > 0
-		if ok && !missesWrites {
+		if measured.pace.over > 0 && measured.pace.written == 0 && sampled.written > 0 {
+			err = errOldTimestamps
+		}
+		if err == nil {
 			return measured
 		}
+		report.unmeasured = err
 	}
 	if sampled.over >= paceWindow && sampled.read > 0 {
 		report.pace = sampled
 		report.slow = sampled.written > sampled.read*3/2 // the samples are at any point of the sawtooth
 	}
 	return report
+}
+
+// withLagOfSpeed returns a copy of the group without the lag that faster consumers would not reduce: that of partitions
+// which are stalled or paused, have no owner, wait for a transaction or have nothing to read.
+func (g *Group) withLagOfSpeed(stalls stallReport) *Group {
+	otherCauses := []progress{nothingToRead, lastRecord, setAside, stalled}
+	counted := *g
+	counted.Partitions = slices.Clone(g.Partitions)
+	for i, p := range g.Partitions {
+		_, behind := p.next()
+		blocked := !behind && deref(p.Lag) > 0
+		explained := slices.Contains(otherCauses, stalls.verdicts[p.id()].progress)
+		if blocked || explained || !g.isRead(&p) {
+			counted.Partitions[i].Lag = nil
+		}
+	}
+	return &counted
 }
 
 // slowest returns the partition with the most lag. The group must have a partition.
@@ -111,44 +148,43 @@ func (g *Group) slowest() GroupPartition {
 
 // paceFromHistory completes a report from the group's recent commits, if there are enough of them.
 func (c *Client) paceFromHistory(
-	ctx context.Context, g *Group, worst model.TopicPartition, now time.Time, report paceReport,
-) (paceReport, bool) {
-	history, err := c.readHistory(ctx, g.Group, []model.TopicPartition{worst})
+	ctx context.Context, worst *GroupPartition, now time.Time, report paceReport,
+) (paceReport, error) {
+	g := report.group
+	history, err := c.readHistory(ctx, g.Group, covering(worst.id()))
 	if err != nil {
-		return report, false
+		return report, err
 	}
-	timeout, usual := history.stallTimeout(new(deref(history.partitions[worst])))
+	owner := history.patternOf(g.byMember()[worst.Member], now)
 	times, ok := history.paceTimes()
-	if !ok {
-		return report, false
-	}
 	silence := now.Sub(times[2])
-	if silence > max(timeout, maxPause) { // so old a pace explains nothing
-		return report, false
+	if !ok || silence > max(owner.timeout(), maxPause) { // so old a pace explains nothing
+		return report, errFewCommits
 	}
-	late := isLate(silence, usual) || silence > timeout
+	isLate := owner.isLate(silence)
 	var points [3]checkpoint
 	for i, t := range times {
-		if points[i], err = c.checkpointAt(ctx, g, history, t); err != nil {
-			return report, false
+		if points[i], err = c.checkpointAt(ctx, g, &history, t); err != nil {
+			return report, fmt.Errorf("the earlier end offsets cannot be read: %w", err)
 		}
 	}
+	usual := max(owner.usual, history.cadenceOf(history.of(worst.id()).advances).usual)
 	measured := g.paceBetween(points[0], points[2])
 	// When one member commits, the others may have an interval's worth of records to commit.
 	tolerated := float64(measured.written) * max(minDelay, usual*3/2).Seconds() / measured.over.Seconds()
 	keptUp := float64(g.lagAt(points[2])) <= tolerated
 	switch {
-	case keptUp && late: // its lag is from the time since then
-		return report, false
+	case keptUp && isLate: // its lag is from the time since then
+		return report, errFewCommits
 	case keptUp:
-		return paceReport{}, true
-	case late:
+		return paceReport{}, nil
+	case isLate:
 		report.silence = silence.Round(time.Second)
 	}
 	report.pace = measured
 	// A single burst raises the lag in only one half.
 	report.slow = g.paceBetween(points[0], points[1]).losing() && g.paceBetween(points[1], points[2]).losing()
-	return report, true
+	return report, nil
 }
 
 // paceTimes chooses three times at which the current members advanced an offset: the last, one about
@@ -244,8 +280,12 @@ func (g *Group) lagAt(point checkpoint) (lag int64) {
 	return lag
 }
 
-// findings explains the pace of the group g. stallReported is set if another finding warns of a stall.
-func (r paceReport) findings(g *Group, stallReported bool) []Finding {
+// findings explains the pace of the group.
+func (r paceReport) findings() []Finding {
+	g := r.group
+	if g == nil {
+		return nil
+	}
 	var age string
 	if r.age > 0 {
 		age = fmt.Sprintf(" The oldest unread record of %s is %v old.", r.partition, r.age.Round(time.Second))
@@ -256,9 +296,6 @@ func (r paceReport) findings(g *Group, stallReported bool) []Finding {
 	case r.silence > 0:
 		what := fmt.Sprintf("%s. Up to its last commit, %v ago, it %s: %v%s.%s",
 			state, r.silence, r.pastTrend(), r.pace, skew, age)
-		if !stallReported {
-			what += " Its next commit is late, so it may be stalled."
-		}
 		if r.pace.gaining() {
 			fix = ""
 		}
@@ -272,10 +309,13 @@ func (r paceReport) findings(g *Group, stallReported bool) []Finding {
 		return []Finding{{fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age), ""}}
 	case r.pace.over > 0:
 		return []Finding{{fmt.Sprintf("%s and is not catching up: %v%s.%s", state, r.pace, skew, age), fix}}
-	case r.age > 0 && !stallReported: // a stall already explains why the pace is unknown
+	case errclass.Denied(r.unmeasured):
+		what := fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v.", state, age, r.unmeasured)
+		return []Finding{{what, fixUndecided}}
+	case !r.stallReported: // a stall already explains why the pace is unknown
 		return []Finding{{
-			fmt.Sprintf("%s.%s Too few recent commits are known to show whether the lag is growing; "+
-				"`ottla group explain %s --for 90s` measures it.", state, age, human.ShellWord(g.Group)),
+			fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v; "+
+				"`ottla group explain %s --for 90s` measures it.", state, age, r.unmeasured, human.ShellWord(g.Group)),
 			"",
 		}}
 	}
@@ -293,14 +333,18 @@ func (r paceReport) pastTrend() string {
 	return "was not catching up"
 }
 
-// problems returns doctor's summary of the pace of the group g.
-func (r paceReport) problems(g *Group) []Problem {
+// problems returns doctor's summary of the pace of the group.
+func (r paceReport) problems() []Problem {
+	g := r.group
+	if r.pace.over == 0 && r.unmeasured != nil && !errclass.Is(r.unmeasured, errFewCommits, errOldTimestamps) {
+		return progressCheck(g).Skipped(r.unmeasured)
+	}
 	if !r.slow {
 		return nil
 	}
 	skew, fix := r.pace.bottleneck(g)
 	what := fmt.Sprintf("group %s is too slow, so its lag of %d is growing: %v%s", g.Group, g.Lag, r.pace, skew)
-	if r.silence > 0 {
+	if r.silence > 0 && r.stallReported {
 		what = fmt.Sprintf("group %s has a lag of %d and may be stalled; up to its last commit, %v ago, "+
 			"it was too slow: %v%s", g.Group, g.Lag, r.silence, r.pace, skew)
 		fix += "; " + fixExplain(g.Group)

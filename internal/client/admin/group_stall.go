@@ -3,14 +3,15 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // stallReport holds the verdicts on the partitions of a group that stood still between two samples.
@@ -18,15 +19,30 @@ type stallReport struct {
 	verdicts map[model.TopicPartition]verdict
 	// missing is the reason for the verdicts that are undecided.
 	missing error
+	// selfAssigned is set for a group without members whose consumers assign partitions themselves, and show no sign
+	// of having stopped. lastCommit is then the time of their last commit, if that is known.
+	selfAssigned bool
+	lastCommit   time.Time
 }
 
-func (r stallReport) anyStalledOrLate() bool {
-	for _, v := range r.verdicts {
-		if v.progress == stalled || v.mayBeStalled() {
-			return true
-		}
+// anyStalledOrLate reports whether the verdicts warn of a stall in a partition that has a committed offset.
+func (r stallReport) anyStalledOrLate(g *Group) bool {
+	return slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool {
+		return p.Committed != nil && g.isRead(&p) && r.verdicts[p.id()].progress >= late
+	})
+}
+
+// isRead is false for a partition that the group's members do not own, such as that of a former subscription.
+func (g *Group) isRead(p *GroupPartition) bool { return p.Member != "" || len(g.Members) == 0 }
+
+// byMember returns the partitions by the ID of their owner. The ID is empty for partitions without one.
+func (g *Group) byMember() map[string][]*GroupPartition {
+	owned := make(map[string][]*GroupPartition)
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		owned[p.Member] = append(owned[p.Member], p)
 	}
-	return false
+	return owned
 }
 
 func (p *GroupPartition) id() model.TopicPartition {
@@ -52,105 +68,87 @@ func (p *GroupPartition) next() (int64, bool) {
 	return p.gaps.Skip(max(*begin, deref(p.Start))), p.gaps.Count(*begin, *end) > 0
 }
 
-// standstills returns the partitions that have unconsumed records and have committed nothing since
-// the sample was, which is interval older.
-func (g *Group) standstills(was *Group, interval time.Duration) (found []standstill, next []Position) {
-	before := was.byID()
-	for _, p := range g.Partitions {
-		q := before[p.id()]
-		offset, behind := p.next()
-		if !behind || q != nil && q.committedOrNone() != p.committedOrNone() {
-			continue
-		}
-		s := standstill{partition: p.id(), committed: p.committedOrNone()}
-		if q != nil {
-			if _, wasBehind := q.next(); wasBehind {
-				s.observed = max(interval, time.Nanosecond)
-			}
-		}
-		found = append(found, s)
-		next = append(next, Position{Topic: p.Topic, Partition: p.Partition, Offset: offset})
-	}
-	return found, next
+func (p *GroupPartition) nextPosition() Position {
+	offset, _ := p.next()
+	return Position{Topic: p.Topic, Partition: p.Partition, Offset: offset}
 }
 
 func (p *GroupPartition) committedOrNone() int64 { return *cmp.Or(p.Committed, new(int64(-1))) }
+
+// standstills returns the next positions in the partitions that need a verdict.
+func (e *groupEvidence) standstills() (next []Position) {
+	for _, p := range e.group.Partitions {
+		if e.standsStill(&p) {
+			next = append(next, p.nextPosition())
+		}
+	}
+	return next
+}
 
 // judgeStalls judges the partitions of a consumer group that stood still between two samples,
 // which are interval apart. The later one was complete at the local time sampled.
 func (c *Client) judgeStalls(
 	ctx context.Context, was, now *Group, interval time.Duration, sampled time.Time,
-) stallReport {
-	report := stallReport{verdicts: make(map[model.TopicPartition]verdict)}
-	standstills, positions := now.standstills(was, interval)
-	if len(standstills) == 0 {
+) (report stallReport) {
+	e := &groupEvidence{group: now, before: was.byID(), interval: interval}
+	positions := e.standstills()
+	if len(positions) == 0 {
 		return report
 	}
 	// Commits and records that are newer than this must not make an older sample look overdue, so the
 	// time is taken first.
-	at := c.clusterTime(ctx)
-	times := c.RecordTimes(ctx, positions)
-	var needHistory []model.TopicPartition
-	for i := range standstills {
-		s := &standstills[i]
-		s.now = at
-		s.next, s.nextKnown = times[positions[i]]
-		if s.next.Sub(at) > minStallTimeout { // from a wrong clock, so the record may be of any age
-			s.next = time.UnixMilli(0)
-		}
-		if !s.nextKnown {
-			report.missing = errors.New("its next record cannot be read")
-		}
-		if !s.nextKnown || !s.next.IsZero() && max(s.observed, at.Sub(s.next)) >= minStallTimeout {
-			needHistory = append(needHistory, s.partition)
-		}
+	e.now = c.clusterTime(ctx)
+	var err error
+	if e.records, err = c.firstRecords(ctx, positions, recordQuery{count: 2}); err != nil {
+		report.missing = fmt.Errorf("its next record cannot be read: %w", err)
 	}
-	var history *commitHistory
-	if len(needHistory) > 0 { // a consumer that keeps up costs no read of the log
-		var err error
-		if history, err = c.readHistory(ctx, now.Group, needHistory); err != nil {
-			report.missing = fmt.Errorf("its commit history in %s cannot be read: %w", model.OffsetsTopic, err)
-		}
+	if waiting := e.longWaiting(positions); len(waiting) > 0 { // a consumer that keeps up costs no read of the log
+		e.history, err = c.readHistory(ctx, now.Group, covering(waiting...))
+		e.hasHistory = err == nil
+		report.missing = cmp.Or(err, report.missing)
 	}
-	for _, s := range standstills {
-		s.history = history
-		report.verdicts[s.partition] = s.judge()
+	report.verdicts = e.judge()
+	if work := e.workOfBusyMembers(report.verdicts); len(work) > 0 {
+		consumed, _ := c.firstRecords(ctx, work, recordQuery{count: 2}) // without them, the members count as busy
+		maps.Copy(e.records, consumed)
+		report.verdicts = e.judge()
 	}
-	c.recheckDoubtful(ctx, now.Group, standstills, report.verdicts, sampled.Add(-interval))
-	report.alignByMember(now)
+	c.confirmSilence(ctx, now, report.verdicts, sampled.Add(-interval))
 	return report
 }
 
-// alignByMember counts the late partitions of a stalled member as stalled too. Each partition has its own
-// timeout, so those of a frozen member would otherwise get different verdicts for a while.
-func (r stallReport) alignByMember(g *Group) {
-	stalledMembers := make(map[string]bool)
-	for _, p := range g.Partitions {
-		// A partition without a committed offset may only have been started at its end.
-		if p.Member != "" && p.Committed != nil && r.verdicts[p.id()].progress == stalled {
-			stalledMembers[p.Member] = true
+// longWaiting returns the partitions whose next record may have waited long enough for a commit to be late.
+func (e *groupEvidence) longWaiting(next []Position) (waiting []model.TopicPartition) {
+	for _, p := range next {
+		records, readable := e.records[p]
+		if !readable || len(records) > 0 && max(e.interval, e.now.Sub(records[0].writtenBy(e.now))) > 2*minDelay {
+			waiting = append(waiting, model.TopicPartition{Topic: p.Topic, Partition: p.Partition})
 		}
 	}
-	for _, p := range g.Partitions {
-		if v := r.verdicts[p.id()]; v.mayBeStalled() && stalledMembers[p.Member] {
-			v.progress = stalled
-			r.verdicts[p.id()] = v
-		}
-	}
+	return waiting
 }
 
-// maxWatch limits how long a group is watched to settle a doubt.
-const maxWatch = 40 * time.Second
+// workOfBusyMembers returns the positions whose records show whether members are too busy for a partition.
+func (e *groupEvidence) workOfBusyMembers(verdicts map[model.TopicPartition]verdict) (work []Position) {
+	waitsForItsTurn := func(p *GroupPartition) bool { return verdicts[p.id()].progress == busyElsewhere }
+	for _, owned := range e.group.byMember() {
+		if slices.ContainsFunc(owned, waitsForItsTurn) {
+			from, _ := e.recentWork(new(e.activityOf(owned)))
+			work = append(work, from...)
+		}
+	}
+	return work
+}
 
-// recheckDoubtful watches a group with doubtful stalls for a whole commit interval from the time
-// began, and withdraws the verdicts on the partitions that commit in that time.
-func (c *Client) recheckDoubtful(
-	ctx context.Context, group string, all []standstill, verdicts map[model.TopicPartition]verdict, began time.Time,
+// confirmSilence watches a group for as long after the time began as its verdicts require, and withdraws the verdicts
+// on the members that commit meanwhile.
+func (c *Client) confirmSilence(
+	ctx context.Context, g *Group, verdicts map[model.TopicPartition]verdict, began time.Time,
 ) {
 	var watch time.Duration
-	for _, v := range verdicts {
-		if v.progress == stalled && v.doubtful {
-			watch = max(watch, min(v.usual+v.usual/5+time.Second, maxWatch))
+	for _, p := range g.Partitions {
+		if p.Committed != nil && g.isRead(&p) {
+			watch = max(watch, verdicts[p.id()].watch)
 		}
 	}
 	if watch == 0 {
@@ -165,17 +163,43 @@ func (c *Client) recheckDoubtful(
 	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
-	committed, _ := committedOffsets(ctx, c.adm, group) // after an error the verdicts stand
-	for _, s := range all {
-		if o, ok := committed.Lookup(
-			s.partition.Topic, s.partition.Partition,
-		); ok && o.Err == nil && o.At != s.committed {
-			v := verdicts[s.partition]
-			v.progress = notDue
-			v.waited = 0
-			verdicts[s.partition] = v
+	committed, _ := committedOffsets(ctx, c.adm, g.Group) // after an error the verdicts stand
+	advanced := make(map[string]bool)                     // by member
+	for _, p := range g.Partitions {
+		if o, ok := committed.Lookup(p.Topic, p.Partition); ok && o.Err == nil && o.At != p.committedOrNone() {
+			advanced[p.Member] = true
 		}
 	}
+	for _, p := range g.Partitions {
+		if v := verdicts[p.id()]; advanced[p.Member] && (v.watch > 0 || v.progress >= late) {
+			verdicts[p.id()] = verdict{progress: notDue, usual: v.usual}
+		}
+	}
+}
+
+// judgeEmpty is judgeStalls for a group without members. Consumers that call assign, as Flink's and many batch jobs
+// do, commit offsets without joining the group.
+func (c *Client) judgeEmpty(
+	ctx context.Context, was, now *Group, interval time.Duration, sampled time.Time,
+) stallReport {
+	// Most such groups are abandoned, and doctor checks them all, so only the end of the log is read.
+	const maxTail = 1 << 16
+	e := &groupEvidence{group: now, before: was.byID(), interval: interval, now: sampled}
+	var err error
+	e.history, err = c.readHistory(ctx, now.Group, func(l *groupLog, tail int64) bool {
+		return tail >= maxTail || len(l.history.rebalances) > 0 || sampled.Sub(l.oldest) > maxPause
+	})
+	e.hasHistory = err == nil
+	if !e.commitsWithoutMembers() {
+		return stallReport{missing: err}
+	}
+	report := c.judgeStalls(ctx, was, now, interval, sampled)
+	report.selfAssigned = !slices.ContainsFunc(now.Partitions, func(p GroupPartition) bool {
+		v, judged := report.verdicts[p.id()]
+		return judged && p.Committed != nil && (v.progress >= suspected || v.progress == undecided)
+	})
+	report.lastCommit = e.activityOf(now.byMember()[""]).commits.last()
+	return report
 }
 
 // shareStall is Group.stuck for a share group, which has no commits to judge by. A worker may take
@@ -185,7 +209,8 @@ func (c *Client) shareStall(ctx context.Context, was, now *Group) string {
 	if why == "" || now.State != "Stable" {
 		return why
 	}
-	_, positions := now.standstills(was, 0)
+	e := groupEvidence{group: now, before: was.byID()}
+	positions := e.standstills()
 	at := c.clusterTime(ctx)
 	times := c.RecordTimes(ctx, positions)
 	overdue := slices.ContainsFunc(positions, func(p Position) bool {
@@ -212,144 +237,36 @@ func (c *Client) clusterTime(ctx context.Context) time.Time {
 	return time.UnixMilli(s.controllerTime)
 }
 
-// readHistory reads ever longer tails of the group's partition of __consumer_offsets, until one
-// covers the recent commits of the given partitions.
-func (c *Client) readHistory(ctx context.Context, group string, of []model.TopicPartition) (*commitHistory, error) {
+// A tailTest reports whether the last tail offsets of a group's log, which l holds, are enough.
+type tailTest func(l *groupLog, tail int64) bool
+
+// covering accepts a tail that has the recent commits of some partitions.
+func covering(partitions ...model.TopicPartition) tailTest {
+	return func(l *groupLog, _ int64) bool {
+		return !slices.ContainsFunc(partitions, func(tp model.TopicPartition) bool { return !l.history.covers(tp) })
+	}
+}
+
+// readHistory reads ever longer tails of the group's partition of __consumer_offsets, until one is enough.
+func (c *Client) readHistory(ctx context.Context, group string, enough tailTest) (commitHistory, error) {
 	const (
-		firstTail = 4096 // records
-		growth    = 16
+		firstTail  = 4096 // records
+		growth     = 16
+		unreadable = "its commit history in " + model.OffsetsTopic + " cannot be read: %w"
 	)
+	if c.isHidden(model.OffsetsTopic) { // the broker would log a denial for each group
+		return commitHistory{}, fmt.Errorf(unreadable, kerr.TopicAuthorizationFailed)
+	}
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	for tail := int64(firstTail); ; tail *= growth {
 		l := newGroupLog(group)
 		whole, err := l.read(ctx, c.cl, tail)
 		if err != nil {
-			return nil, c.annotate(err)
+			return commitHistory{}, fmt.Errorf(unreadable, c.annotate(err))
 		}
-		if whole || !slices.ContainsFunc(of, func(tp model.TopicPartition) bool { return !l.history.covers(tp) }) {
-			return &l.history, nil
+		if whole || enough(l, tail) {
+			return l.history, nil
 		}
-	}
-}
-
-// fixUndecided is the fix for a standstill that cannot be judged.
-const fixUndecided = "run this with --for 90s, or as a user who may read the topic and " + model.OffsetsTopic
-
-// problems returns doctor's summary of the verdicts. Of the partitions without a committed offset it
-// considers only the neglected ones.
-func (r stallReport) problems(g *Group, neglected []GroupPartition) []Problem {
-	neglected = slices.DeleteFunc(neglected, func(p GroupPartition) bool {
-		return r.verdicts[p.id()].progress != stalled
-	})
-	var stalls []*GroupPartition
-	unknown := false
-	for i := range g.Partitions {
-		p := &g.Partitions[i]
-		v, ok := r.verdicts[p.id()]
-		switch {
-		case !ok || p.Committed == nil:
-		case v.progress == stalled:
-			stalls = append(stalls, p)
-		case v.progress == undecided:
-			unknown = true
-		}
-	}
-	switch {
-	case len(stalls) > 0:
-		what := fmt.Sprintf("group %s is stalled on %s (first: %s): it has members and lag, but %s", g.Group,
-			human.Count(len(stalls), "partition", "partitions"), stalls[0].name(), r.verdicts[stalls[0].id()].overdue())
-		return []Problem{{Warn, what, fixExplain(g.Group)}}
-	case len(neglected) > 0:
-		what := fmt.Sprintf("group %s may not be reading all its partitions: %s",
-			g.Group, describeUncommitted(neglected))
-		return []Problem{{Warn, what, fixExplain(g.Group)}}
-	case unknown:
-		what := fmt.Sprintf("group %s could not be checked: it has lag and did not commit between the samples, and %v",
-			g.Group, r.missing)
-		return []Problem{{Warn, what, fixUndecided}}
-	}
-	return nil
-}
-
-// overdue describes a stall.
-func (v verdict) overdue() string {
-	text := fmt.Sprintf("has committed no new offset for %v", v.waited.Round(time.Second))
-	if v.usual > 0 {
-		text += fmt.Sprintf(", although it usually commits every %v", roundInterval(v.usual))
-	}
-	return text
-}
-
-func roundInterval(d time.Duration) time.Duration {
-	if d < time.Second {
-		return d.Round(time.Millisecond)
-	}
-	return d.Round(time.Second)
-}
-
-// lateFindings returns one warning for each member that may be stalled, with the figures of the partition that
-// has waited longest.
-func (r stallReport) lateFindings(g *Group) (found []Finding) {
-	for _, m := range g.Members {
-		late := make(PartitionSet)
-		var longest verdict
-		for _, p := range g.Partitions {
-			v := r.verdicts[p.id()]
-			if p.Member != m.ID || !v.mayBeStalled() {
-				continue
-			}
-			late[p.Topic] = append(late[p.Topic], p.Partition)
-			if v.waited > longest.waited {
-				longest = v
-			}
-		}
-		if len(late) > 0 {
-			found = append(found, Finding{
-				fmt.Sprintf("Member %s is behind on %s. It may be stalled: it %s.", m.name(), late, longest.overdue()),
-				fmt.Sprintf("check again in %v; until then it may only be a pause",
-					max(time.Second, (longest.timeout-longest.waited).Round(time.Second))),
-			})
-		}
-	}
-	return found
-}
-
-// finding explains the standstill of a partition that a member owns, unless lateFindings does. begin is its
-// first unconsumed offset.
-func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Finding {
-	v := r.verdicts[p.id()]
-	records := human.Count(p.recordsFrom(begin), "record", "records")
-	state := fmt.Sprintf("%s: member %s owns it and is %s behind the end, at the committed offset %d",
-		p.name(), owner.name(), records, begin)
-	if p.Committed == nil {
-		state = fmt.Sprintf("%s: member %s owns it but has never committed an offset; the partition has %s",
-			p.name(), owner.name(), records)
-	}
-	switch {
-	case v.progress == undecided:
-		return Finding{
-			fmt.Sprintf("%s. Whether a commit is overdue is unknown, because %v.", state, r.missing), fixUndecided,
-		}
-	case v.progress == notDue && v.usual > 0:
-		return Finding{
-			fmt.Sprintf("%s. It commits about every %v, and the next commit is not overdue.",
-				state, roundInterval(v.usual)),
-			"",
-		}
-	case v.progress == notDue:
-		return Finding{fmt.Sprintf("%s. A commit is not overdue yet; check again in %v.", state, minStallTimeout), ""}
-	case p.Committed == nil:
-		return Finding{
-			state + ".",
-			"with auto.offset.reset=latest it reads only new records; " +
-				"otherwise it is stuck on the first records, or does not commit (enable.auto.commit=false)",
-		}
-	}
-	return Finding{
-		fmt.Sprintf("%s. It is stalled: it %s.", state, v.overdue()),
-		fmt.Sprintf("check this client: its process is frozen or hung, or it is still processing the record at "+
-			"offset %d, cannot deserialize it, or does not commit; "+
-			"`ottla consume %s -p %d --from %[1]d -n 1` shows the record", begin, p.Topic, p.Partition),
 	}
 }

@@ -157,13 +157,6 @@ func (s *Cluster) brokerHealth() (out []Problem) {
 			})
 		}
 	}
-	if s.ReassignmentsErr != nil && s.QuorumErr == nil {
-		out = append(out, Problem{
-			Warn,
-			s.ReassignmentsErr.Error(),
-			"check the active controller, and the user's Describe permission on the cluster",
-		})
-	}
 	return out
 }
 
@@ -273,6 +266,9 @@ func (s *Cluster) RestartCheck(id int32) (out []Problem) {
 		})
 	} else if s.ReassignmentsErr != nil {
 		out = append(out, Problem{Bad, s.ReassignmentsErr.Error(), fixRetryLater})
+	}
+	for _, unknown := range minISRCheck.Skipped(s.minISRErr) { // so the stop may block writes
+		out = append(out, Problem{Bad, unknown.What, unknown.Fix})
 	}
 	for _, n := range s.nodes {
 		// Its replicas may still be listed as in sync, but cannot take over.

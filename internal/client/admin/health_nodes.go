@@ -18,23 +18,12 @@ import (
 // for it rejects writes.
 const largeBatch = 1 << 20
 
-// nodeHealth returns the problems of all nodes.
+// nodeHealth returns the problems of all nodes, and the checks for which they have not provided the input.
 func (s *Cluster) nodeHealth() (out []Problem) {
-	denied := false
 	for _, n := range s.nodes {
-		if errors.Is(n.err, kerr.ClusterAuthorizationFailed) {
-			denied = true
-		}
 		out = append(out, s.problemsOf(n)...)
 	}
-	if denied {
-		out = append(out, Problem{
-			Level: Warn,
-			What:  "the disks and writes of the nodes could not be checked: access is denied",
-			Fix:   "run this as a user with the Describe permission on the cluster",
-		})
-	}
-	return out
+	return append(out, Summarize(s.skippedHealth())...)
 }
 
 // problemsOf returns the problems of a node, without those of its parts.
@@ -51,7 +40,7 @@ func (s *Cluster) problemsOf(n nodeState) (out []Problem) {
 	case n.silent():
 		return s.silentBroker(b, n.err)
 	case n.err != nil:
-		return []Problem{{Warn, fmt.Sprintf("%s could not be checked: %v", name, n.err), "check the broker's log"}}
+		return Check{Subject: name, Right: describeCluster, Remedy: "check the broker's log"}.Skipped(n.err)
 	default:
 		conditions = dirConditions(n.dirs, b.reserve)
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,31 +22,37 @@ const (
 // Machine is the result of CheckMachine.
 type Machine struct {
 	Problems []Problem
-	Fsync    time.Duration // the median time to write and fsync 4 KB
+	Fsync    time.Duration // the median time to write and fsync 4 KB; 0 if it could not be measured
 }
 
 // CheckMachine checks whether the local machine is suitable for a node with its log directory
 // in dir: free space, fsync latency, the open file limit and clock synchronization. It writes a
-// temporary file in dir.
-func CheckMachine(dir string) (Machine, error) {
-	fs := vfs.OS()
-	total, usable, err := fs.Space(dir)
-	if err != nil {
-		return Machine{}, err
+// temporary file in dir. A check that cannot run is reported as skipped; only a missing dir is an error.
+func CheckMachine(dir string) (Machine, error) { return checkMachine(vfs.OS(), dir) }
+
+func checkMachine(fs vfs.FS, dir string) (Machine, error) {
+	const otherDir = "run `ottla doctor DIR` with a log directory that this user may write to"
+	where := "directory " + dir + " on this machine"
+	total, usable, spaceErr := fs.Space(dir)
+	if errors.Is(spaceErr, os.ErrNotExist) {
+		return Machine{}, spaceErr
 	}
-	flush, err := timeFlush(fs, dir)
-	if err != nil {
-		return Machine{}, fmt.Errorf("measuring fsync latency: %w", err)
+	flush, flushErr := timeFlush(fs, dir)
+	found := slices.Concat(
+		Check{Subject: "the free space of " + where, Remedy: otherDir}.Skipped(spaceErr),
+		Check{Subject: "the fsync latency of " + where, Remedy: otherDir}.Skipped(flushErr),
+		checkFsync(dir, flush),
+	)
+	// A read-only image, such as the root of a container, may have no free space, and is no log directory.
+	if !errors.Is(flushErr, syscall.EROFS) {
+		found = append(found, checkSpace(where, total, usable)...)
 	}
 	var limit syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
-		return Machine{}, fmt.Errorf("reading the open file limit: %w", err)
+		found = append(found, Check{Subject: "the open file limit", Remedy: "see `ulimit -n`"}.Skipped(err)...)
+	} else {
+		found = append(found, checkFileLimit(limit.Max)...)
 	}
-	found := slices.Concat(
-		checkSpace("directory "+dir+" on this machine", total, usable),
-		checkFsync(dir, flush),
-		checkFileLimit(limit.Max),
-	)
 	if !clockSynchronized() {
 		found = append(found, Problem{
 			Warn,

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/condition"
 )
@@ -38,7 +39,7 @@ func (c *Client) checkStateTopics(ctx context.Context, s *Cluster) []Problem {
 
 	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
 	defer cancel()
-	readable := c.permitted(ctx, kmsg.ACLOperationRead, topics)
+	readable, denied := c.splitByRight(ctx, kmsg.ACLOperationRead, topics)
 	configured := max(s.factors["default.replication.factor"], s.factors["transaction.state.log.replication.factor"])
 	found := make([][]Problem, len(topics))
 	var wg sync.WaitGroup
@@ -53,6 +54,12 @@ func (c *Client) checkStateTopics(ctx context.Context, s *Cluster) []Problem {
 		})
 	}
 	wg.Wait()
+	if len(s.PartList()) == 0 { // otherwise the nodes check these topics with their own rights
+		for _, topic := range denied {
+			check := Check{Subject: "the records of topic " + topic, Right: "Read on the topics"}
+			found = append(found, check.Denied())
+		}
+	}
 	if exists(sqlCatalog+"_status") && !exists(sqlCatalog) {
 		found = append(found, c.deletedSQLCatalog(ctx))
 	}
@@ -72,6 +79,9 @@ func (s *Cluster) withoutReported(problems []Problem) []Problem {
 
 func (c *Client) stateRetention(ctx context.Context, topic string) []Problem {
 	_, err := statetopic.Check(ctx, c.cl, StateSpec(topic))
+	if errclass.Denied(err) {
+		return Check{Subject: "the retention of topic " + topic, Right: minISRCheck.Right}.Denied()
+	}
 	invalid, isInvalid := errors.AsType[*statetopic.InvalidError](err)
 	if !isInvalid { // the cluster's checks report an outage
 		return nil

@@ -124,9 +124,15 @@ func (c *Client) compactedTopics(ctx context.Context, topics []string) (compacte
 
 // permitted returns those of the topics on which the user may perform an operation. Asking first keeps
 // denials, which the user did not cause, out of the cluster's audit log.
-func (c *Client) permitted(ctx context.Context, op kmsg.ACLOperation, topics []string) (allowed []string) {
+func (c *Client) permitted(ctx context.Context, op kmsg.ACLOperation, topics []string) []string {
+	allowed, _ := c.splitByRight(ctx, op, topics)
+	return allowed
+}
+
+// splitByRight sorts topics by whether the user may perform an operation. It omits a topic if that is unknown.
+func (c *Client) splitByRight(ctx context.Context, op kmsg.ACLOperation, topics []string) (allowed, denied []string) {
 	if len(topics) == 0 {
-		return nil
+		return nil, nil
 	}
 	req := kmsg.NewPtrMetadataRequest()
 	req.IncludeTopicAuthorizedOperations = true
@@ -135,15 +141,19 @@ func (c *Client) permitted(ctx context.Context, op kmsg.ACLOperation, topics []s
 	}
 	resp, err := req.RequestWith(ctx, c.cl)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	for _, t := range resp.Topics {
 		unreported := t.AuthorizedOperations < 0
-		if t.Topic != nil && t.ErrorCode == 0 && (unreported || t.AuthorizedOperations&(1<<op) != 0) {
+		switch {
+		case t.Topic == nil || t.ErrorCode != 0:
+		case unreported || t.AuthorizedOperations&(1<<op) != 0:
 			allowed = append(allowed, *t.Topic)
+		default:
+			denied = append(denied, *t.Topic)
 		}
 	}
-	return allowed
+	return allowed, denied
 }
 
 // announcedRoles returns the topics that Ottla's Connect workers name when they join their groups.

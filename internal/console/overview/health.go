@@ -31,6 +31,7 @@ const (
 
 type diagnosis struct {
 	problems []admin.Problem // the bad ones first
+	skipped  []admin.Problem // the checks that could not run
 	moves    []admin.RunningMove
 	parts    []condition.Entry
 }
@@ -52,13 +53,15 @@ func diagnose(r *web.Request) (diagnosis, error) {
 		}
 		d.moves = c.Status().Moves
 		d.parts = c.PartList()
-		d.problems, err = a.Diagnose(ctx, c, sampleInterval)
-		d.problems = append(d.problems, failedConnectors(ctx, r.Connect(), d.parts)...)
-
-		// "bad" sorts before "warn".
-		slices.SortStableFunc(d.problems, func(a, b admin.Problem) int {
-			return strings.Compare(string(a.Level), string(b.Level))
-		})
+		found, err := a.Diagnose(ctx, c, sampleInterval)
+		found = append(found, failedConnectors(ctx, r.Connect(), d.parts)...)
+		for _, p := range admin.Summarize(found) {
+			if p.IsSkipped() {
+				d.skipped = append(d.skipped, p)
+			} else {
+				d.problems = append(d.problems, p)
+			}
+		}
 		return d, err
 	}
 	return web.Soon(r, "overview/doctor", maxAge, wait, load)
@@ -159,6 +162,7 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	state := func(tone ui.Tone, word, rest string) ui.Node {
 		return []ui.Node{ui.E("strong", ui.A("class", string(tone)), word), " ", rest}
 	}
+	checkFailed := slices.ContainsFunc(d.skipped, func(p admin.Problem) bool { return !p.IsDenied() })
 	switch {
 	case n.offline > 0:
 		return state(
@@ -184,9 +188,9 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 			live+" and all replicas are in sync.")
 	case errors.Is(err, web.ErrPending):
 		return state(ui.Neutral, "Checking:", "a broker responds; further checks are running.")
-	case err != nil && web.Status(err) != http.StatusForbidden:
+	case checkFailed, err != nil && web.Status(err) != http.StatusForbidden:
 		return state(ui.Warn, "Unknown:", "a broker responds, but the checks could not finish.")
-	case err != nil:
+	case len(d.skipped) > 0, err != nil:
 		return state(ui.Good, "Online:", live+", and the topics that you may describe are in sync.")
 	}
 	return state(ui.Good, "Healthy:", live+", all replicas are in sync, and all checks pass.")
@@ -210,8 +214,14 @@ func findings(d diagnosis, known subjects, err error) ui.Node {
 			),
 		))
 	}
+	reasons := ui.Map(d.skipped[:min(maxFindings, len(d.skipped))], func(p admin.Problem) ui.Node {
+		return ui.E("p.sentence", ui.Prose(p.String()))
+	})
 	if err != nil && !errors.Is(err, web.ErrPending) {
-		all = append(all, ui.Notice(ui.Info, "Not all checks could run.", ui.E("p.sentence", ui.Prose(err.Error()))))
+		reasons = append(reasons, ui.E("p.sentence", ui.Prose(err.Error())))
+	}
+	if len(reasons) > 0 {
+		all = append(all, ui.Notice(ui.Info, "Not all checks could run.", reasons))
 	}
 	return ui.E(".stack.findings", all)
 }

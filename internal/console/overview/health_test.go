@@ -15,16 +15,19 @@ import (
 func TestTheMetadataAloneIsNoSignOfHealth(t *testing.T) {
 	for word, c := range map[string]struct {
 		problems []admin.Problem
+		skipped  []admin.Problem
 		err      error
 		good     bool
 	}{
 		"Healthy":         {good: true},
 		"Online":          {err: kerr.TopicAuthorizationFailed, good: true},
+		"Online:":         {skipped: admin.Check{}.Denied(), good: true},
+		"Unknown:":        {skipped: admin.Check{}.Skipped(context.DeadlineExceeded)},
 		"Checking":        {err: web.ErrPending},
 		"Unknown":         {err: context.DeadlineExceeded},
 		"Needs attention": {problems: []admin.Problem{{Level: admin.Bad}}, err: web.ErrPending},
 	} {
-		got := string(ui.Render(sentence(3, totals{}, diagnosis{problems: c.problems}, c.err), ""))
+		got := string(ui.Render(sentence(3, totals{}, diagnosis{problems: c.problems, skipped: c.skipped}, c.err), ""))
 		reassures := strings.Contains(got, string(ui.Good)) || strings.Contains(got, "are live")
 		if !strings.Contains(got, word) || reassures != c.good {
 			t.Errorf("%s: %s", word, got)
