@@ -108,6 +108,12 @@ func partFaults() map[string]partFault {
 
 		"certificate CN=ca": {inject: (*secured).ageCA, cause: "expires at"},
 
+		"login INTERNAL": {
+			inject: misconfigure("super.users=User:admin;User:CN=n1;User:CN=n2;User:CN=n3"),
+			cause:  "ClusterAction",
+		},
+		"login CONTROLLER": {inject: (*secured).distrustController, cause: "certificate"},
+
 		"coordinator group":       {inject: loseTopic("__consumer_offsets"), names: "the group coordinator is"},
 		"coordinator transaction": {inject: loseTopic("__transaction_state"), names: "the transaction coordinator is"},
 		"coordinator share": {
@@ -495,4 +501,15 @@ func (c *secured) awaitClean() {
 		}
 		return nil
 	})
+}
+
+// distrustController gives the controller listener of one node a truststore without the cluster's CA.
+func (c *secured) distrustController() (repair func()) {
+	foreign, err := cert.NewCA("foreign", time.Now(), lifetime)
+	c.check(err)
+	truststore := c.write("tls/controller-ca.pem", string(c.ca.CertificatePEM()))
+	repair = misconfigure("listener.name.controller.ssl.truststore.location=" + truststore)(c)
+	c.awaitClean()
+	c.replace("tls/controller-ca.pem", foreign.CertificatePEM())
+	return repair
 }

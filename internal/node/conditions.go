@@ -147,7 +147,7 @@ func (r reporter) Report() condition.Report {
 	if r.n.started.Load() {
 		report.MetadataOffset = int64(r.n.Image().Offset())
 		report.MetadataBlocked = len(r.n.dirConditions(r.n.meta)) > 0
-		report.NotReady = r.n.whyNotReady(r.n.http, parts) != ""
+		report.NotReady = r.n.whyNotReady(r.n.http, parts) != "" || r.n.whyNeverLoggedIn() != ""
 		report.OutOfSync = !report.NotReady && r.n.whyNoTakeover(report.Conditions) != ""
 	}
 	return report

@@ -66,9 +66,7 @@ func (g *controllerHandler) Serve(r *wire.Request) {
 	}
 	if r.Key == quorum.Key {
 		if !g.authority.IsMember(r.Conn(), "Raft") {
-			r.Close(errors.New(
-				"peer is not authorized to join the quorum: its principal is not in super.users and lacks CLUSTER_ACTION on the cluster",
-			))
+			r.Close(errNotMember)
 			return
 		}
 		b, err := g.raft.Serve(r.Body, r.Buffer(64))

@@ -92,6 +92,7 @@ func (n *Node) controllerOperations() *operation.Table {
 		record.Stage = migrate.Finished
 	}
 	table := new(operation.Table)
+	n.logins.serve(table, n.cfg.Settings.Controllers())
 	operation.Handle(table, reportOperation, acl.ClusterAction,
 		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
 			report := n.plainReport(record)

@@ -5,8 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -98,17 +96,11 @@ func (n *Node) peerListeners(img *image.Image, voters []migrate.Voter) (peers []
 func (n *Node) tryPeer(ctx context.Context, peer peerListener) *PeerError {
 	ctx, cancel := context.WithTimeout(ctx, peerTrialTimeout)
 	defer cancel()
-	connected := false
-	dial := n.dialTo(peer.name, func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := n.cfg.Dial(ctx, network, addr)
-		connected = err == nil
-		return conn, err
-	})
+	dial, connected := n.trialDial(peer.name)
 	// With TLS 1.3, a client learns that its certificate was rejected only when it reads a response.
 	_, err := requestOnce(ctx, dial, peer.addr, kmsg.NewPtrApiVersionsRequest())
 	if err == nil {
 		return nil
 	}
-	timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-	return &PeerError{Node: peer.node, Controller: peer.controller, Silent: !connected || timedOut, Err: err}
+	return &PeerError{Node: peer.node, Controller: peer.controller, Silent: !*connected || isTimeout(err), Err: err}
 }

@@ -42,8 +42,9 @@ const mistakeInterval = 10 * time.Second
 type mistakeLog struct {
 	log *slog.Logger
 
-	mu    sync.Mutex
-	kinds map[string]mistakeCount // by message, or by API for unsupportedRequest
+	mu      sync.Mutex
+	kinds   map[string]mistakeCount // by message, or by API for unsupportedRequest
+	clients map[string]mistakeCount // failed logins; at most maxFailingClients
 }
 
 type mistakeCount struct {
@@ -52,7 +53,11 @@ type mistakeCount struct {
 }
 
 func newMistakeLog(log *slog.Logger, listener, protocol string) *mistakeLog {
-	return &mistakeLog{log: log.With("listener", listener, "protocol", protocol), kinds: make(map[string]mistakeCount)}
+	return &mistakeLog{
+		log:     log.With("listener", listener, "protocol", protocol),
+		kinds:   make(map[string]mistakeCount),
+		clients: make(map[string]mistakeCount),
+	}
 }
 
 func (m *mistakeLog) report(message, address string) { m.reportAs(message, message, address) }
@@ -61,13 +66,17 @@ func (m *mistakeLog) report(message, address string) { m.reportAs(message, messa
 func (m *mistakeLog) reportAs(kind, message, address string, details ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	count := m.kinds[kind]
+	m.reportLocked(m.kinds, kind, message, address, details)
+}
+
+func (m *mistakeLog) reportLocked(counts map[string]mistakeCount, key, message, address string, details []any) {
+	count := counts[key]
 	if time.Since(count.logged) < mistakeInterval {
 		count.suppressed++
-		m.kinds[kind] = count
+		counts[key] = count
 		return
 	}
-	m.kinds[kind] = mistakeCount{logged: time.Now()}
+	counts[key] = mistakeCount{logged: time.Now()}
 	m.log.Warn(message, append(details, "address", address, "suppressed", count.suppressed)...)
 }
 
@@ -91,6 +100,8 @@ func (m *mistakeLog) closed(c *wire.Conn, cause error, h handler) {
 		m.report(missingSASL, c.Host())
 	case errors.Is(cause, errBrokerRequest), lost && (errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET)):
 		m.report(onControllerPort, c.Host())
+	default:
+		m.failedLogin(c.Host(), cause)
 	}
 }
 

@@ -112,6 +112,7 @@ type Node struct {
 	started   atomic.Bool // Open has succeeded
 
 	partSources partSources
+	logins      loginMonitor
 	last        lastBroker
 	watchers    metadataWatchers
 
@@ -170,6 +171,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		}
 	}
 	n.started.Store(true)
+	n.logins.wake <- struct{}{}
 	run, cancel := context.WithCancel(context.Background())
 	stop := n.stop
 	n.stop = func() {
@@ -197,6 +199,7 @@ func newNode(cfg Config) *Node {
 	n.defaults()
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
+	n.logins = n.newLoginMonitor()
 	n.registerKafkaNames()
 	n.registerConditionMetrics()
 	n.registerPartMetrics()
@@ -219,6 +222,7 @@ func (n *Node) steps() []func(context.Context) error {
 		n.checkOwnStore,   // fails early on a malformed URL
 		n.openAuditTopic,  // before any request can be audited
 		n.bind,            // fails early on a port in use, the most common error
+		n.monitorLogins,   // before the first connection to another node
 		n.findCluster,     // determines the cluster ID
 		n.findControllers, // forms or finds the quorum
 		n.checkMetadata,   // the last step that leaves the directories unchanged

@@ -104,6 +104,7 @@ func (n *Node) Parts() (parts []condition.Part) {
 	for _, source := range n.partSources.list() {
 		parts = append(parts, source()...)
 	}
+	parts = append(parts, n.logins.parts()...)
 	if n.started.Load() && n.broker != nil {
 		parts = append(parts, n.coordinatorParts()...)
 		parts = append(parts, n.backupParts()...)

@@ -99,15 +99,23 @@ func (n *Node) whyNotReady(h *httpServer, parts []condition.Part) string {
 	return "no listener accepts new clients"
 }
 
-const certificateRejected = "other nodes will reject this node's certificate"
+const (
+	certificateRejected = "other nodes will reject this node's certificate"
+	loginFailed         = "this node cannot log in to another node"
+)
 
 // whyNoTakeover returns why the node could not take over from another, or "". The node must be serving.
 func (n *Node) whyNoTakeover(conditions []condition.Condition) string {
-	why := n.whyOutOfSync(conditions)
-	if why == "" && n.rejectedByPeers() { // it stays in sync only while its connections last
+	why := cmp.Or(n.whyNeverLoggedIn(), n.whyOutOfSync(conditions))
+	switch {
+	case why != "":
+		return why
+	case n.rejectedByPeers(): // it stays in sync only while its connections last
 		return certificateRejected
+	case n.logins.hasFailed():
+		return loginFailed
 	}
-	return why
+	return ""
 }
 
 // whyOutOfSync returns why the node does not keep up with the cluster, or "".
@@ -148,7 +156,8 @@ type lastBroker struct {
 // full, one of them therefore passes, so that clients can still connect. The others keep the budget exhausted.
 func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Condition) string {
 	why := n.whyNoTakeover(conditions)
-	if why == "" || n.broker == nil {
+	// A node whose logins have never worked is of no use as the last endpoint.
+	if why == "" || n.broker == nil || n.whyNeverLoggedIn() != "" {
 		n.last.is.Store(false)
 		return why
 	}
@@ -157,7 +166,8 @@ func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Conditio
 		// Brokers that all reject each other may still serve clients on another listener. They cannot compare their
 		// states, so the metadata selects one.
 		responded := slices.ContainsFunc(peers, func(p peerReport) bool { return p.err == nil })
-		selected := why == certificateRejected && !responded && n.isFirstLiveBroker()
+		mayBeMutual := why == certificateRejected || why == loginFailed && !n.logins.isOneSided()
+		selected := mayBeMutual && !responded && n.isFirstLiveBroker()
 		n.last.is.Store(selected || isLastBroker(int32(n.cfg.Settings.NodeID()), peers))
 		n.last.asking.Store(false)
 	}

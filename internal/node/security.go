@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/kafka/wire"
@@ -103,6 +105,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		if err := n.startSASL(g); err != nil {
 			return err
 		}
+		n.partSources.set(condition.Login, name, g.signingKeyParts)
 	}
 	n.security[name] = g
 	return nil
@@ -127,11 +130,22 @@ func (n *Node) startSASL(g *listenerSecurity) error {
 	if err != nil {
 		return err
 	}
+	if previous := g.sasl.Load(); previous != nil {
+		logins.InheritKeys(previous)
+	}
 	g.stopSASL()
 	running, cancel := context.WithCancel(n.background)
 	g.stopSASL = cancel
 	n.runs.Go(func() { logins.Run(running) })
 	g.sasl.Store(logins)
+	return nil
+}
+
+// signingKeyParts reports whether the listener has the keys to verify OAuth tokens, if it accepts any.
+func (g *listenerSecurity) signingKeyParts() []condition.Part {
+	if server := g.sasl.Load(); server != nil {
+		return server.Parts(g.name)
+	}
 	return nil
 }
 
@@ -264,6 +278,16 @@ func (n *Node) dialTo(listener string, dial link.Dial) link.Dial {
 	return secure.Connect
 }
 
+// trialDial is dialTo for one attempt. After it, connected tells a failed login from a node that cannot be reached.
+func (n *Node) trialDial(listener string) (dial link.Dial, connected *bool) {
+	connected = new(bool)
+	return n.dialTo(listener, func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := n.cfg.Dial(ctx, network, addr)
+		*connected = err == nil
+		return conn, err
+	}), connected
+}
+
 // dialControllers and dialBrokers return the dialers for the controller and inter-broker listeners.
 func (n *Node) dialControllers() link.Dial {
 	return n.dialTo(n.cfg.Settings.Controllers(), link.Dial(n.cfg.Dial))
@@ -273,7 +297,7 @@ func (n *Node) dialBrokers() link.Dial { return n.dialTo(n.cfg.Settings.InterBro
 
 // authenticator returns the handler that authenticates a listener's connections before passing
 // their requests to next.
-func (n *Node) authenticator(p *port, next handler) *api.Authenticator {
+func (n *Node) authenticator(p *port, next handler, mistakes *mistakeLog) *api.Authenticator {
 	s := n.cfg.Settings
 	g := n.security[p.Name]
 	cfg := api.AuthenticatorConfig{
@@ -284,6 +308,12 @@ func (n *Node) authenticator(p *port, next handler) *api.Authenticator {
 		FailureDelay: millis(s.Int(config.ConnectionFailedAuthenticationDelayMs)),
 		Metrics:      n.metrics,
 		Log:          n.log(apiLogger),
+	}
+	cfg.Failed = func(address, mechanism, cause string) {
+		// A controller that is starting knows no SCRAM users yet, and rejects correct passwords too.
+		if n.knownImage().Offset() >= 0 {
+			mistakes.reportClient("SASL authentication failed", address, cause, "mechanism", mechanism, "error", cause)
+		}
 	}
 	if g.certs != nil {
 		cfg.Certificate = g.certs.Principal
@@ -304,12 +334,12 @@ func (g *listenerSecurity) tls() *tls.Config {
 
 // applySecurity sets the TLS and authentication fields of a listener's server configuration.
 func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
-	login := n.authenticator(p, h)
 	g := n.security[p.Name]
+	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
+	login := n.authenticator(p, h, mistakes)
 	cfg.Opened = login.Opened
 	cfg.MaxRequest = login.MaxRequest
 	cfg.TLS = g.tls()
-	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
 	cfg.Closed = func(c *wire.Conn, cause error) {
 		login.Closed(c, cause)
 		mistakes.closed(c, cause, h)

@@ -26,6 +26,9 @@ var (
 	errUnauthenticated = errors.New("unexpected request before or during SASL authentication")
 )
 
+// ErrNoPrincipal closes a connection whose valid client certificate cannot be mapped to a principal.
+var ErrNoPrincipal = errors.New("invalid client certificate")
+
 // Backend is the handler to which an Authenticator passes authenticated requests.
 type Backend interface {
 	wire.Handler
@@ -42,6 +45,9 @@ type AuthenticatorConfig struct {
 	SASL func() *sasl.Server
 	// Certificate returns the principal of a client certificate. It is nil without TLS.
 	Certificate func(*tls.ConnectionState) (model.Principal, error)
+	// Failed, if not nil, is called for each failed SASL authentication. Log gets these only at the debug level,
+	// because clients retry several times a second.
+	Failed func(address, mechanism, cause string)
 
 	MaxReceive   int32         // sasl.server.max.receive.size
 	MaxFrame     int32         // frame size limit after authentication
@@ -91,7 +97,7 @@ func (l *Authenticator) Opened(c *wire.Conn) error {
 	if tls := c.TLS(); tls != nil && l.cfg.Certificate != nil && l.cfg.SASL == nil {
 		who, err := l.cfg.Certificate(tls)
 		if err != nil {
-			return fmt.Errorf("invalid client certificate: %w", err)
+			return fmt.Errorf("%w: %w", ErrNoPrincipal, err)
 		}
 		p = newPeer(who, false)
 	}

@@ -112,7 +112,7 @@ func newGatewayAt(t *testing.T, l net.Listener, dial func() (net.Conn, error)) *
 		MaxFrame:     1 << 20,
 		FailureDelay: time.Hour,
 		Metrics:      metric.New(),
-		Log:          slog.New(slog.NewTextHandler(&g.log, nil)),
+		Log:          slog.New(slog.NewTextHandler(&g.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
 	s := wire.NewServer(wire.Config{
 		Listener:   l,

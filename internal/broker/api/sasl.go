@@ -235,7 +235,10 @@ func (s *saslSession) failed(err error) {
 	if len(why) > maxLogged {
 		why = strings.ToValidUTF8(why[:maxLogged], "") + "…"
 	}
-	s.auth.cfg.Log.Info("SASL authentication failed",
+	if report := s.auth.cfg.Failed; report != nil {
+		report(s.conn.Host(), s.mechanism, why)
+	}
+	s.auth.cfg.Log.Debug("SASL authentication failed",
 		"listener", s.conn.Listener(), "address", s.conn.Host(), "mechanism", s.mechanism, "error", why)
 }
 

@@ -108,8 +108,12 @@ func (n nodeState) partProblems(selected func(condition.Part) bool) (out []Probl
 // among them, because they move to other nodes or wait.
 func (s *Cluster) partObstacles(id int32) (out []Problem) {
 	stopping := s.node(id)
-	for _, p := range stopping.partProblems(func(p condition.Part) bool { return p.BlocksStart }) {
+	isLogin := func(p condition.Part) bool { return p.Kind == condition.Login }
+	for _, p := range stopping.partProblems(func(p condition.Part) bool { return p.BlocksStart && !isLogin(p) }) {
 		out = append(out, Problem{Bad, p.What + "; the node would not start again", p.Fix})
+	}
+	for _, p := range stopping.partProblems(func(p condition.Part) bool { return p.BlocksStart && isLogin(p) }) {
+		out = append(out, Problem{Bad, p.What + "; unless the restart repairs that, the node would not rejoin", p.Fix})
 	}
 	// Such a node still replicates on its open connections, but its report is out of reach.
 	if errclass.Untrusted(stopping.err) && !stopping.fenced {
@@ -124,7 +128,8 @@ func (s *Cluster) partObstacles(id int32) (out []Problem) {
 		shared := slices.ContainsFunc(own, func(q condition.Part) bool {
 			return isDown(q) && q.Kind == p.Kind && (p.Kind == condition.Certificate || q.Name == p.Name)
 		})
-		return isDown(p) && !shared
+		// A shared failure of logins still counts, because no node can then take over from another.
+		return isDown(p) && (!shared || isLogin(p))
 	}
 	for _, n := range s.nodes {
 		takesOver := s.sharesWith(id, n.id) || (s.isVoter(id) && s.isVoter(n.id))

@@ -195,7 +195,7 @@ type Report struct {
 	Parts []Part `json:"parts,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`
-	// NotReady means that the node's /readyz fails.
+	// NotReady means that the node's /readyz fails, or that its logins have not worked since it started.
 	NotReady bool `json:"not_ready,omitempty"`
 	// OutOfSync means that the node is ready, but could not take over from another.
 	OutOfSync bool `json:"out_of_sync,omitempty"`

@@ -9,6 +9,7 @@ type PartKind string
 const (
 	Listener       PartKind = "listener"
 	Certificate    PartKind = "certificate"
+	Login          PartKind = "login"
 	Coordinator    PartKind = "coordinator"
 	Service        PartKind = "service"
 	Connector      PartKind = "connector"
@@ -22,7 +23,7 @@ const (
 // PartKinds returns all kinds of parts, each before those that depend on it.
 func PartKinds() []PartKind {
 	return []PartKind{
-		Listener, Certificate, Coordinator, Service, Connector, Task, View, Table, BackupSchedule, Standby,
+		Listener, Certificate, Login, Coordinator, Service, Connector, Task, View, Table, BackupSchedule, Standby,
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 )
 
 // These errors close the connection of a client that does not use the listener's protocol. The
@@ -15,6 +16,9 @@ var (
 	// ErrUnauthenticated means that Config.MaxRequest returned 0.
 	ErrUnauthenticated = fmt.Errorf("%w: request before SASL authentication", ErrMalformed)
 )
+
+// ErrHandshake is wrapped by the error that closes a connection whose TLS handshake did not complete.
+var ErrHandshake = errors.New("TLS handshake")
 
 // TLSHandshake is the first byte that a TLS client sends.
 const TLSHandshake = 0x16
@@ -43,5 +47,11 @@ func handshakeError(err error) error {
 	if errors.As(err, &header) && header.Conn != nil { // Conn is set if the first record is not TLS
 		return otherProtocol(header.RecordHeader[:], ErrPlaintextClient)
 	}
-	return fmt.Errorf("wire: TLS handshake: %w", err)
+	return fmt.Errorf("%w: %w", ErrHandshake, err)
+}
+
+// IsTLSAlert reports whether the other side has ended a TLS handshake. Package tls exports no type for that.
+func IsTLSAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
 }

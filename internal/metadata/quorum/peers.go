@@ -131,10 +131,17 @@ func (l *peerConn) run() {
 			_ = retry.Sleep(l.p.ctx, max(backoff.Next(), l.p.Timeouts.Backoff))
 			continue
 		}
-		backoff.Reset()
 		refusals = 0
 		l.serve(client, to)
 		client.Close()
+		// With TLS 1.3 a dial succeeds although the voter rejects the certificate. Without a pause, both nodes would
+		// spend a core on handshakes.
+		if wire.IsTLSAlert(client.Err()) {
+			l.drop()
+			_ = backoff.Wait(l.p.ctx)
+		} else {
+			backoff.Reset()
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"github.com/MicahParks/jwkset"
 	"github.com/golang-jwt/jwt/v5"
+	"golang.org/x/time/rate"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/httptransport"
@@ -50,9 +51,10 @@ type keySet struct {
 	log             *slog.Logger
 	wanted          chan struct{} // capacity 1; signals that a token had an unknown key ID
 
-	mu     sync.RWMutex
-	keys   map[string]crypto.PublicKey // by key id
-	loaded time.Time                   // start of the last load
+	mu      sync.RWMutex
+	keys    map[string]crypto.PublicKey // by key id
+	loaded  time.Time                   // start of the last load
+	failure error                       // of the last load that failed
 }
 
 func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
@@ -110,6 +112,7 @@ func (k *keySet) newClient() (*http.Client, error) {
 // run refreshes the keys periodically until ctx is done.
 func (k *keySet) run(ctx context.Context) {
 	wait := time.Duration(0)
+	warning := rate.Sometimes{Interval: time.Minute}
 	backoff := retry.Backoff{First: max(k.retry, time.Millisecond), Max: max(k.maxRetry, time.Millisecond), Exact: true}
 	if k.url.Scheme == "file" {
 		wait = max(k.refresh, time.Millisecond)
@@ -126,7 +129,12 @@ func (k *keySet) run(ctx context.Context) {
 		}
 		wait = max(k.refresh, time.Second)
 		if err := k.load(ctx); err != nil && ctx.Err() == nil {
-			k.log.Warn("failed to load the OAuth signing keys (JWKS)", "url", k.url.Redacted(), "error", err)
+			k.mu.Lock()
+			k.failure = err
+			k.mu.Unlock()
+			warning.Do(func() {
+				k.log.Warn("failed to load the OAuth signing keys (JWKS)", "url", k.url.Redacted(), "error", err)
+			})
 			wait = backoff.Next()
 		} else {
 			backoff.Reset()

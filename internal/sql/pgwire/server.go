@@ -75,12 +75,13 @@ type Config struct {
 
 // Server accepts PostgreSQL clients.
 type Server struct {
-	cfg      Config
-	listener net.Listener
-	sessions sessions
-	spill    spillSpace
-	memory   *sql.Pool
-	cache    *sql.TableCache
+	handshakes *listener.HandshakeLog
+	cfg        Config
+	listener   net.Listener
+	sessions   sessions
+	spill      spillSpace
+	memory     *sql.Pool
+	cache      *sql.TableCache
 	// planning limits the plans of large statements to a third of memory. If they could take it all, each would wait for
 	// the others before it can run.
 	planning *semaphore.Weighted
@@ -106,8 +107,9 @@ func Serve(socket net.Listener, cfg Config) *Server {
 	cfg.SpillDir = cmp.Or(cfg.SpillDir, os.TempDir())
 	cfg.SpillBytes = cmp.Or(cfg.SpillBytes, DefaultSpillBytes)
 	s := &Server{
-		cfg:      cfg,
-		listener: listener.Persistent(socket, cfg.Log),
+		cfg:        cfg,
+		listener:   listener.Persistent(socket, cfg.Log),
+		handshakes: listener.NewHandshakeLog(cfg.Log, slog.LevelWarn),
 		sessions: sessions{
 			cluster:  cfg.Cluster,
 			indexes:  cfg.Indexes,

@@ -146,6 +146,9 @@ func (c *conn) handshake() (tls.ConnectionState, error) {
 	})
 	c.transport = newTransport(secure)
 	err := secure.HandshakeContext(c.server.ctx)
+	if err != nil {
+		c.server.handshakes.Failed(c.socket.RemoteAddr().String(), err.Error())
+	}
 	return secure.ConnectionState(), err
 }
 

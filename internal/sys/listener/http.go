@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	stdlog "log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -71,7 +72,7 @@ func (c HTTPConfig) Serve(h http.Handler, log *slog.Logger, sockets ...net.Liste
 		ReadTimeout:       c.RequestTimeout,
 		WriteTimeout:      c.ResponseTimeout,
 		IdleTimeout:       idleTimeout,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), c.ErrorLevel),
+		ErrorLog:          stdlog.New(NewHandshakeLog(log, c.ErrorLevel), "", 0),
 	}
 	for _, socket := range sockets {
 		s.serving.Go(func() {
