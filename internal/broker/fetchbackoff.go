@@ -75,7 +75,8 @@ func (f *fetcher) addedByBalancer(it *followed) bool {
 		return false
 	}
 	part, ok := topic.Partition(it.p.Index)
-	return ok && contains(part.Adding, f.b.cfg.NodeID) && controller.Balances(img, part)
+	tp := model.TopicIDPartition{ID: topic.ID, Partition: it.p.Index}
+	return ok && contains(part.Adding, f.b.cfg.NodeID) && controller.Balances(img, tp, part)
 }
 
 // maxWait returns how long a request may wait for data at the leader: replica.fetch.wait.max.ms,

@@ -52,6 +52,8 @@ type moves struct {
 	pace   *storage.Throttle // replica.alter.log.dirs.io.max.bytes.per.second
 	wakeup chan struct{}     // signals a worker to check the queue again; capacity 1
 
+	balancerPace *storage.Throttle // ottla.rebalance.rate, for the moves that the balancer orders
+
 	mu        sync.Mutex
 	by        map[*Partition]*move
 	queue     []*move // round-robin order; excludes moves that a worker holds
@@ -61,8 +63,9 @@ type moves struct {
 
 // move is the state of one replica's move.
 type move struct {
-	p  *Partition
-	to *storage.LogDir
+	p    *Partition
+	to   *storage.LogDir
+	pace *storage.Throttle
 
 	cancelled atomic.Bool
 	copy      atomic.Pointer[storage.Future] // nil before the copy is created and after the swap
@@ -76,7 +79,7 @@ type move struct {
 
 func newMoves(b *Broker) moves {
 	return moves{
-		b: b, pace: storage.NewThrottle(0), wakeup: make(chan struct{}, 1),
+		b: b, pace: storage.NewThrottle(0), balancerPace: storage.NewThrottle(0), wakeup: make(chan struct{}, 1),
 		by: make(map[*Partition]*move), preferred: make(map[model.TopicPartition]*storage.LogDir),
 	}
 }
@@ -115,7 +118,7 @@ func (b *Broker) MoveReplica(tp model.TopicPartition, path string) error {
 	if !b.allDirsOnline() { // the offline directory may already have a future replica
 		return fmt.Errorf("%w: replicas cannot be moved while any log directory is offline", ErrLogDir)
 	}
-	b.moves.start(p, f)
+	b.moves.start(p, f, b.moves.pace)
 	return nil
 }
 
@@ -148,7 +151,7 @@ func (m *moves) takePreferred(tp model.TopicPartition) *storage.LogDir {
 }
 
 // start starts a move, unless the partition is already being moved.
-func (m *moves) start(p *Partition, to *storage.LogDir) {
+func (m *moves) start(p *Partition, to *storage.LogDir, pace *storage.Throttle) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.by[p] != nil {
@@ -156,7 +159,8 @@ func (m *moves) start(p *Partition, to *storage.LogDir) {
 	}
 	m.b.cfg.Log.Info("moving replica to another log directory",
 		"partition", p.Name().String(), "from", p.Log().LogDir().Path(), "to", to.Path())
-	x := &move{p: p, to: to, backoff: retry.Backoff{First: minMovePause, Max: maxMovePause}, most: swapBytes}
+	x := &move{p: p, to: to, pace: pace, most: swapBytes}
+	x.backoff = retry.Backoff{First: minMovePause, Max: maxMovePause}
 	m.by[p] = x
 	m.queue = append(m.queue, x)
 	if m.workers < m.limit() && m.b.ctx.Err() == nil {
@@ -165,6 +169,13 @@ func (m *moves) start(p *Partition, to *storage.LogDir) {
 		return
 	}
 	m.wake()
+}
+
+// running reports whether any replica is being moved.
+func (m *moves) running() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.by) > 0
 }
 
 func (m *moves) limit() int {
@@ -296,7 +307,7 @@ func (m *moves) advance(x *move, done *bool) error {
 		}
 		x.copy.Store(c)
 	}
-	n, err := c.Copy(m.b.ctx, copySlice, m.pace)
+	n, err := c.Copy(m.b.ctx, copySlice, x.pace)
 	if err != nil || n >= copySlice || x.cancelled.Load() {
 		return err
 	}
@@ -371,7 +382,7 @@ func (m *moves) resume(img *image.Image) {
 			}
 			switch {
 			case p != nil && p.Log() != nil && p.Log().LogDir() != f:
-				m.start(p, f)
+				m.start(p, f, m.pace)
 				continue
 			case p != nil && p.Log() == nil && !m.b.allDirsOnline():
 				continue

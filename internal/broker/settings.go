@@ -26,6 +26,7 @@ func (b *Broker) reconfigured(img *image.Image) {
 		b.cfg.Reconfigured(s)
 	}
 	b.moves.pace.Set(float64(s.Long(config.ReplicaAlterLogDirsIOMaxBytesPerSecond)))
+	b.moves.balancerPace.Set(float64(s.Long(config.OttlaRebalanceRate)))
 	b.outbound.set(s.Long(config.LeaderReplicationThrottledRate))
 	b.balanced.set(s.Long(config.OttlaRebalanceRate))
 	b.inbound.set(s.Long(config.FollowerReplicationThrottledRate))

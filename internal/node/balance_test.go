@@ -39,11 +39,9 @@ func countsOf(m *memcluster.Node) (replicas, leads map[model.NodeID]int, whole b
 func TestAClusterGrowsAndShrinksUnderLoad(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, map[string]string{"min.insync.replicas": "2"})
-	var placed [][]int32
-	for i := range int32(12) {
-		placed = append(placed, []int32{1 + i%3, 1 + (i+1)%3})
+	if _, err := c.Admin().CreateTopic(c.Context(), 12, 2, nil, "r"); err != nil {
+		t.Fatal(err)
 	}
-	c.assigned("r", placed...)
 	c.replicated("s")
 	for i := range 20 {
 		c.produceAll("r", fmt.Sprint(i))

@@ -41,10 +41,13 @@ func (l *Log) deleteDir(path string, delay time.Duration) error {
 	case err != nil:
 		return err
 	default:
-		f.disk.unlinkDir(delay, to)
+		f.disk.unlinkDir(delay, to, l.Size())
 	}
 	return nil
 }
+
+// DeletingBytes returns the size of the deleted logs whose files have not been removed yet.
+func (f *LogDir) DeletingBytes() int64 { return f.disk.deleting.Load() }
 
 // MarkStray renames the directory of a partition that the metadata does not assign here to a -stray
 // name. It closes the log if it is open, and deletes nothing.

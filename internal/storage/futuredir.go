@@ -59,7 +59,7 @@ func (f *LogDir) deleteCopy(tp model.TopicPartition, path string) error {
 	if err := f.disk.fs.Rename(path, to); err != nil {
 		return fmt.Errorf("deleting future replica %s: %w", path, err)
 	}
-	f.disk.unlinkDir(0, to)
+	f.disk.unlinkDir(0, to, 0)
 	return nil
 }
 

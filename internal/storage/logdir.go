@@ -167,7 +167,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	f.disk.journal = newJournal(c, f.disk)
 	f.disk.corruptions.Add(float64(f.corruptJournal))
 	for _, name := range f.obsolete {
-		f.disk.unlinkDir(0, name)
+		f.disk.unlinkDir(0, name, 0)
 	}
 	f.disk.reclaim = f.trash.reclaim
 	f.trash.watchSpace()

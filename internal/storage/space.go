@@ -21,6 +21,7 @@ type diskSpace struct {
 	reserve  int64        // bytes of free space that appends may not use
 	space    atomic.Int64 // bytes that may be written before free space is checked again
 	reserved atomic.Int64 // bytes preallocated ahead of writers
+	deleting atomic.Int64 // bytes of deleted logs that wait for their removal
 
 	full    atomic.Bool  // set by markFull, and cleared by recheckSpace
 	needed  atomic.Int64 // size of the last write that did not fit; 0 if the file system rejected it

@@ -50,8 +50,14 @@ func (s *Syncer) unlinkLater(delay time.Duration, names []string) {
 }
 
 // unlinkDir removes, after a delay, a partition directory that was renamed for deletion.
-func (s *Syncer) unlinkDir(delay time.Duration, name string) {
-	s.scheduler.unlinkAfter(delay, s.unlinkDirTask(delay, name))
+// Until then, bytes counts towards LogDir.DeletingBytes.
+func (s *Syncer) unlinkDir(delay time.Duration, name string, bytes int64) {
+	s.deleting.Add(bytes)
+	unlink := s.unlinkDirTask(delay, name)
+	s.scheduler.unlinkAfter(delay, func() {
+		unlink()
+		s.deleting.Add(-bytes)
+	})
 }
 
 // eraseDir is like unlinkDir without a delay, except that the directory is gone when Close returns.

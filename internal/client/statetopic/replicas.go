@@ -13,9 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -150,8 +152,21 @@ func addReplicas(ctx context.Context, cl *kgo.Client, name string, wanted int) (
 	if len(next) == len(current) {
 		return inSync, nil
 	}
-	var req kadm.AlterPartitionAssignmentsReq
-	req.Assign(name, 0, next)
-	resp, err := kadm.NewClient(cl).AlterPartitionAssignments(ctx, req)
-	return inSync, cmp.Or(err, resp.Error())
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{
+		Topic:      name,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: next}},
+	}}
+	balance.Intent{Computed: true}.AddTo(&req.UnknownTags) // no operator has chosen these brokers
+	resp, err := req.RequestWith(ctx, cl)
+	if err != nil {
+		return inSync, err
+	}
+	code := resp.ErrorCode
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			code = cmp.Or(code, p.ErrorCode)
+		}
+	}
+	return inSync, kerr.ErrorForCode(code)
 }

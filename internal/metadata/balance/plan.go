@@ -1,6 +1,7 @@
-// Package balance plans the replica moves that fill a new broker or drain one that is to leave. The
-// controller's balancer and the rebalance command both call Plan, so the command can show what the
-// controller will do. The package is pure.
+// Package balance plans replica moves. Plan fills a new broker or drains one that is to leave. The
+// controller's balancer and the rebalance command both call it, so the command can show what the
+// controller will do. PlanRepairs corrects a placement that spans too few racks or fills a disk. A Pin
+// protects an operator's assignment. The package is pure.
 package balance
 
 import (
@@ -23,19 +24,20 @@ const (
 // brokers and their partitions. The controller requests a few moves at a time; the CLI may request
 // all.
 //
-// Each step reduces one of these, in order of priority: the replicas on draining brokers, the sum
-// of squares of the brokers' replica counts, and the sum of squares of their preferred leader
-// counts. So planning terminates, and a balanced cluster stays unchanged.
+// Each step reduces one of these, in order of priority: the replicas on draining brokers, the racks
+// that partitions lack, the sum of squares of the brokers' replica counts, and the sum of squares of
+// their preferred leader counts. So planning terminates, and a balanced cluster stays unchanged.
 //
 //	drain   from a draining or unregistered broker to the one with the fewest replicas
+//	widen   from a rack with several replicas of a partition to a rack with none
 //	fill    directly from a broker with at least two more replicas; no replica moves twice
 //	lead    reorder a partition's replicas; no data moves
 //
 // A fill step never reduces the number of racks that a partition spans, and a drain step maximizes
-// it. Load is the number of replicas, because the controller does not know their sizes.
+// it. Load is the number of replicas; only PlanRepairs considers their sizes.
 func Plan(seats []Broker, parts []Placement, most int) []Move {
 	p := newPlan(seats, parts)
-	for len(p.moved) <= most && (p.drain() || p.fill() || p.lead()) {
+	for len(p.moved) <= most && (p.drain() || p.widen() || p.fill() || p.lead()) {
 	}
 	if len(p.moved) > most { // the last step exceeded the limit
 		p.moved = p.moved[:most]
@@ -49,13 +51,19 @@ func Plan(seats []Broker, parts []Placement, most int) []Move {
 
 // Broker describes a broker for Plan.
 type Broker struct {
-	ID   model.NodeID
-	Rack string // brokers without a rack form one rack
+	ID   model.NodeID `json:"id"`
+	Rack string       `json:"rack"` // brokers without a rack form one rack
 	// Open is set if the broker may receive replicas: it is unfenced, is not shutting down, and has
 	// an uncordoned log directory.
-	Open  bool
-	Fill  bool // the broker should receive its share of replicas
-	Drain bool // the broker should give up all its replicas
+	Open  bool `json:"open"`
+	Down  bool `json:"down"`  // the broker is fenced or shutting down
+	Fill  bool `json:"fill"`  // the broker should receive its share of replicas
+	Drain bool `json:"drain"` // the broker should give up all its replicas
+	// Joining is set if the broker fills because it is new. No operator has asked for that, so pinned
+	// partitions stay as they are.
+	Joining bool `json:"joining"`
+	// Widen is set if the broker should receive a replica of the narrow partitions that lack its rack.
+	Widen bool `json:"widen"`
 }
 
 // Placement is a partition with its replicas, the preferred leader first.
@@ -65,6 +73,7 @@ type Placement struct {
 	// Fixed is set if the partition counts toward the load but must not move now: it is already
 	// being reassigned, or a replica on a registered broker is out of sync.
 	Fixed bool
+	Pin   Pin
 }
 
 // Move is a new replica list, or a new replica order, for a partition.
@@ -85,11 +94,12 @@ func without(list []model.NodeID, drop ...model.NodeID) []model.NodeID {
 type plan struct {
 	brokers  []Broker // sorted by ID, unregistered brokers first
 	parts    []Placement
-	replicas [][]model.NodeID              // replicas of each partition, as planned so far
-	on       map[model.NodeID][]int        // partitions on each broker
-	leads    map[model.NodeID]int          // number of partitions for which each broker is the preferred leader
-	topics   map[topicOn]int               // number of replicas of each topic on each broker
-	racks    map[model.NodeID]string       // rack of each registered broker
+	replicas [][]model.NodeID       // replicas of each partition, as planned so far
+	on       map[model.NodeID][]int // partitions on each broker
+	leads    map[model.NodeID]int   // number of partitions for which each broker is the preferred leader
+	topics   map[topicOn]int        // number of replicas of each topic on each broker
+	racks    Racks
+	widened  int                           // number of partitions that widen has finished with
 	moved    []int                         // changed partitions, in the order of their first change
 	touched  map[int]bool                  // the partitions in moved, as a set
 	stuck    map[int]map[model.NodeID]bool // replicas that cannot be drained because no broker can take them
@@ -104,10 +114,7 @@ func newPlan(seats []Broker, parts []Placement) *plan {
 	p := &plan{
 		parts: slices.Clone(parts), replicas: make([][]model.NodeID, len(parts)),
 		on: make(map[model.NodeID][]int), leads: make(map[model.NodeID]int), topics: make(map[topicOn]int),
-		racks: make(map[model.NodeID]string), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
-	}
-	for _, s := range seats {
-		p.racks[s.ID] = s.Rack
+		racks: NewRacks(seats), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
 	}
 	p.brokers = slices.Concat(p.absent(seats), sorting.Collect(slices.Values(seats), byID))
 	for i, part := range parts {
@@ -130,7 +137,7 @@ func (p *plan) absent(seats []Broker) (out []Broker) {
 	for i, part := range p.parts {
 		gone := 0
 		for _, id := range part.Replicas {
-			if _, is := p.racks[id]; is {
+			if _, is := p.racks.of[id]; is {
 				continue
 			}
 			gone++
@@ -171,7 +178,7 @@ func (p *plan) drain() bool {
 			if p.parts[i].Fixed || p.stuck[i][from.ID] {
 				continue
 			}
-			if to := p.target(i, from.ID); to != model.NoNode {
+			if to := p.target(i, from.ID); to != model.NoNode && !p.awaitsRack(i, from.ID, to) {
 				p.move(i, from.ID, to)
 				return true
 			}
@@ -207,6 +214,32 @@ func (p *plan) target(i int, from model.NodeID) model.NodeID {
 	return best
 }
 
+// awaitsRack reports whether a drain should wait instead of moving a replica. Say the only other broker
+// of the replica's rack is restarting: the move would cost the partition that rack, which the plan that
+// the operator saw did not.
+func (p *plan) awaitsRack(i int, from, to model.NodeID) bool {
+	after := p.spread(i, from, to)
+	return after < p.spread(i, from, from) && slices.ContainsFunc(p.brokers, func(b Broker) bool {
+		return b.Down && !b.Drain && p.spread(i, from, b.ID) > after
+	})
+}
+
+// widen moves one replica of a narrow partition to another rack.
+func (p *plan) widen() bool {
+	for ; p.widened < len(p.parts); p.widened++ {
+		i := p.widened
+		if p.parts[i].Fixed || p.parts[i].Pin == Pinned || !p.racks.Narrow(p.replicas[i]) {
+			continue
+		}
+		to := p.racks.newcomer(p.replicas[i], p.brokers, p.load, func(b Broker) bool { return b.Widen })
+		if to != model.NoNode {
+			p.move(i, p.racks.surplus(p.replicas[i], p.load), to)
+			return true
+		}
+	}
+	return false
+}
+
 // fill moves one replica to the least loaded filling broker, from the most loaded broker that has a
 // movable replica.
 func (p *plan) fill() bool {
@@ -217,7 +250,11 @@ func (p *plan) fill() bool {
 			if p.load(from.ID)-p.load(to.ID) < 2 {
 				break
 			}
-			if i := p.choose(from.ID, to.ID); i >= 0 {
+			i := p.choose(from.ID, to.ID, false)
+			if i < 0 && !to.Joining {
+				i = p.choose(from.ID, to.ID, true)
+			}
+			if i >= 0 {
 				p.move(i, from.ID, to.ID)
 				return true
 			}
@@ -235,14 +272,17 @@ func (p *plan) byLoad(want func(Broker) bool) []Broker {
 
 // choose returns the partition whose replica should move from one broker to another, or -1. It
 // prefers to move a preferred leadership if the brokers' leader counts are uneven, and then the
-// topic that is spread most unevenly between them.
-func (p *plan) choose(from, to model.NodeID) int {
+// topic that is spread most unevenly between them. It considers either the pinned partitions or the others.
+func (p *plan) choose(from, to model.NodeID, pinned bool) int {
 	best := -1
 	bestFit := false
 	bestSkew := 0
 	lead := p.leads[from]-p.leads[to] >= 2
 	for _, i := range p.on[from] {
-		if p.parts[i].Fixed || slices.Contains(p.replicas[i], to) || p.spread(i, from, to) < p.spread(i, from, from) {
+		if p.parts[i].Fixed || (p.parts[i].Pin == Pinned) != pinned {
+			continue
+		}
+		if slices.Contains(p.replicas[i], to) || p.spread(i, from, to) < p.spread(i, from, from) {
 			continue
 		}
 		fit := (p.replicas[i][0] == from) == lead
@@ -266,7 +306,8 @@ func (p *plan) lead() bool {
 		best := -1
 		for _, i := range p.on[to.ID] {
 			first := p.replicas[i][0]
-			if p.parts[i].Fixed || p.leads[first]-p.leads[to.ID] < 2 {
+			stays := p.parts[i].Fixed || p.parts[i].Pin == Pinned && to.Joining
+			if stays || p.leads[first]-p.leads[to.ID] < 2 {
 				continue
 			}
 			if best < 0 || p.leads[first] > p.leads[p.replicas[best][0]] {
@@ -289,24 +330,10 @@ func (p *plan) lead() bool {
 
 // spread returns the number of racks that a partition spans if to replaces from.
 func (p *plan) spread(i int, from, to model.NodeID) int {
-	n := 0
-	r := p.replicas[i]
-	at := func(j int) string {
-		if r[j] == from {
-			return p.racks[to]
-		}
-		return p.racks[r[j]]
-	}
-next:
-	for j := range r {
-		for k := range j {
-			if at(j) == at(k) {
-				continue next
-			}
-		}
-		n++
-	}
-	return n
+	var buffer [8]model.NodeID // avoids an allocation for each candidate
+	replicas := append(buffer[:0], p.replicas[i]...)
+	replicas[slices.Index(replicas, from)] = to
+	return p.racks.Span(replicas)
 }
 
 // move moves a replica to another broker, keeping its position in the replica list.

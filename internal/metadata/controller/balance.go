@@ -23,7 +23,8 @@ import (
 //	                             the config is changed
 //
 // While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces
-// one that was permanently lost.
+// one that was permanently lost. When the tasks leave nothing to do, the balancer repairs the
+// placement (balance_repair.go).
 //
 // balance.Plan chooses the moves. The balancer starts a few at a time as ordinary reassignments, so the new
 // replica is in sync before the old one is removed. It starts none while a user's reassignment is
@@ -36,7 +37,7 @@ const (
 
 // These are the intervals at which the balancer runs while a broker has a rebalance task: short
 // while replica moves are in progress, long otherwise. A finished move or a new task triggers a run
-// immediately.
+// immediately. Without a task or a move, it runs every ReportInterval.
 const (
 	balanceEvery = time.Second
 	balanceIdle  = 5 * time.Second
@@ -49,6 +50,13 @@ type balancer struct {
 	at time.Time
 	// moving holds the unfinished reassignments that the balancer started.
 	moving map[model.TopicIDPartition]bool
+
+	repairs repairs
+}
+
+// scheduled reports whether the balancer runs periodically.
+func (b *balancer) scheduled() bool {
+	return b.tasks || len(b.moving) > 0 || len(b.repairs.reports) > 0
 }
 
 // activate resets the balancer when this controller becomes active. Ongoing reassignments that
@@ -59,13 +67,14 @@ func (b *balancer) activate(env Env) {
 	b.moving = map[model.TopicIDPartition]bool{}
 	b.tasks = hasTasks(env.Image)
 	b.at = env.Now
-	if !b.tasks {
+	b.repairs = newRepairs(env.Now)
+	if !b.tasks && len(balance.Notes(env.Image)) == 0 {
 		return
 	}
 	for t := range env.Image.Topics() {
 		for id, p := range t.Partitions() {
-			if Balances(env.Image, p) {
-				b.moving[model.TopicIDPartition{ID: t.ID, Partition: id}] = true
+			if tp := (model.TopicIDPartition{ID: t.ID, Partition: id}); Balances(env.Image, tp, p) {
+				b.moving[tp] = true
 			}
 		}
 	}
@@ -81,7 +90,10 @@ func (b *balancer) replay(d *image.Delta) {
 		}
 	}
 	if len(d.Brokers) > 0 { // a target broker may have become available
-		b.at = time.Unix(0, 0)
+		b.repairs.brokersChanged = true
+		if b.tasks || len(b.moving) > 0 {
+			b.at = time.Unix(0, 0)
+		}
 	}
 	for tp := range b.moving {
 		t := d.Topics[tp.ID]
@@ -97,6 +109,7 @@ func (b *balancer) replay(d *image.Delta) {
 			}
 		}
 		delete(b.moving, tp)
+		b.repairs.moveEnded = true
 		b.at = time.Unix(0, 0)
 	}
 }
@@ -115,13 +128,16 @@ func hasTasks(img *image.Image) bool {
 	return false
 }
 
-// fillTaskRecord returns the record that gives a new broker the fill task, or nil if there are no
+// fillTaskRecords returns the records that give a new broker the fill task, or nil if there are no
 // topics or the balancer is disabled.
-func (c *Controller) fillTaskRecord(img *image.Image, id model.NodeID) record.Metadata {
+func (c *Controller) fillTaskRecords(img *image.Image, id model.NodeID) []record.Metadata {
 	if img.NumTopics() == 0 || !c.balances(img) {
 		return nil
 	}
-	return configRecord(taskOf(id), balance.TaskKey, balance.TaskFill)
+	return []record.Metadata{
+		configRecord(taskOf(id), balance.TaskKey, balance.TaskFill),
+		balance.JoiningNote(id).Set("true"),
+	}
 }
 
 func taskOf(id model.NodeID) image.ConfigResource {
@@ -147,23 +163,55 @@ func (c *Controller) parallel(img *image.Image) int {
 // balance runs the balancer if it is due.
 func (c *Controller) balance(env Env) []Result {
 	b := &c.balancer
-	if !b.tasks || env.Now.Before(b.at) {
+	if !b.scheduled() || env.Now.Before(b.at) {
 		return nil
 	}
-	b.at = env.Now.Add(balanceIdle)
-	img := env.Image
-	if !c.balances(img) || !allOttla(img) {
-		return nil
+	seats := PlanBrokers(env.Image)
+	parts, external := c.survey(env.Image)
+	b.repairs.observe(env, external || len(b.moving) > 0)
+	recs := append(c.sweepNotes(env, seats, external), sweepPins(env.Image)...)
+	if allOttla(env.Image) {
+		recs = append(recs, c.nextMoves(env, seats, parts, external)...)
 	}
-	if len(b.moving) > 0 {
+	switch {
+	case len(recs) > 0 || len(b.moving) > 0 || b.repairs.busy:
 		b.at = env.Now.Add(balanceEvery)
+	case b.tasks || external:
+		b.at = env.Now.Add(balanceIdle)
+	default:
+		b.at = env.Now.Add(ReportInterval)
 	}
-	recs := c.cancelStalled(img)
+	return results(recs)
+}
+
+// nextMoves cancels stalled moves, or else serves the brokers' tasks, or else starts repairs.
+func (c *Controller) nextMoves(
+	env Env, seats []balance.Broker, parts []balance.Placement, external bool,
+) (recs []record.Metadata) {
+	enabled := c.balances(env.Image)
+	if enabled {
+		recs = c.cancelStalled(env.Image)
+	}
+	if len(recs) > 0 || external {
+		return recs
+	}
+	if enabled && c.balancer.tasks {
+		recs = c.serveTasks(env.Image, seats, parts)
+	}
+	if len(recs) > 0 || len(c.balancer.moving) > 0 {
+		return recs
+	}
+	return c.repair(env, seats, parts)
+}
+
+// serveTasks starts the next moves of the brokers' tasks, or ends the tasks that are complete.
+func (c *Controller) serveTasks(
+	img *image.Image, seats []balance.Broker, parts []balance.Placement,
+) (recs []record.Metadata) {
+	b := &c.balancer
 	free := c.parallel(img) - len(b.moving)
-	seats := PlanBrokers(img)
-	parts, external := c.survey(img)
-	if len(recs) > 0 || external || free <= 0 {
-		return results(recs)
+	if free <= 0 {
+		return nil
 	}
 	for _, m := range balance.Plan(seats, parts, free) {
 		r, e := c.reassign(img, m.TopicPartition, ids(m.To), true)
@@ -177,20 +225,19 @@ func (c *Controller) balance(env Env) []Result {
 		}
 	}
 	if len(recs) > 0 {
-		b.at = env.Now.Add(balanceEvery)
-		return results(recs)
+		return recs
 	}
 	if recs = c.takeOver(img); len(recs) == 0 && len(b.moving) == 0 {
 		recs = finished(seats, parts)
 	}
-	return results(recs)
+	return recs
 }
 
 func results(recs []record.Metadata) []Result {
 	if len(recs) == 0 {
 		return nil
 	}
-	return []Result{{Records: recs}}
+	return []Result{{Records: recs, Txn: len(recs) > maxRecords}}
 }
 
 // allOttla reports whether every registered broker runs Ottla.
@@ -211,11 +258,14 @@ func PlanBrokers(img *image.Image) []balance.Broker {
 		s := balance.Broker{
 			ID:    b.ID,
 			Open:  !b.Fenced && !b.InControlledShutdown && !allCordoned(b),
+			Down:  b.Fenced || b.InControlledShutdown,
 			Fill:  task == balance.TaskFill,
 			Drain: task == balance.TaskDrain,
 		}
+		s.Joining = s.Fill && balance.JoiningNote(b.ID).Value(img) != ""
+		s.Widen = s.Fill && !s.Joining && balance.Tracked(img)
 		if b.Rack != nil {
-			s.Rack = "=" + *b.Rack // the prefix distinguishes a rack named "" from no rack
+			s.Rack = *b.Rack
 		}
 		out = append(out, s)
 	}
@@ -225,11 +275,18 @@ func PlanBrokers(img *image.Image) []balance.Broker {
 // survey returns the partitions as input for balance.Plan, using the target replicas of those being
 // reassigned. external is true if a reassignment is running that the balancer did not start.
 func (c *Controller) survey(img *image.Image) (parts []balance.Placement, external bool) {
+	count := 0
 	for t := range img.Topics() {
+		count += t.NumPartitions()
+	}
+	parts = make([]balance.Placement, 0, count)
+	for t := range img.Topics() {
+		pins := balance.PinsOf(img, t)
 		for id, p := range t.Partitions() {
 			placed := balance.Placement{
 				TopicPartition: model.TopicPartition{Topic: t.Name, Partition: id},
 				Replicas:       p.Replicas,
+				Pin:            pins.Of(id),
 			}
 			placed.Fixed = p.Leader == noLeader || slices.ContainsFunc(p.Replicas, func(r model.NodeID) bool {
 				return !slices.Contains(p.ISR, r) && registered(img, r)
@@ -254,8 +311,11 @@ func registered(img *image.Image, id model.NodeID) bool {
 }
 
 // Balances reports whether a partition is being reassigned because of a broker's rebalance task
-// (fill or drain), or to move it off an unregistered broker.
-func Balances(img *image.Image, p *image.Partition) bool {
+// (fill or drain), as a repair, or to move it off an unregistered broker.
+func Balances(img *image.Image, tp model.TopicIDPartition, p *image.Partition) bool {
+	if moving(p) && balance.RepairNote(tp).Value(img) != "" {
+		return true
+	}
 	return slices.ContainsFunc(p.Adding, func(id model.NodeID) bool { return Task(img, id) == balance.TaskFill }) ||
 		slices.ContainsFunc(p.Removing, func(id model.NodeID) bool {
 			return Task(img, id) == balance.TaskDrain || !registered(img, id)
@@ -316,9 +376,10 @@ func finished(seats []balance.Broker, parts []balance.Placement) (recs []record.
 	}
 	for _, s := range seats {
 		if s.Fill && s.Open {
-			r := configRecord(taskOf(s.ID), balance.TaskKey, "")
-			r.Value = nil
-			recs = append(recs, r)
+			recs = append(recs, configRemoval(taskOf(s.ID), balance.TaskKey))
+			if s.Joining {
+				recs = append(recs, balance.JoiningNote(s.ID).Remove())
+			}
 		}
 	}
 	return recs

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -70,9 +71,7 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 	}
 	recs := []record.Metadata{r}
 	if !known {
-		if fill := c.fillTaskRecord(env.Image, id); fill != nil {
-			recs = append(recs, fill)
-		}
+		recs = append(recs, c.fillTaskRecords(env.Image, id)...)
 	}
 	if known && !same {
 		m := c.moves(env.Image)
@@ -474,6 +473,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	}
 	if endsRehearsal(req) {
 		return endRehearsal(env)
+	}
+	if report := tagged(req, balance.ReportTag); report != nil {
+		return c.reportDisks(env, b.ID, report)
 	}
 	if change := tagged(req, trash.ChangeTag); change != nil {
 		return c.changeTrash(env, change)

@@ -4,15 +4,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/history"
 )
 
-// startHistory appends the history ID to the first records of a new cluster.
+// startHistory appends the history ID to the first records of a new cluster, which also stores pins from the start.
 func (c *Controller) startHistory(env Env, recs []record.Metadata) []record.Metadata {
 	if !c.cfg.RecordHistory {
 		return recs
 	}
-	return append(recs, history.New(c.cfg.Incarnation, env.Now).Record())
+	recs = append(recs, history.New(c.cfg.Incarnation, env.Now).Record())
+	return append(recs, balance.Track(env.Image)...)
 }
 
 // endsRehearsal reports whether a request has history.EndRehearsalTag.

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -28,7 +29,12 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 	if len(req.Topics) == 0 {
 		resp.ErrorMessage = new(string) // Kafka sends "" for an empty request, and null otherwise
 	}
-	var recs []record.Metadata
+	intent, hasIntent := balance.ReadIntent(&req.UnknownTags)
+	if hasIntent {
+		intent.AddTo(&resp.UnknownTags)
+	}
+	sameFactor := req.Version >= 1 && !req.AllowReplicationFactorChange
+	recs := c.noteThrottles(env, intent.Throttles)
 	done := map[model.TopicPartition]bool{}
 	for _, t := range req.Topics {
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
@@ -38,18 +44,17 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition = want.Partition
 			tp := model.TopicPartition{Topic: t.Topic, Partition: want.Partition}
-			var r record.Metadata
+			var changes []record.Metadata
 			e := reject(kerr.InvalidRequest, "Duplicate partition in the request.")
 			if !done[tp] {
 				done[tp] = true
-				r, e = c.reassign(env.Image, tp, want.Replicas, req.Version >= 1 && !req.AllowReplicationFactorChange)
+				changes, e = c.reassignForClient(env.Image, tp, want.Replicas, sameFactor, intent)
 			}
 			if e != nil {
 				rp.ErrorCode = e.code
 				rp.ErrorMessage = text(e.text)
-			} else if r != nil {
-				recs = append(recs, r)
 			}
+			recs = append(recs, changes...)
 			rt.Partitions = append(rt.Partitions, rp)
 		}
 		resp.Topics = append(resp.Topics, rt)
@@ -61,13 +66,9 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 func (c *Controller) reassign(
 	img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool,
 ) (record.Metadata, *apiError) {
-	t, ok := img.Topic(tp.Topic)
-	if !ok {
-		return nil, reject(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", tp.Topic)
-	}
-	p, ok := t.Partition(tp.Partition)
-	if !ok {
-		return nil, reject(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", tp)
+	t, p, e := findPartition(img, tp)
+	if e != nil {
+		return nil, e
 	}
 	g := c.newChange(img, t, tp.Partition, p)
 	g.accept = func(r model.NodeID) bool {
@@ -110,6 +111,18 @@ func (c *Controller) reassign(
 		return r, nil
 	}
 	return nil, nil
+}
+
+func findPartition(img *image.Image, tp model.TopicPartition) (*image.Topic, *image.Partition, *apiError) {
+	t, ok := img.Topic(tp.Topic)
+	if !ok {
+		return nil, nil, reject(kerr.UnknownTopicOrPartition, "Unable to find a topic named %s.", tp.Topic)
+	}
+	p, ok := t.Partition(tp.Partition)
+	if !ok {
+		return nil, nil, reject(kerr.UnknownTopicOrPartition, "Unable to find partition %s.", tp)
+	}
+	return t, p, nil
 }
 
 func checkTarget(img *image.Image, target []model.NodeID) *apiError {

@@ -242,6 +242,7 @@ func (w *world) play(t tb, line string) string {
 	name, a := parse(line)
 	var out strings.Builder
 	show := func(r Result) {
+		r.Records = slices.DeleteFunc(r.Records, isPin)
 		if r.Response != nil {
 			fmt.Fprintln(&out, respond(r.Response))
 		}
@@ -283,6 +284,13 @@ func (w *world) play(t tb, line string) string {
 		show(r)
 	}
 	return w.rename(out.String())
+}
+
+// isPin reports whether a record pins a partition. Scripts assign replicas only to get a known placement, so
+// they drop these records. internal/test/placement tests the pins.
+func isPin(r record.Metadata) bool {
+	config, ok := r.(*record.ConfigRecord)
+	return ok && strings.HasPrefix(config.Name, "ottla.pinned.")
 }
 
 func (w *world) rename(s string) string {

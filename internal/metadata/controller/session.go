@@ -153,7 +153,7 @@ func (c *Controller) Next() time.Time {
 	if !c.trashAt.IsZero() {
 		next = sooner(next, c.trashAt)
 	}
-	if c.balancer.tasks {
+	if c.balancer.scheduled() {
 		next = sooner(next, c.balancer.at)
 	}
 	return next

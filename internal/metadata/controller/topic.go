@@ -121,6 +121,7 @@ func (t *creation) topic(
 	for p, replicas := range assigned {
 		t.recs = append(t.recs, newPartition(t.env.Image, id, int32(p), replicas))
 	}
+	t.recs = append(t.recs, pinRecords(id, 0, len(want.ReplicaAssignment))...)
 	t.taken[model.CollisionKey(want.Topic)] = want.Topic
 
 	resp.TopicID = id
@@ -532,7 +533,8 @@ func (c *Controller) morePartitions(
 	if e := limit.charge(len(partitions)); e != nil {
 		return nil, e
 	}
-	return startBeyondGap(env.Image, t, partitions), nil
+	pins := pinRecords(t.ID, t.NumPartitions(), len(want.Assignment))
+	return append(startBeyondGap(env.Image, t, partitions), pins...), nil
 }
 
 // addPartitions returns the records of the partitions that a topic lacks.

@@ -180,7 +180,9 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 
 // config leaves out the configs that refer to the old brokers, to their replica moves or to their store.
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
+	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
+	case balance.IsTracking(r), isPin && !c.resized(): // a cluster of the same size keeps the assignments
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil
 	case r.ResourceType == image.TopicConfig:

@@ -1,0 +1,139 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// ReportDisks periodically sends the usage of the disks to the controller's balancer, and starts the moves
+// between log directories that the balancer orders. It returns when ctx ends.
+func (b *Broker) ReportDisks(ctx context.Context) error {
+	for pause := controller.ReportInterval; retry.Sleep(ctx, pause) == nil; {
+		var orders balance.Orders
+		attempt, cancel := context.WithTimeout(ctx, controller.ReportInterval)
+		err := b.askController(attempt, balance.ReportTag, b.MeasureDisks(), &orders)
+		cancel()
+		if err != nil { // failed heartbeats already warn of a lost controller
+			b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
+		}
+		for _, m := range orders.Moves {
+			b.startOrderedMove(m)
+		}
+		pause = controller.ReportInterval
+		if orders.Soon {
+			pause = controller.ReportSoon
+		}
+	}
+	return nil
+}
+
+// startOrderedMove ignores an order that has become impossible. The balancer plans again from the next report.
+func (b *Broker) startOrderedMove(m balance.DirMove) {
+	p := b.partition(model.TopicPartition{Topic: m.Topic, Partition: m.Partition})
+	to := b.byID(m.Dir)
+	if p == nil || p.Log() == nil || p.Role().Dead != nil || to == nil {
+		return
+	}
+	if p.Log().LogDir() != to && b.allDirsOnline() {
+		b.moves.start(p, to, b.moves.balancerPace)
+	}
+}
+
+// MeasureDisks returns the broker's report for the balancer.
+func (b *Broker) MeasureDisks() balance.Report {
+	img := b.Image()
+	report := balance.Report{Offset: img.Offset(), Copying: b.moves.running()}
+	for _, dir := range b.cfg.LogDirs {
+		if dir.Failed() != nil {
+			continue
+		}
+		disk := balance.Disk{Dir: dir.ID(), Freeing: dir.DeletingBytes()}
+		total, usable, err := b.spaces.of(dir)
+		if err == nil && total > 0 {
+			disk.Total = total
+			disk.Used = max(0, total-usable-dir.Trash().KeptBytes()) // the logs of deleted topics give way
+		}
+		// No replica can move between log directories while one of them is offline.
+		disk.Closed = err != nil || b.Cordoned(dir) || dir.Full() || dir.Stalled() > 0 || !b.allDirsOnline()
+		if img.NumBrokers() > 1 || len(b.cfg.LogDirs) > 1 {
+			disk.Sizes = b.largestReplicas(img, dir)
+		}
+		report.Disks = append(report.Disks, disk)
+	}
+	return report
+}
+
+// largestReplicas returns the value of balance.Disk.Sizes.
+func (b *Broker) largestReplicas(img *image.Image, dir *storage.LogDir) map[string]map[int32]int64 {
+	var replicas []ReplicaState
+	for p := range b.hosted(dir) {
+		movable := len(b.cfg.LogDirs) == 1 || storage.CanMove(p.Name())
+		if size := p.Log().Size(); size > 0 && movable {
+			replicas = append(replicas, ReplicaState{TopicPartition: p.Name(), Size: size})
+		}
+	}
+	slices.SortFunc(replicas, func(x, y ReplicaState) int { return cmp.Compare(y.Size, x.Size) })
+	sizes := map[string]map[int32]int64{}
+	listed := 0
+	for _, r := range replicas {
+		t, ok := img.Topic(r.Topic)
+		if !ok || balance.PinsOf(img, t).Of(r.Partition) != balance.Unpinned {
+			continue
+		}
+		if sizes[r.Topic] == nil {
+			sizes[r.Topic] = map[int32]int64{}
+		}
+		sizes[r.Topic][r.Partition] = r.Size
+		listed++
+		if listed == balance.MaxReported {
+			break
+		}
+	}
+	return sizes
+}
+
+// ServePlacement adds the handler of balance.DescribeOperation.
+func (b *Broker) ServePlacement(table *operation.Table) {
+	operation.Handle(table, balance.DescribeOperation, acl.Describe, b.describePlacement)
+}
+
+func (b *Broker) describePlacement(_ context.Context, caller operation.Caller, _ struct{}) (balance.View, error) {
+	img := b.Image()
+	view := balance.View{
+		Enabled: b.Settings().Bool(config.OttlaRebalanceEnable),
+		Tracked: balance.Tracked(img),
+		Brokers: controller.PlanBrokers(img),
+		Pins:    map[string][]balance.Pin{},
+		Repairs: map[string]balance.Reason{},
+	}
+	for t := range img.Topics() {
+		if !caller.MaySee(acl.Describe, acl.Topic, t.Name) {
+			continue
+		}
+		pins := balance.PinsOf(img, t)
+		var list []balance.Pin
+		for index, p := range t.Partitions() {
+			list = append(list, pins.Of(index))
+			if len(p.Adding) > 0 {
+				name := model.TopicPartition{Topic: t.Name, Partition: index}.String()
+				note := balance.RepairNote(model.TopicIDPartition{ID: t.ID, Partition: index})
+				view.Repairs[name] = balance.Reason(note.Value(img))
+			}
+		}
+		if slices.ContainsFunc(list, func(pin balance.Pin) bool { return pin != balance.Unpinned }) {
+			view.Pins[t.Name] = list
+		}
+	}
+	return view, nil
+}

@@ -1,0 +1,94 @@
+package balance
+
+import (
+	"math"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// ReportTag is a tagged field of AssignReplicasToDirs, which only brokers may send. It holds a Report in
+// the request and Orders in the response, both as JSON.
+const ReportTag = 10_100
+
+// MaxReported is how many replicas of a disk a Report lists. It bounds the controller's work.
+const MaxReported = 1000
+
+// These limits are fractions of a disk's capacity.
+const (
+	// fillingUsage is the usage from which replicas move off a disk.
+	fillingUsage = 0.85
+	// targetUsage is the usage up to which replicas move onto a disk. It is below fillingUsage, so that
+	// a move does not cause the next one.
+	targetUsage = 0.80
+	// criticalUsage is the usage that not even a move to another rack may cause.
+	criticalUsage = 0.95
+	// minGain is how much emptier a replica's new disk must be afterwards than its old disk was. The
+	// reverse move would need the opposite, so replicas do not move back and forth.
+	minGain = 0.05
+	// minMovable is how much the replicas that can leave a disk must add up to. If other files have filled
+	// the disk, moving its small replicas would only concentrate the load on the other brokers.
+	minMovable = 0.01
+	// sameUsage is how far two measurements of one file system are assumed to differ.
+	sameUsage = 0.02
+)
+
+// A Report is what a broker periodically tells the active controller about its disks.
+type Report struct {
+	Offset model.Offset `json:"offset"` // of the metadata that the broker had applied before it measured
+	// Copying is set while a replica moves between the broker's log directories.
+	Copying bool   `json:"copying,omitempty"`
+	Disks   []Disk `json:"disks"`
+}
+
+// Orders is the controller's response to a Report.
+type Orders struct {
+	// Soon asks for the next report early, because further moves wait for it.
+	Soon  bool      `json:"soon,omitempty"`
+	Moves []DirMove `json:"moves,omitempty"`
+}
+
+// A DirMove moves a replica to another log directory of its broker.
+type DirMove struct {
+	Topic     string     `json:"topic"`
+	Partition int32      `json:"partition"`
+	Dir       model.UUID `json:"dir"`
+}
+
+// A Disk is a log directory and the file system that it is on.
+type Disk struct {
+	Broker model.NodeID `json:"-"`
+	Dir    model.UUID   `json:"dir"`
+	Total  int64        `json:"total"` // bytes; 0 if unknown
+	Used   int64        `json:"used"`
+	// Freeing is the part of Used that belongs to removed replicas, until file.delete.delay.ms has passed.
+	Freeing int64 `json:"freeing,omitempty"`
+	// Closed is set if the directory takes no new replicas.
+	Closed bool `json:"closed,omitempty"`
+	// Sizes has the bytes of the largest unpinned replicas, by topic and partition.
+	Sizes map[string]map[int32]int64 `json:"sizes,omitempty"`
+
+	// Relieve is set by the controller if replicas should move off the disk.
+	Relieve bool `json:"-"`
+}
+
+// Filling reports whether the disk is so full that replicas should move off it.
+func (d *Disk) Filling() bool { return d.usageWithout(0) >= fillingUsage }
+
+// usageWithout returns the usage that remains when a replica, and those removed earlier, are deleted.
+func (d *Disk) usageWithout(bytes int64) float64 { return d.fraction(d.Used - d.Freeing - bytes) }
+
+// usageWith returns the usage with another replica, which may arrive before any space is freed.
+func (d *Disk) usageWith(bytes int64) float64 { return d.fraction(d.Used + bytes) }
+
+func (d *Disk) fraction(bytes int64) float64 {
+	if d.Total <= 0 {
+		return 0
+	}
+	return float64(bytes) / float64(d.Total)
+}
+
+// resembles reports whether two log directories may be on one file system. Containers and network file
+// systems hide that, so it is judged by their size and usage.
+func (d *Disk) resembles(other *Disk) bool {
+	return d.Total == other.Total && math.Abs(d.usageWith(0)-other.usageWith(0)) <= sameUsage
+}

@@ -1,0 +1,215 @@
+package balance
+
+import (
+	"cmp"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// Reason is why the balancer moves a replica although no broker has a task.
+type Reason string
+
+// The reasons of a Repair.
+const (
+	ForRacks Reason = "racks" // the partition is in fewer racks than it could be
+	ForSpace Reason = "disk"  // the replica's disk is filling
+)
+
+// A Repair moves one replica to a log directory. If that is on the same broker, From equals To.
+type Repair struct {
+	Move
+	Reason Reason
+	Broker model.NodeID
+	Dir    model.UUID
+}
+
+// PlanRepairs returns up to most moves of different unpinned partitions. They first relieve the disks
+// that are marked for it, the fullest first, and then widen narrow partitions. disks must have been
+// measured after the last move ended.
+//
+// Repeated planning terminates. A move for racks raises a partition's number of racks, which no move
+// lowers. A move for space leaves both disks emptier than the fuller one was.
+func PlanRepairs(brokers []Broker, parts []Placement, disks []Disk, most int) []Repair {
+	p := &repairPlan{
+		racks:    NewRacks(brokers),
+		brokers:  brokers,
+		measured: disks,
+		disks:    slices.Clone(disks),
+		loads:    map[model.NodeID]int{},
+	}
+	for i := range parts {
+		part := &parts[i]
+		movable := !part.Fixed && part.Pin == Unpinned
+		for _, id := range part.Replicas {
+			p.loads[id]++
+			_, registered := p.racks.of[id]
+			movable = movable && registered
+		}
+		if movable {
+			p.movable = append(p.movable, part)
+		}
+	}
+	for len(p.repairs) < most && p.relieve() {
+	}
+	for _, part := range slices.Clone(p.movable) {
+		if len(p.repairs) < most && p.racks.Narrow(part.Replicas) {
+			p.widen(part)
+		}
+	}
+	return p.repairs
+}
+
+// repairPlan is the working state of PlanRepairs.
+type repairPlan struct {
+	racks    Racks
+	brokers  []Broker
+	measured []Disk
+	disks    []Disk // the measured disks after the moves so far
+	loads    map[model.NodeID]int
+	movable  []*Placement
+	repairs  []Repair
+}
+
+// noDisk stands for no index of repairPlan.disks.
+const noDisk = -1
+
+// A transfer is a possible move of a replica.
+type transfer struct {
+	part     *Placement
+	leaves   model.NodeID
+	from, to int // indexes of disks; from is noDisk if the replica is too small to be reported
+	bytes    int64
+}
+
+// relieve moves one replica off the fullest marked disk that is fuller than the average.
+func (p *repairPlan) relieve() bool {
+	var all Disk
+	var sources, targets []int
+	for i, d := range p.disks {
+		takes := slices.ContainsFunc(p.brokers, func(b Broker) bool { return b.ID == d.Broker && b.takes() })
+		open := takes && !d.Closed && d.Total > 0
+		if open && d.usageWith(0) < targetUsage {
+			targets = append(targets, i)
+		}
+		if d.Relieve {
+			sources = append(sources, i)
+		}
+		if open || d.Relieve {
+			all.Total += d.Total
+			all.Used += p.measured[i].Used - p.measured[i].Freeing
+		}
+	}
+	if len(targets) == 0 {
+		return false
+	}
+	byUsage := func(a, b int) int { return cmp.Compare(p.disks[a].usageWithout(0), p.disks[b].usageWithout(0)) }
+	slices.SortStableFunc(sources, byUsage)
+	slices.SortStableFunc(targets, byUsage)
+	for _, from := range slices.Backward(sources) {
+		if d := &p.disks[from]; !d.Filling() && d.usageWithout(0) <= all.usageWith(0) {
+			break
+		}
+		if best, ok := p.bestTransfer(from, targets); ok {
+			p.add(best, ForSpace)
+			return true
+		}
+	}
+	return false
+}
+
+// bestTransfer returns the move off a disk after which the fuller of its two disks is emptiest. So a
+// few large replicas move instead of many small ones. targets has the emptiest disk first.
+func (p *repairPlan) bestTransfer(from int, targets []int) (best transfer, ok bool) {
+	source := &p.disks[from]
+	limit := min(targetUsage, source.usageWithout(0)-minGain)
+	lowestPeak := source.usageWithout(0)
+	var movable int64
+	for _, part := range p.movable {
+		bytes := source.Sizes[part.Topic][part.Partition]
+		if bytes <= 0 || !slices.Contains(part.Replicas, source.Broker) {
+			continue
+		}
+		at := slices.IndexFunc(targets, func(to int) bool {
+			return p.disks[to].usageWith(bytes) <= limit && p.mayMove(part, source.Broker, p.disks[to].Broker)
+		})
+		if at < 0 {
+			continue
+		}
+		movable += bytes
+		if peak := max(source.usageWithout(bytes), p.disks[targets[at]].usageWith(bytes)); peak < lowestPeak {
+			lowestPeak = peak
+			best = transfer{part: part, leaves: source.Broker, from: from, to: targets[at], bytes: bytes}
+		}
+	}
+	return best, best.part != nil && source.fraction(movable) >= minMovable
+}
+
+func (p *repairPlan) mayMove(part *Placement, from, to model.NodeID) bool {
+	return from == to || !slices.Contains(part.Replicas, to) && p.racks.keeps(part.Replicas, from, to)
+}
+
+// widen moves a replica of a narrow partition to another rack, if a disk there has space for it.
+func (p *repairPlan) widen(part *Placement) {
+	load := func(id model.NodeID) int { return p.loads[id] }
+	t := transfer{part: part, leaves: p.racks.surplus(part.Replicas, load), from: noDisk}
+	// If all disks are above targetUsage, a replica may still move to one that is as full as its own.
+	limit := targetUsage
+	for i := range p.disks {
+		d := &p.disks[i]
+		if d.Broker != t.leaves {
+			continue
+		}
+		limit = max(limit, min(d.usageWith(0)+sameUsage, criticalUsage))
+		if bytes, listed := d.Sizes[part.Topic][part.Partition]; listed {
+			t.from = i
+			t.bytes = bytes
+		}
+	}
+	to := p.racks.newcomer(part.Replicas, p.brokers, load, func(b Broker) bool {
+		disk := p.emptiest(b.ID, t.bytes)
+		return disk != noDisk && p.disks[disk].usageWith(t.bytes) <= limit
+	})
+	if to != model.NoNode {
+		t.to = p.emptiest(to, t.bytes)
+		p.add(t, ForRacks)
+	}
+}
+
+// emptiest returns the open disk of a broker that is emptiest with a new replica, or noDisk.
+func (p *repairPlan) emptiest(id model.NodeID, bytes int64) int {
+	best := noDisk
+	for i := range p.disks {
+		d := &p.disks[i]
+		if d.Broker == id && !d.Closed && (best == noDisk || d.usageWith(bytes) < p.disks[best].usageWith(bytes)) {
+			best = i
+		}
+	}
+	return best
+}
+
+// add plans a move. Say two brokers share a file system with space for one replica: each would be given
+// one. So the bytes count for every disk that resembles the source or the target. If those disks are
+// separate after all, the next measurement shows it.
+func (p *repairPlan) add(t transfer, reason Reason) {
+	for i := range p.disks {
+		if p.measured[i].resembles(&p.measured[t.to]) {
+			p.disks[i].Used += t.bytes
+		}
+		if t.from != noDisk && p.measured[i].resembles(&p.measured[t.from]) {
+			p.disks[i].Freeing += t.bytes
+		}
+	}
+	target := p.disks[t.to]
+	replicas := slices.Clone(t.part.Replicas)
+	replicas[slices.Index(replicas, t.leaves)] = target.Broker
+	p.loads[t.leaves]--
+	p.loads[target.Broker]++
+	p.movable = slices.DeleteFunc(p.movable, func(part *Placement) bool { return part == t.part })
+	p.repairs = append(p.repairs, Repair{
+		Move:   Move{TopicPartition: t.part.TopicPartition, From: t.part.Replicas, To: replicas},
+		Reason: reason,
+		Broker: target.Broker,
+		Dir:    target.Dir,
+	})
+}

@@ -1,0 +1,87 @@
+package balance
+
+import (
+	"encoding/json"
+
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// intentTag is a tagged field of AlterPartitionReassignments that holds an Intent as JSON. A controller
+// that knows the field returns it. Other controllers ignore it.
+const intentTag = 10_101
+
+// An Intent refines a reassignment. Without one, as from Kafka's tools, the partitions are pinned.
+type Intent struct {
+	// Computed is set if a program has chosen the brokers, as for a new replication factor. No pin changes.
+	Computed bool `json:"computed,omitempty"`
+	// Unpin releases the partitions to the balancer, instead of reassigning them.
+	Unpin bool `json:"unpin,omitempty"`
+	// Throttles are the configs that the controller removes when the moves have ended.
+	Throttles []Throttle `json:"throttles,omitempty"`
+}
+
+// Tags are the tagged fields of a request or response, as in kmsg.Tags.
+type Tags interface {
+	Set(tag uint32, value []byte)
+	Each(func(tag uint32, value []byte))
+}
+
+// AddTo adds the intent to tagged fields.
+func (i Intent) AddTo(tags Tags) {
+	value, _ := json.Marshal(i) // strings and booleans cannot fail to encode
+	tags.Set(intentTag, value)
+}
+
+// ReadIntent returns the intent in tagged fields. It ignores other values, because another client might
+// use the tag number for its own purpose.
+func ReadIntent(tags Tags) (intent Intent, found bool) {
+	tags.Each(func(tag uint32, value []byte) {
+		if tag == intentTag {
+			found = json.Unmarshal(value, &intent) == nil
+		}
+	})
+	if !found {
+		return Intent{}, false
+	}
+	return intent, true
+}
+
+// Kafka's configs for throttled moves (KIP-73 and KIP-113).
+const (
+	LeaderReplicasKey   = "leader.replication.throttled.replicas"
+	FollowerReplicasKey = "follower.replication.throttled.replicas"
+	LeaderRateKey       = "leader.replication.throttled.rate"
+	FollowerRateKey     = "follower.replication.throttled.rate"
+	DirRateKey          = "replica.alter.log.dirs.io.max.bytes.per.second"
+)
+
+// A Throttle names one of those configs on a topic or a broker.
+type Throttle struct {
+	Resource string `json:"resource"` // a topic's name or a broker's ID
+	Key      string `json:"key"`
+}
+
+// ConfigResource returns the topic or broker. ok is false if the key is not that of a throttle.
+func (t Throttle) ConfigResource() (res image.ConfigResource, ok bool) {
+	switch t.Key {
+	case LeaderReplicasKey, FollowerReplicasKey:
+		return image.ConfigResource{Type: image.TopicConfig, Name: t.Resource}, true
+	case LeaderRateKey, FollowerRateKey, DirRateKey:
+		return image.ConfigResource{Type: image.BrokerConfig, Name: t.Resource}, t.Resource != ""
+	}
+	return res, false
+}
+
+// DescribeOperation is the operation (package operation) that returns a View. Its request is empty.
+const DescribeOperation = "placement.describe"
+
+// A View is what the balancer knows beyond Kafka's metadata, so that a client can predict its moves.
+type View struct {
+	Enabled bool     `json:"enabled"` // ottla.rebalance.enable
+	Tracked bool     `json:"tracked"`
+	Brokers []Broker `json:"brokers"`
+	// Pins has the pin of each partition, for the topics that have any.
+	Pins map[string][]Pin `json:"pins,omitempty"`
+	// Repairs has the reasons of the running repairs, by the partition's name.
+	Repairs map[string]Reason `json:"repairs,omitempty"`
+}

@@ -1,0 +1,162 @@
+package balance
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// What the balancer must know after a controller failover is stored as configs of topics whose names are
+// invalid (docs/formats/ottla.md). Apache Kafka and earlier releases keep such records, and ignore them.
+const (
+	resourcePrefix = "placement:"
+
+	// The keys of "placement:TOPIC-ID".
+	pinnedPrefix = "ottla.pinned."
+	inheritedKey = "ottla.inherited"
+
+	// The cluster's resource has trackedKey for good. Each of its other keys is a Note.
+	clusterResource = resourcePrefix + "cluster"
+	trackedKey      = "ottla.tracked"
+	joiningPrefix   = "ottla.joining."
+	repairPrefix    = "ottla.repair."
+	throttlePrefix  = "ottla.throttle."
+)
+
+// A Pin tells who chose a partition's replicas, and so which moves it is exempt from.
+type Pin int8
+
+const (
+	// Unpinned replicas were chosen by the cluster, or were released by an operator.
+	Unpinned Pin = iota
+	// Inherited replicas were assigned under Apache Kafka or a release that stored no pins, so an operator
+	// may have chosen them. Only the tasks of brokers move them, as in those releases.
+	Inherited
+	// Pinned replicas were chosen by an operator. Only a task that an operator has set moves them.
+	Pinned
+)
+
+// Pins holds the pins of one topic.
+type Pins struct {
+	values    map[string]string
+	inherited int // the partitions below this number are Inherited, unless they have a value
+}
+
+// PinsOf returns the pins of a topic.
+func PinsOf(img *image.Image, t *image.Topic) Pins {
+	p := Pins{values: configsOf(img, resourcePrefix+t.ID.String())}
+	if !Tracked(img) {
+		p.inherited = t.NumPartitions()
+	} else if count, ok := p.values[inheritedKey]; ok {
+		p.inherited, _ = strconv.Atoi(count) // only Track writes it
+	}
+	return p
+}
+
+// Of returns the pin of a partition.
+func (p Pins) Of(partition int32) Pin {
+	var value string
+	if p.values != nil {
+		value = p.values[pinnedKey(partition)]
+	}
+	switch {
+	case value == "true":
+		return Pinned
+	case value == "" && int(partition) < p.inherited:
+		return Inherited
+	}
+	return Unpinned
+}
+
+// PinRecord returns the record that pins or unpins a partition.
+func PinRecord(topic model.UUID, partition int32, pinned bool) record.Metadata {
+	return configRecord(resourcePrefix+topic.String(), pinnedKey(partition), new(strconv.FormatBool(pinned)))
+}
+
+func pinnedKey(partition int32) string { return pinnedPrefix + strconv.Itoa(int(partition)) }
+
+// PinnedTopic returns the topic whose pins a config resource holds.
+func PinnedTopic(res image.ConfigResource) (topic model.UUID, ok bool) {
+	text, found := strings.CutPrefix(res.Name, resourcePrefix)
+	if !found || res.Type != image.TopicConfig {
+		return topic, false
+	}
+	topic, err := model.ParseUUID(text)
+	return topic, err == nil
+}
+
+// Tracked reports whether the cluster has started to store pins. Until then, partitions are Inherited.
+func Tracked(img *image.Image) bool { return configsOf(img, clusterResource)[trackedKey] != "" }
+
+// IsTracking reports whether a record is the one that makes Tracked true.
+func IsTracking(r *record.ConfigRecord) bool {
+	return r.ResourceName == clusterResource && r.Name == trackedKey
+}
+
+// Track returns the records that make Tracked true. The existing partitions stay Inherited, unless there
+// is only one broker, which has left an operator no choice.
+func Track(img *image.Image) (recs []record.Metadata) {
+	if img.NumBrokers() > 1 {
+		for t := range img.Topics() {
+			count := strconv.Itoa(t.NumPartitions())
+			recs = append(recs, configRecord(resourcePrefix+t.ID.String(), inheritedKey, &count))
+		}
+	}
+	return append(recs, configRecord(clusterResource, trackedKey, new("true")))
+}
+
+// A Note is the key of a fact about moves in progress. The controller removes it when they have ended.
+type Note string
+
+// JoiningNote states that the controller has set a broker's fill task, and not an operator.
+func JoiningNote(id model.NodeID) Note { return Note(joiningPrefix + strconv.Itoa(int(id))) }
+
+// RepairNote states that a partition's reassignment is a Repair. Its value is the Reason.
+func RepairNote(tp model.TopicIDPartition) Note {
+	return Note(fmt.Sprintf("%s%s.%d", repairPrefix, tp.ID, tp.Partition))
+}
+
+// ThrottleNote states that a config is to be removed when the operators' moves have ended.
+func ThrottleNote(t Throttle) Note { return Note(throttlePrefix + t.Key + ":" + t.Resource) }
+
+// Throttle is the inverse of ThrottleNote.
+func (n Note) Throttle() (t Throttle, ok bool) {
+	rest, ok := strings.CutPrefix(string(n), throttlePrefix)
+	t.Key, t.Resource, _ = strings.Cut(rest, ":")
+	return t, ok
+}
+
+// Notes returns the stored notes, in no order.
+func Notes(img *image.Image) (notes []Note) {
+	for key := range configsOf(img, clusterResource) {
+		for _, prefix := range []string{joiningPrefix, repairPrefix, throttlePrefix} {
+			if strings.HasPrefix(key, prefix) {
+				notes = append(notes, Note(key))
+			}
+		}
+	}
+	return notes
+}
+
+// Value returns the value of the note, or "" if it is not stored.
+func (n Note) Value(img *image.Image) string { return configsOf(img, clusterResource)[string(n)] }
+
+// Set returns the record that stores the note.
+func (n Note) Set(value string) record.Metadata {
+	return configRecord(clusterResource, string(n), &value)
+}
+
+// Remove returns the record that removes the note.
+func (n Note) Remove() record.Metadata { return configRecord(clusterResource, string(n), nil) }
+
+func configsOf(img *image.Image, resource string) map[string]string {
+	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resource})
+}
+
+func configRecord(resource, key string, value *string) record.Metadata {
+	return &record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: resource, Name: key, Value: value}
+}

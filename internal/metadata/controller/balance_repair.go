@@ -1,0 +1,208 @@
+package controller
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// Say the brokers get racks after the topics were created, or one disk fills because its partitions are
+// the large ones. No broker has a task then, so the balancer repairs the placement by itself, in rounds:
+// it starts the moves of balance.PlanRepairs, waits until they have ended, and plans again when every
+// broker has measured its disks anew. Brokers of earlier releases send no such report, so nothing is
+// repaired during an upgrade.
+
+const (
+	// ReportInterval is the time between a broker's reports, and ReportSoon the time while repairs go on.
+	ReportInterval = 10 * time.Second
+	ReportSoon     = 2 * time.Second
+
+	// reportLifetime is how long a report is used. It is below settleTime, so a file system that several
+	// brokers share is known to be filling for all of them before any replica moves.
+	reportLifetime = 25 * time.Second
+
+	// settleTime is how long the brokers must be unchanged, and a disk filling, before a repair starts.
+	settleTime = 30 * time.Second
+
+	// outageTime replaces settleTime while a broker is down. It is long enough for a restart, and keeps
+	// a broker that never returns from blocking the repairs among the others.
+	outageTime = 15 * time.Minute
+)
+
+// repairs is the soft state of the repairs.
+type repairs struct {
+	reports map[model.NodeID]diskReport
+	// filling holds since when each log directory has been filling.
+	filling map[model.UUID]time.Time
+	// relieving holds the log directories that give up replicas. They stay in it below the usage at which
+	// that started, until no move is left, so that the disks even out.
+	relieving map[model.UUID]bool
+	// orders holds the moves between log directories that each broker gets with its next report.
+	orders map[model.NodeID][]balance.DirMove
+
+	// brokersChanged and moveEnded are set by replay, which has no clock, and are turned into the times below.
+	brokersChanged, moveEnded bool
+
+	stableSince time.Time    // when a broker's registration last changed
+	movedAt     time.Time    // when a move was last seen
+	movedOffset model.Offset // the metadata offset at movedAt
+	busy        bool         // the last round has started moves
+}
+
+type diskReport struct {
+	balance.Report
+	at time.Time
+}
+
+func newRepairs(now time.Time) repairs {
+	return repairs{
+		reports:     map[model.NodeID]diskReport{},
+		filling:     map[model.UUID]time.Time{},
+		relieving:   map[model.UUID]bool{},
+		orders:      map[model.NodeID][]balance.DirMove{},
+		stableSince: now,
+	}
+}
+
+// reportDisks handles a request with balance.ReportTag.
+func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result {
+	report := diskReport{at: env.Now}
+	if err := json.Unmarshal(value, &report.Report); err != nil {
+		resp := kmsg.NewPtrAssignReplicasToDirsResponse()
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return Result{Response: resp}
+	}
+	r := &c.balancer.repairs
+	for i := range report.Disks {
+		d := &report.Disks[i]
+		d.Broker = id
+		if !d.Filling() {
+			delete(r.filling, d.Dir)
+		} else if r.filling[d.Dir].IsZero() {
+			r.filling[d.Dir] = env.Now
+		}
+	}
+	var orders balance.Orders
+	if c.balances(env.Image) {
+		orders.Soon = r.busy
+		orders.Moves = slices.DeleteFunc(r.orders[id], func(m balance.DirMove) bool {
+			t, exists := env.Image.Topic(m.Topic)
+			return !exists || balance.PinsOf(env.Image, t).Of(m.Partition) != balance.Unpinned
+		})
+	}
+	delete(r.orders, id)
+	report.Copying = report.Copying || len(orders.Moves) > 0
+	r.reports[id] = report
+	return Result{Response: taggedResponse(balance.ReportTag, orders)}
+}
+
+// observe notes the time of the changes that replay has seen. moving is set if a reassignment is running.
+func (r *repairs) observe(env Env, moving bool) {
+	if r.brokersChanged {
+		r.stableSince = env.Now
+		r.busy = false
+		clear(r.orders)
+	}
+	if r.moveEnded || moving {
+		r.sawMove(env)
+	}
+	r.brokersChanged = false
+	r.moveEnded = false
+}
+
+// sawMove makes the reports so far outdated.
+func (r *repairs) sawMove(env Env) {
+	r.movedAt = env.Now
+	r.movedOffset = env.Image.Offset()
+}
+
+// quiet reports whether a broker has measured its disks after the last move, and moves nothing between them.
+func (r *repairs) quiet(now time.Time, id model.NodeID) bool {
+	report := r.reports[id]
+	// The margin lets the broker finish removing the replicas that it has given up.
+	afterMoves := report.Offset >= r.movedOffset && report.at.After(r.movedAt.Add(balanceEvery))
+	return afterMoves && now.Sub(report.at) < reportLifetime && !report.Copying && len(r.orders[id]) == 0
+}
+
+// settledDisks returns the disks of the running brokers. ok is false if no round may start now.
+func (r *repairs) settledDisks(now time.Time, brokers []balance.Broker) (disks []balance.Disk, ok bool) {
+	wait := settleTime
+	for _, b := range brokers {
+		switch {
+		case b.Drain:
+		case b.Down:
+			wait = outageTime
+		case b.Fill && b.Open, !r.quiet(now, b.ID): // a fill counts replicas, and would undo moves for space
+			return nil, false
+		default:
+			disks = append(disks, r.reports[b.ID].Disks...)
+		}
+	}
+	return disks, len(disks) > 0 && now.Sub(r.stableSince) >= wait
+}
+
+// markFilling sets Relieve on the disks that should give up replicas.
+func (r *repairs) markFilling(now time.Time, disks []balance.Disk) {
+	for i, d := range disks {
+		if since, is := r.filling[d.Dir]; is && now.Sub(since) >= settleTime {
+			r.relieving[d.Dir] = true
+		}
+		disks[i].Relieve = r.relieving[d.Dir]
+	}
+}
+
+// repair starts a round of repairs, if one is due. No reassignment may be running.
+func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.Placement) (recs []record.Metadata) {
+	r := &c.balancer.repairs
+	disks, ok := r.settledDisks(env.Now, brokers)
+	if !ok || c.cfg.Migrating != nil && c.cfg.Migrating() {
+		return nil
+	}
+	if !balance.Tracked(env.Image) {
+		return balance.Track(env.Image)
+	}
+	var planned []balance.Repair
+	if c.balances(env.Image) {
+		r.markFilling(env.Now, disks)
+		planned = balance.PlanRepairs(brokers, parts, disks, c.parallel(env.Image))
+	}
+	r.busy = len(planned) > 0
+	// While a removed replica is being deleted, its disk can seem emptier than it will be.
+	if !r.busy && !slices.ContainsFunc(disks, func(d balance.Disk) bool { return d.Relieve && d.Freeing > 0 }) {
+		clear(r.relieving)
+	}
+	for _, m := range planned {
+		if m.Copies() > 0 {
+			recs = append(recs, c.startRepair(env.Image, m)...)
+			continue
+		}
+		order := balance.DirMove{Topic: m.Topic, Partition: m.Partition, Dir: m.Dir}
+		r.orders[m.Broker] = append(r.orders[m.Broker], order)
+	}
+	return recs
+}
+
+// startRepair returns the records that start a move to another broker.
+func (c *Controller) startRepair(img *image.Image, m balance.Repair) []record.Metadata {
+	r, _ := c.reassign(img, m.TopicPartition, ids(m.To), true) // a rejected move is planned again
+	change, ok := r.(*record.PartitionChangeRecord)
+	if !ok {
+		return nil
+	}
+	// Left to itself, the broker would choose the log directory with the fewest partitions, however full.
+	target, _ := img.Broker(m.Broker)
+	if at := slices.Index(m.To, m.Broker); at < len(change.Directories) && slices.Contains(target.Dirs, m.Dir) {
+		change.Directories[at] = m.Dir
+	}
+	tp := model.TopicIDPartition{ID: change.TopicID, Partition: m.Partition}
+	c.balancer.moving[tp] = true
+	return []record.Metadata{balance.RepairNote(tp).Set(string(m.Reason)), change}
+}
