@@ -113,6 +113,7 @@ func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.O
 		if i == 0 {
 			runner := []string{
 				fmt.Sprintf("ottla.sql.enable=%t", protocol == "PLAINTEXT"), "ottla.sql.state.dir=" + t.TempDir(),
+				"broker.rack=zone-a",
 			}
 			first = c.serve(exe, slices.Concat(props, c.services(), runner)...)
 		} else {

@@ -65,7 +65,7 @@ func newClusterRebalance(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "rebalance",
 		Short: "Spread replicas and leaders evenly across all brokers",
-		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible." +
+		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible, and moves replicas into racks that a partition lacks." +
 			fillLong,
 		Example: "  ottla cluster rebalance --execute",
 		Args:    arguments(0, 0),
@@ -105,6 +105,9 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 	if plan.Orphans != nil && (!f.execute || f.detach || plan.Task != admin.Fill) { // likewise
 		warning(h.Err, "%v", plan.Orphans)
 	}
+	for _, text := range plan.Warnings {
+		warning(h.Err, "%s", text)
+	}
 	if !f.execute {
 		printDryRun(h)
 		return nil
@@ -130,7 +133,8 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 
 func cannotMove(replicas int) string {
 	return fmt.Sprintf(
-		"%s cannot be moved now: there are too few other brokers, or a replica is out of sync; the drain continues when that changes",
+		"%s cannot be moved now: there are too few other brokers, a replica is out of sync, "+
+			"or the broker that would keep a partition in its racks is down; the drain continues when that changes",
 		human.Count(replicas, "replica", "replicas"),
 	)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -36,6 +37,10 @@ type Cluster struct {
 	factors map[string]int
 	// minInsync has the brokers' values of min.insync.replicas.
 	minInsync minInsyncValues
+
+	// balancer is what Ottla's balancer knows. It is empty if balancerErr is set.
+	balancer    balance.View
+	balancerErr error
 
 	// nodes holds what InspectCluster has learned from the nodes themselves.
 	nodes []nodeState
@@ -180,6 +185,8 @@ type RunningMove struct {
 	Replicas  []int32 `json:"replicas"`
 	Adding    []int32 `json:"adding"`
 	Removing  []int32 `json:"removing"`
+	// Reason is set if automatic rebalancing has started the move without a broker's task.
+	Reason string `json:"reason,omitempty" show:"if-set"`
 }
 
 // Status is the output of `ottla cluster status`.
@@ -194,7 +201,8 @@ func (s *Cluster) Status() Status {
 	moves := []RunningMove{}
 	for _, p := range s.Partitions {
 		if p.Reassigning() {
-			moves = append(moves, RunningMove{p.Topic, p.Partition, p.Replicas, p.Adding, p.Removing})
+			reason := string(s.balancer.Repairs[p.String()])
+			moves = append(moves, RunningMove{p.Topic, p.Partition, p.Replicas, p.Adding, p.Removing, reason})
 		}
 	}
 	return Status{s.Brokers, s.Voters, moves}

@@ -54,6 +54,7 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 	}
 	minISR, err := minISRs(ctx, source, meta.Topics.Names())
 	s.minISRErr = err
+	s.readBalancer(ctx, source)
 	// These requests depend on the active controller or on individual brokers, and any of them may
 	// use up the timeout, so they run concurrently. They write to different fields.
 	var moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition

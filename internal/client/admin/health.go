@@ -24,7 +24,7 @@ func (s *Cluster) Health() []Problem {
 
 // HealthWithoutParts is Health for a caller that shows the PartList itself.
 func (s *Cluster) HealthWithoutParts() []Problem {
-	return slices.Concat(s.nodeHealth(), s.partitionHealth(), s.brokerHealth(), s.quorumHealth())
+	return slices.Concat(s.nodeHealth(), s.partitionHealth(), s.placementHealth(), s.brokerHealth(), s.quorumHealth())
 }
 
 // belowMinISR reports whether the partition has a leader that rejects writes with acks=all.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -18,6 +19,12 @@ type Move struct {
 	To        []int32 `json:"then"`
 	// CopyBytes is what the new replicas copy. MeasureMoves sets it.
 	CopyBytes int64 `json:"copy_bytes,omitempty" show:"wide"`
+	// LogDirs has a log directory or "any" for each replica of To. It is nil if the move chooses none.
+	LogDirs []string `json:"log_dirs,omitempty" show:"if-set"`
+}
+
+func (m Move) name() model.TopicPartition {
+	return model.TopicPartition{Topic: m.Topic, Partition: m.Partition}
 }
 
 func toMoves(moves []balance.Move) (out []Move) {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -25,35 +24,58 @@ type ReassignSpec struct {
 	Cancel            bool    // revert the running reassignments
 	To                []int32 // the new replicas, with the preferred leader first
 	ReplicationFactor int     // add or remove replicas until there are this many
+
+	// LogDirs has the log directory for the replicas on a broker. If nothing else is set, the brokers stay.
+	LogDirs map[int32]string
 }
 
 // Reassignment is the plan for a ReassignSpec.
 type Reassignment struct {
 	Moves   []Move
 	Running int // selected partitions that are already being reassigned
+	// DirBytes is what moves between log directories copy. PlanLogDirs sets it and Warnings.
+	DirBytes int64
+	Warnings []string
 
-	cancel bool
-	want   map[model.TopicPartition][]int32 // the replicas to wait for
+	cancel   bool
+	intent   balance.Intent
+	selected []Move                           // all selected partitions, also if their replicas stay
+	want     map[model.TopicPartition][]int32 // the replicas to wait for
+	dirs     map[ReplicaID]string             // the log directories to wait for
+
+	understood bool // the controller has confirmed the intent
+	movingDirs bool // moves between log directories have started, and were not seen to end
 }
 
-// PlanReassignment returns the moves that spec requires.
+func newReassignment(cancel bool) *Reassignment {
+	return &Reassignment{cancel: cancel, want: map[model.TopicPartition][]int32{}, dirs: map[ReplicaID]string{}}
+}
+
+// partitionsOf returns some partitions of a topic, or all if numbers is nil.
+func (s *Cluster) partitionsOf(topic string, numbers []int32) (parts []*Partition, err error) {
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		if p.Topic == topic && (numbers == nil || slices.Contains(numbers, p.Partition)) {
+			parts = append(parts, p)
+		}
+	}
+	if len(parts) == 0 && numbers == nil {
+		return nil, fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`", topic)
+	}
+	if len(parts) < len(numbers) {
+		return nil, fmt.Errorf("topic %s does not have all of the partitions %s", topic, human.IDs(numbers))
+	}
+	return parts, nil
+}
+
+// PlanReassignment returns the moves between brokers that spec requires. PlanLogDirs adds the others.
 func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 	if s.ReassignmentsErr != nil {
 		return nil, s.ReassignmentsErr
 	}
-	var parts []*Partition
-	for i := range s.Partitions {
-		p := &s.Partitions[i]
-		if p.Topic == spec.Topic && (spec.Partitions == nil || slices.Contains(spec.Partitions, p.Partition)) {
-			parts = append(parts, p)
-		}
-	}
-	if len(parts) == 0 && spec.Partitions == nil {
-		return nil, fmt.Errorf("topic %s does not exist; list topics with `ottla topic list`", spec.Topic)
-	}
-	if len(parts) < len(spec.Partitions) {
-		return nil, fmt.Errorf("topic %s does not have all of the partitions %s",
-			spec.Topic, human.IDs(spec.Partitions))
+	parts, err := s.partitionsOf(spec.Topic, spec.Partitions)
+	if err != nil {
+		return nil, err
 	}
 	if err := s.checkBrokers(spec.To); err != nil {
 		return nil, err
@@ -62,21 +84,26 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 	for _, b := range s.Brokers {
 		loads[b.ID] = b.Replicas
 	}
-	plan := &Reassignment{cancel: spec.Cancel, want: make(map[model.TopicPartition][]int32)}
+	plan := newReassignment(spec.Cancel)
+	plan.intent.Computed = !spec.Cancel && spec.To == nil && len(spec.LogDirs) == 0
 	for _, p := range parts {
 		to := spec.To
 		switch {
 		case spec.Cancel:
 			to = p.Replicas
+		case to == nil && len(spec.LogDirs) > 0:
+			to = p.target()
+			if !slices.ContainsFunc(to, func(id int32) bool { return spec.LogDirs[id] != "" }) {
+				continue
+			}
 		case to == nil:
-			var err error
 			if to, err = s.withReplicationFactor(p, spec.ReplicationFactor, loads); err != nil {
 				return nil, err
 			}
 		}
 		plan.add(p, to)
 	}
-	return plan, nil
+	return plan, plan.wantBrokerDirs(spec.LogDirs)
 }
 
 // add plans the target replicas of a partition.
@@ -85,33 +112,74 @@ func (plan *Reassignment) add(p *Partition, to []int32) {
 		plan.Running++
 		plan.want[p.TopicPartition] = to
 	}
-	if from := p.target(); !slices.Equal(from, to) {
-		plan.Moves = append(plan.Moves, Move{Topic: p.Topic, Partition: p.Partition, From: from, To: to})
+	m := Move{Topic: p.Topic, Partition: p.Partition, From: p.target(), To: to}
+	plan.selected = append(plan.selected, m)
+	if !slices.Equal(m.From, to) {
+		plan.Moves = append(plan.Moves, m)
 		plan.want[p.TopicPartition] = to
 	}
 }
 
 // StartReassignment submits the moves of a plan, or cancels the running ones if it is a cancellation.
 func (c *Client) StartReassignment(ctx context.Context, plan *Reassignment) error {
-	moves := plan.Moves
-	var req kadm.AlterPartitionAssignmentsReq
-	for _, m := range moves {
-		if plan.cancel {
-			req.CancelAssign(m.Topic, m.Partition)
-		} else {
-			req.Assign(m.Topic, m.Partition, m.To)
-		}
+	if err := c.startDirMoves(ctx, plan, true); err != nil {
+		return err
 	}
-	resp, err := c.adm.AlterPartitionAssignments(ctx, req)
+	plan.movingDirs = len(plan.dirs) > 0
+	// An operator's choice is sent even if the replicas stay, because that pins them.
+	moves := slices.DeleteFunc(slices.Clone(plan.selected), func(m Move) bool {
+		return (plan.cancel || plan.intent.Computed) && plan.want[m.name()] == nil
+	})
+	if err := c.submit(ctx, plan, moves); err != nil {
+		return err
+	}
+	return c.startDirMoves(ctx, plan, false)
+}
+
+// request returns the AlterPartitionReassignments request for moves that are sorted by topic.
+func (plan *Reassignment) request(moves []Move) *kmsg.AlterPartitionAssignmentsRequest {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	plan.intent.AddTo(&req.UnknownTags)
+	for i, m := range moves {
+		if i == 0 || m.Topic != moves[i-1].Topic {
+			req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{Topic: m.Topic})
+		}
+		p := kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: m.Partition, Replicas: m.To}
+		if plan.cancel && !slices.Equal(m.From, m.To) {
+			p.Replicas = nil
+		}
+		topic := &req.Topics[len(req.Topics)-1]
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	return req
+}
+
+// submit sends moves to the controller.
+func (c *Client) submit(ctx context.Context, plan *Reassignment, moves []Move) error {
+	if len(moves) == 0 {
+		return nil
+	}
+	req := plan.request(moves)
+	req.TimeoutMillis = int32(c.timeout.Milliseconds())
+	resp, err := req.RequestWith(ctx, c.cl)
+	if err == nil {
+		err = ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
 	if err != nil {
 		return err
 	}
+	_, plan.understood = balance.ReadIntent(&resp.UnknownTags)
+	results := map[model.TopicPartition]error{}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			tp := model.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+			results[tp] = ResponseError(p.ErrorCode, p.ErrorMessage)
+		}
+	}
 	var errs []error
 	for _, m := range moves {
-		if r, ok := resp[m.Topic][m.Partition]; !ok {
-			errs = append(errs, fmt.Errorf("%s-%d: %w", m.Topic, m.Partition, ErrNoResult))
-		} else if r.Err != nil {
-			errs = append(errs, fmt.Errorf("%s-%d: %w", r.Topic, r.Partition, WithMessage(r.Err, r.ErrMessage)))
+		if err, ok := results[m.name()]; !ok || err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", m.name(), cmp.Or(err, ErrNoResult)))
 		}
 	}
 	if n := len(moves) - len(errs); len(errs) > 0 && n > 0 {
@@ -133,16 +201,21 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 	missing := 0
 	_, err := c.poll(ctx, len(plan.want), progress, func(s *Cluster) (int, bool) {
 		missing = len(plan.want)
+		misplaced, copying := c.pendingDirs(ctx, plan)
+		if copying {
+			lastRunning = time.Now()
+		}
 		for i := range s.Partitions {
 			switch to, planned := plan.want[s.Partitions[i].TopicPartition]; {
 			case planned && s.Partitions[i].Reassigning():
 				lastRunning = time.Now()
-			case planned && slices.Equal(s.Partitions[i].Replicas, to):
+			case planned && slices.Equal(s.Partitions[i].Replicas, to) && !misplaced[s.Partitions[i].TopicPartition]:
 				missing--
 			}
 		}
 		return missing, missing == 0 || time.Since(lastRunning) > c.timeout
 	})
+	plan.movingDirs = plan.movingDirs && err != nil
 	if err == nil && missing > 0 {
 		return fmt.Errorf(
 			"the reassignment of %s ended without the requested replicas: it was cancelled or replaced, or the topic was deleted",

@@ -23,9 +23,15 @@ type reassignmentEntry struct {
 	LogDirs   []string `json:"log_dirs,omitempty"`
 }
 
+// Targets is the content of a reassignment file.
+type Targets struct {
+	Replicas map[model.TopicPartition][]int32
+	LogDirs  map[ReplicaID]string
+}
+
 // ParseReassignment parses the JSON of kafka-reassign-partitions.sh into the target replicas of
-// each partition.
-func ParseReassignment(file []byte) (map[model.TopicPartition][]int32, error) {
+// each partition, and their log directories.
+func ParseReassignment(file []byte) (*Targets, error) {
 	text, err := textfile.Decode(file)
 	if err == nil {
 		err = textfile.CheckJSON(text)
@@ -44,33 +50,40 @@ func ParseReassignment(file []byte) (map[model.TopicPartition][]int32, error) {
 			`no partitions: expected {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}`,
 		)
 	}
-	targets := make(map[model.TopicPartition][]int32)
+	targets := &Targets{Replicas: map[model.TopicPartition][]int32{}, LogDirs: map[ReplicaID]string{}}
 	for i, e := range f.Partitions {
 		if e.Topic == "" || e.Partition == nil || len(e.Replicas) == 0 {
 			return nil, fmt.Errorf("entry %d: topic, partition and replicas are required", i+1)
 		}
 		tp := model.TopicPartition{Topic: e.Topic, Partition: *e.Partition}
+		unmatched := len(e.LogDirs) != len(e.Replicas) && slices.ContainsFunc(e.LogDirs, isPath)
 		switch {
-		case targets[tp] != nil:
+		case targets.Replicas[tp] != nil:
 			return nil, fmt.Errorf("%s is listed twice", tp)
 		case len(slices.Compact(slices.Sorted(slices.Values(e.Replicas)))) < len(e.Replicas):
 			return nil, fmt.Errorf("%s lists a replica twice", tp)
-		case slices.ContainsFunc(e.LogDirs, func(dir string) bool { return dir != "any" }):
-			return nil, fmt.Errorf(
-				`%s: log_dirs other than "any" are not supported by this command; use kafka-reassign-partitions.sh`, tp,
-			)
+		case unmatched, slices.Contains(e.LogDirs, ""):
+			return nil, fmt.Errorf(`%s: log_dirs must have a path or "any" for each replica`, tp)
 		}
-		targets[tp] = e.Replicas
+		targets.Replicas[tp] = e.Replicas
+		for at, dir := range e.LogDirs {
+			if isPath(dir) {
+				targets.LogDirs[ReplicaID{tp, e.Replicas[at]}] = dir
+			}
+		}
 	}
 	return targets, nil
 }
+
+func isPath(dir string) bool { return dir != anyDir }
 
 // FormatReassignment returns the moves as JSON that kafka-reassign-partitions.sh and
 // ParseReassignment read.
 func FormatReassignment(moves []Move) []byte {
 	f := reassignmentFile{Version: 1, Partitions: []reassignmentEntry{}}
 	for _, m := range moves {
-		f.Partitions = append(f.Partitions, reassignmentEntry{Topic: m.Topic, Partition: &m.Partition, Replicas: m.To})
+		entry := reassignmentEntry{Topic: m.Topic, Partition: &m.Partition, Replicas: m.To, LogDirs: m.LogDirs}
+		f.Partitions = append(f.Partitions, entry)
 	}
 	text, _ := json.Marshal(f) // cannot fail for these types
 	return append(text, '\n')
@@ -89,7 +102,7 @@ func (s *Cluster) PlanTargets(targets map[model.TopicPartition][]int32, cancel b
 	if err := s.checkSelection(selection); err != nil {
 		return nil, err
 	}
-	plan := &Reassignment{cancel: cancel, want: make(map[model.TopicPartition][]int32)}
+	plan := newReassignment(cancel)
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		to, ok := targets[p.TopicPartition]

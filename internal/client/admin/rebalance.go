@@ -32,6 +32,8 @@ type Rebalance struct {
 	Stuck   int    // replicas on draining brokers that cannot be moved now
 	// Orphans says why replicas will remain on unregistered brokers. It is nil if none will.
 	Orphans error
+	// Warnings name the moves that cost a partition a rack, or that change an operator's assignment.
+	Warnings []string
 }
 
 // UnfinishedError reports that a fill has made all the moves that are possible now, and others remain.
@@ -75,6 +77,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	moves := balance.Plan(candidates, parts, len(parts))
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
+	plan.Warnings = s.moveWarnings(candidates, moves, task)
 	plan.Orphans = after.orphans()
 	return plan, nil
 }
@@ -226,12 +229,7 @@ func (s *Cluster) OrphansWithout(id int32) error {
 // broker a validate-only request that sets an invalid task: Apache Kafka accepts any unknown
 // config, whereas Ottla rejects the value.
 func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
-	var live []int32
-	for _, b := range s.Brokers {
-		if b.State == "live" {
-			live = append(live, b.ID)
-		}
-	}
+	live := s.liveBrokers()
 	probe := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: balance.TaskKey, Value: new("?")}}
 	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
 		return c.adm.ValidateAlterBrokerConfigs(ctx, probe, live...)
@@ -285,25 +283,18 @@ func (s *Cluster) undrained(
 
 // plannerInput converts the cluster state to the arguments of balance.Plan.
 func (s *Cluster) plannerInput() (candidates []balance.Broker, parts []balance.Placement) {
-	for _, b := range s.Brokers {
-		candidates = append(candidates, balance.Broker{
-			ID: model.NodeID(b.ID), Rack: b.Rack, Open: b.State == "live",
-			Fill: b.Task == balance.TaskFill, Drain: b.Task == balance.TaskDrain,
-		})
-	}
 	for _, p := range s.Partitions {
 		placed := balance.Placement{
 			TopicPartition: p.TopicPartition,
+			Replicas:       nodeIDs(p.target()),
+			Pin:            s.pin(p.TopicPartition),
 			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
 				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
 			}),
 		}
-		for _, id := range p.target() {
-			placed.Replicas = append(placed.Replicas, model.NodeID(id))
-		}
 		parts = append(parts, placed)
 	}
-	return candidates, parts
+	return s.plannerBrokers(), parts
 }
 
 // Remaining returns the number of partitions that are moving or that the brokers' tasks will still

@@ -183,7 +183,12 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		orphans = ui.Notice(ui.Warn, "Some replicas will remain on unregistered brokers.",
 			ui.E("p.sentence", ui.Prose(plan.Orphans.Error())))
 	}
+	var warnings []ui.Node
+	for _, text := range plan.Warnings {
+		warnings = append(warnings, ui.Notice(ui.Warn, "Check the plan.", ui.E("p.sentence", ui.Prose(text))))
+	}
 	return []ui.Node{
+		warnings,
 		ui.If(len(moves) > 0 || plan.Stuck == 0 && plan.Orphans == nil, summary), stuckNotice(plan.Stuck), orphans,
 		ui.If(plan.Task == admin.Drain, ui.E("p", "The broker gets no new replicas until you cancel the drain.")),
 		ui.Rows("brokers", []string{"Broker", "Replicas", "Preferred leaders"}, brokers),
