@@ -198,8 +198,8 @@ func (s *security) renew(t *testing.T, nodes []*broker) {
 	}
 }
 
-// admin runs an ottla command against the cluster with the tests' credentials.
-func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...string) {
+// clientFile writes the properties of a client with the tests' password, and returns the file's path.
+func (s *security) clientFile(t *testing.T, nodes []*broker) string {
 	t.Helper()
 	user := *s.client.Load()
 	file := filepath.Join(t.TempDir(), "client.properties")
@@ -210,10 +210,17 @@ func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...st
 			user,
 			passwordOf(user),
 		) +
-		"\n"
+		"\nbootstrap.servers=" + nodes[0].Addr + "," + nodes[1].Addr + "\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	return file
+}
+
+// admin runs an ottla command against the cluster with the tests' credentials.
+func (s *security) admin(t *testing.T, nodes []*broker, input string, args ...string) {
+	t.Helper()
+	file := s.clientFile(t, nodes)
 	line := fmt.Sprintf(`printf '%%s\n' "$0" | "$@" -b %s --command-config %s`, nodes[0].Addr, file)
 	output(t, "sh", append([]string{"-c", line, input, testbed.CoreOttla(t)}, args...)...)
 }

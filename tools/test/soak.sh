@@ -42,6 +42,7 @@ step_clusters() {
   overlay=$(go -C tools run ./seeded) || return 1
   histories ./internal/test/sim '^TestClusters$' 10000 -overlay "$overlay" || rc=1
   histories ./internal/test/sim '^TestPartialFailures$' 2000 -overlay "$overlay" || rc=1
+  histories ./internal/test/sim '^TestOrdinaryDays$' 1000 -overlay "$overlay" || rc=1
   histories ./internal/test/sim '^TestTieredClusters$' 2000 -overlay "$overlay" || rc=1
   return $rc
 }
