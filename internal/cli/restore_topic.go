@@ -131,27 +131,22 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	reading := ctx // the cluster's timeout does not apply to the store
 	ctx, cancel := context.WithTimeout(ctx, r.running.timeout)
 	defer cancel()
-	brokers, err := r.admin.ListBrokers(ctx)
-	if err != nil {
-		return err
-	}
-	r.topic.ReplicationFactor = min(r.topic.ReplicationFactor, len(brokers))
 	plan := restorePlan{
 		Point: newPointRow(p),
 		Loss:  []string{lossAfter(p), "group offsets and ACLs, which stay with the old name"},
 	}
-	created, err := r.create(ctx, r.admin.ValidateCreateTopics)
+	created, err := r.validate(ctx)
 	if errors.Is(err, kerr.InvalidConfig) && strings.Contains(created.ErrMessage, "> "+maxCompactionLag) {
 		// The minimum takes precedence, so a maximum that equals it keeps the same records.
 		unlimited := strconv.FormatInt(math.MaxInt64, 10)
 		r.topic.Configs[maxCompactionLag] = cmp.Or(r.topic.Configs[minCompactionLag], unlimited)
 		plan.Loss = append(plan.Loss, fmt.Sprintf("%s, which is below %s and becomes %s",
 			maxCompactionLag, minCompactionLag, r.topic.Configs[maxCompactionLag]))
-		created, err = r.create(ctx, r.admin.ValidateCreateTopics)
+		created, err = r.validate(ctx)
 	}
 	if errors.Is(err, kerr.InvalidConfig) && r.topic.DropTiering() {
 		plan.Loss = append(plan.Loss, "the configs of tiered storage, which this cluster rejects")
-		created, err = r.create(ctx, r.admin.ValidateCreateTopics)
+		created, err = r.validate(ctx)
 	}
 	if err != nil {
 		return err
@@ -185,6 +180,18 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	printFact(r.Out, "Loss", plan.Loss...)
 	fmt.Fprintln(r.Out)
 	return r.Print(r.Out, plan.Partitions)
+}
+
+// validate validates the creation of the new topic, and lowers its replication factor until the cluster has enough
+// brokers. The controller decides that, because it also counts a broker that is restarting.
+func (r *topicRestore) validate(ctx context.Context) (kadm.CreateTopicResponse, error) {
+	for {
+		created, err := r.create(ctx, r.admin.ValidateCreateTopics)
+		if r.topic.ReplicationFactor <= 1 || !errors.Is(err, kerr.InvalidReplicationFactor) {
+			return created, err
+		}
+		r.topic.ReplicationFactor--
+	}
 }
 
 // create creates the new topic, or validates its creation.

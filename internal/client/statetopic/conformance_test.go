@@ -61,6 +61,29 @@ func TestANewTopicWaitsForItsBrokers(t *testing.T) {
 	}
 }
 
+func TestANewTopicCountsAStoppedBroker(t *testing.T) {
+	forEach(t, memcluster.Props{"ottla.rebalance.enable": "false"}, func(_ *testing.T, r *rig) {
+		r.Join()
+		away := r.Join()
+		r.Stop(away)
+		r.start("first")
+		r.Start(away)
+		r.awaitISR(r.service.topic, 3)
+	})
+}
+
+func TestANewTopicDoesNotWaitForADrainingBroker(t *testing.T) {
+	forEach(t, nil, func(_ *testing.T, r *rig) {
+		r.Join()
+		drain := []kadm.AlterConfig{{Name: "ottla.rebalance.task", Value: new("drain")}}
+		leaving := r.Join()
+		_, err := r.Admin().AlterBrokerConfigs(r.Context(), drain, leaving.ID)
+		r.must(err)
+		r.start("first")
+		r.awaitISR(r.service.topic, 2)
+	})
+}
+
 func TestTheDoctorFindsATopicWithTooFewReplicas(t *testing.T) {
 	forEach(t, memcluster.Props{"default.replication.factor": "3"}, func(_ *testing.T, r *rig) {
 		compacted := map[string]*string{"cleanup.policy": new("compact")}

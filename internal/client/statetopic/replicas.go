@@ -56,7 +56,12 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 		return own, err
 	}
 	wanted := cmp.Or(spec.Replicas, UsualReplicas)
-	available := int16(min(len(cluster.Brokers), int(wanted)))
+	available, err := placeableReplicas(ctx, cl, spec, wanted)
+	if errors.Is(err, kerr.PolicyViolation) { // the policy hides how many replicas the controller could place
+		available = int16(min(len(cluster.Brokers), int(wanted)))
+	} else if err != nil {
+		return own, err
+	}
 	if available == spec.Replicas {
 		return own, nil
 	}
@@ -73,12 +78,13 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 	chosen.count = max(chosen.count, available, 1)
 
 	// Many clusters leave the default at 1, but the transaction log shows whether they are meant to have more brokers.
-	if spec.Transactional && chosen.count < wanted {
+	// If enough brokers are live, the cluster is complete, and a draining broker is no reason to wait.
+	if spec.Transactional && chosen.count < wanted && len(cluster.Brokers) < int(wanted) {
 		var needed int16
 		if transactionLog != nil {
 			needed = int16(len(transactionLog.Partitions[0].Replicas))
 		} else if len(cluster.Brokers) > 0 {
-			needed, err = transactionReplicas(ctx, cl, spec, cluster.Brokers[0].NodeID)
+			needed, err = transactionReplicas(ctx, cl, cluster.Brokers[0].NodeID)
 		}
 		if needed > chosen.count {
 			chosen = factor{count: min(needed, wanted), setting: transactionSetting}
@@ -90,10 +96,23 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 	return chosen, err
 }
 
-// transactionReplicas returns the replication factor that the transaction log will get.
-func transactionReplicas(ctx context.Context, cl *kgo.Client, spec Spec, broker int32) (int16, error) {
-	admin := kadm.NewClient(cl)
-	configs, err := valuesOf(admin.DescribeBrokerConfigs(ctx, broker))
+// placeableReplicas returns the largest replication factor, from wanted down to 1, for which a cluster has the brokers.
+//
+// The brokers of a Metadata response would give the wrong number. That list lacks a broker that is restarting, so the
+// topic would keep too few replicas for good. It includes a broker that is draining, so the creation would fail.
+func placeableReplicas(ctx context.Context, cl *kgo.Client, spec Spec, wanted int16) (int16, error) {
+	for n := wanted; n > 1; n-- {
+		_, err := requestTopic(ctx, kadm.NewClient(cl).ValidateCreateTopics, spec, n)
+		if !errors.Is(err, kerr.InvalidReplicationFactor) {
+			return n, err
+		}
+	}
+	return min(wanted, 1), nil
+}
+
+// transactionReplicas returns the replication factor that the transaction log will get, or 0 if that is unknown.
+func transactionReplicas(ctx context.Context, cl *kgo.Client, broker int32) (int16, error) {
+	configs, err := valuesOf(kadm.NewClient(cl).DescribeBrokerConfigs(ctx, broker))
 	if n, invalid := strconv.ParseInt(configs[transactionSetting], 10, 16); invalid == nil {
 		return int16(n), nil
 	}
@@ -102,14 +121,8 @@ func transactionReplicas(ctx context.Context, cl *kgo.Client, spec Spec, broker 
 	}
 
 	// The principal may not read the setting. A cluster that has ACLs has been up before, so its brokers are registered,
-	// and the controller also places replicas on registered brokers that are down.
-	for n := int16(UsualReplicas); n > 1; n-- {
-		_, err := requestTopic(ctx, admin.ValidateCreateTopics, spec, n)
-		if !errors.Is(err, kerr.InvalidReplicationFactor) {
-			return n, err
-		}
-	}
-	return 1, nil
+	// and placeableReplicas has counted them.
+	return 0, nil
 }
 
 // Grow adds replicas to topics with one partition as brokers join, and returns when all have the given number, or when
