@@ -265,9 +265,7 @@ func (c *secured) hideTable() (repair func()) {
 		c.Fatalf("the table's directories are %q (%v)", dirs, err)
 	}
 	repair = c.replaceWithFile(dirs[0])
-	produce := c.command("produce", "lines")
-	produce.Stdin = strings.NewReader(`{"who":"bob"}`)
-	testbed.Run(c.T, produce)
+	c.produce("lines", `{"who":"bob"}`)
 	return repair
 }
 
