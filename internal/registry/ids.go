@@ -115,7 +115,7 @@ func (t *idTopic) open(ctx context.Context) error {
 	}
 	defer admin.Close()
 	// Retention is no reason to stop the registry, because it writes lost IDs again.
-	spec := statetopic.Spec{Name: t.name, AnyPolicy: true, Replicas: t.replicas, Log: t.log}
+	spec := statetopic.Spec{Name: t.name, AnyPolicy: true, Replicas: t.replicas, Flexible: true, Log: t.log}
 	topic, err := statetopic.Prepare(ctx, admin, spec)
 	if err != nil {
 		return err

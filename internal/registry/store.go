@@ -108,10 +108,10 @@ func followStore(
 		state:     newState(set.level),
 		assigned:  highestIDs{},
 	}
-	available := min(cmp.Or(set.replicas, statetopic.UsualReplicas), topic.Brokers)
+	wanted := cmp.Or(set.replicas, statetopic.UsualReplicas)
 	s.ids = &idTopic{
 		name:     model.RegistryIDsPrefix + set.topic,
-		replicas: int16(max(available, topic.Replicas)), // changes need both topics, so it must be as available
+		replicas: int16(max(wanted, topic.Replicas)), // changes need both topics, so it must be as available
 		options:  options,
 		log:      log,
 	}

@@ -81,7 +81,6 @@ func (s Spec) CheckPolicy(policy string, unlimited bool) *InvalidError {
 // Info describes an existing topic and its cluster.
 type Info struct {
 	ClusterID string
-	Brokers   int // that are up
 	Replicas  int // of the first partition
 	// Usable is false if the brokers report that the principal may not both read and write the topic.
 	Usable bool
@@ -243,7 +242,6 @@ func check(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
 		return Info{}, err
 	}
 	info := Info{
-		Brokers:  len(cluster.Brokers),
 		Replicas: len(topic.Partitions[0].Replicas),
 		Usable:   allows(topic, kmsg.ACLOperationRead) && allows(topic, kmsg.ACLOperationWrite),
 	}
