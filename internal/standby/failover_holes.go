@@ -48,16 +48,12 @@ func (f failover) missingKeyWarnings(order mirror.Promotion) (warnings []string)
 func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 	report, isReported := f.polled.report(p)
 	saved, _ := entryOf(f.last, p.id)
-	switch {
-	case !isReported: // only the checkpoint shows that the copy had caught up
+	if !isReported { // only the checkpoint shows that the copy had caught up
 		leader := f.polled.leaders[p.id]
 		if leader.MayCompact && end > max(saved.End, leader.Start) {
 			return keysUnknown
 		}
 		return hasAllKeys
-	case report.Holes == copier.HolesUnreported:
-		// A checkpoint is saved only when its holes have their later records, so those in doubt follow it.
-		report.DoubtFrom = saved.End
 	}
 	switch {
 	case !report.MayLackKeysAt(end):

@@ -56,7 +56,6 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 	for _, t := range promoted {
 		var use laterUse
 		theirs := states.Topics[t.name]
-		// An earlier release does not name the cluster that it copies. Usually that is this one.
 		if copied := states.Sources[t.name]; copied != w.cfg.Node.ClusterID() {
 			use.third = copied
 		}

@@ -124,7 +124,7 @@ func TestFailbackSavesTheCopiedRecordsThatThePromotedClusterHasLost(t *testing.T
 	}
 }
 
-// The failback has read the handover before the election, so it sees no loss there, as with an earlier release.
+// The failback has read the handover before the election, so it sees no loss there.
 func TestFailbackFindsAnUnrecordedLossInTheLeaderEpochs(t *testing.T) {
 	withFragileCopy(t, func(t *testing.T, c fragileCopy) {
 		saved, err := c.failBack(standbyctl.StopWrites, func() {

@@ -220,7 +220,6 @@ func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T
 		"a leader that has no report":       {change: unreported, keepingAll: unknown, waits: true},
 		"no report of an uncompacted topic": {change: func(w *world) { w.report.LeaderEpoch-- }},
 		"a leader that has given up":        {change: doubt(copier.HolesUnknown, 85, 0), keepingAll: unknown},
-		"an earlier release":                {change: doubt(copier.HolesUnreported, 0, 101), keepingAll: lacks},
 		"a leader that still looks": {
 			change: doubt(copier.HolesPending, 85, 0), keepingAll: unknown, waits: true,
 		},

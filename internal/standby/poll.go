@@ -28,7 +28,7 @@ type pollRequest struct {
 	Standby string `json:"standby,omitempty"`
 	// Replicas asks for the replicas of topics.
 	Replicas []model.UUID `json:"replicas,omitempty"`
-	// OnlyLeaders leaves out the other replicas, and so the floors. A broker of an earlier release ignores it.
+	// OnlyLeaders leaves out the other replicas, and so the floors.
 	OnlyLeaders bool `json:"only_leaders,omitempty"`
 	// Holds, unless it is nil, has the rewind limits that the next checkpoint needs, and replaces the earlier ones.
 	Holds []hold `json:"holds"`
@@ -73,9 +73,6 @@ type replica struct {
 	MayCompact bool `json:"may_compact,omitempty"`
 	// LacksReplicas means that the ISR is too small for writes with acks=all.
 	LacksReplicas bool `json:"lacks_replicas,omitempty"`
-	// Written is the time of the poll. A coordinator of the first release with standbys takes it for that of the last
-	// copy if the leader has copied nothing.
-	Written time.Time `json:"written,omitzero"`
 }
 
 func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollRequest) (resp pollResponse, _ error) {
@@ -134,7 +131,6 @@ func describeReplica(p *broker.Partition) replica {
 	r.High = p.High()
 	r.End = p.Log().EndOffset()
 	r.LacksReplicas = len(role.ISR) < min(int(p.Topic.Settings().MinInsync), len(role.Replicas))
-	r.Written = time.Now()
 	r.Leads = p.Role().Epoch == role.Epoch
 	return r
 }

@@ -44,7 +44,7 @@ func (k knownReports) restore(responses []pollResponse) knownReports {
 		for _, r := range resp.Reports {
 			sent[bucketOf(&r)] = append(sent[bucketOf(&r)], r)
 		}
-		for b, digest := range resp.Digests { // a broker of an earlier release has none
+		for b, digest := range resp.Digests {
 			next[digest] = sent[b]
 			if sent[b] == nil {
 				next[digest] = k[digest]

@@ -38,6 +38,7 @@ type Failback struct {
 	Needed bool `json:"needed"`
 	// Excluded has the promoted topics that are not returned, because a filter excludes them.
 	Excluded []string `json:"excluded,omitempty"`
+	// Warnings is a released key of the JSON output. At present, all warnings are in Switch.
 	Warnings []string `json:"warnings,omitempty"`
 	// Switch is the result of the switch-over, if it has been tried.
 	Switch *Promotion `json:"switch,omitempty"`
@@ -56,7 +57,6 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 	}
 	result.Topics = append([]ReversedTopic{}, r.topics...)
 	result.Excluded = r.excluded
-	result.Warnings = r.warnings()
 	result.Needed = r.pending || len(r.named(Follow)) > 0 || s.isSwitchingBack()
 	if !result.Needed {
 		return result, nil

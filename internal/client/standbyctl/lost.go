@@ -18,7 +18,7 @@ func (c *Cluster) copyEnd(ctx context.Context, of model.TopicPartition, handover
 	if handover.Lost > 0 {
 		return int64(handover.LostRange().First), nil
 	}
-	// An earlier release records no loss, and the election may have followed the survey.
+	// The election may have followed the survey.
 	return request(ctx, c, 0, func(ctx context.Context) (int64, error) {
 		return c.lastEpochStart(ctx, of, int64(handover.End))
 	})

@@ -179,11 +179,6 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 	}
 	result.Reverses = true
 	next, err := s.afterPromotion(r.unpromoted(), len(r.req.Topics) == 0).reversal(nil)
-	if len(next.unadoptable) > 0 {
-		r.warnings = append(r.warnings, next.warnings()...)
-		result.Warnings = append(result.Warnings, next.warnings()...)
-		result.Reverses = next.pending || len(next.named(Follow)) > 0
-	}
 	if err != nil || !next.pending {
 		return err
 	}
@@ -336,11 +331,6 @@ func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion) err
 		return err
 	}
 	r, err := s.reversal(nil)
-	for _, warning := range r.warnings() {
-		if !slices.Contains(result.Warnings, warning) {
-			result.Warnings = append(result.Warnings, warning)
-		}
-	}
 	if err != nil || !r.pending {
 		return err
 	}
@@ -351,11 +341,6 @@ func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion) err
 	// The source cannot copy a topic that it has deleted while it can still undelete that. The others must not wait.
 	r.optional = r.named(CopyWhole)
 	err = p.reverse(ctx, &s, &r, refusal{p.Name})
-	if err != nil && s.isSourceFirstRelease {
-		warnings, err := p.reverseWithoutOptional(ctx, &s, r.optional, err)
-		result.Warnings = append(result.Warnings, warnings...)
-		return err
-	}
 	if len(r.skipped) > 0 {
 		result.Warnings = append(result.Warnings, fmt.Sprintf(
 			"the source does not copy these topics yet: %s; `ottla standby status %s` there shows why",

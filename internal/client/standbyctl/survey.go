@@ -20,8 +20,6 @@ type survey struct {
 	status      standbyop.Status
 	// opposite is the standby of the same name with which the source copies this cluster, or has done so. It may be nil.
 	opposite *mirror.Standby
-	// isSourceFirstRelease means that the source runs the first release with standbys.
-	isSourceFirstRelease bool
 }
 
 type side struct {
@@ -90,7 +88,6 @@ func (p *Pair) survey(ctx context.Context) (s survey, err error) {
 	if p.NoReverse {
 		return s, nil
 	}
-	s.isSourceFirstRelease = p.Source.isFirstRelease(ctx)
 	opposite, err := p.Source.Status(ctx, p.Name)
 	if err != nil && !IsUnknown(err) {
 		return s, err
@@ -192,8 +189,6 @@ type reversal struct {
 	pending bool
 	// excluded has the promoted topics that a filter leaves out.
 	excluded []string
-	// unadoptable has those of them that only a later release of the source could copy.
-	unadoptable []string
 	// optional has the topics whose problems must not stop it, and skipped those of them that have had one.
 	optional, skipped []string
 }
@@ -207,8 +202,8 @@ func (r *reversal) named(action Action) (names []string) {
 	return names
 }
 
-// reversalWithout plans for the promoted topics, except those that match a pattern in exclude or are in unadoptable.
-func (s *survey) reversalWithout(exclude, unadoptable []string) (r reversal, _ error) {
+// reversal plans for the promoted topics, except those that match a pattern in exclude.
+func (s *survey) reversal(exclude []string) (r reversal, _ error) {
 	filter := s.status.Definition.Topics
 	filter.Exclude = slices.Concat(filter.Exclude, exclude)
 	selects, err := filter.Selector()
@@ -226,7 +221,6 @@ func (s *survey) reversalWithout(exclude, unadoptable []string) (r reversal, _ e
 		// The standbys decide which of the topics with such a name belong to a cluster itself.
 		ordinary := ended && !here.State.RejectsWrites() && !strings.HasPrefix(name, "_")
 		selected := selects(name) || promoted && wanted(name) && s.wasCopiedUnselected(name)
-		selected = selected && !slices.Contains(unadoptable, name)
 		if promoted && !selected {
 			r.excluded = append(r.excluded, name)
 		}

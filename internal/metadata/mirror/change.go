@@ -76,7 +76,7 @@ type PartitionEpoch struct {
 // PartitionGaps has the gaps (package gap) of a partition.
 type PartitionGaps struct {
 	model.TopicIDPartition
-	// LeaderEpoch is checked like that of a PartitionEpoch. The first release with standbys sends none.
+	// LeaderEpoch is checked like that of a PartitionEpoch.
 	LeaderEpoch *model.Epoch `json:"leader_epoch,omitempty"`
 	Gaps        []Range      `json:"gaps"`
 }

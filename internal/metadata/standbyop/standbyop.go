@@ -17,7 +17,7 @@ const (
 	Promote = "standby.promote" // PromoteRequest, PromotePlan
 	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
 	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
-	// CreateWithoutRegistry is Create for a request with NoRegistry, which an earlier release would ignore.
+	// CreateWithoutRegistry is Create for a request with NoRegistry. The commands of 0.4.0 send it.
 	CreateWithoutRegistry = "standby.create.noregistry"
 	// Login replaces only the client properties of a standby, which may have ended.
 	Login = "standby.login" // CreateRequest with a name and those, CreatePlan without topics and groups
@@ -187,15 +187,14 @@ const MaxStatesWait = 30 * time.Second
 // StatesRequest asks for the states of topics.
 type StatesRequest struct {
 	Topics []string `json:"topics,omitempty"` // none means all
-	// WaitMs lets the broker delay its response, by at most MaxStatesWait, while the topics give no Pause. The first
-	// release with standbys ignores it.
+	// WaitMs lets the broker delay its response, by at most MaxStatesWait, while the topics give no Pause.
 	WaitMs int64 `json:"wait_ms,omitempty"`
 }
 
 // StatesResponse has the topics whose state is not empty, by name.
 type StatesResponse struct {
 	Topics map[string]mirror.Topic `json:"topics,omitempty"`
-	// Sources has the cluster that each mirror among them copies. Earlier releases leave it out.
+	// Sources has the cluster that each mirror among them copies.
 	Sources map[string]model.ClusterID `json:"sources,omitempty"`
 	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
 	Awaited map[string]string `json:"awaited,omitempty"`

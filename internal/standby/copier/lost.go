@@ -62,10 +62,7 @@ func (n *lane) askLost(ctx context.Context, req standbyop.LostRequest) ([]mirror
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := operation.Call[standbyop.LostResponse](ctx, n.source.Broker(n.broker), standbyop.Lost, req)
-	switch {
-	case errors.Is(err, operation.ErrUnsupported): // an earlier release records no loss
-		return make([]mirror.Range, len(req.Partitions)), nil
-	case err == nil && len(resp.Ranges) != len(req.Partitions):
+	if err == nil && len(resp.Ranges) != len(req.Partitions) {
 		return nil, errors.New("the response lacks some partitions")
 	}
 	return resp.Ranges, err

@@ -19,10 +19,9 @@ type Holes int8
 
 // The values are sent between brokers.
 const (
-	HolesUnreported Holes = iota // its release has no DoubtFrom
-	HolesKnown                   // it has copied or found one there, if it has a doubt
-	HolesPending                 // it is new, and still looks for one
-	HolesUnknown                 // it has given up looking
+	HolesKnown   Holes = iota + 1 // it has copied or found one there, if it has a doubt
+	HolesPending                  // it is new, and still looks for one
+	HolesUnknown                  // it has given up looking
 )
 
 // Report is the state of the copy of a partition.
@@ -41,12 +40,12 @@ type Report struct {
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
 	// DoubtFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
-	// unknown for the offsets from there on. A broker of an earlier release leaves out all three.
+	// unknown for the offsets from there on.
 	DoubtFrom model.Offset `json:"doubt_from,omitempty"`
 	Unbounded bool         `json:"unbounded,omitempty"`
 	Holes     Holes        `json:"holes,omitempty"`
 	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
-	// open there, or to model.NoOffset. A broker of the first release with standbys leaves it out.
+	// open there, or to model.NoOffset.
 	Unstable int64 `json:"unstable,omitempty"`
 	// Appended is when this leader has last copied records, or zero.
 	Appended time.Time `json:"appended,omitzero"`

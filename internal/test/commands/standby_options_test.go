@@ -271,3 +271,12 @@ func TestASwitchOverWaitsForTheSourceConnectorsOfOtherWorkers(t *testing.T) {
 		r.must("standby promote dr --execute"+west, "")
 	})
 }
+
+func TestNoRegistryExcludesTheAddressesOfRegistries(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		const create = "standby create dr --no-registry --execute" + west
+		r.follow()
+		r.expect(create+" --source-registry http://a1 --target-registry http://b1", 2, "--no-registry excludes")
+		r.must(create, "")
+	})
+}
