@@ -14,7 +14,7 @@ import (
 )
 
 // releaseBeforeStandbys is the last release that can only be a source, and gives no instants.
-const releaseBeforeStandbys = "8cc439b1"
+const releaseBeforeStandbys = "0.3.0"
 
 // A standby needs new brokers at home, but copies an earlier release. It loses nothing while the nodes of both clusters
 // are replaced one at a time under load, and has instants once the source has been upgraded.

@@ -18,7 +18,7 @@ func TestUndeleteDuringARollingUpgrade(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	old := testbed.OttlaAt(t, testbed.JournalRelease)
+	old := testbed.OttlaAt(t, "0.2.0")
 	nodes := prepareCluster(t, 3, nil)
 	for _, b := range nodes {
 		b.exe = old

@@ -21,7 +21,7 @@ import (
 // oldProgram returns the program of the first release, which has no journal and no share groups.
 func oldProgram(t *testing.T) string {
 	t.Helper()
-	return testbed.OttlaAt(t, testbed.FirstRelease)
+	return testbed.OttlaAt(t, "0.1.0")
 }
 
 // levelsOf returns the finalized metadata.version that each node reports.
@@ -84,12 +84,12 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	commits := testbed.Releases()
 	if commit := os.Getenv("OTTLA_COMPAT_OLD"); commit != "" {
-		commits = []string{commit}
+		upgradeUnderLoad(t, testbed.OttlaAt(t, commit))
+		return
 	}
-	for _, commit := range commits {
-		t.Run(commit, func(t *testing.T) { upgradeUnderLoad(t, testbed.OttlaAt(t, commit)) })
+	for _, release := range testbed.Releases() {
+		t.Run(release.Version, func(t *testing.T) { upgradeUnderLoad(t, testbed.OttlaAt(t, release.Version)) })
 	}
 }
 

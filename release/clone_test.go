@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"ottla.dev/ottla/internal/sys/build"
 )
 
 // newRepository commits the working tree to a new repository, and returns its URL and the commit.
@@ -56,13 +59,14 @@ func TestReadmeInstallCommands(t *testing.T) {
 	// build cache.
 	env := append(gitEnv(), "OTTLA_GIT_URL="+url, "GOFLAGS=-trimpath", "CGO_ENABLED=0", "GOBIN=",
 		"GOPATH="+filepath.Join(home, "go"), "GOMODCACHE="+mustRun(t, ".", nil, "go", "env", "GOMODCACHE"))
+	revision := build.Revision{Commit: commit, Time: time.Date(2026, 1, 2, 1, 4, 5, 0, time.UTC)}
 	use := func(t *testing.T, bin string) {
 		t.Helper()
 		contains(
 			t,
 			"ottla version",
 			mustRun(t, bin, nil, "./ottla", "version"),
-			"ottla v0.0.0-20260102010405-"+commit[:12]+" (",
+			"ottla "+revision.Name(build.Version)+" (",
 			")\ncommit="+commit,
 		)
 		runQuickStart(t, bin)

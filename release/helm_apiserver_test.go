@@ -229,10 +229,10 @@ func (s *apiServer) testObjects(t *testing.T) {
 func (s *apiServer) testUpgrades(t *testing.T) {
 	const upgrade = "upgrade prod " + chartDir
 	production := productionValues(t)
-	s.mustHelm(t, "install latest "+releasedChart(t, testbed.LatestRelease), "config: {num.partitions: 2}")
+	s.mustHelm(t, "install latest "+releasedChart(t, testbed.LatestRelease()), "config: {num.partitions: 2}")
 	s.mustHelm(t, "upgrade latest "+chartDir+" --reuse-values")
 
-	s.mustHelm(t, "install prod "+releasedChart(t, testbed.TierRelease), "config: {num.partitions: 2}")
+	s.mustHelm(t, "install prod "+releasedChart(t, "0.2.0"), "config: {num.partitions: 2}")
 	s.mustHelm(t, upgrade+" --reuse-values")
 	s.mustHelm(t, upgrade+" --reuse-values --set rack.enabled=true")
 	contains(t, "the notes", s.mustHelm(t, upgrade, production), "kafka-2.example.com:9094 must lead to")

@@ -153,16 +153,11 @@ func productionValues(t *testing.T) string {
 	return readFile(t, "testdata", "production.yaml")
 }
 
-// chartReleases returns the released commits with the versions 0.1.0 and 0.2.0 of the chart, and the latest.
-func chartReleases() []string {
-	return []string{testbed.TierRelease, testbed.NoHistoryRelease, testbed.LatestRelease}
-}
-
-// releasedChart returns the directory of the chart of a commit.
-func releasedChart(t *testing.T, commit string) string {
+// releasedChart returns the directory of the chart of a release.
+func releasedChart(t *testing.T, version string) string {
 	t.Helper()
 	const path = "deploy/helm/ottla"
-	return filepath.Join(testbed.SourceAt(t, commit, path), path)
+	return filepath.Join(testbed.SourceAt(t, version, path), path)
 }
 
 // render lints and renders the chart.

@@ -230,8 +230,8 @@ func TestChartRejectsMisspeltKeysInEverySection(t *testing.T) {
 // restarts.
 func TestChartRendersReleasedValuesAsBefore(t *testing.T) {
 	renderTest(t)
-	for _, commit := range chartReleases() {
-		t.Run(commit, func(t *testing.T) { rendersAsBefore(t, releasedChart(t, commit)) })
+	for _, release := range testbed.Releases()[1:] { // 0.1.0 has no chart
+		t.Run(release.Version, func(t *testing.T) { rendersAsBefore(t, releasedChart(t, release.Version)) })
 	}
 }
 
@@ -260,8 +260,8 @@ extraVolumeMounts: [{name: tls, mountPath: /tls}]
 			t.Errorf("the properties changed from\n%v\nto\n%v", before.configMaps, after.configMaps)
 		}
 		var was, is struct{ Template, Selector, ServiceName, PodManagementPolicy, VolumeClaimTemplates any }
-		withCheck := strings.Replace(string(before.spec(t, "StatefulSet")),
-			"/readyz?exclude=writes", "/readyz?check=restart&exclude=writes", 1)
+		withCheck := regexp.MustCompile(`/readyz[^"]*`).
+			ReplaceAllLiteralString(string(before.spec(t, "StatefulSet")), "/readyz?check=restart&exclude=writes")
 		check(t, json.Unmarshal([]byte(withCheck), &was))
 		check(t, json.Unmarshal(after.spec(t, "StatefulSet"), &is))
 		if !reflect.DeepEqual(was, is) {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/sys/build"
 )
 
 // gitEnv makes Git independent of the user's configuration and of the clock.
@@ -34,14 +36,9 @@ func TestVersionsMatchGoAndSortForDpkg(t *testing.T) {
 			"main.go": []byte("package main\n\nfunc main() {}\n"),
 		}.write(dir),
 	)
-	previous := "0~"
 	for _, step := range []string{
 		"git init -q && git add . && git commit -qm first && git tag nightly",
 		"git tag v0.9.0",
-		"git commit -qm second --allow-empty",
-		"git tag -am candidate v0.10.0-rc.1",
-		"git commit -qm third --allow-empty",
-		"git tag v0.10.0-rc.2 && git tag v0.10.0",
 		"touch uncommitted",
 	} {
 		mustRun(t, dir, gitEnv(), "sh", "-ec", step)
@@ -50,11 +47,17 @@ func TestVersionsMatchGoAndSortForDpkg(t *testing.T) {
 		check(t, err)
 		src, err := readSource(dir)
 		check(t, err)
-		if src.version != info.Main.Version {
-			t.Errorf("after %q the version is %s, but Go records %s", step, src.version, info.Main.Version)
+		if plain := build.RevisionOf(info).Name(build.Version); src.version != plain {
+			t.Errorf("after %q the version is %s, but go build gives %s", step, src.version, plain)
 		}
-		mustRun(t, dir, nil, "dpkg", "--compare-versions", previous, "lt", debianVersion(src.version))
-		previous = debianVersion(src.version)
+	}
+	ascending := []string{
+		"v0.0.0-20270101031816-ffffffffffff", // as the packages up to 0.4.0 are named
+		"v0.5.0-dev.20270102000000-ffffffffffff", "v0.5.0-dev.20270103000000-000000000000", "v0.5.0-rc.1", "v0.5.0",
+		"v0.5.0+dirty", "v0.10.0-dev.20270104000000-000000000000",
+	}
+	for i, later := range ascending[1:] {
+		mustRun(t, dir, nil, "dpkg", "--compare-versions", debianVersion(ascending[i]), "lt", debianVersion(later))
 	}
 }
 

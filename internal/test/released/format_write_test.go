@@ -69,7 +69,7 @@ config set topic payments max.message.bytes=500000`
 //	go test ./internal/test/released -run TestRegenerateFormat1 -regenerate
 func TestRegenerateFormat1(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, testbed.OttlaAt(t, testbed.FirstRelease), "")
+	n := newOldNode(t, testbed.OttlaAt(t, "0.1.0"), "")
 	c := n.start()
 	n.writeTopics(c)
 	writeGroups(c)

@@ -90,7 +90,7 @@ func TestRollingUpgradeKeepsBackupsIncremental(t *testing.T) {
 }
 
 func upgradeBetweenBackups(t *testing.T, order []int) {
-	released := testbed.OttlaAt(t, testbed.NoHistoryRelease)
+	released := testbed.OttlaAt(t, "0.3.0")
 	current := testbed.Ottla(t)
 	dir := t.TempDir()
 	url := "file://" + filepath.Join(dir, "store")

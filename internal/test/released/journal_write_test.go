@@ -29,7 +29,7 @@ const journalProperties = "ottla.log.journal.mode=on\nottla.log.journal.min.part
 //	go test ./internal/test/released -run TestRegenerateFormat2 -regenerate
 func TestRegenerateFormat2(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, testbed.OttlaAt(t, testbed.JournalRelease), journalProperties)
+	n := newOldNode(t, testbed.OttlaAt(t, "0.2.0"), journalProperties)
 	logDir := filepath.Join(n.dir, "data")
 	c := n.start()
 	n.writeTopics(c)

@@ -108,7 +108,7 @@ func (db capturedDatabase) startCapture(t *testing.T, w testbed.REST, addr strin
 // changes that were made in between, and repeats nothing.
 func TestCaptureHandover(t *testing.T) {
 	testbed.Require(t)
-	for _, commit := range []string{testbed.JournalRelease, testbed.NoHistoryRelease} {
+	for _, commit := range []string{"0.2.0", "0.3.0"} {
 		t.Run(commit, func(t *testing.T) { handOverCapture(t, testbed.OttlaAt(t, commit)) })
 	}
 }

@@ -22,7 +22,7 @@ const bulkRows = 10_000
 //	go test ./internal/test/released -run TestRegenerateSources1 -regenerate
 func TestRegenerateSources1(t *testing.T) {
 	onlyToRegenerate(t)
-	exe := testbed.OttlaAt(t, testbed.JournalRelease)
+	exe := testbed.OttlaAt(t, "0.2.0")
 	path, err := filepath.Abs(sources1Data)
 	check(t, err)
 	dir := t.TempDir()

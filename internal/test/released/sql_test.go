@@ -57,7 +57,7 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 //	go test ./internal/test/released -run TestRegenerateSQL1 -regenerate
 func TestRegenerateSQL1(t *testing.T) {
 	onlyToRegenerate(t)
-	exe := testbed.OttlaAt(t, testbed.JournalRelease)
+	exe := testbed.OttlaAt(t, "0.2.0")
 	answers := answerQueries(t, func(args []string) string {
 		cmd := exec.Command(exe, args...)
 		cmd.Stderr = t.Output()

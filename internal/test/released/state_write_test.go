@@ -101,8 +101,8 @@ func shopInput(t *testing.T) (first, second, waiting []*kgo.Record) {
 //	go test ./internal/test/released -run TestRegenerateState1 -regenerate
 func TestRegenerateState1(t *testing.T) {
 	onlyToRegenerate(t)
-	shop := buildShop(t, testbed.SourceAt(t, testbed.JournalRelease))
-	n := newOldNode(t, testbed.OttlaAt(t, testbed.JournalRelease), state1Properties)
+	shop := buildShop(t, testbed.SourceAt(t, "0.2.0"))
+	n := newOldNode(t, testbed.OttlaAt(t, "0.2.0"), state1Properties)
 	c := n.start()
 	createShop(n, c)
 	start := func() (stop func(syscall.Signal)) {

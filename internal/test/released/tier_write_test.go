@@ -13,6 +13,9 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
+// tier1Commit wrote the test data. It precedes 0.3.0, the first release with these formats.
+const tier1Commit = "4cf7c33"
+
 // tierProperties add tiered storage and backups to format1Properties. storeAt names the store.
 const tierProperties = `remote.log.storage.system.enable=true
 remote.log.manager.task.interval.ms=50
@@ -28,12 +31,12 @@ topic create plain --config retention.ms=-1
 topic create removed --config retention.ms=-1
 user create alice --mechanism SCRAM-SHA-256`
 
-// TestRegenerateTier1 has the released program write the data that the tests in tier_test.go read:
+// TestRegenerateTier1 has the program of tier1Commit write the data that the tests in tier_test.go read:
 //
 //	go test ./internal/test/released -run TestRegenerateTier1 -regenerate
 func TestRegenerateTier1(t *testing.T) {
 	onlyToRegenerate(t)
-	n := newOldNode(t, testbed.OttlaAt(t, testbed.TierRelease), tierProperties)
+	n := newOldNode(t, testbed.OttlaAt(t, tier1Commit), tierProperties)
 	properties := filepath.Join(n.dir, "server.properties")
 	portable := string(readFile(t, properties))
 	storeAt(t, n.dir)

@@ -19,26 +19,6 @@ import (
 
 const mainPackage = "./cmd/ottla"
 
-// The released commits that tests refer to by name. CHANGELOG.md lists all releases.
-const (
-	FirstRelease = "879409a"
-	// JournalRelease is the first with the journal, change capture, streams and SQL.
-	JournalRelease = "eac672c"
-	// TierRelease is the first with tiered storage, backups, undelete and the Helm chart.
-	TierRelease = "4cf7c33"
-	// NoHistoryRelease has no history IDs in its backups.
-	NoHistoryRelease = "7b7fe876"
-	LatestRelease    = "bd587a50"
-)
-
-// Releases returns the released commits, oldest first.
-func Releases() []string {
-	return []string{
-		FirstRelease, JournalRelease, TierRelease, "280d1d3", NoHistoryRelease, "0008527a", "1a4ddef0", "0f700a31",
-		"7dea2691", "8cc439b1", "cf8d0e4c", LatestRelease,
-	}
-}
-
 // Ottla returns the path of the whole program of this tree. Its file is named ottla.
 func Ottla(tb testing.TB) string {
 	tb.Helper()
@@ -117,7 +97,7 @@ func Build(tb testing.TB, dir, pkg, exe string, flags ...string) {
 	Run(tb, build)
 }
 
-// OttlaAt returns the path of the program of a commit, such as one of the Releases. It is built once
+// OttlaAt returns the path of the program of a release, such as "0.2.0", or of a commit. It is built once
 // for all tests and checkouts.
 func OttlaAt(tb testing.TB, commit string) string {
 	tb.Helper()
@@ -128,7 +108,7 @@ func OttlaAt(tb testing.TB, commit string) string {
 	return filepath.Join(dir, "ottla")
 }
 
-// SourceAt returns a temporary directory with the files of a commit, or only with those below paths.
+// SourceAt returns a temporary directory with the files of a release or a commit, or only with those below paths.
 func SourceAt(tb testing.TB, commit string, paths ...string) string {
 	tb.Helper()
 	archive := filepath.Join(tb.TempDir(), "source.tar")
@@ -138,16 +118,20 @@ func SourceAt(tb testing.TB, commit string, paths ...string) string {
 	return dir
 }
 
-// resolve returns the full hash of a commit. It skips the test in a checkout that lacks the history.
+// resolve returns the full hash of a release or a commit. It skips the test in a checkout that lacks the history.
 func resolve(tb testing.TB, commit string) string {
 	tb.Helper()
+	release, isRelease := findRelease(commit)
+	if isRelease {
+		commit = release.Commit
+	}
 	hash, err := git(tb, "rev-parse", "--verify", "--quiet", commit+"^{commit}").Output()
 	if err == nil {
 		return strings.TrimSpace(string(hash))
 	}
 	// The test runs again when the remedy has removed this file.
 	_, shallowErr := os.Stat(filepath.Join(moduleRoot(tb), ".git", "shallow"))
-	if shallowErr == nil || slices.Contains(Releases(), commit) {
+	if shallowErr == nil || isRelease {
 		suite.Missing(tb, "commit "+commit, "git fetch --unshallow")
 	}
 	tb.Fatalf("%s is not a commit of this repository: %v", commit, err)

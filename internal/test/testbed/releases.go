@@ -1,0 +1,32 @@
+package testbed
+
+import "slices"
+
+// A Release is a version of Ottla with a section in CHANGELOG.md. Upgrades are tested from each release, and from no
+// other commit.
+type Release struct{ Version, Commit string }
+
+// Releases returns all releases, oldest first.
+func Releases() []Release {
+	return []Release{
+		{"0.1.0", "879409a"},
+		{"0.2.0", "eac672c"},
+		{"0.3.0", "7b7fe876"},
+		{"0.4.0", "8050aa8b"},
+	}
+}
+
+// LatestRelease returns the version of the newest release.
+func LatestRelease() string {
+	all := Releases()
+	return all[len(all)-1].Version
+}
+
+func findRelease(version string) (Release, bool) {
+	all := Releases()
+	i := slices.IndexFunc(all, func(r Release) bool { return r.Version == version })
+	if i < 0 {
+		return Release{}, false
+	}
+	return all[i], true
+}
