@@ -11,11 +11,16 @@ readonly systems=(kcat javac mvn node npm venv krb5kdc ip pg_ctlcluster mariadb-
 # shellcheck disable=SC2034 # the steps use it
 readonly native_build=(g++ make cmake zlib.h zstd.h openssl/ssl.h curl/curl.h)
 
+# What the tests in a container engine need.
+# shellcheck disable=SC2034 # the steps use it
+readonly container_engine=(podman runc netavark aardvark-dns catatonit iptables dnsmasq)
+
 # present NAME reports whether the machine has a program or a header, or does not need it.
 present() {
   case $1 in
   venv) python3 -c 'import ensurepip, venv' 2>/dev/null ;;
   *.h) [ -e "/usr/include/$1" ] || compgen -G "/usr/include/*/$1" >/dev/null ;;
+  netavark | aardvark-dns) have "$1" || [ -x "/usr/lib/podman/$1" ] ;;
   ip) have ip || [[ $OSTYPE != linux* ]] ;;
   # Root needs Debian's PostgreSQL: the server runs as another user, who cannot read the cache of root.
   pg_ctlcluster) have "$1" || { [ "$(id -u)" != 0 ] && have micromamba; } ;;
@@ -34,6 +39,7 @@ debian_packages() {
     node) echo nodejs ;;
     venv) echo python3 python3-venv ;;
     krb5kdc) echo krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit ;;
+    dnsmasq) echo dnsmasq-base ;; # this starts no service
     ip) echo iproute2 ;;
     pg_ctlcluster) echo postgresql ;;
     mariadb-install-db) echo mariadb-server-core mariadb-client-core ;; # these start no service
@@ -104,8 +110,8 @@ install_systems() {
   have micromamba || incomplete micromamba "see https://mamba.readthedocs.io; it installs MySQL and MongoDB"
 }
 
-# start_installing says what will change on the machine, and installs it in the background.
-start_installing() {
+# announce_installation says what will change on the machine.
+announce_installation() {
   local packages
   packages=$(debian_packages "${systems[@]}")
   say "Go modules, Kafka's jars, Python and npm packages, and databases from conda-forge are downloaded on first use,"
@@ -116,6 +122,10 @@ start_installing() {
     say "$packages"
     if [ -t 3 ]; then sleep 10; fi
   fi
+}
+
+start_installing() {
+  announce_installation
   install_systems &
 }
 

@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2154,SC2034 # the parts of ./test share variables
 # The part of ./test that chooses steps, runs them and reports. A step is a function step_NAME.
 
 readonly cache=${XDG_CACHE_HOME:-${HOME:-/tmp}/.cache}/ottla-test
@@ -64,7 +64,7 @@ awk_by_line() { if have mawk; then mawk -W interactive "$@"; else awk "$@"; fi; 
 # each package), testname (for each test) or standard-verbose (with what the tests log).
 go_test() {
   local flags=(-vet=off -timeout 30m)
-  if is_full; then flags=(-vet=off -timeout 2h -count=1); fi
+  if is_full || [ "$tier" = full ]; then flags=(-vet=off -timeout 2h -count=1); fi
   tool gotestsum || return 1
   "$cache/bin/gotestsum" --no-color --format-hide-empty-pkg --format "$1" --jsonfile "$logs/$step.json" -- "${flags[@]}" "${@:2}" |
     awk_by_line -v list="$logs/skipped" -v step="$step" '
@@ -104,43 +104,66 @@ help() {
   awk -F' *[|]' 'NF == 3 { printf "  %-10s %-7s  %s\n", $1, $2, $3 }' <<<"$STEPS"
 }
 
-# choose ARGUMENT... sets tier, steps and selection, and whole if the run covers all of ./test.
+# choose ARGUMENT... sets tier, shards, steps and selection, and whole if the run covers all of ./test.
 choose() {
   local name
+  if [ "${1:-}" = next ]; then
+    [ $# = 1 ] || { printf './test next takes no arguments; ./test full SHARD runs a given shard\n' >&2; return 2; }
+    set -- full "$(next_shard)"
+  fi
   case ${1:-} in quick | full | soak) tier=$1 && shift ;; esac
   case $tier in
   quick) steps=$(steps_of quick) ;;
   default) steps=$(steps_of quick default) ;;
-  full) steps=$(steps_of quick default full) ;;
-  soak) steps=$(steps_of quick default full soak) ;;
+  full) shards=$(due_shards) ;;
+  soak) shards=$(due_shards) steps=$(steps_of soak) ;;
   esac
   if [[ $tier == full || $tier == soak ]]; then export OTTLA_TEST_FULL=1; fi
   if [[ $tier != quick && $# == 0 ]]; then whole=true; fi
   case ${1:-} in
   '') ;;
-  .*) steps=tests selection=("$@") ;;
+  .*) shards='' steps=tests selection=("$@") ;;
   *)
+    shards='' steps=''
     for name; do
-      [ -n "$(description "$name")" ] || { printf 'unknown step %s; ./test help lists the steps\n' "$name" >&2; return 2; }
+      if [[ $tier == full && -n $(shard_mode "$name") ]]; then
+        shards+=" $name"
+      elif [ -n "$(description "$name")" ]; then
+        steps+=" $name"
+      else
+        printf 'unknown step %s; ./test help lists the steps, and ./test shards what ./test full SHARD runs\n' "$name" >&2
+        return 2
+      fi
     done
-    steps=$*
     ;;
   esac
 }
 
-# run_step runs $step and adds it to table and, if it failed, to failed.
+# run_step FUNCTION DESCRIPTION runs $step, sets result, and adds the step to table and, if it failed, to failed.
 run_step() {
-  local began=$SECONDS result
-  printf '\n== %s (after %d s): %s\n' "$step" $SECONDS "$(description "$step")"
+  local began=$SECONDS
+  printf '\n== %s (after %d s): %s\n' "$step" $SECONDS "$2"
   # Descriptor 3 tells a step whether a person is at a terminal.
-  "step_$step" 3<&0 </dev/null 2>&1 | tee "$logs/$step"
+  "$1" 3<&0 </dev/null 2>&1 | tee "$logs/$step"
   case ${PIPESTATUS[0]} in
   0) result=ok ;;
   "$skipped") result=skipped ;;
   *) result=FAILED failed+=" $step" ;;
   esac
+  note_missing
   printf -- '-- %s %s, %d s\n' "$step" $result $((SECONDS - began))
   table+=$(printf '%-10s %-8s %5d s' "$step" $result $((SECONDS - began)))$'\n'
+}
+
+# run_and_record_shard runs the shard $step. What an earlier shard has lacked does not count against it.
+run_and_record_shard() {
+  local began=$SECONDS lacked outcome=passed
+  rm -f "$logs/installed"
+  lacked=$(cat "$logs/incomplete" 2>/dev/null)
+  run_step run_shard "$(shard_description "$step")"
+  if [[ $result == skipped || $lacked != "$(cat "$logs/incomplete" 2>/dev/null)" ]]; then outcome=incomplete; fi
+  if [ "$result" = FAILED ]; then outcome=failed; fi
+  record_shard $outcome $((SECONDS - began))
 }
 
 # failure STEP prints what the step's tests reported, without the output of their processes, or else its last lines.
@@ -151,21 +174,29 @@ failure() {
     on && !process' "$logs/$1" | cut -c1-300 | head -n 60
 }
 
-# review_skipped counts the skipped tests by reason. A test that reports a missing program makes the
-# run incomplete, and so does a smoke test that should have run, whatever its reason.
+# review_skipped counts the skipped tests by reason.
 review_skipped() {
   [ -s "$logs/skipped" ] || return 0
   printf '\nSkipped tests, by reason; %s names them\n' "$logs/skipped"
   cut -f2,3 "$logs/skipped" | sort -u | cut -f1 | uniq -c | sort -rn
-  awk -F'\t' -v tier="$tier" '
-    $2 ~ /^missing / { print $2; next }
-    $1 == "tests" && tier != "quick" && $3 ~ / TestSmoke[^\/]*$/ { print "skipped " $3 ": " $2 }' "$logs/skipped" >>"$logs/incomplete"
 }
 
-# clean_commit prints the commit that is checked out, if the work tree has no changes.
+# note_missing makes the run incomplete if a test of $step has reported a missing program, or if a smoke test that
+# should have run has skipped itself, whatever its reason.
+note_missing() {
+  local smoke=''
+  [ -s "$logs/skipped" ] || return 0
+  if [[ $step == tests && $tier != quick || $(shard_mode "$step") =~ alone|shared ]]; then smoke=1; fi
+  awk -F'\t' -v step="$step" -v smoke="$smoke" '
+    $1 != step { next }
+    $2 ~ /^missing / { print $2; next }
+    smoke && $3 ~ / TestSmoke[^\/]*$/ { print "skipped " $3 ": " $2 }' "$logs/skipped" >>"$logs/incomplete"
+}
+
+# clean_commit prints the commit that is checked out, if the work tree has no changes except in the record of shards.
 clean_commit() {
   local changes
-  changes=$(git status --porcelain 2>/dev/null) && [ -z "$changes" ] && git rev-parse HEAD
+  changes=$(git status --porcelain -- . ":!$record" 2>/dev/null) && [ -z "$changes" ] && git rev-parse HEAD
 }
 
 # conclude prints the last line of a run, and returns its exit code.
@@ -189,14 +220,18 @@ conclude() {
 }
 
 main() {
-  case ${1:-} in help | -h | --help) help; return 0 ;; esac
-  local tier=default whole=false selection=() steps step commit failed='' table=''
+  case ${1:-} in help | -h | --help) help; return 0 ;; shards) list_shards; return ;; esac
+  local tier=default whole=false selection=() shards='' steps='' step result commit content failed='' table=''
   choose "$@" || return
   have go || { printf 'Go 1.26 or newer is required\n' >&2; return 2; }
   mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed} || return 1
   commit=$(clean_commit)
-  printf '%s, %s cores: %s\n' "$(go version)" "$cores" "$steps"
-  for step in $steps; do run_step; done
+  content=$(content_id)
+  printf '%s, %s cores: %s\n' "$(go version)" "$cores" "$(xargs <<<"$shards $steps")"
+  [ -n "$shards$steps" ] || say "no shard is due: all have passed on these files"
+  [ -z "$shards" ] || announce_installation 3<&0
+  for step in $shards; do run_and_record_shard; done
+  for step in $steps; do run_step "step_$step" "$(description "$step")"; done
   review_skipped
   for step in $failed; do printf '\n== %s failed\n' "$step"; failure "$step"; done
   printf '\nSummary: %d s in all; the output of each step is in %s\n%s' $SECONDS "$logs" "$table"

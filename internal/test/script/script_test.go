@@ -1,5 +1,5 @@
-// These tests check the logic of ./test and .ci/run. They have a package of their own, so that Go
-// repeats them only after a change to those scripts.
+// These tests check the logic of ./test and .ci/run. Stubs take the place of Go and of the other programs
+// that those scripts call.
 package script_test
 
 import (
@@ -22,11 +22,12 @@ const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find ge
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
 const stubbedPrograms = "chromium gcc ip javac kcat krb5kdc mariadb-install-db micromamba mvn node npm " +
-	"pg_ctlcluster"
+	"pg_ctlcluster podman runc netavark aardvark-dns catatonit iptables dnsmasq"
 
 // stubbedGo builds an empty program, whose build ID ends with $CODE.
 const stubbedGo = `case "$1 $2" in
 	"build "*) while [ "$1" != -o ]; do shift; done; : >"$2" ;;
+	"list ./...") cat "$HOME/packages" ;;
 	"tool buildid") echo "inputs/${CODE:-code}" ;;
 	esac`
 
@@ -52,7 +53,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 		// The script adds that directory to PATH, which would bring the host's programs back.
 		r.write(filepath.Join(r.dir, name), strings.ReplaceAll(string(text), ":/usr/sbin", ""))
 	}
-	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt") {
+	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt test/shards.txt") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
 	for _, name := range strings.Fields(stubbedPrograms) {

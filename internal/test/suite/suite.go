@@ -46,7 +46,7 @@ func System(tb testing.TB) {
 func Bulk(tb testing.TB) {
 	tb.Helper()
 	if Race && !Full() {
-		tb.Skip("slow under the race detector: runs there in ./test full")
+		tb.Skip("slow under the race detector: runs there in ./test raceslow")
 	}
 }
 
