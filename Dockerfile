@@ -18,6 +18,7 @@ RUN apk add --no-cache bash ca-certificates
 COPY deploy/image /tmp/image
 RUN sh /tmp/image/install / && rm -r /tmp/image
 COPY --from=build /ottla /ottla
+# There is no USER: existing volumes belong to root, 1000 or 1001, and the node changes to the owner of its volume.
 ENV OTTLA_CONTAINER=true
 VOLUME /data /var/lib/kafka/data
 EXPOSE 9092 8080

@@ -268,5 +268,5 @@ func consumeNumbers(ctx context.Context, t *testing.T, client *kgo.Client, count
 			seen[n] = true
 		}
 	}
-	t.Logf("consumed all %d records that were acknowledged during the rollout", count)
+	t.Logf("consumed all %d acknowledged records", count)
 }

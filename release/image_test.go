@@ -23,8 +23,11 @@ func TestImageScripts(t *testing.T) {
 	need(t, "bash")
 	testbed.Reads(t, "../deploy/image")
 	root := t.TempDir()
-	setUp := `mkdir -p "$1/bin" "$1/etc" "$1/dev" && : >"$1/dev/null" && cp -L /bin/bash /bin/sh "$1/bin" &&
-		for lib in $(ldd /bin/bash /bin/sh | grep -o '/[^ ]*\.so[^ ]*'); do cp -L --parents "$lib" "$1"; done &&
+	setUp := `mkdir -p "$1/bin" "$1/etc" "$1/dev" && : >"$1/dev/null" &&
+		cp -L /bin/bash /bin/sh /bin/cat "$1/bin" &&
+		for lib in $(ldd /bin/bash /bin/sh /bin/cat | grep -o '/[^ ]*\.so[^ ]*'); do
+			cp -L --parents "$lib" "$1"
+		done &&
 		printf '#!/bin/sh\necho $0 $* $KAFKA_CFG_NODE_ID\n' >"$1/ottla" && chmod +x "$1/ottla" && cp "$1/ottla" "$1/bin/top" &&
 		sh ../deploy/image/install "$1"`
 	if out, err := exec.Command("sh", "-c", setUp, "sh", root).CombinedOutput(); err != nil {

@@ -97,6 +97,7 @@ func TestWorkflowAndScriptsPassLint(t *testing.T) {
 	shellcheck := tool(t, "shellcheck", "shellcheck=0.11")
 	mustRun(t, "deb", nil, shellcheck, "postinst", "prerm", "postrm")
 	mustRun(t, "../deploy/image", nil, shellcheck, "--severity=warning", "install", "entrypoint")
+	mustRun(t, "testdata/engine", nil, shellcheck, "--severity=warning", "init", "base")
 	const workflow = ".github/workflows/test.yml"
 	mustRun(t, "..", nil, tool(t, "actionlint", "actionlint=1.7"), "-shellcheck", shellcheck, workflow)
 	contains(t, workflow, readFile(t, "..", workflow), " .ci/run\n", "fetch-depth: 0")

@@ -48,6 +48,9 @@ type Host struct {
 	S3 objstore.Opener
 	// Dial, if not nil, opens the connections to brokers that do not use TLS.
 	Dial client.Dial
+
+	// asKafkaScript is set if the command does the work of a script such as kafka-server-start.
+	asKafkaScript bool
 }
 
 // ottla returns the program name to show in suggested commands.

@@ -61,6 +61,7 @@ func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {
 			inner := h
 			inner.Out = out
 			inner.Args = args
+			inner.asKafkaScript = true
 			return execute(ctx, inner)
 		},
 	}

@@ -64,7 +64,7 @@ func newServe(h Host) *cobra.Command {
   ottla serve server.properties
   ottla serve --set listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://127.0.0.1:19093`,
 		Args: arguments(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (failure error) {
 			configLevel := level
 			if src.env && !cmd.Flags().Changed("log-level") {
 				level = containerLogLevel()
@@ -74,12 +74,21 @@ func newServe(h Host) *cobra.Command {
 			defer stderr.Flush()
 			log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
 			src.file = strings.Join(args, "")
-			s, err := src.load(slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: configLevel})))
+			configLog := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: configLevel}))
+			s, err := src.load(configLog)
 			if err != nil {
 				return err
 			}
 			if err := h.checkEmbedding(s); err != nil {
 				return err
+			}
+			if inContainer() {
+				warnOutsideVolumes(s, readMounts(), configLog)
+				defer func() {
+					if failure != nil {
+						failure = explainVolumeAccess(s, failure)
+					}
+				}()
 			}
 			if src.env && inContainer() {
 				if err := becomeDataOwner(s, log); err != nil {
@@ -87,7 +96,7 @@ func newServe(h Host) *cobra.Command {
 				}
 			}
 			if src.env {
-				if err := formatFromEnvironment(s, src.environment, log); err != nil {
+				if err := formatFromEnvironment(s, src.environment, h.keepsClusterID(), log); err != nil {
 					return err
 				}
 			}

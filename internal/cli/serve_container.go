@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -48,27 +47,7 @@ func containerLogDir(fsys vfs.FS, bitnami, forKafka bool) string {
 			return dir
 		}
 	}
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it, there is nothing to go by
-	return cmp.Or(mountedDir(string(mounts), dirs), usual)
-}
-
-// mountedDir returns the first of dirs that is on a mount of its own, or "". It passes over the
-// anonymous volumes that the image declares, whose names are 64 hexadecimal digits.
-func mountedDir(mountinfo string, dirs []string) string {
-	for _, dir := range dirs {
-		for line := range strings.Lines(mountinfo) {
-			f := strings.Fields(line) // ID, parent, device, root, mount point, …
-			if len(f) < 5 || f[4] != dir && (dir != bitnamiDataDir || f[4] != "/bitnami" && f[4] != "/bitnami/kafka") {
-				continue
-			}
-			if !slices.ContainsFunc(strings.Split(f[3], "/"), func(s string) bool {
-				return len(s) == 64 && strings.Trim(s, "0123456789abcdef") == ""
-			}) {
-				return dir
-			}
-		}
-	}
-	return ""
+	return cmp.Or(readMounts().firstMounted(dirs), usual)
 }
 
 // containerLogLevel returns the level in KAFKA_LOG4J_ROOT_LOGLEVEL.
@@ -84,16 +63,28 @@ func containerLogLevel() slog.Level {
 	return slog.LevelInfo
 }
 
+// keepsClusterID reports whether the ID in formatted log directories wins over CLUSTER_ID. Testcontainers for Go sets
+// that variable, but formats the directories with a random ID. That works in Kafka's images, where only one step of the
+// start script reads the variable. The scripts in deploy/image report that the step was left out.
+func (h Host) keepsClusterID() bool {
+	return h.asKafkaScript || os.Getenv("OTTLA_KEEP_CLUSTER_ID") == "true"
+}
+
 // formatFromEnvironment formats a new node's log directories with the cluster ID, the initial
 // controllers and the users in the environment. If any directory is formatted, it only checks the
 // cluster ID, so that the node can still detect a missing disk.
-func formatFromEnvironment(s *config.Config, env *config.Environment, log *slog.Logger) error {
+func formatFromEnvironment(s *config.Config, env *config.Environment, keepID bool, log *slog.Logger) error {
 	id := model.ClusterID(env.ClusterID)
 	for _, path := range logDirPaths(s) {
 		meta, err := format.PeekMeta(vfs.OS(), path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err == nil && id != "" && meta.ClusterID != id && !env.Bitnami: // Bitnami's image keeps the stored ID
+			if keepID {
+				log.Warn("CLUSTER_ID is ignored, because the log directory was formatted with another ID",
+					"log_dir", path, "cluster_id", meta.ClusterID)
+				return nil
+			}
 			return fmt.Errorf(
 				"cluster ID mismatch: CLUSTER_ID is %s, but %s belongs to cluster %s; correct the variable, or use an empty volume",
 				id,

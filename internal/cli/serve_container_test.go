@@ -11,20 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
-func TestTheDefaultLogDirectoryIsOnTheUsersVolume(t *testing.T) {
-	anonymous := "2 1 8:1 /docker/volumes/" + strings.Repeat("0a", 32) + "/_data /var/lib/kafka/data rw\n"
-	dirs := []string{confluentDataDir, ottlaDataDir, bitnamiDataDir}
-	for mount, want := range map[string]string{
-		"1 0 0:1 / / rw\n": "",
-		"3 1 8:1 /docker/volumes/shop_kafka/_data /data rw\n": ottlaDataDir,
-		"3 1 8:1 /srv/our/kafka /bitnami rw\n":                bitnamiDataDir,
-	} {
-		if got := mountedDir(anonymous+mount, dirs); got != want {
-			t.Errorf("%s: got %q, want %q", mount, got, want)
-		}
-	}
-}
-
 func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 	t.Setenv(containerVariable, "true")
 	t.Setenv("KAFKA_LOG_DIRS", filepath.Join(t.TempDir(), "data"))
@@ -64,7 +50,7 @@ func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 	for _, step := range []struct{ id, want string }{
 		{"one", ""}, {"one", ""}, {"", ""}, {"two", "cluster ID mismatch"},
 	} {
-		err := formatFromEnvironment(s, &config.Environment{ClusterID: step.id}, slog.New(slog.DiscardHandler))
+		err := formatFromEnvironment(s, &config.Environment{ClusterID: step.id}, false, slog.New(slog.DiscardHandler))
 		if (err == nil) != (step.want == "") || err != nil && !strings.Contains(err.Error(), step.want) {
 			t.Errorf("CLUSTER_ID=%s: %v", step.id, err)
 		}

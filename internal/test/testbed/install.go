@@ -100,6 +100,10 @@ func remedy(name string) string {
 		packages = "mariadb-server-core mariadb-client-core"
 	case "krb5kdc", "kdb5_util", "kadmin.local", "kinit":
 		packages = "krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit"
+	case "podman":
+		packages = "podman netavark aardvark-dns"
+	case "dnsmasq":
+		packages = "dnsmasq-base"
 	case "ip":
 		packages = "iproute2"
 	case "chromium":
