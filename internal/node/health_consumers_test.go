@@ -1,6 +1,7 @@
 package node_test
 
 import (
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -64,6 +65,33 @@ func TestAReplayingMemberIsStalledOnlyWhenItStops(t *testing.T) {
 		freeze()
 		time.Sleep(25 * time.Second)
 		c.wantDiagnosis("It is stalled", "is stalled on 4 partitions")
+	})
+}
+
+func TestOnePartitionThatAMemberSetsAsideIsFound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newInspected(t, 1, nil)
+		c.CreateTopic("t", 2, nil)
+		ctx := t.Context()
+		producer := c.Client(kgo.DefaultProduceTopic("t"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		consumer := c.Client(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"))
+		producer.Produce(ctx, &kgo.Record{Partition: 1}, nil)
+		c.repeat(time.Second, func() { producer.Produce(ctx, &kgo.Record{}, nil) })
+		c.repeat(time.Millisecond, func() { consumer.PollFetches(ctx) })
+		a := admin.New(c.Client(), admin.Options{})
+
+		// Late events that have just reached the quiet partition have not waited.
+		time.Sleep(3 * time.Minute)
+		old := time.Now().Add(-2 * time.Minute)
+		producer.ProduceSync(ctx, &kgo.Record{Partition: 1, Timestamp: old}, &kgo.Record{Partition: 1, Timestamp: old})
+		if found, err := a.ExplainGroup(ctx, "g", 0); err != nil || strings.Contains(fmt.Sprint(found), "paused") {
+			t.Error(found, err)
+		}
+
+		consumer.PauseFetchPartitions(map[string][]int32{"t": {1}})
+		c.repeat(time.Second, func() { producer.Produce(ctx, &kgo.Record{Partition: 1}, nil) })
+		time.Sleep(90 * time.Second)
+		c.wantDiagnosis("has paused there", "has not advanced 1 partition (first: t-1)")
 	})
 }
 

@@ -53,6 +53,9 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 		return nil, err
 	}
 	minISR, err := minISRs(ctx, source, meta.Topics.Names())
+	if err != nil && ctx.Err() != nil { // the next requests would fail too, which would look like a lost controller
+		return nil, err
+	}
 	s.minISRErr = err
 	s.readBalancer(ctx, source)
 	// These requests depend on the active controller or on individual brokers, and any of them may

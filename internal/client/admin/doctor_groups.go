@@ -85,8 +85,12 @@ func (c *Client) groupProblems(
 	case now.Type == shareGroup:
 		why = c.shareStall(ctx, was, now)
 	case now.State == "Stable":
-		stalls := c.judgeStalls(ctx, was, now, interval, sampled)
-		if found := stalls.problems(now, now.neglected(was)); len(found) > 0 {
+		var stalls stallReport
+		neglected := now.neglected(was)
+		if why != "" || len(neglected) > 0 { // an idle partition without a committed offset is not worth a read of the log
+			stalls = c.judgeStalls(ctx, was, now, interval, sampled)
+		}
+		if found := stalls.problems(now, neglected); len(found) > 0 {
 			return found
 		}
 		return c.measurePace(ctx, was, now, interval, stalls).problems()

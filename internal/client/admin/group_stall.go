@@ -141,7 +141,7 @@ func (e *groupEvidence) workOfBusyMembers(verdicts map[model.TopicPartition]verd
 }
 
 // confirmSilence watches a group for as long after the time began as its verdicts require, and withdraws the verdicts
-// on the members that commit meanwhile.
+// that a commit in that time disproves.
 func (c *Client) confirmSilence(
 	ctx context.Context, g *Group, verdicts map[model.TopicPartition]verdict, began time.Time,
 ) {
@@ -164,15 +164,16 @@ func (c *Client) confirmSilence(
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	committed, _ := committedOffsets(ctx, c.adm, g.Group) // after an error the verdicts stand
-	advanced := make(map[string]bool)                     // by member
-	for _, p := range g.Partitions {
-		if o, ok := committed.Lookup(p.Topic, p.Partition); ok && o.Err == nil && o.At != p.committedOrNone() {
-			advanced[p.Member] = true
-		}
+	advanced := func(p *GroupPartition) bool {
+		o, ok := committed.Lookup(p.Topic, p.Partition)
+		return ok && o.Err == nil && o.At != p.committedOrNone()
 	}
-	for _, p := range g.Partitions {
-		if v := verdicts[p.id()]; advanced[p.Member] && (v.watch > 0 || v.progress >= late) {
-			verdicts[p.id()] = verdict{progress: notDue, usual: v.usual}
+	for _, owned := range g.byMember() {
+		memberAdvanced := slices.ContainsFunc(owned, advanced)
+		for _, p := range owned {
+			if v := verdicts[p.id()]; v.silent && memberAdvanced || v.watch > 0 && advanced(p) {
+				verdicts[p.id()] = verdict{progress: notDue, usual: v.usual}
+			}
 		}
 	}
 }

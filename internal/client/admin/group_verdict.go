@@ -45,7 +45,9 @@ type verdict struct {
 	doubt string
 	// repeating means that the member commits the same offsets again, so its process runs.
 	repeating bool
-	// watch is for how long the member must be seen without a commit before the verdict holds.
+	// silent means that the verdict rests on the member advancing none of its partitions.
+	silent bool
+	// watch is for how long the partition, or the silent member, must be seen to stand still before the verdict holds.
 	watch time.Duration
 }
 
@@ -171,11 +173,13 @@ func (e *groupEvidence) judgePartition(p *GroupPartition, m *memberActivity) ver
 		// A sink that commits each partition when its file is full has a cadence for each.
 	case m.isLate(silence):
 		v.waited = silence
+		v.silent = true
 		e.judgeSilence(&v, m, next)
 	case !complete && e.now.Sub(latest(since, m.advanced)) >= v.timeout:
 		v.progress = undecided
 	case v.waited >= maxTurn && m.isLate(v.waited), m.isLate(v.waited) && e.keepsUp(m):
 		v.progress = setAside
+		v.watch = minWatch // as in judgeSilence
 	case m.isLate(v.waited), m.moving && e.now.Sub(since) >= minStallTimeout:
 		v.progress = busyElsewhere
 	}
@@ -237,8 +241,8 @@ func (m *memberActivity) doubtOfStall(waited time.Duration, written time.Time) s
 		return ""
 	case m.usual == 0:
 		return "too few of its commits are known to tell how often it commits"
-	case !m.commits.last().After(m.joined):
-		return "it may still be processing its first batch since the last rebalance"
+	case len(m.commits.after(m.joined)) < 2: // the earlier members may have had smaller batches
+		return "it may still be processing its first batches since the last rebalance"
 	case written.After(m.advanced) && m.hasBurst(waited):
 		return "far more records have arrived than it usually handles at once, so it may be in a long batch"
 	}

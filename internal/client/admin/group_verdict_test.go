@@ -136,6 +136,7 @@ func TestVerdictOnAPartitionThatStandsStill(t *testing.T) {
 
 		"two missed commits":         {committing(5*sec, 12*sec).waits(12 * sec), late},
 		"a long first batch":         {committing(5*sec, hour).waits(hour).rebalanced(minute), suspected},
+		"a long second batch":        {committing(5*sec, minute).waits(hour).rebalanced(minute + sec), suspected},
 		"a burst after a quiet time": {committing(5*sec, hour).lags(0, 5000, minute, minute), suspected},
 		"commits by count":           {committing(5*sec, hour).lags(0, 9, hour, hour), suspected},
 		"no commits for two minutes": {newScene().waits(2 * minute), suspected},
