@@ -71,6 +71,7 @@ func (c cluster) try(line, input string) (printed string, code int) {
 		Err:  &out,
 		Dial: memcluster.Paced(c.Net.Dialer(memcluster.ClientHost)),
 	})
+	time.Sleep(time.Second) // the command's changes reach every broker
 	return out.String(), code
 }
 
