@@ -23,7 +23,7 @@ import (
 const apiServerURL = "https://127.0.0.1:6443"
 
 // An apiServer is Kubernetes' API server with its etcd, in a network namespace of their own. It validates
-// and stores objects. There is no controller, scheduler or kubelet, so nothing acts on them.
+// and stores objects. Nothing acts on them, unless the test also starts the controllers.
 type apiServer struct {
 	network    *netns
 	client     *http.Client
@@ -33,10 +33,16 @@ type apiServer struct {
 
 func startAPIServer(t *testing.T) *apiServer {
 	t.Helper()
+	// No controller creates the default account.
+	return startAPIServerIn(t, newNetns(t), "--disable-admission-plugins=ServiceAccount")
+}
+
+func startAPIServerIn(t *testing.T, network *netns, flags ...string) *apiServer {
+	t.Helper()
 	etcd := tool(t, "etcd", "etcd=3.4")
 	kubeAPIServer := tool(t, "kube-apiserver", "kubernetes-server=1.34")
 	dir := t.TempDir()
-	s := &apiServer{network: newNetns(t), token: rand.Text(), kubeconfig: filepath.Join(dir, "kubeconfig")}
+	s := &apiServer{network: network, token: rand.Text(), kubeconfig: filepath.Join(dir, "kubeconfig")}
 	ca := newAuthority(t)
 	s.client = &http.Client{Transport: &http.Transport{
 		DialContext:     s.network.dial,
@@ -60,15 +66,15 @@ current-context: test
 		return testbed.StartWith(t, cmd, func() error { return s.network.do(cmd.Start) })
 	}
 	start(etcd, "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379")
-	server := start(
-		kubeAPIServer,
+	flags = append(
+		flags,
 		"--etcd-servers=http://127.0.0.1:2379",
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none",
 		"--tls-cert-file=tls.crt", "--tls-private-key-file=tls.key", "--token-auth-file=tokens.csv",
 		"--service-account-issuer=test", "--service-account-key-file=tls.crt",
 		"--service-account-signing-key-file=tls.key", "--service-cluster-ip-range=10.96.0.0/16",
-		"--disable-admission-plugins=ServiceAccount", // no controller creates the default account
 	)
+	server := start(kubeAPIServer, flags...)
 	server.Await(t, "the API server", func() error { return s.request(http.MethodGet, "/readyz", nil) })
 	check(t, s.request(http.MethodPost, "/api/v1/namespaces", fmt.Appendf(nil,
 		`{"metadata": {"name": %q, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}}`, namespace)))
@@ -76,22 +82,40 @@ current-context: test
 }
 
 func (s *apiServer) request(method, path string, body []byte) error {
+	_, err := s.call(method, path, body)
+	return err
+}
+
+// list returns the objects of a collection.
+func list[T any](t *testing.T, s *apiServer, path string) []T {
+	t.Helper()
+	text, err := s.call(http.MethodGet, path, nil)
+	check(t, err)
+	var response struct{ Items []T }
+	check(t, json.Unmarshal(text, &response))
+	return response.Items
+}
+
+func (s *apiServer) call(method, path string, body []byte) ([]byte, error) {
 	req, err := http.NewRequest(method, apiServerURL+path, bytes.NewReader(body))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	req.Header.Set("Authorization", "Bearer "+s.token)
 	req.Header.Set("Content-Type", "application/json")
+	if method == http.MethodPatch {
+		req.Header.Set("Content-Type", "application/merge-patch+json")
+	}
 	resp, err := s.client.Do(req)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer resp.Body.Close()
 	text, _ := io.ReadAll(resp.Body)
 	if resp.StatusCode >= http.StatusMultipleChoices {
-		return fmt.Errorf("%s %s: %s: %.1500s", method, path, resp.Status, text)
+		return nil, fmt.Errorf("%s %s: %s: %.1500s", method, path, resp.Status, text)
 	}
-	return nil
+	return text, nil
 }
 
 // collection returns the path of the objects of a kind in the namespace.

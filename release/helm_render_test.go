@@ -41,6 +41,7 @@ type (
 		}
 	}
 	podContainer struct {
+		Image         string
 		Command, Args []string
 		Env           []envVar
 		Resources     struct{ Requests labels }
@@ -59,10 +60,12 @@ type (
 			SecretName string
 			Items      []struct{ Key, Path string }
 		}
+		PersistentVolumeClaim struct{ ClaimName string }
 	}
 	podTemplate struct {
 		Metadata objectMeta
 		Spec     struct {
+			RestartPolicy                 string
 			TerminationGracePeriodSeconds int
 			SecurityContext               struct{ RunAsUser, RunAsGroup, FSGroup uint32 }
 			InitContainers, Containers    []podContainer
@@ -235,8 +238,10 @@ func (c *chart) spec(t *testing.T, kind string) json.RawMessage {
 
 func (c *chart) container() podContainer { return c.set.Template.Spec.Containers[0] }
 
-func (c *chart) port(name string) int {
-	for _, p := range c.container().Ports {
+func (c *chart) port(name string) int { return c.container().port(name) }
+
+func (c podContainer) port(name string) int {
+	for _, p := range c.Ports {
 		if p.Name == name {
 			return p.ContainerPort
 		}
