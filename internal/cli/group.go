@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -38,14 +39,20 @@ func newGroupList(h Host, c *cluster) *cobra.Command {
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List groups",
-		Long:    "Lists groups. Columns: group, type, protocol type, state, coordinator.",
-		Args:    arguments(0, 0),
+		Long: `Lists groups. Columns: group, type, protocol type, state, coordinator.
+
+A terminal also shows each group's lag in records, in the topics that you may describe. It is -
+for a group without such topics, ? if it is unknown, and starts with >= if a part is unknown.`,
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				groups, err := a.ListGroups(ctx)
 				groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
 					return !oneOf(states, g.State) || !oneOf(kinds, g.Type)
 				})
+				if len(groups) > 0 && f.IsText() && output.IsTerminal(h.Out) {
+					return f.PrintPartial(h.Out, c.groupRows(ctx, h, groups), err)
+				}
 				return f.PrintPartial(h.Out, groups, err)
 			})
 		},

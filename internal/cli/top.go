@@ -126,6 +126,7 @@ type topSample struct {
 	meta    kadm.Metadata
 	starts  kadm.ListedOffsets
 	ends    kadm.ListedOffsets
+	endsErr error // why ends is incomplete, if no warning has reported that
 	skipped gap.Topics
 	disks   kadm.DescribedAllLogDirs
 	groups  []admin.ListedGroup

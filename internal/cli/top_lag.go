@@ -21,9 +21,13 @@ type topLag struct {
 	sum, most int64
 	slowest   string // the partition with the most lag
 	err       error  // why sum may be too low
+
+	partitions  int  // that count in sum
+	hiddenTopic bool // a member subscribes to a topic that does not exist, or that the user may not describe
 }
 
 func (l *topLag) add(topic string, partition int32, records int64) {
+	l.partitions++
 	l.sum += records
 	if records > l.most {
 		l.most = records
@@ -76,6 +80,7 @@ func (l *topSample) consumerLag(committed kadm.FetchOffsetsResponse, subscribed 
 	topics := slices.AppendSeq(slices.Clone(subscribed), maps.Keys(committed.Fetched))
 	slices.Sort(topics)
 	for _, topic := range slices.Compact(topics) {
+		found.hiddenTopic = found.hiddenTopic || !l.meta.Topics.Has(topic)
 		for _, p := range l.meta.Topics[topic].Partitions.Sorted() {
 			offsets := lag.Partition{
 				Committed: lag.None,
@@ -91,11 +96,20 @@ func (l *topSample) consumerLag(committed kadm.FetchOffsetsResponse, subscribed 
 			records, known := offsets.Records()
 			found.add(topic, p.Partition, records)
 			if !known && found.err == nil {
-				found.err = fmt.Errorf("the offsets of %s-%d are unknown", topic, p.Partition)
+				found.err = l.unknownOffsets(topic, p.Partition)
 			}
 		}
 	}
 	return found
+}
+
+// unknownOffsets returns the error for a partition whose offsets the sample lacks.
+func (l *topSample) unknownOffsets(topic string, partition int32) error {
+	unknown := fmt.Errorf("the offsets of %s-%d are unknown", topic, partition)
+	if l.endsErr == nil {
+		return unknown
+	}
+	return fmt.Errorf("%w: %w", unknown, admin.Unshard(l.endsErr))
 }
 
 // shareLag returns the lag that the coordinator of a share group reports.
