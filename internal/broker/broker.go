@@ -164,6 +164,7 @@ type Broker struct {
 
 	totals totals
 	events events
+	unread unreadCache
 
 	// failing lists the partitions whose writes are failing. WatchWrites replaces it.
 	failing atomic.Pointer[[]failingPartition]

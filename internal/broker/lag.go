@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -43,17 +44,18 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 			"for the groups and topics that have a committed offset and their own series of ottla_group_lag.",
 		"group", "topic",
 	)
+	age := t.Gauge(
+		"ottla_group_lag_seconds", "Age of the oldest record of the topic that the group has not read, by the record's "+
+			"timestamp. 0 if the group has read all records, and absent if it is unknown.",
+		"group", "topic",
+	)
 	t.Register(func(s metric.Scrape) {
 		ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
 		defer cancel()
-		groups := b.surveyGroups(ctx)
-		if b.cfg.Survey != nil && len(groups) > 0 { // half the time, so that an unavailable share coordinator does not cost other groups their lag
-			half, cancel := context.WithTimeout(ctx, lagTimeout/2)
-			defer cancel()
-			b.cfg.Survey(half, groups)
-		}
+		groups := b.surveyProgress(ctx)
 		img := b.Image()
-		topicLags := b.lagByTopic(ctx, img, groups)
+		found := b.lagByTopic(ctx, img, groups)
+		b.emitAges(s, age, img, found)
 		counts := make(map[[2]string]int)
 		sizes := b.cfg.Metrics.Largest()
 		lags := b.cfg.Metrics.Largest()
@@ -68,8 +70,8 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 				offsets[[2]string{g.ID, c.Topic}] += float64(recordsBetween(img, c.TopicPartition, 0, c.Offset))
 			}
 		}
-		for labels, n := range topicLags {
-			lags.Add(n, labels[0], labels[1])
+		for labels, l := range found {
+			lags.Add(l.records, labels[0], labels[1])
 		}
 		for which, n := range counts {
 			count(s, float64(n), which[0], which[1])
@@ -108,6 +110,32 @@ func (b *Broker) GroupOffsets() (all []GroupOffset) {
 		}
 	}
 	return all
+}
+
+// GroupLags returns the lag in records of each group that this broker coordinates, unless a part of it is unknown. It
+// waits for at most lagTimeout.
+func (b *Broker) GroupLags(ctx context.Context) map[string]float64 {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	groups := b.surveyProgress(ctx)
+	sums := make(map[string]float64)
+	for labels, l := range b.lagByTopic(ctx, b.Image(), groups) {
+		sums[labels[0]] += l.records
+	}
+	maps.DeleteFunc(sums, func(_ string, sum float64) bool { return math.IsInf(sum, 1) })
+	return sums
+}
+
+// surveyProgress is like surveyGroups, but includes the positions of share groups.
+func (b *Broker) surveyProgress(ctx context.Context) []group.Summary {
+	groups := b.surveyGroups(ctx)
+	if b.cfg.Survey != nil && len(groups) > 0 {
+		// Half the time, so that an unavailable share coordinator does not cost other groups their lag.
+		half, cancel := context.WithTimeout(ctx, lagTimeout/2)
+		defer cancel()
+		b.cfg.Survey(half, groups)
+	}
+	return groups
 }
 
 // surveyGroups returns the groups of all local group coordinators.
@@ -248,9 +276,30 @@ func (l listedOffsets) take(r *kmsg.ListOffsetsResponse) {
 	}
 }
 
-// lagByTopic returns the lag for each pair of a group and a topic, or +Inf if a part of it is unknown. That
-// ranks first, so the bound on the number of series does not hide it.
-func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []group.Summary) map[[2]string]float64 {
+// topicLag is the lag of a group in a topic.
+type topicLag struct {
+	// records is +Inf if a part of the lag is unknown. That ranks first, so the bound on the number of series does not
+	// hide it.
+	records float64
+	unread  []readPosition // of the partitions with lag
+}
+
+func (l *topicLag) known() bool { return !math.IsInf(l.records, 1) }
+
+// topicLags has the lag for each pair of a group and a topic.
+type topicLags map[[2]string]*topicLag
+
+// of returns the entry of a pair, which it adds if necessary.
+func (all topicLags) of(groupID, topic string) *topicLag {
+	labels := [2]string{groupID, topic}
+	if all[labels] == nil {
+		all[labels] = new(topicLag)
+	}
+	return all[labels]
+}
+
+// lagByTopic returns the lag of groups in each of their topics.
+func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []group.Summary) topicLags {
 	positions := make([]map[model.TopicPartition]int64, len(groups))
 	var all, uncommitted []model.TopicPartition
 	for i := range groups {
@@ -270,26 +319,33 @@ func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []grou
 	ends := b.listOffsets(ctx, all, latestOffset)
 	listing.Wait()
 
-	sums := make(map[[2]string]float64)
+	lags := make(topicLags)
 	for i, g := range groups {
 		for tp, committed := range positions[i] {
-			n, known := lag.Partition{
+			offsets := lag.Partition{
 				Committed: committed,
 				Start:     starts.of(tp),
 				End:       ends.of(tp),
 				Gaps:      gap.OfPartition(img, tp),
-			}.Records()
-			labels := [2]string{g.ID, tp.Topic}
-			sums[labels] += float64(n)
-			if !known {
-				sums[labels] = math.Inf(1)
+			}
+			l := lags.of(g.ID, tp.Topic)
+			switch n, known := offsets.Records(); {
+			case !known:
+				l.records = math.Inf(1)
+			case n > 0:
+				from, isShared := g.ShareStarts[tp]
+				if !isShared {
+					from = model.Offset(offsets.From())
+				}
+				l.records += float64(n)
+				l.unread = append(l.unread, readPosition{partition: tp.Partition, offset: from})
 			}
 		}
 		for _, topic := range g.Unknown {
-			sums[[2]string{g.ID, topic}] = math.Inf(1)
+			lags.of(g.ID, topic).records = math.Inf(1)
 		}
 	}
-	return sums
+	return lags
 }
 
 // positionsOf returns the committed offset, or lag.None, of each existing partition that counts in a group's lag.

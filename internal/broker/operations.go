@@ -10,21 +10,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/wire"
 )
 
 // Peer returns the target for operation.Call that reaches a broker, which may be this one. A call to
 // another broker lasts at most request.timeout.ms, and its failure wraps ErrPeer.
-func (b *Broker) Peer(node model.NodeID) kmsg.Requestor {
+func (b *Broker) Peer(node model.NodeID) kmsg.Requestor { return b.peerOn(b.peers.operations, node) }
+
+// peerOn is like Peer, but uses the given connections.
+func (b *Broker) peerOn(conns *wire.Conns, node model.NodeID) kmsg.Requestor {
 	if node == b.NodeID() {
 		return b.cfg.Operations
 	}
-	return peer{b: b, node: node}
+	return peer{b: b, conns: conns, node: node}
 }
 
 // peer sends operations to another broker.
 type peer struct {
-	b    *Broker
-	node model.NodeID
+	b     *Broker
+	conns *wire.Conns
+	node  model.NodeID
 }
 
 // Request implements kmsg.Requestor.
@@ -34,7 +39,7 @@ func (p peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 		err  error
 	}
 	done := make(chan result, 1)
-	p.b.peers.doOn(p.b.peers.operations, p.node, req, func(resp kmsg.Response, err error) {
+	p.b.peers.doOn(p.conns, p.node, req, func(resp kmsg.Response, err error) {
 		done <- result{resp, err}
 	})
 	select {

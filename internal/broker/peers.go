@@ -30,6 +30,8 @@ type peers struct {
 	shares *wire.Conns
 	// operations does the same for the requests of package operation.
 	operations *wire.Conns
+	// lookups is for unreadOperation, whose reads must not delay an operation such as the end of a write freeze.
+	lookups *wire.Conns
 
 	negotiator *wire.Negotiator // shared with the replica fetchers
 }
@@ -42,6 +44,7 @@ func newPeers(b *Broker) peers {
 		p.markers = wire.NewConns(b.cfg.Dial, cfg)
 		p.shares = wire.NewConns(b.cfg.Dial, cfg)
 		p.operations = wire.NewConns(b.cfg.Dial, cfg)
+		p.lookups = wire.NewConns(b.cfg.Dial, cfg)
 	}
 	return p
 }
@@ -125,6 +128,7 @@ func (p *peers) changed(d *image.Delta) {
 			p.markers.Forget(ep.Address())
 			p.shares.Forget(ep.Address())
 			p.operations.Forget(ep.Address())
+			p.lookups.Forget(ep.Address())
 		}
 	}
 }
@@ -152,5 +156,6 @@ func (p *peers) close() {
 		p.markers.Close()
 		p.shares.Close()
 		p.operations.Close()
+		p.lookups.Close()
 	}
 }

@@ -99,6 +99,39 @@ type totals struct {
 	named int
 	// other holds the counters that all remaining topics share.
 	other traffic
+
+	recent RecentTraffic
+}
+
+// RecentTraffic is the traffic of producers and consumers between two calls of TakeTraffic. Unlike a difference of the
+// topics' totals, it includes the topics that were deleted in between.
+type RecentTraffic struct {
+	Records           map[string]int64 // appended by this node as the leader, by topic
+	BytesIn, BytesOut int64
+}
+
+func (r *RecentTraffic) add(topic string, seen *traffic) {
+	r.BytesIn += seen.bytesIn
+	r.BytesOut += seen.bytesOut
+	if seen.records == 0 {
+		return
+	}
+	if r.Records == nil {
+		r.Records = make(map[string]int64)
+	}
+	r.Records[topic] += seen.records
+}
+
+// TakeTraffic returns the traffic since its last call.
+func (b *Broker) TakeTraffic() RecentTraffic {
+	b.totals.mu.Lock()
+	defer b.totals.mu.Unlock()
+	for p := range b.partitions {
+		b.totals.takeLocked(p)
+	}
+	recent := b.totals.recent
+	b.totals.recent = RecentTraffic{}
+	return recent
 }
 
 // open assigns counters to a new topic.
@@ -128,6 +161,7 @@ func (t *totals) takeLocked(p *Partition) {
 	p.traffic = traffic{}
 	p.mu.Unlock()
 	p.Topic.total.add(&seen)
+	t.recent.add(p.Topic.Name, &seen)
 }
 
 // flush collects the final counts of a partition that leaves this node.

@@ -32,6 +32,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.serveImports()
 	n.broker.ServeSkips(&n.operations)
 	n.broker.ServePlacement(&n.operations)
+	n.broker.ServeUnread(&n.operations)
 	n.broker.ServeRewinds(&n.operations)
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
@@ -116,6 +117,7 @@ func (n *Node) newLink(lease *link.Lease) *link.Link {
 
 // runBrokerTasks starts the broker's periodic work, which ends with run.
 func (n *Node) runBrokerTasks(run context.Context) {
+	n.startSampling(run)
 	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
 	n.run(run, "disk usage reports", n.broker.ReportDisks)
 	for _, dir := range n.logDirs {

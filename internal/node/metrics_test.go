@@ -276,7 +276,7 @@ func everyMetric(t *testing.T) map[string]string {
 		// The group's coordinator may have been on the stopped node and must load elsewhere.
 		for _, name := range []string{
 			"ottla_partition_missing_replicas", "ottla_cluster_topics", "ottla_groups", "ottla_group_members",
-			"ottla_group_lag",
+			"ottla_group_lag", "ottla_group_lag_seconds",
 		} {
 			if served[name] == "" {
 				return false

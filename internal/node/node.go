@@ -115,6 +115,7 @@ type Node struct {
 	logins      loginMonitor
 	last        lastBroker
 	watchers    metadataWatchers
+	sampler     sampler
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs
@@ -519,6 +520,7 @@ func (n *Node) close(ctx context.Context) error {
 	if n.started.Load() {
 		n.markMetadata()
 		n.saveClock(n.clock.Check(n.maxClockWait()))
+		n.saveSamples()
 	}
 	if n.active != nil {
 		n.active.Close()

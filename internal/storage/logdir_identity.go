@@ -54,6 +54,7 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 	for _, name := range []string{
 		reservedFile, format.BallastFile, format.MetadataMarkFile, format.MetadataMarkFile + format.TmpSuffix,
 		format.ClockFile, format.ClockFile + format.TmpSuffix, format.ProbeFile,
+		format.SamplesFile, format.SamplesFile + format.TmpSuffix,
 	} {
 		delete(names, name)
 	}

@@ -263,6 +263,19 @@ groups:
         annotations:
           summary: 'group {{ $labels.group }} has members and lag on {{ $labels.topic }}, but has stopped committing'
           description: '`ottla group explain` names the member and the record.'
+      - alert: OttlaGroupDelayed
+        # Set the threshold to the delay that your applications tolerate. The age is absent while a leader or the
+        # coordinator moves, and last_over_time keeps that from resetting the alert. A group without members has the
+        # next rule, and a group that has never committed may store its offsets elsewhere.
+        expr: |
+          max by (group, topic) (last_over_time(ottla_group_lag_seconds[5m])) > 3600
+            and on (group) last_over_time(ottla_group_members[5m])
+            and on (group) last_over_time(ottla_group_committed_offset[5m])
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'the oldest record of {{ $labels.topic }} that group {{ $labels.group }} has not read is {{ $value | humanizeDuration }} old'
+          description: 'Unless the group is replaying old records, find the cause with `ottla group explain`.'
       - alert: OttlaGroupAbandoned
         expr: 'sum by (group) (ottla_group_lag > 0) unless on (group) ottla_group_members'
         for: 30m

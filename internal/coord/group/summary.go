@@ -33,6 +33,9 @@ type Summary struct {
 	Subscribed []string
 	// Unknown has the topics in which the group's position could not be read. The Machine leaves it empty.
 	Unknown []string
+	// ShareStarts has the offset of the first record that a share group has not finished with. The group's Committed
+	// offsets are higher by the later records that it has finished with. The Machine leaves it empty.
+	ShareStarts map[model.TopicPartition]model.Offset
 }
 
 // Committed is one committed offset.

@@ -250,7 +250,7 @@ func (k *Checker) offsets(r *LogDir, file string) (map[model.TopicPartition]mode
 func (k *Checker) file(r *LogDir, path string) {
 	switch name := filepath.Base(path); {
 	case name == format.MarkerName, name == format.LockName, name == format.IncarnationName, name == format.ClockFile,
-		name == format.DurableName, name == format.SummaryName, name == format.BallastFile,
+		name == format.DurableName, name == format.SummaryName, name == format.BallastFile, name == format.SamplesFile,
 		name == format.ProbeFile, name == format.MetadataMarkFile, format.KindOf(path) == format.OffsetFile,
 		format.KindOf(path) == format.MetaFile, format.KindOf(path) == format.CleanFile:
 		if s, ok := leftover(name); ok {

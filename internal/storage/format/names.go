@@ -73,6 +73,8 @@ const (
 	MetadataMarkFile = ".ottla_metadata"
 	// ClockFile records the time at which the node last ran, so that a wrong clock can be detected.
 	ClockFile = ".ottla_clock"
+	// SamplesFile holds the last day of the figures in the console's charts.
+	SamplesFile = ".ottla_samples"
 )
 
 // SegmentPath returns the path of a segment's file in dir.

@@ -36,6 +36,8 @@ type Registry struct {
 	bound  int
 	derive func([]*dto.MetricFamily) []*dto.MetricFamily // see Derive; may be nil
 	parts  sync.Map                                      // of *Registry, by name; see NewPart
+
+	histograms sync.Map // of *prometheus.HistogramVec, by name; see GatherHistogram
 }
 
 // defaultBound is the default maximum number of series of a per-topic, per-partition, per-group or
@@ -84,9 +86,13 @@ func (r *Registry) Gauge(name, help string, labels ...string) *prometheus.GaugeV
 // metric's unit; nil means Prometheus's default buckets for seconds.
 func (r *Registry) Histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	check(name)
-	return register(
+	histogram := register(
 		r, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels),
 	)
+	if r != nil {
+		r.histograms.Store(name, histogram)
+	}
+	return histogram
 }
 
 // GaugeFunc registers a gauge whose value f returns at each scrape. f may be called from any

@@ -12,7 +12,7 @@ import (
 var innerLayers = map[string]string{
 	"internal/kafka":    "model < config feature condition < batch record < quota txnlog < wire",
 	"internal/storage":  "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status < trash history gap backupop balance integrity mirror < lag standbyop controller < quorum < link",
+	"internal/metadata": "image operation migrate status samples < trash history gap backupop balance integrity mirror < lag standbyop controller < quorum < link",
 	"internal/coord":    ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker":   "delivery telemetry replication audit < . < queue undelete readonly cut forward < api",
 	"internal/tier":     "segment < point < restore remote < . backup",

@@ -53,6 +53,30 @@ tests:
     promql_expr_test:
       - {expr: *firing, eval_time: 65m, exp_samples: *behind}
 
+  - name: an old unread record is reported while the coordinator moves, and until the group has caught up
+    interval: 1m
+    input_series:
+      - {series: 'ottla_group_lag_seconds{instance="a",group="g",topic="t"}', values: '3660+60x8 stale'}
+      - {series: 'ottla_group_members{instance="a",group="g"}', values: '1x8 stale'}
+      - {series: 'ottla_group_committed_offset{instance="a",group="g",topic="t"}', values: '7x8 stale'}
+      - {series: 'ottla_group_lag_seconds{instance="b",group="g",topic="t"}', values: '_x11 4320+60x9 0x5'}
+      - {series: 'ottla_group_members{instance="b",group="g"}', values: '_x11 1x15'}
+      - {series: 'ottla_group_committed_offset{instance="b",group="g",topic="t"}', values: '_x11 7x9 9x5'}
+      - {series: 'ottla_group_lag_seconds{instance="a",group="stopped",topic="t"}', values: '9000+60x25'}
+      - {series: 'ottla_group_committed_offset{instance="a",group="stopped",topic="t"}', values: '7x25'}
+      - {series: 'ottla_group_lag_seconds{instance="a",group="never-commits",topic="t"}', values: '9000+60x25'}
+      - {series: 'ottla_group_members{instance="a",group="never-commits"}', values: '1x25'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: OttlaGroupDelayed}
+      - eval_time: 16m
+        alertname: OttlaGroupDelayed
+        exp_alerts:
+          - exp_labels: {severity: warning, group: g, topic: t}
+            exp_annotations:
+              summary: the oldest record of t that group g has not read is 1h 17m 0s old
+              description: Unless the group is replaying old records, find the cause with `ottla group explain`.
+      - {eval_time: 22m, alertname: OttlaGroupDelayed}
+
   - name: a group stalls when its coordinator moves
     interval: 1m
     input_series:

@@ -1,0 +1,100 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+// This file is the coordinator's part of ottla_group_lag_seconds. The coordinator knows a group's offsets, but the
+// records are with the partitions' leaders, so it requests their timestamps. lag_unread.go is the leader's part.
+
+// ageTimeout is how long a scrape waits for the timestamps. It is separate from lagTimeout, which a single leader that
+// does not respond uses up.
+const ageTimeout = 2 * unreadTimeout
+
+// emitAges emits the age of the oldest unread record for each pair of a group and a topic. It omits a pair if one of
+// its partitions is unknown, because that partition may have the oldest record.
+func (b *Broker) emitAges(s metric.Scrape, emit metric.Emit, img *image.Image, lags topicLags) {
+	times := b.oldestUnread(img, lags)
+	now := time.Now().UnixMilli()
+	oldest := b.cfg.Metrics.Largest()
+	for labels, timestamp := range times {
+		if timestamp >= 0 {
+			age := max(0, now-timestamp) // also 0 for nothingUnread, and if a producer's clock is ahead
+			oldest.Add(float64(age)/1000, labels[0], labels[1])
+		}
+	}
+	oldest.Emit(s, func(s metric.Scrape, age float64, labels ...string) {
+		if labels[0] != metric.Other { // a sum of ages means nothing
+			emit(s, age, labels...)
+		}
+	})
+}
+
+// oldestUnread returns a result of unreadOperation, over all leaders, for each pair whose lag is known. It is unknownTime
+// if a leader fails, is too slow, or lacks the operation.
+func (b *Broker) oldestUnread(img *image.Image, lags topicLags) map[[2]string]int64 {
+	times := make(map[[2]string]int64, len(lags))
+	queries := make(map[model.NodeID][]*unreadQuery)
+	for labels, l := range lags {
+		if !l.known() {
+			continue
+		}
+		times[labels] = nothingUnread
+		for leader, query := range queriesByLeader(img, labels[1], l.unread) {
+			query.group = labels[0]
+			queries[leader] = append(queries[leader], query)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(b.ctx, ageTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for leader, list := range queries {
+		calls.Go(func() {
+			found, err := operation.Call[[]int64](ctx, b.peerOn(b.peers.lookups, leader), unreadOperation, list)
+			if err != nil || len(found) != len(list) {
+				found = slices.Repeat([]int64{unknownTime}, len(list))
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for i, query := range list {
+				labels := [2]string{query.group, query.Topic}
+				times[labels] = min(times[labels], found[i])
+			}
+		})
+	}
+	calls.Wait()
+	return times
+}
+
+// readPosition is the offset from which a group has yet to read a partition.
+type readPosition struct {
+	partition int32
+	offset    model.Offset
+}
+
+// queriesByLeader splits a group's positions in a topic. A partition without a leader goes to NoNode, whose call fails.
+func queriesByLeader(img *image.Image, topic string, positions []readPosition) map[model.NodeID]*unreadQuery {
+	queries := make(map[model.NodeID]*unreadQuery)
+	t, _ := img.Topic(topic) // positionsOf has found the partitions in the same image
+	for _, at := range positions {
+		part, _ := t.Partition(at.partition)
+		query := queries[part.Leader]
+		if query == nil {
+			query = &unreadQuery{Topic: topic}
+			queries[part.Leader] = query
+		}
+		query.Partitions = append(query.Partitions, at.partition)
+		query.Offsets = append(query.Offsets, at.offset)
+	}
+	return queries
+}

@@ -1,0 +1,104 @@
+package node
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	dto "github.com/prometheus/client_model/go"
+
+	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/samples"
+	"ottla.dev/ottla/internal/sys/metric"
+)
+
+// sampleMeter turns a broker's counters into the values of one sample. It reads only the counters that it needs, since
+// a whole scrape builds thousands of series and reads records for their timestamps.
+type sampleMeter struct {
+	taskRecords    atomic.Pointer[func() []*dto.Metric]
+	isServiceTopic atomic.Pointer[func(topic string) bool]
+
+	// The other fields describe the previous sample, and belong to the caller of measure.
+	since     time.Time
+	restarted bool // the previous run of the node took it, less than a minute before this run started
+	produces  metric.Distribution
+	tasks     map[connectorTask]float64 // record counts
+}
+
+type connectorTask struct{ connector, task string }
+
+// SampleConnectors makes the node sample the throughput of its Connect worker. taskRecords returns a counter for each
+// task, with the labels connector and task.
+func (n *Node) SampleConnectors(taskRecords func() []*dto.Metric) {
+	n.sampler.meter.taskRecords.Store(&taskRecords)
+}
+
+// SetServiceTopics sets which topics the samples of the record rate leave out, in addition to Kafka's internal topics.
+func (n *Node) SetServiceTopics(is func(topic string) bool) {
+	n.sampler.meter.isServiceTopic.Store(&is)
+}
+
+// measure returns the rates and latencies since its last call, and the current lags.
+func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *metric.Registry) map[samples.Key]float64 {
+	// A node that has run for only part of the minute had no traffic in the rest. If it extrapolated, the sum over all
+	// brokers would count the partitions that it has taken over twice.
+	elapsed := max(time.Since(m.since), samples.Step)
+	m.since = time.Now()
+	values := m.countTraffic(b)
+	m.countConnectorRecords(values)
+	for key := range values {
+		values[key] /= elapsed.Seconds()
+	}
+	if m.restarted { // the previous run's counts for this minute are lost, so the rates would be too low
+		clear(values)
+		m.restarted = false
+	}
+
+	produces := metric.DistributionOf(metrics.GatherHistogram("ottla_request_seconds"), "api", "Produce")
+	values[samples.Key{Kind: samples.ProduceMedian}] = produces.QuantileSince(m.produces, 0.5)
+	values[samples.Key{Kind: samples.ProduceP99}] = produces.QuantileSince(m.produces, 0.99)
+	m.produces = produces
+
+	for group, lag := range b.GroupLags(ctx) {
+		values[samples.Key{Kind: samples.GroupLag, Name: group}] = lag
+	}
+	return values
+}
+
+// countTraffic returns the records and bytes since the previous sample.
+func (m *sampleMeter) countTraffic(b *broker.Broker) map[samples.Key]float64 {
+	traffic := b.TakeTraffic()
+	isServiceTopic := m.isServiceTopic.Load()
+	var records int64
+	for topic, count := range traffic.Records {
+		internal := model.InternalTopic(topic) || isServiceTopic != nil && (*isServiceTopic)(topic)
+		if !internal {
+			records += count
+		}
+	}
+	return map[samples.Key]float64{
+		{Kind: samples.RecordsIn}: float64(records),
+		{Kind: samples.BytesIn}:   float64(traffic.BytesIn),
+		{Kind: samples.BytesOut}:  float64(traffic.BytesOut),
+	}
+}
+
+// countConnectorRecords adds the records of each connector since the previous sample to counts.
+func (m *sampleMeter) countConnectorRecords(counts map[samples.Key]float64) {
+	taskRecords := m.taskRecords.Load()
+	if taskRecords == nil {
+		return
+	}
+	tasks := make(map[connectorTask]float64)
+	for _, series := range (*taskRecords)() {
+		id := connectorTask{connector: metric.Label(series, "connector"), task: metric.Label(series, "task")}
+		count := series.GetCounter().GetValue()
+		tasks[id] = count
+		if before := m.tasks[id]; count >= before { // otherwise the task has restarted, and counts from 0
+			count -= before
+		}
+		counts[samples.Key{Kind: samples.ConnectorRecords, Name: id.connector}] += count
+	}
+	m.tasks = tasks
+}
