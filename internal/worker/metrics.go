@@ -6,9 +6,29 @@ import (
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 
 	"ottla.dev/ottla/internal/worker/store"
 )
+
+// Parts of the names of the tasks' metrics.
+const (
+	taskPrefix   = "ottla_connect_task_"
+	recordsTotal = "records_total"
+)
+
+// TaskRecords returns a function that reads each task's record counter from a worker's Config.Metrics.
+func TaskRecords(metrics prometheus.Gatherer) func() []*dto.Metric {
+	return func() []*dto.Metric {
+		families, _ := metrics.Gather() // the result has every metric that could be collected
+		for _, family := range families {
+			if family.GetName() == taskPrefix+recordsTotal {
+				return family.GetMetric()
+			}
+		}
+		return nil
+	}
+}
 
 // collector reports the connectors and tasks that run on this worker.
 type collector struct {
@@ -40,7 +60,7 @@ func (rt *runtime) register(closers []func(), runners func() []*runner) ([]func(
 
 func newCollector(runners func() []*runner) *collector {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("ottla_connect_task_"+name,
+		return prometheus.NewDesc(taskPrefix+name,
 			help, append([]string{"connector", "task"}, labels...), nil)
 	}
 	counter := func(name, help string, get func(Details) int64) taskMetric {
@@ -59,7 +79,7 @@ func newCollector(runners func() []*runner) *collector {
 		task:  desc("state", "1 for the current state of a task.", "state"),
 		gauge: desc("gauge", "A connector's own measurement, such as retained_wal_bytes.", "name"),
 		values: []taskMetric{
-			counter("records_total", "Records that Kafka acknowledged (source) or that the sink accepted.",
+			counter(recordsTotal, "Records that Kafka acknowledged (source) or that the sink accepted.",
 				func(d Details) int64 { return d.Records }),
 			counter("bytes_total", "Bytes of the keys, values and headers of those records.",
 				func(d Details) int64 { return d.Bytes }),

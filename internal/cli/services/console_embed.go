@@ -130,6 +130,7 @@ func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.
 		NoExport: !s.Bool(config.OttlaConsoleExportEnable),
 		Hosts:    append(configuredHosts(s), machine),
 		Metrics:  n.Metrics.Gather,
+		NodeID:   int32(n.Settings.NodeID()),
 		Log:      n.Log.With("service", "console"),
 		Audit:    n.Running.AuditLog(),
 	}

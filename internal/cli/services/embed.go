@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 )
@@ -73,9 +74,19 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 		return nil, errors.Join(err, running.Close(ctx))
 	}
 	n.Running.AddParts(running.parts)
+	n.Running.SetServiceTopics(serviceTopicsOf(n))
 	n.Running.WatchMetadata(running.startForWork)
 	running.watcher = watchStoredWork(n)
 	return running, nil
+}
+
+// serviceTopicsOf returns a function that recognizes the topics of services by their names, as the console does.
+func serviceTopicsOf(n cli.Node) func(topic string) bool {
+	exists := func(topic string) bool {
+		_, ok := n.Running.Image().Topic(topic)
+		return ok
+	}
+	return func(topic string) bool { return admin.RoleByName(topic, exists) != admin.UserTopic }
 }
 
 func protectedFiles(n cli.Node) protected {

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/worker"
 )
 
 const (
@@ -96,6 +97,9 @@ func (k kind) start(
 	own := prometheus.NewRegistry()
 	metrics := metric.New()
 	metrics.Collector(own)
+	if l.node != nil && k.name == "connect" {
+		l.node.Running.SampleConnectors(worker.TaskRecords(own))
+	}
 	s := &server{kind: k, http: listeners}
 	url := listeners.URLs()[0]
 	pauses := l.pauser(props.under(k.clientPrefix), topics...)

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/metadata/samples"
 )
 
 // tab returns the page of a connector with the given body.
@@ -155,11 +157,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 	return []ui.Node{
 		notices[:min(len(notices), maxNotices)],
 		ui.Grid(
-			ui.If(c.Sum.Records > 0, ui.Card("Throughput", nil, ui.Chart{
-				Label:  "Records per second",
-				Format: ui.Rate,
-				Series: []ui.Series{{Name: "Records", Points: c.Rates}},
-			})),
+			c.throughput(r),
 			ui.Card(
 				"Details",
 				nil,
@@ -260,4 +258,16 @@ func offsetsTab(r *web.Request, c *Connector) ui.Node {
 		),
 		ui.FirstRows("offsets", []string{"Partition", "Offset"}, rows),
 	}
+}
+
+// throughput returns the chart of the connector's records, or nil if no worker has counted any.
+func (c *Connector) throughput(r *web.Request) ui.Node {
+	key := samples.Key{Kind: samples.ConnectorRecords, Name: c.Name}
+	lines := inventory.ReadPast(r, key).Sum("Records", key, c.Rates)
+	// The count starts at 0 when a task restarts, so only the past shows what a failed connector has done.
+	hadRecords := slices.ContainsFunc(slices.Concat(lines[0].Points, lines[1].Points), func(p ui.Point) bool {
+		return p.Value > 0
+	})
+	chart := ui.Chart{Label: "Records per second", Format: ui.Rate, Series: lines}
+	return ui.If(c.Sum.Records > 0 || hadRecords, ui.Card("Throughput", ui.PeriodLinks(r.URL), chart))
 }

@@ -135,7 +135,9 @@ func (m *meter) add(all []*Connector, now time.Time) {
 	for _, c := range all {
 		before := m.counts[c.Name]
 		count := float64(c.Sum.Records)
-		if len(before) > 0 && count < before[len(before)-1].Value { // a task has restarted
+		restarted := len(before) > 0 && count < before[len(before)-1].Value
+		paused := len(before) > 0 && inventory.IsPause(before[len(before)-1].At, now)
+		if restarted || paused {
 			before = nil
 			m.rates[c.Name] = nil
 		}

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/metadata/samples"
 )
 
 const (
@@ -200,14 +201,15 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 			ui.E("p", "The group has no committed offsets, and no member subscribes to a topic."),
 		)
 	}
+	lag := samples.Key{Kind: samples.GroupLag, Name: s.Group.Group}
 	explanation := ui.Path("groups", s.Group.Group, "explain")
 	return []ui.Node{
 		ui.Error(s.LagErr()),
 		ui.If(s.Uncommitted() != "", ui.Notice(ui.Info, s.Uncommitted()+".")),
 		ui.Grid(
-			ui.Card("Lag", nil, ui.Chart{
+			ui.Card("Lag", ui.PeriodLinks(r.URL), ui.Chart{
 				Label:  "Lag in records",
-				Series: []ui.Series{{Name: "Records", Points: s.history}},
+				Series: []ui.Series{{Name: "Records", Points: inventory.ReadPast(r, lag).OfAnyBroker(lag, s.history)}},
 			}),
 			ui.Card(
 				"Diagnosis",

@@ -279,7 +279,7 @@ func (u *ClusterUsage) readDisks(
 
 // addRates derives rates from the growth of the end offsets since the previous result.
 func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
-	if previous == nil || !u.At.After(previous.At) {
+	if previous == nil || !u.At.After(previous.At) || IsPause(previous.At, u.At) {
 		return
 	}
 	total := 0.0
@@ -305,9 +305,18 @@ func (u *ClusterUsage) addRates(c *Cluster, previous *ClusterUsage) {
 	u.Rates = Extend(previous.Rates, ui.Point{At: u.At, Value: total}, chartPoints)
 }
 
+// IsPause reports whether two measurements are further apart than those of an open page, even on a slow cluster.
+func IsPause(before, now time.Time) bool { return now.Sub(before) > 40*time.Second }
+
 // Extend returns a copy of the last points with one more, up to a limit.
 //
-// It never appends in place, because earlier snapshots share the slice.
+// A session collects points only while it shows their page. If the user comes back after minutes, the earlier points are
+// dropped, since a line or a trend would join them across a time that was not measured.
+//
+// Extend never appends in place, because earlier snapshots share the slice.
 func Extend(points []ui.Point, p ui.Point, limit int) []ui.Point {
+	if len(points) > 0 && IsPause(points[len(points)-1].At, p.At) {
+		points = nil
+	}
 	return slices.Concat(points[max(0, len(points)-limit+1):], []ui.Point{p})
 }

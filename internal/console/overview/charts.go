@@ -3,7 +3,6 @@ package overview
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -13,6 +12,8 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/metadata/samples"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 const (
@@ -24,8 +25,7 @@ const (
 type sample struct {
 	at       time.Time
 	in, out  float64
-	produces float64
-	buckets  map[float64]float64 // cumulative: how many Produce requests took at most so many seconds
+	produces metric.Distribution // of the latency, in seconds
 }
 
 // history is a snapshot of the charts that come from the node's metrics.
@@ -35,50 +35,29 @@ type history struct {
 }
 
 func newSample(families []*dto.MetricFamily, at time.Time) sample {
-	s := sample{at: at, buckets: map[float64]float64{}}
+	s := sample{at: at}
 	for _, f := range families {
+		if f.GetName() == "ottla_request_seconds" {
+			s.produces = metric.DistributionOf(f.GetMetric(), "api", "Produce")
+		}
 		for _, m := range f.GetMetric() {
 			switch f.GetName() {
 			case "ottla_topic_bytes_in_total":
 				s.in += m.GetCounter().GetValue()
 			case "ottla_topic_bytes_out_total":
 				s.out += m.GetCounter().GetValue()
-			case "ottla_request_seconds":
-				if slices.ContainsFunc(m.GetLabel(), func(l *dto.LabelPair) bool {
-					return l.GetName() == "api" && l.GetValue() == "Produce"
-				}) {
-					s.produces += float64(m.GetHistogram().GetSampleCount())
-					for _, b := range m.GetHistogram().GetBucket() {
-						s.buckets[b.GetUpperBound()] += float64(b.GetCumulativeCount())
-					}
-				}
 			}
 		}
 	}
 	return s
 }
 
-// quantile estimates a quantile, in seconds, of the requests between two samples.
-//
-// Like histogram_quantile of Prometheus, it interpolates within the bucket. There must have been a
-// request in between.
-func quantile(q float64, before, now sample) float64 {
-	rank := q * (now.produces - before.produces)
-	var low, below float64
-	for _, bound := range slices.Sorted(maps.Keys(now.buckets)) {
-		n := now.buckets[bound] - before.buckets[bound]
-		if n >= rank {
-			return low + (bound-low)*(rank-below)/(n-below)
-		}
-		low = bound
-		below = n
-	}
-	return low
-}
-
 // add returns a new history with one more sample; h stays as it is for the pages that show it. Byte
 // rates cover the last interval, and latencies all samples that are kept.
 func (h history) add(s sample) *history {
+	if n := len(h.samples); n > 0 && inventory.IsPause(h.samples[n-1].at, s.at) {
+		h = history{}
+	}
 	if n := len(h.samples); n > 0 {
 		last := h.samples[n-1]
 		first := h.samples[0]
@@ -87,20 +66,22 @@ func (h history) add(s sample) *history {
 		}
 		extend(&h.in, (s.in-last.in)/s.at.Sub(last.at).Seconds())
 		extend(&h.out, (s.out-last.out)/s.at.Sub(last.at).Seconds())
-		if s.produces > first.produces {
-			extend(&h.p50, quantile(0.5, first, s))
-			extend(&h.p99, quantile(0.99, first, s))
-		}
+		extend(&h.p50, s.produces.QuantileSince(first.produces, 0.5))
+		extend(&h.p99, s.produces.QuantileSince(first.produces, 0.99))
 	}
 	h.samples = slices.Concat(h.samples[max(0, len(h.samples)-latencyWindow):], []sample{s})
 	return &h
 }
 
 func charts(r *web.Request, usage *inventory.ClusterUsage) ui.Node {
+	past := inventory.ReadPast(r,
+		samples.Key{Kind: samples.BytesIn}, samples.Key{Kind: samples.BytesOut},
+		samples.Key{Kind: samples.ProduceMedian}, samples.Key{Kind: samples.ProduceP99},
+	)
 	records := ui.Card("Records", ui.Muted("All brokers"), ui.Chart{
 		Label:  "Records written per second",
 		Format: ui.Rate,
-		Series: []ui.Series{{Name: "In", Points: usage.Rates}},
+		Series: past.Sum("In", samples.Key{Kind: samples.RecordsIn}, usage.Rates),
 	})
 
 	gather, err := r.Metrics()
@@ -129,26 +110,32 @@ func charts(r *web.Request, usage *inventory.ClusterUsage) ui.Node {
 			ui.Card(
 				"Bytes and latency",
 				nil,
-				ui.E("p.none", "Not available: ", err, ". The chart of records comes from the partitions' offsets."),
+				ui.E("p.none", "Not available: ", err, "."),
 			),
 		)
 	} else if h == nil {
 		h = new(history)
 	}
 
-	var latency ui.Node = ui.Chart{
-		Label:  "Latency of Produce requests",
-		Series: []ui.Series{{Name: "Median", Points: h.p50}, {Name: "99th percentile", Points: h.p99}},
+	line := func(name string, kind samples.Kind, live []ui.Point) ui.Series {
+		return ui.Series{Name: name, Points: past.OfBroker(r.NodeID(), samples.Key{Kind: kind}, live)}
+	}
+	latency := ui.Chart{
+		Label: "Latency of Produce requests",
+		Series: []ui.Series{
+			line("Median", samples.ProduceMedian, h.p50),
+			line("99th percentile", samples.ProduceP99, h.p99),
+		},
 		Format: func(seconds float64) string { return ui.Duration(time.Duration(seconds * float64(time.Second))) },
 	}
-	if n := len(h.samples); n > 2 && h.samples[n-1].produces == h.samples[0].produces {
-		latency = ui.E(".chart.waiting", ui.E("p.none", "No Produce request was timed recently."))
+	if len(h.samples) > 2 {
+		latency.Empty = "No Produce request was timed recently."
 	}
 	return ui.Grid(records,
 		ui.Card("Bytes", ui.Muted("This node"), ui.Chart{
 			Label:  "Bytes per second",
 			Format: ui.ByteRate,
-			Series: []ui.Series{{Name: "In", Points: h.in}, {Name: "Out", Points: h.out}},
+			Series: []ui.Series{line("In", samples.BytesIn, h.in), line("Out", samples.BytesOut, h.out)},
 		}),
 		ui.Card("Produce latency", ui.Muted("This node"), latency))
 }

@@ -1,6 +1,6 @@
 // Package overview is the console's first page: the cluster's health with the findings of `ottla
 // doctor`, charts of throughput and latency, disks, the largest lags and the running moves. It also
-// provides the health badge of the top bar. Its only state is the chart history of each session.
+// provides the health badge of the top bar. Its only state is the live points of each session's charts.
 package overview
 
 import (
@@ -121,7 +121,7 @@ func page(r *web.Request) (*ui.Page, error) {
 		}, objectStore(r, c)...),
 		Body: []ui.Node{
 			findings(checks, subjectsOf(r, checks), checksErr),
-			ui.If(n.topics == 0, firstSteps(r)), charts(r, usage),
+			ui.If(n.topics == 0, firstSteps(r)), ui.PeriodLinks(r.URL), charts(r, usage),
 			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
 			partTable(r, checks.parts),
 		},

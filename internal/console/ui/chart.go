@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -16,10 +17,10 @@ const (
 
 const (
 	seriesColours = 6   // the classes series0 to series5 of console.css
-	maxTooltips   = 300 // a chart with more points has none
+	maxTooltips   = 300 // in a chart with more points, only some have one
 )
 
-// Point is a value at a time.
+// Point is a value at a time. NaN means that the value is unknown, and interrupts the line.
 type Point struct {
 	At    time.Time
 	Value float64
@@ -36,6 +37,7 @@ type Chart struct {
 	Label  string
 	Series []Series
 	Format func(float64) string // the default is Short
+	Empty  string               // shown if no value is known; the default says that data is being collected
 }
 
 // extent is the range of the axes.
@@ -44,12 +46,12 @@ type extent struct {
 	low, high float64
 }
 
-// extentOf returns axes that hold all points. The axis of values includes 0, ends at round numbers,
-// and is never empty.
+// extentOf returns axes that hold all points from the first known value on. The axis of values includes 0, ends at
+// round numbers, and is never empty.
 func extentOf(series ...Series) (e extent) {
 	for _, s := range series {
 		for _, p := range s.Points {
-			if e.from.IsZero() || p.At.Before(e.from) {
+			if finite(p.Value) && (e.from.IsZero() || p.At.Before(e.from)) {
 				e.from = p.At
 			}
 			if e.to.IsZero() || p.At.After(e.to) {
@@ -91,21 +93,36 @@ func (e extent) x(t time.Time) float64 {
 
 func (e extent) y(v float64) float64 { return chartHeight * (e.high - v) / (e.high - e.low) }
 
+// line draws each run of known values, and leaves the gaps between the runs empty. It returns nil if there is no run.
 func (e extent) line(points []Point, colour int) Node {
-	var d strings.Builder
-	for _, p := range points {
-		if finite(p.Value) {
-			fmt.Fprintf(&d, "L%.1f %.1f", e.x(p.At), e.y(p.Value))
+	var line, area strings.Builder
+	for len(points) > 0 {
+		n := slices.IndexFunc(points, func(p Point) bool { return !finite(p.Value) })
+		if n < 0 {
+			n = len(points)
 		}
+		if n > 0 {
+			// The area starts and ends on the zero line. The line turns the first L into an M, and its h0 makes a
+			// single point a dot.
+			steps := e.steps(points[:n])
+			fmt.Fprintf(&area, "M%.1f %.1f%sV%.1[2]fZ", e.x(points[0].At), e.y(0), steps)
+			fmt.Fprintf(&line, "M%sh0", steps[1:])
+		}
+		points = points[max(n, 1):]
 	}
-	if d.Len() == 0 {
+	if line.Len() == 0 {
 		return nil
 	}
+	return E("g", colourOf(colour), E("path.area", A("d", area.String())), E("path.line", A("d", line.String())))
+}
 
-	// d has only L commands. The area starts and ends on the zero line; the line turns the first L
-	// into an M.
-	area := fmt.Sprintf("M%.1f %.1f%sV%.1[2]fZ", e.x(points[0].At), e.y(0), d.String())
-	return E("g", colourOf(colour), E("path.area", A("d", area)), E("path.line", A("d", "M"+d.String()[1:])))
+// steps returns an L command of an SVG path for each point.
+func (e extent) steps(points []Point) string {
+	var d strings.Builder
+	for _, p := range points {
+		fmt.Fprintf(&d, "L%.1f %.1f", e.x(p.At), e.y(p.Value))
+	}
+	return d.String()
 }
 
 func colourOf(i int) Attr { return A("class", "series"+strconv.Itoa(i%seriesColours)) }
@@ -126,27 +143,25 @@ func (c Chart) Node() Node {
 		c.Format = Short
 	}
 	e := extentOf(c.Series...)
-	if !e.to.After(e.from) {
+	if e.from.IsZero() && c.Empty != "" {
+		return E(".chart.waiting", E("p.none", c.Empty))
+	}
+	if e.from.IsZero() || !e.to.After(e.from) {
 		return E(".chart.waiting", E("p.loading", "Collecting data…"))
 	}
 
 	plot := canvas("svg", c.Label).Add(E("path.rule", A("d", "M0 0H600M0 50H600M0 100H600")))
 	legend := E("ul.legend")
 	for i, s := range c.Series {
-		if len(s.Points) > 0 {
-			plot.Add(e.line(s.Points, i))
-			legend.Add(E("li", colourOf(i), s.Name, E("b", c.Format(s.Points[len(s.Points)-1].Value))))
+		if line := e.line(s.Points, i); line != nil {
+			last := s.Points[len(s.Points)-1].Value
+			plot.Add(line)
+			entry := E("li", colourOf(i), s.Name)
+			if finite(last) {
+				entry.Add(E("b", c.Format(last)))
+			}
+			legend.Add(entry)
 		}
-	}
-
-	layout := "15:04:05"
-	zone := "clock"
-	if e.to.Sub(e.from) > 12*time.Hour {
-		layout = "2006-01-02 15:04"
-		zone = "day"
-	}
-	clock := func(t time.Time) Node {
-		return E("time", A("datetime", t.UTC().Format(time.RFC3339)), A("data-zone", zone), t.UTC().Format(layout))
 	}
 
 	// Adding 0 turns the -0 of extentOf into 0, which is shown without a sign.
@@ -154,31 +169,61 @@ func (c Chart) Node() Node {
 		legend,
 		E(".y", E("span", c.Format(e.high)), E("span", c.Format((e.high+e.low)/2)), E("span", c.Format(e.low+0))),
 		plot.Add(c.tooltips(e)),
-		E(".x", clock(e.from), clock(e.from.Add(e.to.Sub(e.from)/2)), clock(e.to)),
+		e.timeAxis(),
 	)
 }
 
-// tooltips returns a strip with the values at each point of the first series.
+// timeAxis labels the start, the middle and the end. Three dates do not fit below a narrow chart, so the middle has one
+// only if the dates at the ends leave it open.
+func (e extent) timeAxis() Node {
+	label := func(t time.Time, withDate bool) Node {
+		layout := "15:04:05"
+		zone := "clock"
+		if withDate {
+			layout = "2006-01-02 15:04"
+			zone = "day"
+		}
+		return E("time", A("datetime", t.UTC().Format(time.RFC3339)), A("data-zone", zone), t.UTC().Format(layout))
+	}
+	length := e.to.Sub(e.from)
+	isLong := length > 12*time.Hour
+	return E(".x", label(e.from, isLong), label(e.from.Add(length/2), length >= 48*time.Hour), label(e.to, isLong))
+}
+
+// tooltips returns strips with the values at the points of the first series. The points need not be evenly spaced, so
+// each strip reaches halfway to the next one.
 func (c Chart) tooltips(e extent) (strips []Node) {
 	points := c.Series[0].Points
-	if len(points) > maxTooltips {
+	first := slices.IndexFunc(points, func(p Point) bool { return !p.At.Before(e.from) })
+	if first < 0 {
 		return nil
 	}
-	width := chartWidth / float64(max(len(points)-1, 1))
-	for i, p := range points {
-		text := p.At.UTC().Format("15:04:05 UTC")
-		for _, s := range c.Series {
-			if i < len(s.Points) && s.Points[i].At.Equal(p.At) {
-				text += "\n" + s.Name + ": " + c.Format(s.Points[i].Value)
-			}
+	stride := (len(points)-first-1)/maxTooltips + 1
+	left := int(e.x(points[first].At))
+	for i := first; i < len(points); i += stride {
+		next := points[min(i+stride, len(points)-1)]
+		right := int((e.x(points[i].At) + e.x(next.At)) / 2)
+		if right <= left {
+			continue
 		}
-		left := max(e.x(p.At)-width/2, 0)
 		strips = append(strips, E(
-			"rect", A("x", int(left)), A("width", int(min(e.x(p.At)+width/2, chartWidth)-left)),
-			A("height", chartHeight), E("title", text),
+			"rect", A("x", left), A("width", right-left), A("height", chartHeight), E("title", c.tooltip(i)),
 		))
+		left = right
 	}
 	return strips
+}
+
+// tooltip returns the time of the i-th point of the first series, and the values that are known for it.
+func (c Chart) tooltip(i int) string {
+	at := c.Series[0].Points[i].At
+	text := at.UTC().Format("15:04:05 UTC")
+	for _, s := range c.Series {
+		if i < len(s.Points) && s.Points[i].At.Equal(at) && finite(s.Points[i].Value) {
+			text += "\n" + s.Name + ": " + c.Format(s.Points[i].Value)
+		}
+	}
+	return text
 }
 
 // Spark is a small chart without axes, for a table cell.

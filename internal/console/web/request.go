@@ -86,13 +86,23 @@ func (r *Request) Metrics() (func() ([]*dto.MetricFamily, error), error) {
 	if r.server.cfg.Metrics == nil {
 		return nil, errors.New("only the console of an Ottla node has the node's metrics")
 	}
-	if ops, err := r.clusterOperations(); err != nil {
+	if err := r.CheckMetricsRight(); err != nil {
 		return nil, err
-	} else if !slices.Contains(ops, kmsg.ACLOperationDescribe) {
-		return nil, Errorf(http.StatusForbidden, "metrics require DESCRIBE on the cluster")
 	}
 	return r.server.cfg.Metrics, nil
 }
+
+// CheckMetricsRight returns an error unless the user may see metrics and their samples.
+func (r *Request) CheckMetricsRight() error {
+	ops, err := r.clusterOperations()
+	if err == nil && !slices.Contains(ops, kmsg.ACLOperationDescribe) {
+		return Errorf(http.StatusForbidden, "metrics require DESCRIBE on the cluster")
+	}
+	return err
+}
+
+// NodeID returns the ID of the node whose metrics Metrics returns.
+func (r *Request) NodeID() int32 { return r.server.cfg.NodeID }
 
 const readOnlyMessage = "The console is read-only"
 

@@ -46,6 +46,8 @@ type Config struct {
 
 	// Metrics returns the metrics of the node that serves the console. It is nil outside a node.
 	Metrics func() ([]*dto.MetricFamily, error)
+	// NodeID is the ID of that node.
+	NodeID int32
 	// Flags are added to the ottla commands that pages show, such as -b and an address.
 	Flags []string
 
