@@ -518,9 +518,7 @@ func (n *Node) close(ctx context.Context) error {
 	}
 	n.runs.Wait()
 	if n.started.Load() {
-		n.markMetadata()
-		n.saveClock(n.clock.Check(n.maxClockWait()))
-		n.saveSamples()
+		n.saveForNextRun()
 	}
 	if n.active != nil {
 		n.active.Close()
@@ -553,6 +551,13 @@ func (n *Node) close(ctx context.Context) error {
 	}
 	n.http.close()
 	return errors.Join(errs...)
+}
+
+// saveForNextRun writes the files that a running node updates only now and then.
+func (n *Node) saveForNextRun() {
+	n.markMetadata()
+	n.saveClock(n.clock.Check(n.maxClockWait()))
+	n.saveSamples()
 }
 
 func isClosed(c <-chan struct{}) bool {
