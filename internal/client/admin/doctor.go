@@ -208,7 +208,7 @@ func (c *Client) checkTransactions(ctx context.Context, s *Cluster) (found []Pro
 		}
 	}
 	open, err := c.openTxns(ctx, scope)
-	open, hidden := c.withoutHiddenTxns(ctx, open)
+	open, hidden := withoutHiddenTxns(open)
 	if hidden {
 		found = append(found, hangingTxnCheck.Denied()...)
 	}

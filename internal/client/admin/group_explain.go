@@ -454,7 +454,7 @@ func (c *Client) pendingFindings(ctx context.Context, was, g *Group) ([]Finding,
 	scope := make(kadm.TopicsSet)
 	scope.Add(model.OffsetsTopic, model.CoordinatorPartition(g.Group, len(details[model.OffsetsTopic].Partitions)))
 	open, err := c.openTxns(ctx, scope)
-	open, hidden := c.withoutHiddenTxns(ctx, open)
+	open, hidden := withoutHiddenTxns(open)
 	if hidden || errclass.Denied(err) {
 		found[0].Fix = "the transaction must commit or abort; to see its producer, run this with Read on " +
 			model.OffsetsTopic + " and " + hangingTxnCheck.Right

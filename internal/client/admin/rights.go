@@ -25,12 +25,9 @@ func (c *Client) forbidden(ctx context.Context, op kmsg.ACLOperation, topics []s
 // withoutHiddenTxns removes the transactions that may only seem to hang, and reports whether there were any.
 // Coordinators silently omit the transactional IDs that the user may not describe, so another application's running
 // transaction looks like a transaction that no coordinator knows.
-func (c *Client) withoutHiddenTxns(ctx context.Context, open []OpenTransaction) (_ []OpenTransaction, hidden bool) {
-	unknown := func(o OpenTransaction) bool { return o.Txn == nil }
-	if !slices.ContainsFunc(open, unknown) || !c.hidesTxns(ctx) {
-		return open, false
-	}
-	return slices.DeleteFunc(open, unknown), true
+func withoutHiddenTxns(open []OpenTransaction) (visible []OpenTransaction, hidden bool) {
+	visible = slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.hidden })
+	return visible, len(visible) < len(open)
 }
 
 // hidesTxns reports whether the user may not describe an ID that only a wildcard ACL covers. Any broker can tell,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -54,5 +55,15 @@ func TestAReadOnlyDirectorySkipsOnlyItsOwnCheck(t *testing.T) {
 	}
 	if p := machine.Problems[0]; !p.IsSkipped() || !strings.Contains(p.What, "read-only file system") {
 		t.Error(p)
+	}
+}
+
+func TestAHiddenTransactionIsNotCalledHanging(t *testing.T) {
+	o := OpenTransaction{hidden: true}
+	o.classify(nil)
+	for _, text := range []string{o.Hanging, fmt.Sprint(o.explain(time.Now()))} {
+		if strings.Contains(text, "abort") || !strings.Contains(text, "Describe on all transactional IDs") {
+			t.Error(text)
+		}
 	}
 }

@@ -133,6 +133,9 @@ func (c *Client) explainPartition(ctx context.Context, d kadm.PartitionDetail, n
 func (o *OpenTransaction) explain(now time.Time) Finding {
 	head := fmt.Sprintf("Producer %d epoch %d has an open transaction that starts at offset %d; its last record was written at %s (%s).",
 		o.Producer, o.Epoch, o.Start, o.Last, ago(o.Last, now))
+	if o.hidden {
+		return Finding{head, "to see whether it is running or hanging, run this with " + hangingTxnCheck.Right}
+	}
 	if o.Hanging != "" {
 		return Finding{
 			head + " The transaction is hanging: " + o.HangingReason(human.Terminal) + ", so it will never complete.",

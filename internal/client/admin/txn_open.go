@@ -26,6 +26,9 @@ type OpenTransaction struct {
 	Coordinator int32           `json:"coordinator_epoch" show:"wide"`
 	Txn         *Transaction    `json:"transaction,omitempty" show:"-"` // the coordinator's state for the producer, or nil
 	Hanging     string          `json:"hanging,omitempty"`              // why no coordinator will complete it; "" if it is not hanging
+
+	// hidden means that Txn may be nil only because the user may not describe the transactional ID.
+	hidden bool
 }
 
 func (o *OpenTransaction) compare(b *OpenTransaction) int {
@@ -45,9 +48,12 @@ func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTran
 	if err != nil {
 		return nil, err
 	}
+	isUnknown := func(o OpenTransaction) bool { return known[o.Producer] == nil }
+	hides := slices.ContainsFunc(open, isUnknown) && c.hidesTxns(ctx)
 	again := make(kadm.TopicsSet)
 	for i := range open {
 		o := &open[i]
+		o.hidden = hides && isUnknown(*o)
 		o.classify(known[o.Producer])
 		if o.Hanging != "" {
 			again.Add(o.Topic, o.Partition)
@@ -79,6 +85,8 @@ func (o *OpenTransaction) classify(t *Transaction) {
 // open or completing transaction that includes the partition.
 func (o *OpenTransaction) HangingReason(w human.Wording) string {
 	switch {
+	case o.hidden:
+		return "it may be running: to tell, this user needs " + hangingTxnCheck.Right
 	case o.Txn == nil:
 		return "no coordinator knows its producer id"
 	case o.Txn.Started == nil:
