@@ -78,8 +78,14 @@ func newACLAdd(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add",
 		Short: "Add ACLs that allow or deny operations",
-		Example: "  ottla acl add --principal User:alice --operation read --topic orders\n" +
-			"  ottla acl add --principal User:shop --operation write,describe --topic shop- --prefix",
+		Example: `  # A consumer needs read on its topics and on its group.
+  ottla acl add --principal User:alice --operation read --topic orders --group billing
+
+  # A producer needs write on its topics, here on all whose names start with shop-.
+  ottla acl add --principal User:shop --operation write --topic shop- --prefix
+
+  # A transactional producer also needs write on its transactional ID.
+  ottla acl add --principal User:shop --operation write --transactional-id checkout`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			add, err := e.bindings()

@@ -111,7 +111,12 @@ func execute(ctx context.Context, h Host) error {
 	root.SetIn(h.In)
 	root.SetOut(h.Out)
 	root.SetErr(h.Err)
-	return root.ExecuteContext(context.WithValue(ctx, dialKey{}, h.Dial))
+	if cmd, _, err := root.Find(h.Args); err == nil {
+		acceptDurations(cmd)
+		acceptKafkaFlags(cmd)
+	}
+	cmd, err := root.ExecuteContextC(context.WithValue(ctx, dialKey{}, h.Dial))
+	return explainDenial(cmd, err)
 }
 
 // group configures cmd as a parent that only holds subcommands. It prints its help when run without

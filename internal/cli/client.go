@@ -31,6 +31,9 @@ const profileEnv = "OTTLA_PROFILE"
 
 const defaultTimeout = 15 * time.Second
 
+// maxRequestOverhead is the longest timeout of a single request that franz-go accepts.
+const maxRequestOverhead = 15 * time.Minute
+
 // cluster holds the connection settings of a command and creates its Kafka clients.
 type cluster struct {
 	servers   string
@@ -183,7 +186,7 @@ func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.SeedBrokers(failover.Live(c.timeout / shareOfTimeout)...),
 		kgo.ClientID(cmp.Or(c.override("client.id"), "ottla-cli")),
 		kgo.Rack(c.override("client.rack")),
-		kgo.RequestTimeoutOverhead(c.timeout),
+		kgo.RequestTimeoutOverhead(min(c.timeout, maxRequestOverhead)),
 		kgo.RetryTimeout(c.timeout),
 		kgo.MetadataMinAge(250 * time.Millisecond), // discover new topics quickly
 		kgo.WithHooks(c, &c.repeats),

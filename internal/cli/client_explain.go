@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 func brokerAddress(b kgo.BrokerMetadata) string {
@@ -88,7 +89,7 @@ func (c *cluster) explain(err error) error {
 			c.servers,
 		)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
-		return fmt.Errorf("authentication to %s failed: %w", c.servers, err)
+		return c.explainLogin(err)
 	case errors.Is(err, kerr.UnknownTopicID):
 		return errors.New("the topic was deleted while the command was running")
 	case errors.As(err, new(x509.UnknownAuthorityError)):
@@ -117,6 +118,35 @@ func (c *cluster) explain(err error) error {
 		)
 	}
 	return err
+}
+
+// explainLogin rewords a failed SASL authentication. A broker gives the same response for an unknown user and a wrong
+// password. Any other reason that it gives is kept.
+func (c *cluster) explainLogin(err error) error {
+	failed := fmt.Sprintf("authentication to %s failed: ", c.servers)
+	if strings.Contains(err.Error(), failed) { // an error can pass through explain twice
+		return err
+	}
+	reason := strings.Replace(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ", "", 1)
+	isMismatch := strings.Contains(reason, "invalid credentials") || strings.Contains(reason, "Invalid username")
+	if file := c.resolved.Load(); file != nil && isMismatch {
+		reason = cmp.Or(wrongCredentials(file.props), reason)
+	}
+	return admin.WithMessage(err, failed+reason)
+}
+
+// wrongCredentials describes the rejection of the user name and password in a client's properties, if it has any.
+func wrongCredentials(props map[string]string) string {
+	login, err := config.ParseJAAS(props["sasl.jaas.config"])
+	if err != nil || login.Options["username"] == "" {
+		return ""
+	}
+	if strings.EqualFold(login.Options["tokenauth"], "true") {
+		return "the delegation token is unknown or has expired, or its HMAC is wrong"
+	}
+	return fmt.Sprintf("wrong user name or password for %s\n"+
+		"Check them in the profile, --command-config or -X, and that the user has a password for %s",
+		login.Options["username"], props["sasl.mechanism"])
 }
 
 // isProtocolError reports whether err can mean that the server speaks another protocol.

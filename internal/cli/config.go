@@ -187,9 +187,10 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set KIND [NAME] CONFIG=VALUE…",
 		Short: "Set configs atomically",
-		Long:  "Sets configs atomically. For a list config, += appends an element and -= removes one.\n\n" + guardLong,
-		Example: "  ottla config set topic orders retention.ms=86400000 cleanup.policy+=compact\n" +
-			"  ottla config set cluster log.retention.ms=86400000",
+		Long: "Sets configs atomically. For a list config, += appends an element and -= removes one.\n" +
+			"A config that ends in .ms also takes a duration, such as 90m or 7d.\n\n" + guardLong,
+		Example: "  ottla config set topic orders retention.ms=1d cleanup.policy+=compact\n" +
+			"  ottla config set cluster log.retention.ms=1d",
 		Args: arguments(1, -1),
 
 		ValidArgsFunction: c.completeEntity("="),

@@ -230,7 +230,7 @@ type change struct {
 // key+=value or key-=value. Elements of unset are keys to delete.
 func changesOf(set, unset []string) (changes []change, err error) {
 	for _, word := range set {
-		key, value, ok := strings.Cut(word, "=")
+		key, value, ok := strings.Cut(inMilliseconds(word), "=")
 		op := kmsg.IncrementalAlterConfigOpSet
 		if name, found := strings.CutSuffix(key, "+"); found {
 			key = name

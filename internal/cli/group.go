@@ -88,7 +88,7 @@ func newGroupDelete(h Host, c *cluster) *cobra.Command {
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				resp, err := a.DeleteGroups(ctx, names...)
 				if len(resp) == 0 && err != nil {
-					return err
+					return admin.Unshard(err)
 				}
 				var errs []error
 				for _, r := range resp.Sorted() {

@@ -287,9 +287,8 @@ func writeDenied(topic string, missing bool, err error) error {
 	}
 	code, _ := errors.AsType[*kerr.Error](err)
 	return admin.WithMessage(err, fmt.Sprintf(
-		"the user is not authorized to %s topic %s (%s)\n"+
-			"An administrator can allow it with `ottla acl add --principal User:NAME --operation %s --topic %s`",
-		action, topic, code.Message, operations, human.ShellWord(topic),
+		"the user is not authorized to %s topic %s (%s)\n%s",
+		action, topic, code.Message, onTopics(operations, []string{topic}).remedy(),
 	))
 }
 

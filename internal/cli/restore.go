@@ -93,6 +93,14 @@ func (c *restoreCommand) command() *cobra.Command {
 		},
 	}
 	c.flags(cmd)
+	groupFlags(cmd, []flagSection{
+		{"Actions (default: print the plan):", "execute list verify abandon release retire"},
+		{"What to restore:", "at cluster history topic without-secrets skip-damaged trust-tiered"},
+		{"This node:", "config env set override"},
+		{"The new cluster:", "brokers controllers rehearsal download reuse-offsets no-expiry no-store"},
+		{"One topic into a running cluster:", "as bootstrap-server profile command-config command-property timeout"},
+		{"Object store:", "endpoint region sse sse-kms-key-id store-timeout"},
+	})
 	return cmd
 }
 
@@ -113,6 +121,7 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.StringVar(&c.as, "as", "", "copy the topic into a running cluster under this new `name`")
 	flags.Int32SliceVar(&c.brokers, "brokers", nil,
 		"node `ids` of the new brokers (default: the old ones if the controllers are the same, else the controllers)")
+	flags.Lookup("brokers").DefValue = "" // pflag would print a second default, []
 	flags.StringSliceVar(&c.controllers, "controllers", nil,
 		"the new controllers, as `id@host:port,…`, if controller.quorum.voters is not set")
 	flags.BoolVar(&c.request.Download, "download", false,

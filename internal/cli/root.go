@@ -46,9 +46,7 @@ func newRoot(h Host) *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	})
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return usageError{fmt.Errorf("%w\nSee '%s --help'", err, c.CommandPath())}
-	})
+	root.SetFlagErrorFunc(flagError)
 	root.AddCommand(
 		newServe(h), newDev(h), newTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h),
 		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),

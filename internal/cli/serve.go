@@ -230,10 +230,7 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved
 		} else if ls[0].Protocol != "PLAINTEXT" {
 			to += " --command-config client.properties"
 			login = fmt.Sprintf(
-				h.wording().Pick(
-					"Create client.properties with the client settings for %s; see docs/users/security.md.\n",
-					"client.properties is yours to write: what a client needs for %s, as in docs/users/security.md.\n",
-				),
+				"Create client.properties with the client settings for %s; see docs/users/security.md.\n",
 				ls[0].Protocol,
 			)
 		}

@@ -231,7 +231,7 @@ func recoverQuorum(h Host, s *config.Config, accept bool) error {
 		h.wording().Pick(
 			"this node is now the only voter, starting at epoch %d\n"+
 				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old folders: "+
+			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old directories: "+
 				"empty their metadata.log.dir first\n",
 		),
 		r.Epoch,

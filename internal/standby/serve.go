@@ -175,7 +175,7 @@ func (s *Service) verify(
 ) (none standbyop.Verification, _ error) {
 	if !caller.May(acl.Read, acl.Topic, req.Topic) {
 		return none, operation.Errorf(kerr.TopicAuthorizationFailed,
-			"%s requires the right Read on the topic", standbyop.Verify)
+			"verifying requires the right Read on the topic")
 	}
 	if _, _, err := s.find(req.Name); err != nil {
 		return none, err

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // selection parses the values of --topic, such as orders or orders:0,1. It is nil for --all-topics.
@@ -23,21 +24,8 @@ func (c *call) selection() (admin.PartitionSet, error) {
 
 // parseISODuration parses a duration such as P1DT2H30M.
 func parseISODuration(text string) (time.Duration, error) {
-	rest, ok := strings.CutPrefix(strings.ToUpper(text), "P")
-	days, clock, _ := strings.Cut(rest, "T")
-	var total time.Duration
-	count, isDays := strings.CutSuffix(days, "D")
-	if days != "" {
-		n, err := strconv.ParseUint(count, 10, 16)
-		total = time.Duration(n) * 24 * time.Hour
-		ok = ok && isDays && err == nil
-	}
-	if clock != "" {
-		d, err := time.ParseDuration(strings.ToLower(clock))
-		total = total + d
-		ok = ok && err == nil
-	}
-	if !ok || days+clock == "" {
+	total, ok := timetext.ISODuration(text)
+	if !ok {
 		return 0, fmt.Errorf("invalid --by-duration %q: expected the format PnDTnHnMnS", text)
 	}
 	return total, nil

@@ -128,6 +128,9 @@ func (c *captureCommand) parse(address string, tables []string) (err error) {
 		}
 		c.chosen[key] = strings.TrimSpace(value)
 	}
+	if c.chosen["database.user"] == "" && !c.onlyPrint {
+		return c.url.checkUser()
+	}
 	return nil
 }
 

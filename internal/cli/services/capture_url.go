@@ -219,6 +219,18 @@ func (u *databaseURL) finish(options map[string]string, paths ...string) (err er
 	return err
 }
 
+// checkUser returns an error if the database needs a user, and neither the URL nor the environment has one.
+func (u *databaseURL) checkUser() error {
+	if u.user != "" || u.class == mongoClass {
+		return nil
+	}
+	fix := fmt.Sprintf("add the user to the URL, as in %s://USER@HOST/DATABASE", u.scheme)
+	if u.class == postgresClass {
+		fix += ", or set PGUSER"
+	}
+	return errors.New("no database user: " + fix)
+}
+
 // passwordVariable returns the environment variable in which the database's own clients expect the password.
 func (u *databaseURL) passwordVariable() string {
 	switch u.class {

@@ -86,3 +86,16 @@ func TestPrintHidesTheSecretsOfSet(t *testing.T) {
 		t.Errorf("got %s, %v", &out, err)
 	}
 }
+
+func TestCaptureWithoutAUserSaysWhereToNameOne(t *testing.T) {
+	t.Setenv("USER", "")
+	t.Setenv("PGUSER", "")
+	var c captureCommand
+	if err := c.parse("postgres://h/d", []string{"t"}); err == nil || !strings.Contains(err.Error(), "set PGUSER") {
+		t.Errorf("the error is %v", err)
+	}
+	c.set = []string{"database.user=u"}
+	if err := c.parse("postgres://h/d", []string{"t"}); err != nil {
+		t.Error(err)
+	}
+}

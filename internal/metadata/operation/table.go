@@ -129,8 +129,7 @@ func (t *Table) run(ctx context.Context, caller Caller, value []byte) (any, erro
 			"the feature is not configured there, or the broker runs another release", req.Name)
 	}
 	if h.right != CheckedByHandler && !caller.May(h.right, acl.Cluster, acl.ClusterName) {
-		return nil, Errorf(kerr.ClusterAuthorizationFailed, "%s requires the right %v on the cluster",
-			req.Name, h.right)
+		return nil, Errorf(kerr.ClusterAuthorizationFailed, "the request requires the right %v on the cluster", h.right)
 	}
 	return h.serve(ctx, caller, req.Body, attachment)
 }

@@ -48,25 +48,32 @@ func Time(text string) (time.Time, error) {
 	)
 }
 
-// Duration is like time.ParseDuration, but also accepts a leading whole number of days: 7d, 1d12h.
+// Duration is like time.ParseDuration, but also accepts a leading whole number of days (7d, 1d12h), and what
+// ISODuration accepts.
 func Duration(text string) (time.Duration, error) {
+	if d, ok := unitDuration(text); ok {
+		return d, nil
+	}
+	if d, ok := ISODuration(text); ok {
+		return d, nil
+	}
+	return 0, fmt.Errorf("invalid duration %q: expected a duration such as 30s, 90m, 1d12h or PT30S", text)
+}
+
+// unitDuration parses numbers with units, of which only the first may be days.
+func unitDuration(text string) (_ time.Duration, ok bool) {
 	count, rest, found := strings.Cut(text, "d")
 	days, err := strconv.ParseUint(count, 10, 16) // at most 179 years, which a time.Duration holds
 	if !found || err != nil {
-		return time.ParseDuration(text)
+		d, err := time.ParseDuration(text)
+		return d, err == nil
 	}
 	whole := time.Duration(days) * day
 	if rest == "" {
-		return whole, nil
+		return whole, true
 	}
 	part, err := time.ParseDuration(rest)
-	if err != nil {
-		return 0, err
-	}
-	if part > math.MaxInt64-whole {
-		return 0, fmt.Errorf("invalid duration %q: too long", text)
-	}
-	return whole + part, nil
+	return whole + part, err == nil && part <= math.MaxInt64-whole
 }
 
 // Age parses a duration before now: 7d, "7d ago" and -7d are the same.

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// rightsOf returns the rights that a parsed command needs, at most one for each type of resource. Describe is left
+// out where another operation implies it. A command that is not listed gets a hint without the operation.
+func rightsOf(cmd *cobra.Command) []right {
+	args := cmd.Flags().Args()
+	first := args[:min(1, len(args))]
+	topics := flagValues(cmd, "topic")
+	rights := map[string][]right{
+		"consume":       {onTopics("read", args), onGroups("read", flagValues(cmd, "group", "share"))},
+		"bench consume": {onTopics("read", args)},
+
+		"topic create":         {onTopics("create", args)},
+		"topic describe":       {onTopics("describe,describe-configs", args)},
+		"topic alter":          {onTopics(alterOperations(cmd), args)},
+		"topic add-partitions": {onTopics("alter", first)},
+		"topic delete":         {onTopics("delete", args)},
+		"topic delete-records": {onTopics("delete", args)},
+		"topic undelete":       {onTopics("create,read", append(flagValues(cmd, "as"), args...))},
+
+		"group describe":       {onGroups("describe", args), onTopics("describe", nil)},
+		"group explain":        {onGroups("describe", args), onTopics("describe", nil)},
+		"group delete":         {onGroups("delete", args)},
+		"group delete-offsets": {onGroups("delete", args), onTopics("read", topics)},
+		"group reset-offsets":  {onGroups("read", args), onTopics("read", topics)},
+
+		"txn describe":     {{operations: "describe", resource: "transactional-id", names: args}},
+		"txn find-hanging": {onTopics("read", topics)},
+
+		"config list":     {onCluster("describe-configs"), onTopics("describe-configs", nil)},
+		"config describe": {onEntity("describe-configs", args)},
+		"config set":      {onEntity("alter-configs", args)},
+		"config delete":   {onEntity("alter-configs", args)},
+	}
+	name := commandName(cmd)
+	switch name {
+	case "acl list", "acl explain", "user list", "broker list", "broker describe", "cluster status", "cluster health",
+		"cluster restart-check", "cluster voter list", "standby status":
+		return []right{onCluster("describe"), onTopics("describe,describe-configs", nil)}
+	case "acl add", "acl remove", "user create", "user delete", "broker unregister", "cluster elect",
+		"cluster feature set", "cluster voter add", "cluster voter remove":
+		return []right{onCluster("alter")}
+	case "cluster add", "cluster drain", "cluster rebalance", "cluster reassign":
+		return []right{onCluster("alter,alter-configs")}
+	case "backup", "cluster backup":
+		if cmd.Flags().Changed("list") {
+			return []right{onCluster("describe")}
+		}
+		return []right{onCluster("alter")}
+	case "quota list":
+		return []right{onCluster("describe-configs")}
+	case "quota set", "quota remove":
+		return []right{onCluster("alter-configs")}
+	}
+	return rights[name]
+}
+
+// alterOperations returns what `topic alter` needs for its flags.
+func alterOperations(cmd *cobra.Command) string {
+	changed := cmd.Flags().Changed
+	switch {
+	case !changed("partitions"):
+		return "alter-configs"
+	case changed("config") || changed("delete-config"):
+		return "alter,alter-configs"
+	}
+	return "alter"
+}
+
+// onTopics takes topics with or without partitions, as in orders:0,1.
+func onTopics(operations string, selections []string) right {
+	r := right{operations: operations, resource: "topic"}
+	for _, selection := range selections {
+		topic, _, _ := strings.Cut(selection, ":")
+		r.names = append(r.names, topic)
+	}
+	return r
+}
+
+func onGroups(operations string, groups []string) right {
+	return right{operations: operations, resource: "group", names: groups}
+}
+
+func onCluster(operations string) right { return right{operations: operations, resource: "cluster"} }
+
+// onEntity takes the arguments of a config command. The configs of brokers and client metrics belong to the cluster.
+func onEntity(operations string, args []string) right {
+	if len(args) > 1 && (args[0] == "topic" || args[0] == "group") {
+		return right{operations: operations, resource: args[0], names: args[1:2]}
+	}
+	return onCluster(operations)
+}

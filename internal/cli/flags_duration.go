@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"ottla.dev/ottla/internal/text/timetext"
+)
+
+// acceptDurations makes the duration flags of a command, and its flags for properties, take what timetext.Duration
+// parses. A command can therefore declare a flag with pflag's DurationVar, which knows neither 7d nor PT30S.
+func acceptDurations(cmd *cobra.Command) {
+	propertyFlags := []string{"set", "override", "config", "topic-config", "command-property"}
+	adapt := func(f *pflag.Flag) {
+		switch {
+		case f.Value.Type() == "duration":
+			f.Value = durationFlag{f.Value}
+			if f.DefValue == "0s" {
+				f.DefValue = "0" // the help omits this default
+			}
+		case f.Value.Type() == "stringArray" && slices.Contains(propertyFlags, f.Name):
+			f.Value = propertyFlag{f.Value}
+			if f.DefValue == "[]" {
+				f.DefValue = ""
+			}
+		}
+	}
+	cmd.LocalFlags().VisitAll(adapt)
+	cmd.InheritedFlags().VisitAll(adapt)
+}
+
+type durationFlag struct{ pflag.Value }
+
+func (f durationFlag) Set(text string) error {
+	d, err := timetext.Duration(text)
+	if err != nil {
+		return err
+	}
+	return f.Value.Set(d.String())
+}
+
+type propertyFlag struct{ pflag.Value }
+
+func (f propertyFlag) Set(pair string) error { return f.Value.Set(inMilliseconds(pair)) }
+
+// inMilliseconds turns retention.ms=7d into retention.ms=604800000. It returns any other pair unchanged, for the
+// property's own validation. That includes a negative duration, because a negative number often means "unlimited".
+func inMilliseconds(pair string) string {
+	key, value, _ := strings.Cut(pair, "=")
+	d, err := timetext.Duration(strings.TrimSpace(value))
+	if !strings.HasSuffix(strings.TrimSpace(key), ".ms") || err != nil || d < 0 || d%time.Millisecond != 0 {
+		return pair
+	}
+	return key + "=" + strconv.FormatInt(d.Milliseconds(), 10)
+}
