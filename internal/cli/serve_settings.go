@@ -170,7 +170,7 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", src.file, err)
 	}
-	return props, nil
+	return props, anchorPaths(props, src.file)
 }
 
 func newConfigValidate(h Host) *cobra.Command {

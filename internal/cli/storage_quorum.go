@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -38,7 +39,7 @@ type quorumBootstrap struct {
 // check parses the flags and validates them against the node's configuration.
 func (b *quorumBootstrap) check() error {
 	for _, text := range b.scram {
-		u, err := parseScram(text)
+		u, err := sasl.ParseUser(text)
 		if err != nil {
 			return fmt.Errorf("--add-scram: %w", err)
 		}

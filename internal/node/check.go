@@ -12,9 +12,10 @@ import (
 )
 
 // CheckFiles returns the errors in the keystores, truststores and keytabs that a node would read at
-// startup. It writes nothing and does not use the network.
+// startup, and in its initial users. It writes nothing and does not use the network.
 func CheckFiles(fsys vfs.FS, s *config.Config) error {
-	var errs []error
+	_, invalidUsers := initialUsers(s)
+	errs := []error{invalidUsers}
 	names := dialedListeners(s)
 	for _, name := range names {
 		if usesKerberos(s, name) {

@@ -24,6 +24,9 @@ func (n *Node) startQuorum(context.Context) error {
 	if err != nil {
 		return fmt.Errorf("reading the bootstrap records written by storage format: %w", err)
 	}
+	if bootstrap, err = withInitialUsers(bootstrap, s); err != nil {
+		return err
+	}
 	ctl := controller.New(controller.Config{
 		NodeID:             s.NodeID(),
 		ClusterID:          n.clusterID,

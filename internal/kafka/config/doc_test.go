@@ -66,7 +66,7 @@ To override an ` + "`ssl.*`" + ` or ` + "`sasl.*`" + ` property or ` + "`connect
 	` for one listener, set ` + "`listener.name.<listener>.<property>`" + `.
 To override it for one SASL mechanism on that listener, set ` + "`listener.name.<listener>.<mechanism>.<property>`" +
 	`. Write the listener and
-the mechanism in lower case. [Security](security.md) has examples.
+the mechanism in lower case. The [security reference](security-reference.md) has examples.
 
 The Update mode column shows which properties are dynamic. A *cluster-wide* property can be changed at run time for all brokers or for
 one, and a *per-broker* property for one broker at a time. The others are read at startup. A per-broker dynamic value takes precedence

@@ -1,4 +1,4 @@
-package cli
+package sasl
 
 import (
 	"encoding/base64"
@@ -9,23 +9,22 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/security/sasl"
 )
 
-// parseScram parses an --add-scram value in the syntax of kafka-storage:
+// ParseUser parses a credential in the syntax of kafka-storage --add-scram:
 //
 //	SCRAM-SHA-256=[name=alice,password=secret]
 //	SCRAM-SHA-512=[name=alice,iterations=8192,salt="base64",saltedpassword="base64"]
 //
 // Its errors include names only, never passwords or salts.
-func parseScram(text string) (*record.UserScramCredentialRecord, error) {
+func ParseUser(text string) (*record.UserScramCredentialRecord, error) {
 	mechanism, rest, ok := strings.Cut(text, "=")
 	rest, opened := strings.CutPrefix(rest, "[")
 	rest, closed := strings.CutSuffix(rest, "]")
 	switch {
 	case !ok || !opened || !closed:
 		return nil, errors.New("expected MECHANISM=[name=…,password=…]")
-	case sasl.ScramNumber(mechanism) == 0:
+	case ScramNumber(mechanism) == 0:
 		return nil, fmt.Errorf("unknown mechanism %q: expected %s or %s",
 			mechanism, config.ScramSHA256, config.ScramSHA512)
 	}
@@ -50,23 +49,23 @@ func parseScram(text string) (*record.UserScramCredentialRecord, error) {
 	if given["name"] == "" || byPassword == salted || salted && given["salt"] == "" {
 		return nil, errors.New("expected a name, and either a password or a saltedpassword with its salt")
 	}
-	iterations := sasl.MinIterations
+	iterations := MinIterations
 	if n, ok := given["iterations"]; ok {
 		var err error
 		iterations, err = strconv.Atoi(n)
-		if err != nil || iterations < sasl.MinIterations || iterations > sasl.MaxIterations {
-			return nil, fmt.Errorf("iterations must be between %d and %d", sasl.MinIterations, sasl.MaxIterations)
+		if err != nil || iterations < MinIterations || iterations > MaxIterations {
+			return nil, fmt.Errorf("iterations must be between %d and %d", MinIterations, MaxIterations)
 		}
 	}
-	c, err := scramCredential(mechanism, given, iterations)
+	c, err := givenCredential(mechanism, given, iterations)
 	if err != nil {
 		return nil, err
 	}
 	return c.Record(given["name"], mechanism), nil
 }
 
-func scramCredential(mechanism string, given map[string]string, iterations int) (c sasl.Credential, err error) {
-	salt := sasl.NewSalt()
+func givenCredential(mechanism string, given map[string]string, iterations int) (c Credential, err error) {
+	salt := NewSalt()
 	if text, ok := given["salt"]; ok {
 		if salt, err = base64.StdEncoding.DecodeString(text); err != nil || len(salt) == 0 {
 			return c, errors.New("salt is not valid base64")
@@ -77,10 +76,10 @@ func scramCredential(mechanism string, given map[string]string, iterations int) 
 		if err != nil || len(salted) == 0 {
 			return c, errors.New("saltedpassword is not valid base64")
 		}
-		return sasl.CredentialOf(mechanism, salted, salt, iterations), nil
+		return CredentialOf(mechanism, salted, salt, iterations), nil
 	}
 	if given["password"] == "" {
 		return c, errors.New("the password is empty")
 	}
-	return sasl.NewCredential(mechanism, given["password"], salt, iterations), nil
+	return NewCredential(mechanism, given["password"], salt, iterations), nil
 }
