@@ -51,8 +51,8 @@ func (t *applyTarget) flags(cmd *cobra.Command) {
 	flags.StringVar(&t.connectURL, "connect", "", "`URL` of a Connect worker (environment: OTTLA_CONNECT_URL)")
 }
 
-func (t *applyTarget) registry() Endpoint { return t.endpoint(t.registryURL, "OTTLA_REGISTRY_URL") }
-func (t *applyTarget) worker() Endpoint   { return t.endpoint(t.connectURL, "OTTLA_CONNECT_URL") }
+func (t *applyTarget) registry() Endpoint { return t.endpoint(t.registryURL, RegistryURLEnv) }
+func (t *applyTarget) worker() Endpoint   { return t.endpoint(t.connectURL, ConnectURLEnv) }
 
 // stallTimeoutFactor is how many times --timeout a change may take to become visible.
 const stallTimeoutFactor = 4

@@ -85,7 +85,7 @@ func newConsume(h Host) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			f.filterRegistry = c.endpoint(cmd.Flag("registry").Value.String(), "OTTLA_REGISTRY_URL")
+			f.filterRegistry = c.endpoint(cmd.Flag("registry").Value.String(), RegistryURLEnv)
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
 			}

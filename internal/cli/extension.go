@@ -259,15 +259,6 @@ func (h Host) ReadPassword(ctx context.Context, prompt string) (string, error) {
 // PrintDryRun reports that a command only previewed its changes.
 func (h Host) PrintDryRun() { printDryRun(h) }
 
-// ClientProperties reads a file that --command-config names.
-func ClientProperties(path string) (map[string]string, error) {
-	file, err := readClientConfig(path, "", nil)
-	if err != nil {
-		return nil, err
-	}
-	return file.props, nil
-}
-
 // Connection holds the flags with which a command selects a cluster.
 type Connection struct {
 	cluster *cluster
@@ -337,7 +328,7 @@ func (c *Connection) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return c.cluster.client(append([]kgo.Opt{kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}, opts...)...)
 }
 
-// Endpoint returns the Endpoint at url or, if that is empty, in an environment variable.
+// Endpoint returns the Endpoint of the service that has the environment variable. url is the value of the command's flag.
 func (c *Connection) Endpoint(url, variable string) Endpoint {
 	return c.cluster.endpoint(url, variable)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -25,13 +26,32 @@ type profiles struct {
 	Profiles map[string]profile `json:"profiles"`
 }
 
-// profile holds saved values of --bootstrap-server and --command-config.
+// profile holds saved values of --bootstrap-server and --command-config, and the URLs of the services.
 type profile struct {
 	Servers string `json:"bootstrap_server,omitempty"`
 	Config  string `json:"command_config,omitempty"`
 	// Dir is the working directory in which the profile was created. Relative paths in the Config
 	// file are resolved against it.
 	Dir string `json:"folder,omitempty"`
+
+	RegistryURL string `json:"registry_url,omitempty"`
+	ConnectURL  string `json:"connect_url,omitempty"`
+}
+
+// checkURLs rejects a password in a URL, because `profile list` would print it.
+func (p profile) checkURLs() error {
+	for _, address := range slices.Concat(splitURLs(p.RegistryURL), splitURLs(p.ConnectURL)) {
+		if !strings.Contains(address, "://") {
+			address = "http://" + address
+		}
+		switch u, err := url.Parse(address); {
+		case err != nil, u.Host == "", strings.Contains(u.Host, ","), u.Scheme != "http" && u.Scheme != "https":
+			return UsageErrorf("invalid URL: expected http://host:port or https://host:port, or several with commas")
+		case u.User != nil:
+			return UsageErrorf("the URL of a profile must not hold credentials: put them in the file of --command-config")
+		}
+	}
+	return nil
 }
 
 func profilesFile() (string, error) {
@@ -129,13 +149,16 @@ func newProfileAdd(h Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "add NAME",
 		Short:   "Create or replace a connection profile",
-		Example: "  ottla profile add prod -b kafka1:9092,kafka2:9092",
+		Example: "  ottla profile add prod -b kafka1:9092,kafka2:9092 --registry https://schemas:8081",
 		Args:    arguments(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if p.Servers == "" && p.Config == "" {
 				return usageError{
 					errors.New("missing connection settings: specify --bootstrap-server, --command-config, or both"),
 				}
+			}
+			if err := p.checkURLs(); err != nil {
+				return err
 			}
 			if p.Config != "" {
 				var err error
@@ -155,14 +178,15 @@ func newProfileAdd(h Host) *cobra.Command {
 			}
 			return changeProfiles(func(all *profiles) error {
 				all.Profiles[args[0]] = p
-				fmt.Fprintf(h.Out, h.wording().Pick("added %s; `ottla profile use %s` makes it the default\n",
-					"added %s; `ottla profile use %s` makes it what commands mean\n"), args[0], args[0])
+				fmt.Fprintf(h.Out, "added %s; `ottla profile use %s` makes it the default\n", args[0], args[0])
 				return nil
 			})
 		},
 	}
 	cmd.Flags().StringVarP(&p.Servers, "bootstrap-server", "b", "", "bootstrap brokers, as `host:port`,…")
 	cmd.Flags().StringVar(&p.Config, "command-config", "", "Kafka client properties `file` with TLS and SASL settings")
+	cmd.Flags().StringVar(&p.RegistryURL, "registry", "", "`URL`,… of the schema registry (default: the cluster's)")
+	cmd.Flags().StringVar(&p.ConnectURL, "connect", "", "`URL`,… of Connect workers (default: the cluster's)")
 	return cmd
 }
 
@@ -184,6 +208,9 @@ type profileListed struct {
 	Servers string     `json:"bootstrap_server"`
 	Config  string     `json:"command_config"`
 	Used    human.Bool `json:"used"`
+
+	RegistryURL string `json:"registry_url,omitempty" show:"if-set"`
+	ConnectURL  string `json:"connect_url,omitempty" show:"if-set"`
 }
 
 func newProfileList(h Host) *cobra.Command {
@@ -201,7 +228,14 @@ func newProfileList(h Host) *cobra.Command {
 			items := []profileListed{}
 			for _, name := range slices.Sorted(maps.Keys(all.Profiles)) {
 				p := all.Profiles[name]
-				items = append(items, profileListed{name, p.Servers, p.Config, name == all.Used})
+				items = append(items, profileListed{
+					Profile:     name,
+					Servers:     p.Servers,
+					Config:      p.Config,
+					Used:        name == all.Used,
+					RegistryURL: p.RegistryURL,
+					ConnectURL:  p.ConnectURL,
+				})
 			}
 			return f.Print(h.Out, items)
 		},

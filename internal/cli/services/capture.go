@@ -81,7 +81,7 @@ func newCapture(h cli.Host) *cobra.Command {
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the snapshot")
 	flags.BoolVar(&c.noSQL, "no-sql", false, "create no SQL tables")
 	flags.StringVar(&c.workerURL, "url", "",
-		"`URL` of a worker's REST interface (default http://127.0.0.1:8083; environment: "+urlEnv+")")
+		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := c.parse(args[0], args[1:]); err != nil {
 			return cli.UsageErrorf("%v", err)

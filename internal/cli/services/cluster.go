@@ -77,6 +77,7 @@ func (f *serviceFlags) Endpoint(url, variable string) cli.Endpoint {
 		defer cancel()
 		return use(ctx, cl)
 	}
+	e.Locate = e.Cluster.Locate
 	return e
 }
 

@@ -87,7 +87,7 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 		return err
 	}
 	f.cfg.Log = slog.New(slog.NewTextHandler(h.Err, nil))
-	if err := f.configure(props); err != nil {
+	if err := f.configure(ctx, props); err != nil {
 		return err
 	}
 	listen := httpauth.Config{Listeners: []string{"http://" + f.listen}, FS: vfs.OS(), Log: f.cfg.Log}
@@ -138,7 +138,7 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 }
 
 // configure completes f.cfg from the client properties.
-func (f *consoleFlags) configure(props properties) (err error) {
+func (f *consoleFlags) configure(ctx context.Context, props properties) (err error) {
 	cfg := &f.cfg
 	protocol := strings.ToUpper(props["security.protocol"])
 	cfg.Name = props["bootstrap.servers"]
@@ -171,8 +171,8 @@ func (f *consoleFlags) configure(props properties) (err error) {
 	}
 	cfg.Options = append(cfg.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
 	var connectErr, registryErr error
-	cfg.Connect, connectErr = f.service(f.Endpoint(f.connect, urlEnv))
-	cfg.Registry, registryErr = f.service(f.Endpoint(f.registry, "OTTLA_REGISTRY_URL"))
+	cfg.Connect, connectErr = f.service(ctx, workerPeer("--connect").client(f.Endpoint(f.connect, urlEnv)))
+	cfg.Registry, registryErr = f.service(ctx, registryClient(f.Endpoint(f.registry, registryURLEnv)))
 	return errors.Join(connectErr, registryErr)
 }
 
@@ -195,23 +195,21 @@ func (f *consoleFlags) logins(mechanism string) (*web.Login, error) {
 }
 
 // service returns the REST interface at an endpoint, or nil if it has no URL.
-func (f *consoleFlags) service(e cli.Endpoint) (*web.Service, error) {
-	if e.URL == "" {
+func (f *consoleFlags) service(ctx context.Context, c *rest) (*web.Service, error) {
+	if c.endpoint().URL == "" {
 		return nil, nil //nolint:nilnil // no service is a valid setting
 	}
-	c := &rest{url: e.URL, config: e.CommandConfig}
-	if err := c.open(); err != nil {
+	if err := c.locate(ctx); err != nil {
 		return nil, err
 	}
-	ip, _ := netip.ParseAddr(c.base.Hostname())
-	if f.login && c.base.Scheme != "https" && !ip.IsLoopback() && c.base.Hostname() != "localhost" {
+	if f.login && !c.isPrivate() {
 		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL",
 			c.base)
 	}
 	transport, _ := c.transport.(*http.Transport)
 	certificate := transport.TLSClientConfig != nil && transport.TLSClientConfig.GetClientCertificate != nil
-	if !f.login && (c.login != nil || c.fallback != nil || certificate) {
+	if !f.login && (c.login != nil || c.fallback() != nil || certificate) {
 		f.cfg.Key = cmp.Or(f.cfg.Key, rand.Text())
 	}
-	return &web.Service{URL: c.base.String(), Transport: c.transport, Login: cmp.Or(c.login, c.fallback)}, nil
+	return &web.Service{URL: c.base.String(), Transport: c.transport, Login: cmp.Or(c.login, c.fallback())}, nil
 }

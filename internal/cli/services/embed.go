@@ -234,7 +234,9 @@ func (e embedded) startForWork() {
 
 func (e embedded) parts() (parts []condition.Part) {
 	for _, s := range e.servers {
-		parts = append(parts, s.supervisor.part(s.kind.name))
+		part := s.supervisor.part(s.kind.name)
+		part.URL = s.reportedURL()
+		parts = append(parts, part)
 		if s.iceberg == nil {
 			continue
 		}

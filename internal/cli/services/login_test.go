@@ -69,7 +69,7 @@ func TestEveryRouteWithoutCredentials(t *testing.T) {
 			checkSQL(t, s.alone.sql, servers, err)
 
 			flags := consoleFlags{Connection: cli.ConnectionFlags(new(cobra.Command))}
-			noError(t, flags.configure(merged(n.client, properties{"bootstrap.servers": n.Addr("L0")})))
+			noError(t, flags.configure(t.Context(), merged(n.client, properties{"bootstrap.servers": n.Addr("L0")})))
 			guest.walk(s.alone.console, serveConsole(t, flags.cfg))
 		})
 	}

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -11,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,15 +19,15 @@ import (
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (
-	urlEnv      = "OTTLA_CONNECT_URL"
+	urlEnv      = cli.ConnectURLEnv
 	passwordEnv = "OTTLA_CONNECT_PASSWORD" //nolint:gosec // the name of a variable
 	configEnv   = "OTTLA_COMMAND_CONFIG"
 	// idleTimeout is shorter than that of a Java worker, 30 seconds.
@@ -37,6 +37,7 @@ const (
 // peer describes the server in defaults and error messages.
 type peer struct {
 	name, address, flag, variable, start string
+	service                              string // its name among the parts of a node
 
 	// clusterID returns the ID of the server's cluster, or "" if it may serve any.
 	clusterID func(context.Context, restclient.Call) (string, error)
@@ -47,6 +48,7 @@ type peer struct {
 func workerPeer(flag string) peer {
 	return peer{
 		name:     "worker",
+		service:  "connect",
 		address:  cli.DefaultConnectAddress,
 		flag:     flag,
 		variable: urlEnv,
@@ -58,33 +60,55 @@ func workerPeer(flag string) peer {
 }
 
 func (p peer) client(e cli.Endpoint) *rest {
-	return &rest{url: e.URL, config: e.CommandConfig, timeout: e.Timeout, peer: p, cluster: e.Cluster}
+	return &rest{endpoint: func() cli.Endpoint { return e }, timeout: e.Timeout, peer: p}
 }
 
 // rest is a command's way to a Connect worker or a schema registry. It adds the flags, the check of the default
 // address and the advice in errors to package restclient.
 type rest struct {
-	url, user, config string
+	url, user, config string // the flags
 	timeout           time.Duration
 	peer              peer
-	cluster           cli.WithCluster // may be nil
-	clusterTimeout    time.Duration   // for a cluster from clusterFlags
-	checked           atomic.Bool     // checkDefault has accepted the server
+	endpoint          func() cli.Endpoint // called after the flags are parsed; nil if url is all that there is
+	clusterTimeout    time.Duration       // for a cluster from clusterFlags
+	checked           atomic.Bool         // checkDefault has accepted the server
 
-	// These are set by open.
+	// locate sets the fields below, once.
+	locating sync.Mutex
+	connection
+	urls    []string        // all servers among which it has chosen; nil for the default address
+	cluster cli.WithCluster // which the server at the default address must suit; nil for another server
+}
+
+// A connection is how requests reach one server.
+type connection struct {
 	base      *url.URL // without credentials
+	anyScheme bool     // the address has no scheme, so the server decides
 	transport http.RoundTripper
 	login     *url.Userinfo // sent with every request
-	fallback  *url.Userinfo // from --command-config; sent only if the server requires a password
+	stored    *url.Userinfo // from the client properties
+}
+
+// fallback returns the login for a server that has asked for one, or nil. The password of the cluster must not cross
+// the network unencrypted by accident.
+func (c connection) fallback() *url.Userinfo {
+	if !c.isPrivate() {
+		return nil
+	}
+	return c.stored
+}
+
+func (c connection) isPrivate() bool {
+	return c.base.Scheme == "https" || admin.IsLoopback(c.base.Hostname())
 }
 
 func restFlags(cmd *cobra.Command) *rest {
-	c := &rest{url: os.Getenv(urlEnv), peer: workerPeer("--url")}
+	c := &rest{peer: workerPeer("--url")}
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func(
 		"url",
-		"`URL` of a worker's REST interface (default http://127.0.0.1:8083; environment: "+urlEnv+")",
+		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")",
 		func(url string) error {
 			c.url = url
 			return nil
@@ -100,7 +124,8 @@ func restFlags(cmd *cobra.Command) *rest {
 
 func (c *rest) clusterFlags(cmd *cobra.Command) {
 	c.clusterTimeout = optionalClusterTimeout
-	c.cluster = cli.ClusterFlags(cmd, &c.config, &c.clusterTimeout)
+	resolve := cli.ClusterFlags(cmd, &c.config, &c.clusterTimeout)
+	c.endpoint = func() cli.Endpoint { return resolve(c.url, c.peer.variable) }
 	cmd.Flags().StringVar(
 		&c.config,
 		"command-config",
@@ -112,43 +137,34 @@ func (c *rest) clusterFlags(cmd *cobra.Command) {
 func (c *rest) connect() restclient.Connect   { return restclient.Connect{Call: c.do} }
 func (c *rest) registry() restclient.Registry { return restclient.Registry{Call: c.do} }
 
-func (c *rest) open() error {
-	text := cmp.Or(c.url, c.peer.address)
-	if !strings.Contains(text, "://") {
-		text = "http://" + text
-	}
-	base, err := url.Parse(strings.TrimRight(text, "/"))
+// open returns the connection to an address. It sends nothing.
+func (c *rest) open(e cli.Endpoint, address string) (connection, error) {
+	base, err := url.Parse(strings.TrimRight(withScheme(address), "/"))
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return cli.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
+		return connection{}, cli.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
 	}
-	c.login = base.User
+	to := connection{base: base, login: base.User, anyScheme: !strings.Contains(address, "://")}
 	base.User = nil
 	if c.user != "" {
 		if os.Getenv(passwordEnv) == "" {
-			return cli.UsageErrorf("--user requires the password in the environment variable %s", passwordEnv)
+			return connection{}, cli.UsageErrorf("--user requires the password in the environment variable %s",
+				passwordEnv)
 		}
-		c.login = url.UserPassword(c.user, os.Getenv(passwordEnv))
+		to.login = url.UserPassword(c.user, os.Getenv(passwordEnv))
+	}
+	props, stored, err := e.ClientProperties(address)
+	if err != nil {
+		return connection{}, err
 	}
 	options := httptransport.Options{Proxy: httptransport.FromEnvironment, IdleTimeout: idleTimeout}
-	if c.config != "" {
-		props, err := cli.ClientProperties(c.config)
-		if err != nil {
-			return err
-		}
-		trust, err := cert.FollowHTTPS(vfs.OS(), props)
-		if err != nil {
-			return fmt.Errorf("--command-config %s: %w", c.config, err)
-		}
-		options.TLS = trust
-		// The password of the cluster must not cross the network unencrypted by accident.
-		private := base.Scheme == "https" || base.Hostname() == "localhost" || net.ParseIP(base.Hostname()).IsLoopback()
-		if m, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && private && m.Options["username"] != "" {
-			c.fallback = url.UserPassword(m.Options["username"], m.Options["password"])
+	if len(props) > 0 {
+		if options.TLS, err = cert.FollowHTTPS(vfs.OS(), props); err != nil {
+			return connection{}, fmt.Errorf("--command-config: %w", err)
 		}
 	}
-	c.base = base
-	c.transport = httptransport.New(options)
-	return nil
+	to.stored = stored
+	to.transport = httptransport.New(options)
+	return to, nil
 }
 
 // do is a restclient.Call.
@@ -159,18 +175,18 @@ func (c *rest) do(ctx context.Context, method, path string, body, result any) (h
 	return c.exchange(ctx, method, path, body, result)
 }
 
-// exchange is do for a server of any cluster.
+// exchange is do for a server that has been located, and may be of any cluster.
 func (c *rest) exchange(ctx context.Context, method, path string, body, result any) (http.Header, error) {
-	if c.transport == nil {
-		if err := c.open(); err != nil {
-			return nil, err
-		}
-	}
 	server := restclient.Endpoint{URL: c.base.String(), Transport: c.transport, Timeout: c.timeout, Login: c.login}
 	header, err := server.Call(ctx, method, path, body, result)
-	if restclient.Status(err) == http.StatusUnauthorized && c.login == nil && c.fallback != nil {
-		c.login = c.fallback
-		server.Login = c.fallback
+	if errors.Is(err, restclient.ErrExpectsHTTPS) && c.anyScheme { // a command never changes from HTTPS to HTTP
+		c.base.Scheme = "https"
+		server.URL = c.base.String()
+		header, err = server.Call(ctx, method, path, body, result)
+	}
+	if restclient.Status(err) == http.StatusUnauthorized && c.login == nil && c.fallback() != nil {
+		c.login = c.fallback()
+		server.Login = c.login
 		header, err = server.Call(ctx, method, path, body, result)
 	}
 	if response, ok := errors.AsType[*restclient.Error](err); ok {
@@ -178,6 +194,9 @@ func (c *rest) exchange(ctx context.Context, method, path string, body, result a
 	}
 	return header, c.explain(err)
 }
+
+// timeoutError is the error of a request to which the server has not responded in time.
+type timeoutError struct{ error }
 
 // explain adds advice to the error of a request without a response. err may be nil.
 func (c *rest) explain(err error) error {
@@ -188,17 +207,24 @@ func (c *rest) explain(err error) error {
 			"cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s", c.base,
 			op.Err, c.peer.name, c.peer.start, c.peer.flag,
 		)
+	case errors.Is(err, restclient.ErrExpectsHTTPS):
+		return admin.WithMessage(err, fmt.Sprintf(
+			"the %s at %s expects HTTPS: use https://%[2]s%s in %s, %s or the profile",
+			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable))
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return fmt.Errorf("the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
+			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
 			c.base,
 		)
 	case os.IsTimeout(err):
-		return fmt.Errorf(
+		return timeoutError{fmt.Errorf(
 			"no response from %s within %v; the request may still take effect. Increase --timeout to wait longer",
 			c.base,
 			c.timeout,
-		)
+		)}
 	}
 	return err
 }

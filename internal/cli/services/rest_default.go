@@ -22,10 +22,13 @@ import (
 // optionalClusterTimeout limits the check in a command that does not otherwise need the brokers.
 const optionalClusterTimeout = 2 * time.Second
 
-// checkDefault returns a cli.ErrDefaultAddress unless the user has given the URL, or the server suits the command's
-// cluster. Any other error is that of an unavailable server.
+// checkDefault locates the server. It returns a cli.ErrDefaultAddress if that is at the default address, and does not
+// suit the command's cluster. Any other error is that of an unavailable server.
 func (c *rest) checkDefault(ctx context.Context) error {
-	if c.url != "" || c.cluster == nil || c.checked.Load() {
+	if err := c.locate(ctx); err != nil {
+		return err
+	}
+	if c.cluster == nil || c.checked.Load() {
 		return nil
 	}
 	owner, err := c.peer.clusterID(ctx, c.exchange)

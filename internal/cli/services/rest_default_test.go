@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -28,8 +29,8 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	toFirst := "--bootstrap-server=" + first.Addr("PLAINTEXT")
 	toSecond := "--bootstrap-server=" + second.Addr("PLAINTEXT")
 
-	// expect makes a request as a command whose default address is the given one.
-	expect := func(want error, client func(*cobra.Command) *rest, address string, args ...string) {
+	// expect makes a request as a command whose default address is the given one, and returns the URL that it used.
+	expect := func(want error, client func(*cobra.Command) *rest, address string, args ...string) (used string) {
 		t.Helper()
 		cmd := &cobra.Command{}
 		cmd.SetContext(t.Context())
@@ -40,6 +41,7 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 		if _, err := c.do(t.Context(), http.MethodGet, "/", nil, nil); !errors.Is(err, want) {
 			t.Errorf("the %s with %v: got %v, want %v", c.peer.name, args, err, want)
 		}
+		return c.base.String()
 	}
 	schema := func(cmd *cobra.Command) *rest { return schemaFlags(cmd).rest }
 	consume := func(cmd *cobra.Command) *rest {
@@ -51,18 +53,28 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	expect(nil, restFlags, worker, toSecond, "--url", worker)
 
 	expect(nil, consume, registry, toSecond) // it has no registry of its own yet
-	second.offer(nil)
+	topics := kadm.NewClient(testbed.Client(t, second.Addr("PLAINTEXT")))
+	compact := map[string]*string{"cleanup.policy": new("compact")}
+	_, err := topics.CreateTopic(t.Context(), 1, 1, compact, "_schemas") // as a separate registry would
+	noError(t, err)
 	expect(cli.ErrDefaultAddress, consume, registry, toSecond)
 	expect(cli.ErrDefaultAddress, schema, registry, toSecond)
-	expect(nil, schema, registry, toFirst)
-	expect(nil, schema, registry, toSecond, "--registry", registry)
-	expectState(t, offered, condition.Idle, "connect", "registry")
 
 	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"scope":{"path":[],"clusters":{"kafka-cluster":"other"}}}`)
 	}))
 	defer confluent.Close()
 	expect(nil, consume, confluent.URL, toSecond)
+
+	own := second.offer(nil).find("registry").url()
+	for _, client := range []func(*cobra.Command) *rest{consume, schema} {
+		if used := expect(nil, client, registry, toSecond); used != own {
+			t.Errorf("a command used %s, and not its cluster's registry at %s", used, own)
+		}
+	}
+	expect(nil, schema, registry, toFirst)
+	expect(nil, schema, registry, toSecond, "--registry", registry)
+	expectState(t, offered, condition.Idle, "connect", "registry")
 }
 
 func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {

@@ -3,7 +3,6 @@ package services
 import (
 	"context"
 	"errors"
-	"os"
 	"strconv"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 )
 
 const (
-	registryURLEnv = "OTTLA_REGISTRY_URL"
+	registryURLEnv = cli.RegistryURLEnv
 	schemaTimeout  = 30 * time.Second
 )
 
@@ -43,12 +42,12 @@ type schemaClient struct{ *rest }
 
 // schemaFlags adds the flags that select a registry to cmd.
 func schemaFlags(cmd *cobra.Command) schemaClient {
-	c := registryClient(cli.Endpoint{URL: os.Getenv(registryURLEnv)})
+	c := registryClient(cli.Endpoint{})
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func(
 		"registry",
-		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryURLEnv+")",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryURLEnv+")",
 		func(url string) error {
 			c.url = url
 			return nil

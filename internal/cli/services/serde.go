@@ -24,6 +24,7 @@ import (
 func registryClient(e cli.Endpoint) *rest {
 	return peer{
 		name:     "schema registry",
+		service:  "registry",
 		address:  cli.DefaultRegistryAddress,
 		flag:     "--registry",
 		variable: registryURLEnv,
@@ -141,6 +142,7 @@ func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 	var registry decode.Registry
 	var err error
 	var tried time.Time
+	isNamed := sync.OnceValue(func() bool { return len(e.NamedURLs()) > 0 })
 	return func(request decode.Lookup) (*decode.Codec, error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -151,7 +153,7 @@ func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 		switch {
 		case registry != nil:
 			return registry(request)
-		case e.URL != "", ctx.Err() != nil, errors.Is(err, cli.ErrDefaultAddress):
+		case isNamed(), ctx.Err() != nil, errors.Is(err, cli.ErrDefaultAddress), errors.Is(err, cli.ErrReportedAddress):
 			return nil, decode.Unavailable(err)
 		}
 		return nil, errors.New(err.Error()) // never temporary

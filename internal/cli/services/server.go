@@ -155,6 +155,15 @@ func (s *server) url() string {
 	return ""
 }
 
+// reportedURL is url with the host name that the listener was given, because a certificate has the name and not the
+// address. Commands get it from the node's report.
+func (s *server) reportedURL() string {
+	if s.postgres == nil && s.http != nil {
+		return s.http.NamedURL()
+	}
+	return s.url()
+}
+
 // wait blocks until ctx ends or the server fails, and then closes the server.
 func (s *server) wait(ctx context.Context) (failed error) {
 	var listenerFailed <-chan error

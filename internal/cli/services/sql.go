@@ -66,7 +66,7 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 		"schema.registry.url": cmd.Flags().String(
 			"registry",
 			"",
-			"`URL` of the schema registry (default http://127.0.0.1:8081; environment: OTTLA_REGISTRY_URL)",
+			"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
 		),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -81,7 +81,7 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 			f,
 			args,
 			func(ctx context.Context, props properties, l launch) (*server, error) {
-				l.registry = f.Endpoint("", "OTTLA_REGISTRY_URL")
+				l.registry = f.Endpoint("", registryURLEnv)
 				l.registry.CommandConfig = cmp.Or(l.registry.CommandConfig, strings.Join(args, ""))
 				return startSQL(ctx, props, l)
 			},

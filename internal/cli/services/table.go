@@ -100,9 +100,9 @@ func (services) TopicTable(h cli.Host, connection *cli.Connection) *cobra.Comman
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
 	flags.StringVar(&c.workerURL, "connect-url", "",
-		"`URL` of a Connect worker (default http://127.0.0.1:8083; environment: "+urlEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+urlEnv+")")
 	flags.StringVar(&c.registryURL, "registry", "",
-		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryURLEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.topic = args[0]
 		chosen, err := c.parseFlags(flags.Changed("commit-interval"))
@@ -212,9 +212,12 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 			"event. If a record replaces the earlier one of its key, use --mode upsert, with a new --table")
 	}
 	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
-		if err := registryClient(source.registry).checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
+		registry := registryClient(source.registry)
+		if err := registry.checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
 			return err
 		}
+		// With the URLs of all nodes, a task finds its own node's registry, which it uses without a password.
+		plan.registryURL = withScheme(cmp.Or(strings.Join(registry.urls, ","), registry.peer.address))
 	}
 	c.config = map[string]string{
 		"name":                                 c.connector,

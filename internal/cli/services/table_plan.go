@@ -299,10 +299,6 @@ func (s *tableSource) plan(ctx context.Context, format string, chosen map[string
 		return p, err
 	}
 	p.events = seen.events
-	p.registryURL = cmp.Or(s.registry.URL, registryClient(s.registry).peer.address)
-	if !strings.Contains(p.registryURL, "://") {
-		p.registryURL = "http://" + p.registryURL
-	}
 	if chosen["value.converter"] == "" {
 		if err := p.chooseValues(format, &seen); err != nil {
 			return p, err

@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-const registryEnv = "OTTLA_REGISTRY_URL"
+const registryEnv = cli.RegistryURLEnv
 
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
@@ -202,11 +202,13 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 	connect := sync.OnceValues(func() (decode.Registry, error) {
 		endpoint := c.connection.Endpoint(c.registry, registryEnv)
 		registry, err := services.SchemaRegistry(ctx, endpoint)
-		if errors.Is(err, cli.ErrDefaultAddress) {
+		if errors.Is(err, cli.ErrDefaultAddress) || errors.Is(err, cli.ErrReportedAddress) {
 			fail(err)
 		}
-		if err != nil && endpoint.URL != "" {
+		if err != nil && c.registry+os.Getenv(registryEnv) != "" {
 			fail(fmt.Errorf("cannot use the schema registry in --registry or %s: %w", registryEnv, err))
+		} else if err != nil && len(endpoint.NamedURLs()) > 0 {
+			fail(fmt.Errorf("cannot use the schema registry of the profile or the client properties: %w", err))
 		}
 		return registry, err
 	})

@@ -115,7 +115,7 @@ func New(h cli.Host) *cobra.Command {
 		&c.registry,
 		"registry",
 		"",
-		"`URL` of the schema registry (default http://127.0.0.1:8081; environment: "+registryEnv+")",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")",
 	)
 	cli.DurationFlag(
 		cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order",

@@ -8,6 +8,7 @@
 package httpauth
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -67,6 +68,7 @@ type Server struct {
 type socket struct {
 	net.Listener
 	scheme string
+	host   string // as configured; it may be empty
 }
 
 // Listen binds the listeners. Connections wait until Serve is called.
@@ -104,7 +106,7 @@ func (s *Server) listen(text string) error {
 	if err != nil {
 		return fmt.Errorf("cannot listen on %s: %w", text, err)
 	}
-	s.sockets = append(s.sockets, socket{bound, u.Scheme})
+	s.sockets = append(s.sockets, socket{bound, u.Scheme, u.Hostname()})
 	s.cfg.Hosts = append(s.cfg.Hosts, u.Hostname())
 	return nil
 }
@@ -128,6 +130,13 @@ func (s *Server) URLs() (urls []string) {
 		urls = append(urls, l.scheme+"://"+l.Addr().String())
 	}
 	return urls
+}
+
+// NamedURL returns the URL of a listener with its configured host. It prefers https, over which clients send passwords.
+func (s *Server) NamedURL() string {
+	l := s.sockets[max(0, slices.IndexFunc(s.sockets, func(l socket) bool { return l.scheme == "https" }))]
+	host, port, _ := net.SplitHostPort(l.Addr().String()) // a bound address is valid
+	return l.scheme + "://" + net.JoinHostPort(cmp.Or(l.host, host), port)
 }
 
 // Authenticates reports whether the listeners check their callers.

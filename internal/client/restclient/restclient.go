@@ -78,6 +78,9 @@ func (e Endpoint) Call(ctx context.Context, method, path string, body, result an
 	}
 
 	resp, err := httptransport.NewClient(e.Transport, e.Timeout, httptransport.NoRedirects).Do(req)
+	if isTLSAlert(err) {
+		return nil, ErrExpectsHTTPS
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -85,6 +88,9 @@ func (e Endpoint) Call(ctx context.Context, method, path string, body, result an
 	text, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return nil, err
+	}
+	if req.URL.Scheme == "http" && rejectsPlainHTTP(resp.StatusCode, text) {
+		return nil, ErrExpectsHTTPS
 	}
 	return resp.Header, read(resp.StatusCode, text, result)
 }

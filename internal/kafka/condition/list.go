@@ -38,6 +38,7 @@ func Merge(reports []Report) (entries []Entry) {
 	index := make(map[Part]int)
 	for _, r := range reports {
 		for _, p := range r.Parts {
+			p.URL = "" // each node has its own, which must not split the entry of a service
 			key := p
 			if p.Kind.OfCluster() {
 				key = Part{Kind: p.Kind, Name: p.Name}

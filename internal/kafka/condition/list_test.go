@@ -39,6 +39,16 @@ func TestMergeListsEachPartOnce(t *testing.T) {
 	}
 }
 
+func TestMergeListsAServiceWithSeveralURLsOnce(t *testing.T) {
+	at := func(url string) []condition.Part {
+		return []condition.Part{{Kind: condition.Service, Name: "registry", State: condition.Working, URL: url}}
+	}
+	got := condition.Merge([]condition.Report{{Node: 1, Parts: at("https://n1")}, {Node: 2, Parts: at("https://n2")}})
+	if len(got) != 1 {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestAPartThatTwoListenersUseIsEssentialIfOneOfThemIs(t *testing.T) {
 	ofService := condition.Part{Kind: condition.Certificate, Name: "CN=node", State: condition.Working}
 	ofBroker := ofService

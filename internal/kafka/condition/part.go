@@ -69,6 +69,8 @@ type Part struct {
 	Cause  string   `json:"cause,omitempty"`  // why it is not working
 	Fix    string   `json:"fix,omitempty"`
 
+	// URL is where a service accepts clients. Its host may be a wildcard or a loopback address.
+	URL string `json:"url,omitempty"`
 	// PublicCause, if it is set, replaces Cause for callers who have not logged in. It names no files.
 	PublicCause string `json:"-"`
 	// HasCondition means that the node reports the problem as a condition of another kind, such as BackupFailing.

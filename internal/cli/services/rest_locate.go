@@ -1,0 +1,115 @@
+package services
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/restclient"
+)
+
+// This file chooses the server of a command, in the order that cli.Endpoint describes. Each node of a cluster has its
+// own registry and worker, so there may be several URLs. The command keeps the first that responds: a request that has
+// been sent to one server is never repeated at another.
+
+// probeTimeout limits the wait for one of several servers.
+const probeTimeout = 3 * time.Second
+
+// locate sets the connection of c, unless it has one.
+func (c *rest) locate(ctx context.Context) (err error) {
+	c.locating.Lock()
+	defer c.locating.Unlock()
+	if c.transport != nil {
+		return nil
+	}
+	e := cli.Endpoint{URL: c.url}
+	if c.endpoint != nil {
+		e = c.endpoint()
+	}
+	c.urls = e.NamedURLs()
+	switch len(c.urls) {
+	case 0:
+		return c.locateByCluster(ctx, e)
+	case 1:
+		c.connection, err = c.open(e, c.urls[0])
+	default:
+		c.connection, err = c.firstLive(ctx, e, c.urls, "")
+	}
+	return err
+}
+
+// locateByCluster uses a server that the cluster reports, or else the default address.
+func (c *rest) locateByCluster(ctx context.Context, e cli.Endpoint) error {
+	atDefault, err := c.open(e, c.peer.address)
+	if err != nil {
+		return err
+	}
+	var reported admin.ServiceLocation
+	if e.Locate != nil {
+		reported = e.Locate(ctx, c.peer.service)
+	}
+	defaultSuits := func() bool { return c.probe(ctx, &atDefault, reported.ClusterID) == nil }
+
+	// If Confluent's registry has the default port, the node's own registry has moved aside, and has no schemas.
+	prefersDefault := len(reported.URLs) == 0 || reported.Degraded && defaultSuits()
+	if !prefersDefault {
+		e.Trust(reported.URLs)
+		c.connection, err = c.firstLive(ctx, e, reported.URLs, reported.ClusterID)
+		if err == nil {
+			c.urls = reported.URLs
+			return nil
+		}
+		// A tunnel, or the published port of a container, may lead from the default address to the node.
+		if !defaultSuits() {
+			return fmt.Errorf("%w\n%w", err, cli.ErrReportedAddress)
+		}
+	}
+	c.connection = atDefault
+	c.cluster = e.Cluster
+	return nil
+}
+
+// firstLive connects to the first server that can serve requests. If there is none, it returns the first error.
+func (c *rest) firstLive(ctx context.Context, e cli.Endpoint, urls []string, clusterID string) (connection, error) {
+	var first error
+	var unavailable connection
+	for _, address := range urls {
+		candidate, err := c.open(e, address)
+		if err != nil {
+			return connection{}, err
+		}
+		err = c.probe(ctx, &candidate, clusterID)
+		if err == nil {
+			return candidate, nil
+		}
+		isBusy := restclient.Status(err) == http.StatusServiceUnavailable || errors.As(err, new(timeoutError))
+		if isBusy && unavailable.transport == nil {
+			unavailable = candidate
+		}
+		first = cmp.Or(first, err)
+	}
+	if unavailable.transport != nil { // it may be starting or slow, and the request itself has more time
+		return unavailable, nil
+	}
+	return connection{}, first
+}
+
+// probe fails if a server is unavailable, or names another cluster than clusterID. An empty ID matches any.
+func (c *rest) probe(ctx context.Context, to *connection, clusterID string) error {
+	trial := &rest{connection: *to, peer: c.peer, timeout: min(cmp.Or(c.timeout, probeTimeout), probeTimeout)}
+	owner, err := c.peer.clusterID(ctx, trial.exchange)
+	*to = trial.connection // it may have learned the scheme, and that the server needs a login
+	switch status := restclient.Status(err); {
+	case err != nil && (status == 0 || status == http.StatusServiceUnavailable):
+		return err
+	case owner != "" && clusterID != "" && owner != clusterID:
+		return fmt.Errorf("the %s at %s belongs to another cluster; specify the right address with %s",
+			c.peer.name, to.base, c.peer.flag)
+	}
+	return nil
+}
