@@ -43,7 +43,7 @@ func rightsOf(cmd *cobra.Command) []right {
 	case "acl list", "acl explain", "user list", "broker list", "broker describe", "cluster status", "cluster health",
 		"cluster restart-check", "cluster voter list", "standby status":
 		return []right{onCluster("describe"), onTopics("describe,describe-configs", nil)}
-	case "acl add", "acl remove", "user create", "user delete", "broker unregister", "cluster elect",
+	case "acl add", "acl remove", "app create", "user create", "user delete", "broker unregister", "cluster elect",
 		"cluster feature set", "cluster voter add", "cluster voter remove":
 		return []right{onCluster("alter")}
 	case "cluster add", "cluster drain", "cluster rebalance", "cluster reassign":

@@ -200,9 +200,14 @@ func TestSecurityPageIsTrue(t *testing.T) {
 	})
 	t.Run("passwords", func(t *testing.T) {
 		r := newReader(t)
-		for i, port := range []string{"localhost:9092", "localhost:9093"} {
-			passwords = strings.ReplaceAll(passwords, port, strings.Replace(r.addrs[i], "127.0.0.1", "localhost", 1))
+		if runtime.GOOS != "linux" {
+			t.Skip("needs loopback addresses other than 127.0.0.1")
 		}
+		r.addrs[0] = "" // the commands use the profile
+		node := fmt.Sprintf("127.%d.%d.1:14000", 1+rand.IntN(250), rand.IntN(250))
+		const withoutServices = " --set ottla.services.enable=false --set ottla.console.enable=false" +
+			" --set ottla.sql.listener= --set ottla.iceberg.listener=" // this program has none
+		passwords = strings.Replace(passwords, "localhost", node+withoutServices, 1)
 		out := r.follow(t, passwords)
 		for _, want := range []string{
 			"\nan order\n",
@@ -215,9 +220,9 @@ func TestSecurityPageIsTrue(t *testing.T) {
 			}
 		}
 		r.mustFail(t, "./ottla topic create mine --command-config alice.properties")
-		r.mustFail(t, "./ottla topic list --timeout 3s")
+		r.mustFail(t, "./ottla topic list --timeout 3s -b "+node)
 		r.stop(t)
-		for _, secret := range []string{"change-me", "wonder land", "looking glass", "PRIVATE KEY"} {
+		for _, secret := range []string{"change-me", "wonder land", "saltedpassword", "PRIVATE KEY"} {
 			if strings.Contains(r.log.String(), secret) {
 				t.Errorf("%q is in the node's output", secret)
 			}
@@ -233,7 +238,7 @@ func TestPropertiesInDocsAreGood(t *testing.T) {
 		return v, ok
 	}
 	for page, want := range map[string]int{
-		"cluster.md": 2, "deploying.md": 1, "installing.md": 1,
+		"cluster.md": 2, "installing.md": 1,
 	} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", "users", page))
 		if err != nil {

@@ -22,8 +22,7 @@ func memberFile(members []member, i int, protocol string) []string {
 		voters = append(voters, fmt.Sprintf("%d@%s", j+1, m.controller))
 	}
 	m := members[i]
-	copies := min(len(members), 3)
-	return []string{
+	return append([]string{
 		"process.roles=broker,controller",
 		fmt.Sprintf("node.id=%d", i+1),
 		"controller.quorum.voters=" + strings.Join(voters, ","),
@@ -32,6 +31,13 @@ func memberFile(members []member, i int, protocol string) []string {
 		"inter.broker.listener.name=" + protocol,
 		"controller.listener.names=CONTROLLER",
 		"log.dirs=" + m.data,
+	}, replicationProperties(len(members))...)
+}
+
+// replicationProperties returns the replication factors for a cluster of so many brokers.
+func replicationProperties(brokers int) []string {
+	copies := min(brokers, 3)
+	return []string{
 		fmt.Sprintf("default.replication.factor=%d", copies),
 		fmt.Sprintf("min.insync.replicas=%d", max(1, copies-1)),
 		fmt.Sprintf("offsets.topic.replication.factor=%d", copies),

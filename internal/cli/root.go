@@ -27,12 +27,12 @@ type helpSection struct {
 
 func helpSections() []helpSection {
 	return []helpSection{
-		{"Run Ottla:", []string{"serve", "dev"}},
+		{"Run Ottla:", []string{"serve", "dev", "init"}},
 		{"Write and read records:", []string{"topic", "produce", "consume", "group", "txn", "schema", "registry"}},
 		{"Capture, query and export data:", []string{"connect", "sql", "streams"}},
 		{"Monitor and troubleshoot:", []string{"console", "top", "doctor", "bench"}},
 		{"Operate a cluster:", []string{"cluster", "broker", "config", "apply", "export", "migrate", "profile"}},
-		{"Secure a cluster:", []string{"tls", "user", "acl", "quota", "token"}},
+		{"Secure a cluster:", []string{"app", "tls", "user", "acl", "quota", "token"}},
 		{"Back up and recover:", []string{"backup", "restore", "standby", "storage", "log", "dump"}},
 	}
 }
@@ -52,7 +52,7 @@ func newRoot(h Host) *cobra.Command {
 		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),
 		newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h),
 		newExport(h), newBackup(h), newRestore(h), newStandby(h), newStorage(h), newDump(h), newLog(h), newVersion(h),
-		newMan(h),
+		newMan(h), newInit(h), newApp(h),
 	)
 	root.AddCommand(serviceCommands(h)...)
 

@@ -45,7 +45,9 @@ client admin is a super user. Each client gets a NAME.properties that works as
 If DIR already has a CA, that CA signs the certificates. Existing files are never overwritten,
 except certificates with --renew. Running nodes reload changed certificates within seconds.
 
-Do not copy ca.key to the nodes: anyone who has it can impersonate any node or client.`
+Do not copy ca.key to the nodes: anyone who has it can impersonate any node or client.
+
+For a cluster with passwords, the services and backups, use "ottla init" instead.`
 
 // certificates holds the options and state of `tls init`.
 type certificates struct {
@@ -85,9 +87,18 @@ func newTLSInit(h Host) *cobra.Command {
 	return cmd
 }
 
-func (c *certificates) make(h Host) error {
+func (c *certificates) checkDays() error {
 	if c.days < 1 || c.days > 3650 {
-		return usageError{fmt.Errorf("invalid --days %d: expected 1 to 3650", c.days)}
+		return UsageErrorf("invalid --days %d: expected 1 to 3650", c.days)
+	}
+	return nil
+}
+
+func (c *certificates) validity() time.Duration { return time.Duration(c.days) * 24 * time.Hour }
+
+func (c *certificates) make(h Host) error {
+	if err := c.checkDays(); err != nil {
+		return err
 	}
 	if len(c.nodes)+len(c.clients) == 0 {
 		c.nodes = []string{"node=localhost,127.0.0.1,::1"}
@@ -167,25 +178,17 @@ func (c *certificates) describe(h Host, members []member, createsCluster bool) e
 	}
 	switch {
 	case createsCluster:
-		fmt.Fprint(
-			h.Out,
-			h.wording().Pick("\nCopy ca.pem and each node's own files to its machine, and start the nodes:\n\n",
-				"\nStart each node on its machine, with ca.pem and its own files from here:\n\n"),
-		)
+		fmt.Fprint(h.Out, "\nCopy ca.pem and each node's own files to its machine, and start the nodes:\n\n")
 		for _, m := range members {
 			fmt.Fprintf(h.Out, "  %s serve %s\n", h.ottla(), c.path(m.name+".properties"))
 		}
-		fmt.Fprintf(
-			h.Out,
-			"\n%s\n\n",
-			h.wording().Pick("Then connect as the administrator:", "and then you may do everything:"),
-		)
+		fmt.Fprint(h.Out, "\nThen connect as the administrator:\n\n")
 		fmt.Fprintf(h.Out, "  %s topic create hello --command-config %s\n",
 			h.ottla(), c.path(administrator+".properties"))
 	case len(members) > 0:
 		fmt.Fprintf(
 			h.Out,
-			h.wording().Pick("\nTLS properties for a node:\n\n  %s\n", "\nA node's properties:\n\n  %s\n"),
+			"\nTLS properties for a node:\n\n  %s\n",
 			strings.Join(c.identity(members[0].name), "\n  "),
 		)
 	}
@@ -242,10 +245,7 @@ func (c *certificates) loadOrCreateCA(h Host) (fresh bool, err error) {
 	}
 	fmt.Fprintf(
 		h.Out,
-		h.wording().Pick(
-			"%s: the CA certificate, which nodes and clients trust\n%s: the CA key; do not copy it to the nodes\n",
-			"%s: the authority, whom nodes and clients trust\n%s: its key; keep it away from the nodes\n",
-		),
+		"%s: the CA certificate, which nodes and clients trust\n%s: the CA key; do not copy it to the nodes\n",
 		c.path("ca.pem"),
 		c.path("ca.key"),
 	)
@@ -253,7 +253,7 @@ func (c *certificates) loadOrCreateCA(h Host) (fresh bool, err error) {
 }
 
 func (c *certificates) issue(h Host, name string, hosts []string) error {
-	pem, err := c.ca.Issue(pkix.Name{CommonName: name}, hosts, time.Now(), time.Duration(c.days)*24*time.Hour)
+	pem, err := c.ca.Issue(pkix.Name{CommonName: name}, hosts, time.Now(), c.validity())
 	if err != nil {
 		return err
 	}

@@ -108,7 +108,7 @@ func otherCommands() map[string]string {
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
-			connect capture, restore end-rehearsal, kafka-console-producer`,
+			app create, connect capture, restore end-rehearsal, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs Apache Kafka": `migrate`,
 		"it needs a second cluster": `standby create, standby delete, standby failback, standby failover,
@@ -116,7 +116,7 @@ func otherCommands() map[string]string {
 		"it runs until it is stopped": `connect mirror, connect run, connect worker, console, dev, registry serve,
 			serve, sql serve, kafka-server-start`,
 		"it uses no cluster": `completion, config validate, dump, help, log, man, profile, restore, storage, tls,
-			version, kafka-storage`,
+			init, version, kafka-storage`,
 	}
 }
 

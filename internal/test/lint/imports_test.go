@@ -105,7 +105,7 @@ var fences = []fence{
 	{module + "/ottlas3", "examples/...", "it links the S3 client"},
 	{"go.mongodb.org/...", "connect/... internal/test/testbed/...", "it is too large for the core build"},
 	{
-		"github.com/twmb/avro/...", "internal/data/schema/... internal/iceberg/... connect/...",
+		"github.com/twmb/avro/...", "internal/data/schema/... internal/iceberg/... connect/... examples/...",
 		"it is too large for the core build",
 	},
 	{
@@ -151,6 +151,7 @@ var fences = []fence{
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
 const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/... " +
+	"examples/... " +
 	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,

@@ -1,0 +1,245 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/security/sasl"
+)
+
+const appCreateLong = `Creates the SCRAM user NAME with a random password, gives it the ACLs for its topics and groups,
+and prints its client settings. They include the CA certificate and the schema registry, and
+name no other file. The password cannot be shown again.
+
+The format properties is for Java, Kafka's tools and --command-config. The format json has the
+names of librdkafka, for Python, Go and other languages.
+
+A name that ends in * is a prefix. A producer may register the schemas of its topics, and every
+user may read schemas. Topics are not created. To take rights away, use "ottla acl remove" and
+"ottla user delete".`
+
+// appCommand holds the options of `ottla app create`.
+type appCommand struct {
+	Host
+	cluster *cluster
+	name    string
+	rights  appRights
+
+	file, format, registry    string
+	newPassword, keepPassword bool
+}
+
+func newApp(h Host) *cobra.Command {
+	c := new(cluster)
+	cmd := group(&cobra.Command{Use: "app", Short: "Create the login, ACLs and client settings of an application"})
+	c.flags(cmd)
+	cmd.AddCommand(newAppCreate(&appCommand{Host: h, cluster: c}))
+	return cmd
+}
+
+func newAppCreate(c *appCommand) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create an application's user and ACLs, and print its client settings",
+		Long:  appCreateLong,
+		Example: `  ottla app create shop --produce orders --file shop.properties
+  ottla app create billing --consume orders --produce 'invoices.*' --format json
+  ottla app create shop --consume payments --keep-password`,
+		Args: arguments(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.name = args[0]
+			bindings, err := c.rights.bindings(c.name)
+			if err := cmp.Or(err, c.checkOptions(len(bindings) > 0)); err != nil {
+				return err
+			}
+			return c.cluster.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				return c.run(ctx, a, bindings)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&c.rights.produce, "produce", nil, "`topics` that the application writes")
+	flags.StringSliceVar(&c.rights.consume, "consume", nil, "`topics` that it reads")
+	flags.StringSliceVar(&c.rights.groups, "group", nil, "`groups` that it joins (default: NAME, with --consume)")
+	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
+	flags.StringVar(&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them")
+	flags.StringVar(&c.format, "format", "", "`format` of the settings: properties, or json as for a --file NAME.json")
+	flags.StringVar(&c.registry, "registry", "",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+RegistryURLEnv+")")
+	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, and its --file")
+	flags.BoolVar(&c.keepPassword, "keep-password", false, "only add ACLs to an existing user")
+	return cmd
+}
+
+func (c *appCommand) checkOptions(hasRights bool) error {
+	switch {
+	case !regexp.MustCompile(`^\w[\w.@-]*$`).MatchString(c.name):
+		return UsageErrorf("invalid name %q: expected letters, digits and . _ - @", c.name)
+	case c.format != "" && c.format != "properties" && c.format != "json":
+		return UsageErrorf("invalid --format %q: expected properties or json", c.format)
+	case c.keepPassword && (c.newPassword || c.file+c.format != ""):
+		return UsageErrorf("--keep-password writes no settings, so it excludes --file, --format and --new-password")
+	case !hasRights && !c.newPassword:
+		return UsageErrorf("the application would have no rights: specify --produce TOPIC or --consume TOPIC")
+	}
+	return nil
+}
+
+// run sets the password last, so that the same command can be repeated after any earlier failure.
+func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Binding) error {
+	existing, err := a.ListCredentials(ctx, c.name)
+	switch changesUser := c.keepPassword || c.newPassword; {
+	case err != nil:
+		return fmt.Errorf("looking up user %s: %w", c.name, err)
+	case len(existing) > 0 && !changesUser:
+		return fmt.Errorf("user %s already exists; use --keep-password to add ACLs, or --new-password for new "+
+			"settings, after which the old ones cannot log in", c.name)
+	case len(existing) == 0 && changesUser:
+		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password", c.name)
+	case c.keepPassword:
+		return c.grant(ctx, a, bindings)
+	}
+	settings, err := c.settings(ctx, a, bindings)
+	if err != nil {
+		return err
+	}
+	content := settings.properties()
+	if c.format == "json" || c.format == "" && filepath.Ext(c.file) == ".json" {
+		content = settings.json()
+	}
+	return c.deliver(content, func() error {
+		if err := c.grant(ctx, a, bindings); err != nil {
+			return err
+		}
+		return c.setPassword(ctx, a, settings, existing)
+	})
+}
+
+// deliver prints or stores the settings if apply succeeds. It tries the directory of the file first, because a password
+// that has been set but not stored is lost.
+func (c *appCommand) deliver(content []byte, apply func() error) error {
+	if c.file == "" {
+		if err := apply(); err != nil {
+			return err
+		}
+		_, err := c.Out.Write(content)
+		return err
+	}
+	if info, err := os.Lstat(c.file); err == nil && (!c.newPassword || !info.Mode().IsRegular()) {
+		return fmt.Errorf("%s already exists; specify another --file", c.file)
+	}
+	pending, err := os.CreateTemp(filepath.Dir(c.file), filepath.Base(c.file)+".*")
+	if err != nil {
+		return fmt.Errorf("--file: %w", err)
+	}
+	_, err = pending.Write(content)
+	if err = errors.Join(err, pending.Close()); err == nil {
+		err = apply()
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(pending.Name()))
+	}
+	if err := os.Rename(pending.Name(), c.file); err != nil {
+		return fmt.Errorf("the settings remain in %s: %w", pending.Name(), err)
+	}
+	fmt.Fprintf(c.Err, "%s: the client settings, with the password\n", c.file)
+	return nil
+}
+
+func (c *appCommand) grant(ctx context.Context, a *admin.Client, bindings []acl.Binding) error {
+	if len(bindings) == 0 {
+		return nil
+	}
+	created, err := a.CreateACLs(ctx, bindings)
+	for _, b := range created {
+		fmt.Fprintln(c.Err, b.String())
+	}
+	if errors.Is(err, admin.ErrNoAuthorizer) {
+		c.Warn("%s may do everything, because %v", c.name, err)
+		return nil
+	}
+	return err
+}
+
+// setPassword also replaces the user's credentials for other mechanisms, which would still accept the old password.
+func (c *appCommand) setPassword(ctx context.Context, a *admin.Client, s clientSettings, all []admin.Credential) error {
+	if !slices.ContainsFunc(all, func(old admin.Credential) bool { return old.Mechanism == s.mechanism }) {
+		all = append(all, admin.Credential{User: c.name, Mechanism: s.mechanism, Iterations: sasl.MinIterations})
+	}
+	for _, credential := range all {
+		if err := a.SetPassword(ctx, credential, s.password); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settings sends the application to the listener that this command uses.
+func (c *appCommand) settings(ctx context.Context, a *admin.Client, bindings []acl.Binding) (clientSettings, error) {
+	own := c.cluster.resolved.Load().props
+	s := clientSettings{
+		servers:   c.cluster.servers,
+		protocol:  strings.ToUpper(cmp.Or(own["security.protocol"], "PLAINTEXT")),
+		mechanism: strings.ToUpper(own["sasl.mechanism"]),
+		user:      c.name,
+		password:  rand.Text(),
+	}
+	if !config.UsesSASL(s.protocol) {
+		return s, fmt.Errorf("%s is a listener with %s, which takes no passwords: connect to a SASL listener. "+
+			"`ottla init` prepares such a cluster, and `ottla tls init DIR --client NAME` issues a client certificate",
+			s.servers, s.protocol)
+	}
+	if login, err := config.ParseJAAS(own["sasl.jaas.config"]); err == nil && login.Options["username"] == c.name {
+		return s, fmt.Errorf("this command logs in as %s; give the application a user of its own", c.name)
+	}
+	if sasl.ScramNumber(s.mechanism) == 0 {
+		s.mechanism = config.ScramSHA512
+		c.Warn("the settings work only if %s is in sasl.enabled.mechanisms of the listener", s.mechanism)
+	}
+	var hasTrust bool
+	if s.ca, hasTrust = trustedPEM(own); !hasTrust {
+		c.Warn("the settings lack the CA, because your truststore is not a PEM file; add it to them")
+	}
+	if c.newPassword { // the user may have got its group earlier
+		stored, _ := a.ListACLs(ctx) // without them, the settings only lack group.id
+		bindings = slices.Concat(bindings, stored)
+	}
+	s.group = groupIn(bindings, c.name)
+	s.registry = c.registryURLs(ctx)
+	return s, nil
+}
+
+// registryURLs leaves out the administrator's credentials, and any URL that would expose the password.
+func (c *appCommand) registryURLs(ctx context.Context) string {
+	registry := c.cluster.endpoint(c.registry, RegistryURLEnv)
+	found := registry.NamedURLs()
+	if len(found) == 0 {
+		found = registry.Locate(ctx, "registry").URLs
+	}
+	var usable []string
+	for _, address := range found {
+		u, err := url.Parse(address)
+		if err == nil && (u.Scheme == "https" || u.Scheme == "http" && admin.IsLoopback(u.Hostname())) {
+			u.User = nil
+			usable = append(usable, u.String())
+		}
+	}
+	if len(usable) == 0 {
+		c.Warn("the settings have no schema registry, because none with an https:// URL is known; --registry names one")
+	}
+	return strings.Join(usable, ",")
+}
