@@ -19,10 +19,11 @@ import (
 // ReportDisks periodically sends the usage of the disks to the controller's balancer, and starts the moves
 // between log directories that the balancer orders. It returns when ctx ends.
 func (b *Broker) ReportDisks(ctx context.Context) error {
+	withSizes := false
 	for pause := controller.ReportInterval; retry.Sleep(ctx, pause) == nil; {
 		var orders balance.Orders
 		attempt, cancel := context.WithTimeout(ctx, controller.ReportInterval)
-		err := b.askController(attempt, balance.ReportTag, b.MeasureDisks(), &orders)
+		err := b.askController(attempt, balance.ReportTag, b.MeasureDisks(withSizes), &orders)
 		cancel()
 		if err != nil { // failed heartbeats already warn of a lost controller
 			b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
@@ -30,6 +31,7 @@ func (b *Broker) ReportDisks(ctx context.Context) error {
 		for _, m := range orders.Moves {
 			b.startOrderedMove(m)
 		}
+		withSizes = orders.Sizes
 		pause = controller.ReportInterval
 		if orders.Soon {
 			pause = controller.ReportSoon
@@ -51,9 +53,9 @@ func (b *Broker) startOrderedMove(m balance.DirMove) {
 }
 
 // MeasureDisks returns the broker's report for the balancer.
-func (b *Broker) MeasureDisks() balance.Report {
+func (b *Broker) MeasureDisks(withSizes bool) balance.Report {
 	img := b.Image()
-	report := balance.Report{Offset: img.Offset(), Copying: b.moves.running()}
+	report := balance.Report{Offset: img.Offset(), Copying: b.moves.running(), Sized: withSizes}
 	for _, dir := range b.cfg.LogDirs {
 		if dir.Failed() != nil {
 			continue
@@ -66,7 +68,7 @@ func (b *Broker) MeasureDisks() balance.Report {
 		}
 		// No replica can move between log directories while one of them is offline.
 		disk.Closed = err != nil || b.Cordoned(dir) || dir.Full() || dir.Stalled() > 0 || !b.allDirsOnline()
-		if img.NumBrokers() > 1 || len(b.cfg.LogDirs) > 1 {
+		if withSizes && (img.NumBrokers() > 1 || len(b.cfg.LogDirs) > 1) {
 			disk.Sizes = b.largestReplicas(img, dir)
 		}
 		report.Disks = append(report.Disks, disk)

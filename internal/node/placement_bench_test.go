@@ -12,7 +12,8 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// BenchmarkMeasureDisks measures the report for the balancer on a broker with 10,000 replicas of different sizes.
+// BenchmarkMeasureDisks measures the report for the balancer on a broker with 10,000 replicas of different sizes,
+// while the balancer asks for those sizes.
 func BenchmarkMeasureDisks(b *testing.B) {
 	n := openOnDisk(b, node.Config{FS: vfs.NewMem()}, map[string]string{"log.dirs": "/a,/b"})
 	cl, err := kgo.NewClient(
@@ -40,7 +41,7 @@ func BenchmarkMeasureDisks(b *testing.B) {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		n.Broker().MeasureDisks()
+		n.Broker().MeasureDisks(true)
 	}
 	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/controller.ReportInterval.Seconds(), "%core")
 }

@@ -36,14 +36,18 @@ const (
 type Report struct {
 	Offset model.Offset `json:"offset"` // of the metadata that the broker had applied before it measured
 	// Copying is set while a replica moves between the broker's log directories.
-	Copying bool   `json:"copying,omitempty"`
-	Disks   []Disk `json:"disks"`
+	Copying bool `json:"copying,omitempty"`
+	// Sized is set if the disks have their Sizes.
+	Sized bool   `json:"sized,omitempty"`
+	Disks []Disk `json:"disks"`
 }
 
 // Orders is the controller's response to a Report.
 type Orders struct {
 	// Soon asks for the next report early, because further moves wait for it.
-	Soon  bool      `json:"soon,omitempty"`
+	Soon bool `json:"soon,omitempty"`
+	// Sizes asks for the replicas' sizes in the next report. Only that costs a broker time for each replica.
+	Sizes bool      `json:"sizes,omitempty"`
 	Moves []DirMove `json:"moves,omitempty"`
 }
 

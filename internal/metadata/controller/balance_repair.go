@@ -54,7 +54,7 @@ type repairs struct {
 	stableSince time.Time    // when a broker's registration last changed
 	movedAt     time.Time    // when a move was last seen
 	movedOffset model.Offset // the metadata offset at movedAt
-	busy        bool         // the last round has started moves
+	busy        bool         // the last round has planned moves
 }
 
 type diskReport struct {
@@ -93,6 +93,9 @@ func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result 
 	var orders balance.Orders
 	if c.balances(env.Image) {
 		orders.Soon = r.busy
+		orders.Sizes = r.busy || slices.ContainsFunc(report.Disks, func(d balance.Disk) bool {
+			return d.Filling() || r.relieving[d.Dir]
+		})
 		orders.Moves = slices.DeleteFunc(r.orders[id], func(m balance.DirMove) bool {
 			t, exists := env.Image.Topic(m.Topic)
 			return !exists || balance.PinsOf(env.Image, t).Of(m.Partition) != balance.Unpinned
@@ -178,6 +181,10 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 	// While a removed replica is being deleted, its disk can seem emptier than it will be.
 	if !r.busy && !slices.ContainsFunc(disks, func(d balance.Disk) bool { return d.Relieve && d.Freeing > 0 }) {
 		clear(r.relieving)
+	}
+	// A plan without sizes only shows that there is work. Being busy makes the brokers report them.
+	if slices.ContainsFunc(disks, func(d balance.Disk) bool { return !r.reports[d.Broker].Sized }) {
+		return nil
 	}
 	for _, m := range planned {
 		if m.Copies() > 0 {

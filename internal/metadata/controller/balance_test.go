@@ -30,7 +30,7 @@ func (w *world) reportFor(t tb, period time.Duration, disk balance.Disk, brokers
 		w.now = w.now.Add(ReportInterval)
 		for _, id := range brokers {
 			disk.Dir = w.dir(fmt.Sprint(id, "a"))
-			report := balance.Report{Offset: w.img.Offset(), Disks: []balance.Disk{disk}}
+			report := balance.Report{Offset: w.img.Offset(), Sized: true, Disks: []balance.Disk{disk}}
 			w.c.reportDisks(w.env(), id, must(json.Marshal(report)))
 		}
 		for _, r := range w.c.balance(w.env()) {
@@ -78,7 +78,7 @@ func TestRepairsAfterAnUpgrade(t *testing.T) {
 }
 
 // BenchmarkIdleBalancer measures the balancer's work in one ReportInterval, with 10,000 partitions on
-// four brokers. It includes the encoding and decoding of their reports.
+// four brokers. It includes the encoding and decoding of reports with sizes, as if all disks were filling.
 func BenchmarkIdleBalancer(b *testing.B) {
 	w := inRacks(b, "a", "b", "c", "a")
 	disk := balance.Disk{Total: 1 << 40, Used: 1 << 39, Sizes: map[string]map[int32]int64{}}
