@@ -13,31 +13,21 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// ReportDisks periodically sends the usage of the disks to the controller's balancer, and starts the moves
-// between log directories that the balancer orders. It returns when ctx ends.
-func (b *Broker) ReportDisks(ctx context.Context) error {
-	withSizes := false
-	for pause := controller.ReportInterval; retry.Sleep(ctx, pause) == nil; {
-		var orders balance.Orders
-		attempt, cancel := context.WithTimeout(ctx, controller.ReportInterval)
-		err := b.askController(attempt, balance.ReportTag, b.MeasureDisks(withSizes), &orders)
-		cancel()
-		if err != nil { // failed heartbeats already warn of a lost controller
-			b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
-		}
-		for _, m := range orders.Moves {
-			b.startOrderedMove(m)
-		}
-		withSizes = orders.Sizes
-		pause = controller.ReportInterval
-		if orders.Soon {
-			pause = controller.ReportSoon
-		}
+// ReportDisks sends the usage of the disks to the controller's balancer, and starts the moves between log
+// directories that the balancer orders. The orders also say when and how to send the next report.
+func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balance.Orders) {
+	ctx, cancel := context.WithTimeout(ctx, controller.ReportInterval)
+	defer cancel()
+	if err := b.askController(ctx, balance.ReportTag, b.MeasureDisks(withSizes), &orders); err != nil {
+		// Failed heartbeats already warn of a lost controller.
+		b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
 	}
-	return nil
+	for _, m := range orders.Moves {
+		b.startOrderedMove(m)
+	}
+	return orders
 }
 
 // startOrderedMove ignores an order that has become impossible. The balancer plans again from the next report.

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/link"
@@ -115,11 +116,20 @@ func (n *Node) newLink(lease *link.Lease) *link.Link {
 	})
 }
 
+// scheduleDiskReport sends the report that the balancer's last orders ask for, and then schedules another.
+func (n *Node) scheduleDiskReport(ctx context.Context, last balance.Orders) {
+	pause := controller.ReportInterval
+	if last.Soon {
+		pause = controller.ReportSoon
+	}
+	n.runAfter(ctx, pause, func() { n.scheduleDiskReport(ctx, n.broker.ReportDisks(ctx, last.Sizes)) })
+}
+
 // runBrokerTasks starts the broker's periodic work, which ends with run.
 func (n *Node) runBrokerTasks(run context.Context) {
 	n.startSampling(run)
 	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
-	n.run(run, "disk usage reports", n.broker.ReportDisks)
+	n.scheduleDiskReport(run, balance.Orders{})
 	for _, dir := range n.logDirs {
 		n.run(run, "retention and checkpoints in "+dir.Path(), func(ctx context.Context) error {
 			return n.broker.Housekeep(ctx, dir)

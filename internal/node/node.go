@@ -318,6 +318,19 @@ func (n *Node) run(ctx context.Context, name string, f func(context.Context) err
 	})
 }
 
+// runAfter calls f after a pause, unless ctx ends first. Unlike a component of run, it needs no goroutine meanwhile.
+func (n *Node) runAfter(ctx context.Context, pause time.Duration, f func()) {
+	due, cancel := context.WithTimeout(ctx, pause)
+	n.runs.Add(1)
+	context.AfterFunc(due, func() {
+		defer n.runs.Done()
+		cancel()
+		if ctx.Err() == nil {
+			f()
+		}
+	})
+}
+
 // Failed returns a channel that receives the error of a component that has failed. The caller must
 // then close the node.
 func (n *Node) Failed() <-chan error { return n.failed }

@@ -53,20 +53,14 @@ func (n *Node) startSampling(ctx context.Context) {
 	n.scheduleSample(ctx)
 }
 
-// scheduleSample takes a sample at the next full minute, and then schedules another. No goroutine waits in between.
+// scheduleSample takes a sample at the next full minute, and then schedules another.
 func (n *Node) scheduleSample(ctx context.Context) {
 	// By a wall clock that is being adjusted, a timer can fire slightly early. It must not fire again for that minute.
 	const early = time.Second
 	next := samples.MinuteOf(time.Now().Add(early)) + 1
-	due, cancel := context.WithTimeout(ctx, time.Until(next.Time()))
-	n.runs.Add(1)
-	context.AfterFunc(due, func() {
-		defer n.runs.Done()
-		cancel()
-		if ctx.Err() == nil {
-			n.takeSample(ctx, samples.MinuteOf(time.Now().Add(early)))
-			n.scheduleSample(ctx)
-		}
+	n.runAfter(ctx, time.Until(next.Time()), func() {
+		n.takeSample(ctx, samples.MinuteOf(time.Now().Add(early)))
+		n.scheduleSample(ctx)
 	})
 }
 

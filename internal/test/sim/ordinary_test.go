@@ -137,7 +137,7 @@ func (d *ordinaryDay) during(what string, event func()) {
 			}
 		})
 	}
-	time.Sleep(time.Duration(d.rng.Int64N(int64(20 * time.Millisecond))))
+	d.admin.pause(15 * time.Millisecond) // the event meets the requests at a random point
 	event()
 	eventDone()
 	operating.Wait()
