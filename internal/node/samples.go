@@ -22,7 +22,7 @@ import (
 // otherwise erase the past on every broker, just when an operator wants to compare before and after.
 
 // samplesPerSave is the most minutes that a crash loses. Saves are rare, because an idle node should leave its disk alone.
-const samplesPerSave = 5
+const samplesPerSave = 15
 
 // sampler is the state of the sampling.
 type sampler struct {

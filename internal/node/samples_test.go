@@ -52,12 +52,12 @@ func TestSamplesSurviveRestartsWithAGap(t *testing.T) {
 		c.wantSamples(samples.Key{Kind: samples.GroupLag, Name: "g"}, 100, 100, gap, gap, 160)
 
 		// The crash loses the counts of its own minute, which must not look idle.
-		passMinutes(4)
+		passMinutes(14) // until the next save
 		c.write(c.producer, 0, make([]int, 60)...)
 		n.Kill()
 		c.Start(n)
 		passMinutes(2)
-		c.wantSamples(records, 1, 0, 0, 0, 0, gap, 0)
+		c.wantSamples(records, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, gap, 0)
 
 		c.Stop(n)
 		c.check(vfs.WriteFileSync(n.Disk, "/data/"+format.SamplesFile, []byte("corrupt"), 0o644))

@@ -443,7 +443,7 @@ func TestConsoleCommand(t *testing.T) {
 	address, key, _ := strings.Cut(run(), "/?")
 	b := consoletest.Open(t, address, transport)
 	b.Get("/topics").Has("The key is missing")
-	b.Get("/?" + key).Has("offsets")
+	b.Get("/?" + key).Has("only the console of an Ottla node has")
 	b.Get("/topics/secret").Has("classified")
 
 	b = consoletest.Open(
