@@ -60,6 +60,11 @@ func (k coordinatorKind) part(img *image.Image, s *config.Config) condition.Part
 			p.Cause = fmt.Sprintf("%s: %s cannot be created, so the %s coordinator is unavailable",
 				obstacle, k.topic, k.name)
 			p.Fix = "start more brokers, or lower it in the brokers' properties and restart them"
+			for _, b := range controller.PlanBrokers(img) {
+				if b.Drain {
+					p.Fix = fmt.Sprintf("end the drain with `ottla cluster add %d --execute`, or add a broker", b.ID)
+				}
+			}
 		}
 		return p
 	}

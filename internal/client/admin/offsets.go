@@ -128,10 +128,20 @@ func ListOffsetRanges(ctx context.Context, adm *kadm.Client, topics []string) (e
 	if e.Starts, err = ListEach(ctx, adm.ListStartOffsets, topics); err != nil {
 		return e, err
 	}
-	if e.Stable, err = ListEach(ctx, adm.ListCommittedOffsets, topics); err != nil {
+	// The stable offsets come last. In the other order, a record that is written between the two
+	// requests would look like an open transaction.
+	if e.Ends, err = ListEach(ctx, adm.ListEndOffsets, topics); err != nil {
 		return e, err
 	}
-	e.Ends, err = ListEach(ctx, adm.ListEndOffsets, topics)
+	e.Stable, err = ListEach(ctx, adm.ListCommittedOffsets, topics)
+	for topic, partitions := range e.Stable {
+		for index, stable := range partitions {
+			if end := LookupOffset(e.Ends, topic, index); end != nil {
+				stable.Offset = min(stable.Offset, *end)
+				partitions[index] = stable
+			}
+		}
+	}
 	return e, err
 }
 
