@@ -2,7 +2,7 @@
 # limits on lines, statements and functions in tools/density.
 version: "2"
 run:
-  timeout: 10m
+  timeout: 30m # with empty caches, this includes compiling every test
 linters:
   default: none
   enable:
