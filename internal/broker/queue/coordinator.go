@@ -325,7 +325,7 @@ func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
 		g.ShareStarts = make(map[model.TopicPartition]model.Offset, len(positions))
 		for _, p := range positions {
 			if p.Start >= 0 && !unknown[p.Topic] {
-				g.ShareStarts[p.TopicPartition] = model.Offset(p.Start)
+				g.ShareStarts[p.TopicPartition] = p.Start
 				g.Committed = append(g.Committed, group.Committed{
 					TopicPartition: p.TopicPartition,
 					Offset:         model.Offset(p.gaps.Move(int64(p.Start), int64(max(0, p.complete)))),

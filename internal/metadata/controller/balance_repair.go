@@ -21,9 +21,10 @@ import (
 // repaired during an upgrade.
 
 const (
-	// ReportInterval is the time between a broker's reports, and ReportSoon the time while repairs go on.
+	// ReportInterval is the time between a broker's reports.
 	ReportInterval = 10 * time.Second
-	ReportSoon     = 2 * time.Second
+	// ReportSoon replaces ReportInterval while repairs go on.
+	ReportSoon = 2 * time.Second
 
 	// reportLifetime is how long a report is used. It is below settleTime, so a file system that several
 	// brokers share is known to be filling for all of them before any replica moves.
