@@ -175,7 +175,7 @@ func (e *groupEvidence) judgePartition(p *GroupPartition, m *memberActivity) ver
 		v.waited = silence
 		v.silent = true
 		e.judgeSilence(&v, m, next)
-	case !complete && e.now.Sub(latest(since, m.advanced)) >= minStallTimeout: // it may usually commit far sooner
+	case !complete && e.now.Sub(latest(since, m.advanced)) >= v.timeout:
 		v.progress = undecided
 	case v.waited >= maxTurn && m.isLate(v.waited), m.isLate(v.waited) && e.keepsUp(m):
 		v.progress = setAside
