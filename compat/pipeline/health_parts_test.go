@@ -348,7 +348,7 @@ func startSecured(t *testing.T) *secured {
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 		"group.initial.rebalance.delay.ms=0",
 		"ottla.tier.url=file://" + c.path("backups"), "ottla.backup.interval.ms=5000",
-		"ottla.backup.key=the key of this test's backups",
+		"ottla.backup.key=the key of this test's backups", "remote.log.storage.system.enable=true",
 	})
 	for _, n := range nodes {
 		m := member{Node: n}
