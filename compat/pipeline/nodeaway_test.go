@@ -63,7 +63,8 @@ func (c *secured) drainFourthBroker() (finish func()) {
 	m := member{Node: process.NewNode(c.TempDir(), testbed.FreeAddr(c.T))}
 	c.check(m.Configure(string(shared), "node.id=4", "process.roles=broker", "log.dirs="+m.Data,
 		"listeners=CLIENTS://"+m.Addr+",INTERNAL://"+testbed.FreeAddr(c.T),
-		"ottla.http.listener="+testbed.FreeAddr(c.T), "ottla.services.enable=false", "ottla.sql.listener="))
+		"ottla.http.listener="+testbed.FreeAddr(c.T), "ottla.services.enable=false", "ottla.sql.listener=",
+		"ottla.iceberg.listener="+testbed.FreeAddr(c.T)))
 	c.start(m)
 	awaitReady(c.T, m.Process)
 	c.ottla("topic", "create", "large")
