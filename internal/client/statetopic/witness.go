@@ -87,6 +87,12 @@ func (f *Follower) startKeeper(store WitnessStore) (compared <-chan struct{}, st
 	var running sync.WaitGroup
 	running.Go(func() { k.keep(ctx) })
 	return k.compared, func() {
+		// No witness is written before the comparison. Without this wait, an instance that stops right after its start
+		// would leave none for the records that it wrote.
+		select {
+		case <-k.compared:
+		case <-time.After(lastWriteTimeout):
+		}
 		cancel()
 		running.Wait()
 	}
