@@ -32,6 +32,7 @@ const (
 	fixCA     = "add the CA's successor, and remove this certificate once nothing depends on it"
 	fixReload = "correct the file or the property"
 	fixPeers  = "install a certificate for this node's advertised host, from a CA that is in every node's truststore"
+	fixTrust  = "add the issuer to this node's truststore; if that CA is retired, replace the certificate instead"
 )
 
 // stored is a certificate with the file or property that holds it.
@@ -100,12 +101,20 @@ func (s *Store) blocksStart(failure error, peers Peers, now time.Time) bool {
 func withRejection(p condition.Part, r *rejection) condition.Part {
 	p.State = condition.Failed
 	p.PublicCause = "other nodes will reject it on new connections"
-	if r.doubtful {
+	p.Fix = fixPeers
+	switch {
+	case r.lostCA:
+		p.PublicCause = "its CA is no longer in this node's truststore, so new connections between nodes will fail"
+		p.Fix = fixTrust
+	case r.doubtful:
 		p.State = condition.Degraded
 		p.PublicCause = "nodes with the same truststore as this one reject it"
+		p.Fix = fixTrust
 	}
 	p.Cause = fmt.Sprintf("%s: %v (%s)", p.PublicCause, r.err, p.Detail)
-	p.Fix = fixPeers
+	if r.truststore != "" && errors.As(r.err, new(x509.UnknownAuthorityError)) {
+		p.Cause += fmt.Sprintf("; the truststore %s lacks its issuer %s", r.truststore, r.leaf.Issuer)
+	}
 	return p
 }
 

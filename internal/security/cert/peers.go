@@ -26,6 +26,10 @@ type rejection struct {
 	err  error
 	// doubtful means that the node has never trusted the issuer, so its truststore may differ from those of its peers.
 	doubtful bool
+	// lostCA means that the truststore with which the node started accepts the certificate, so the fault is in the new
+	// truststore.
+	lostCA     bool
+	truststore string // its file or property; "" for the system's CAs
 }
 
 func (r *rejection) isCertain() bool { return r != nil && !r.doubtful }
@@ -42,7 +46,13 @@ func (s *Store) rejectionBy(peers Peers, m *material, now time.Time) *rejection 
 		if r == nil {
 			continue
 		}
+		if len(m.trusted) > 0 {
+			r.truststore = m.trusted[0].source
+		}
 		if verify(s.initial, s.opened) == nil {
+			withFirstCAs := *m
+			withFirstCAs.roots = s.initial.roots
+			r.lostCA = verify(&withFirstCAs, now) == nil
 			return r
 		}
 		if peers.Symmetric && !r.mayBePinned() {

@@ -3,6 +3,7 @@ package cert_test
 import (
 	"crypto/x509/pkix"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +68,27 @@ func TestCertificatesAreVerifiedAsPeersWould(t *testing.T) {
 		_, _ = store.Refresh(props) // the part has its error
 		if p := store.PartsFor(c.peers, time.Now())[0]; p.State != c.want || p.BlocksStart != c.blocksStart {
 			t.Errorf("%s: got %+v, want %s and BlocksStart %v", name, p, c.want, c.blocksStart)
+		}
+	}
+}
+
+func TestAWrongTruststoreIsNotBlamedOnTheCertificate(t *testing.T) {
+	ca := caFor(t, "ca", time.Now(), 100*day)
+	wrong := caFor(t, "other", time.Now(), 100*day).CertificatePEM()
+	for name, first := range map[string][]byte{"from the start": wrong, "after a reload": ca.CertificatePEM()} {
+		fs := disk(t, map[string][]byte{"/node.pem": keystoreFor(t, ca, "node", 50*day), "/ca.pem": first})
+		props := settings(t, nil)
+		store, err := cert.Open(fs, props, "SSL")
+		if err != nil {
+			t.Fatal(name, err)
+		}
+		write(t, fs, "/ca.pem", wrong)
+		if _, err := store.Refresh(props); err != nil {
+			t.Fatal(name, err)
+		}
+		p := store.PartsFor(cert.Peers{Host: "localhost", Dialed: true, Symmetric: true}, time.Now())[0]
+		if !strings.Contains(p.Cause, "/ca.pem lacks its issuer") || !strings.HasPrefix(p.Fix, "add the issuer") {
+			t.Errorf("%s: %+v", name, p)
 		}
 	}
 }
