@@ -199,6 +199,16 @@ func (m loginMonitor) hasFailed() bool {
 	return slices.ContainsFunc(m.listeners, func(l *listenerLogins) bool { return len(l.state.Load().failed()) > 0 })
 }
 
+// failure returns the first login that has been failing for longer than its grace period, or nil.
+func (m loginMonitor) failure() error {
+	for _, p := range m.parts() {
+		if p.State == condition.Failed {
+			return fmt.Errorf("listener %s: %s; %s", p.Name, p.Cause, p.Fix)
+		}
+	}
+	return nil
+}
+
 // isOneSided reports whether other nodes have logged in to this node since its own logins began to fail. The fault is
 // then not that of the whole cluster.
 func (m loginMonitor) isOneSided() bool {

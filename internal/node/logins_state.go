@@ -198,6 +198,8 @@ func (s *loginState) part(listener string) condition.Part {
 	part.PublicCause = fmt.Sprintf("cannot log in to %s at %s", first.name, first.addr)
 	if len(failed) > 1 {
 		part.PublicCause += fmt.Sprintf(" and %d more", len(failed)-1)
+	} else {
+		part.OnlyPeer = first.name
 	}
 	part.Cause = part.PublicCause + ": " + first.cause
 	part.Fix = first.fix

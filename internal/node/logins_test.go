@@ -206,14 +206,33 @@ func TestANodeThatTheControllersRejectSaysSoWhileItWaits(t *testing.T) {
 			m := c.Node(3)
 			c.Stop(m)
 			m.Props["listener.name.controller.plain.sasl.jaas.config"] = nodeLogin(user, "secret")
-			if m.OpenWithin(20*time.Second) == nil {
-				t.Fatal("the node has started")
+			if err := m.OpenWithin(20 * time.Second); err == nil || !strings.Contains(err.Error(), cause) {
+				t.Fatalf("the start has ended with %v, want an error with %q", err, cause)
 			}
 			if got := m.Logged(loginWarning); len(got) != 2 || !strings.Contains(got[0], cause) {
 				t.Errorf("want two warnings with %q: %q", cause, got)
 			}
 		})
 	}
+}
+
+func TestOnlyTheNodeThatRejectsAllLoginsMayBeRestarted(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newLoggedIn(t)
+		c.Stop(c.Node(3))
+		c.Node(3).Props[brokersJAAS] = strings.Replace(nodeLogin("node", "secret"), "user_node", "user_typo", 1)
+		c.Start(c.Node(3))
+		time.Sleep(35 * time.Second)
+		c.wantFinding("cannot log in to broker 3 .*user node")
+		s := c.inspect()
+		if found := s.RestartCheck(3); len(found) > 0 {
+			t.Errorf("the repair has the obstacles %v", found)
+		}
+		if len(s.RestartCheck(1)) == 0 {
+			t.Error("node 1 may be stopped")
+		}
+	})
 }
 
 func TestARollingRestartAndPortProbesFailNoLogin(t *testing.T) {

@@ -167,6 +167,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	defer context.AfterFunc(ctx, n.shortages.end)()
 	for _, step := range n.steps() {
 		if err := step(ctx); err != nil {
+			if login := n.logins.failure(); login != nil { // the step has only seen a timeout
+				err = fmt.Errorf("%w; %w", err, login)
+			}
 			n.Close(context.WithoutCancel(ctx))
 			return nil, err
 		}
@@ -418,13 +421,15 @@ func (n *Node) await(ctx context.Context, done <-chan struct{}, what string) err
 			return fmt.Errorf("waiting for %s: %w", what, ctx.Err())
 		case <-tick.C:
 			log := n.log(nodeLogger)
-			if n.quorum == nil {
+			if err := n.logins.failure(); err != nil {
+				log.Warn("waiting for "+what, "error", err)
+			} else if n.quorum == nil {
 				log.Info("waiting for " + what)
 			} else if s := n.quorum.Status(); s.Leader != model.NoNode {
 				log.Info("waiting for "+what, "active_controller", s.Leader)
 			} else {
-				log.Warn("waiting for "+what+": no active controller; a majority of the controllers must be running",
-					"controllers", members(s.Voters))
+				log.Warn("waiting for "+what+": no active controller; a majority of the controllers must be running, "+
+					"and must accept each other's connections", "controllers", members(s.Voters))
 			}
 		}
 	}

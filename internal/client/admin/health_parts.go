@@ -128,8 +128,10 @@ func (s *Cluster) partObstacles(id int32) (out []Problem) {
 		shared := slices.ContainsFunc(own, func(q condition.Part) bool {
 			return isDown(q) && q.Kind == p.Kind && (p.Kind == condition.Certificate || q.Name == p.Name)
 		})
-		// A shared failure of logins still counts, because no node can then take over from another.
-		return isDown(p) && (!shared || isLogin(p))
+		if isLogin(p) { // a shared failure still counts, because no node can then take over from another
+			return isDown(p) && !s.aloneRejectsLogins(id, p.Name)
+		}
+		return isDown(p) && !shared
 	}
 	for _, n := range s.nodes {
 		takesOver := s.sharesWith(id, n.id) || (s.isVoter(id) && s.isVoter(n.id))
@@ -138,6 +140,20 @@ func (s *Cluster) partObstacles(id int32) (out []Problem) {
 		}
 	}
 	return out
+}
+
+// aloneRejectsLogins reports whether all other nodes fail to log in to a node's listener, and to no other node. Say
+// node 3 has a typo in its list of users: the other nodes can take over from it, and only its restart repairs the typo.
+func (s *Cluster) aloneRejectsLogins(id int32, listener string) bool {
+	names := []string{fmt.Sprint("broker ", id), fmt.Sprint("controller ", id)}
+	for _, n := range s.nodes {
+		for _, p := range n.ownParts() {
+			if n.id != id && p.Kind == condition.Login && p.Name == listener && !slices.Contains(names, p.OnlyPeer) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // reportsCoordinators reports whether the nodes check the coordinators themselves.

@@ -79,6 +79,8 @@ type Part struct {
 	Essential bool `json:"essential,omitempty"`
 	// BlocksStart means that the problem would keep the part from starting again.
 	BlocksStart bool `json:"blocks_start,omitempty"`
+	// OnlyPeer is set for a login that fails at a single node. It is that node's name, such as "broker 3".
+	OnlyPeer string `json:"only_peer,omitempty"`
 }
 
 // Condition returns the problem that a part is, if it is one and no other condition reports it.
