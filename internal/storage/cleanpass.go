@@ -7,14 +7,12 @@ import (
 	"io"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/scan"
-	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // cleaning holds the state of one compaction of one log.
@@ -390,47 +388,4 @@ func (r *cleaning) writeError(err error) error {
 		return err
 	}
 	return r.l.writeError(err)
-}
-
-// minThrottleWait lets short waits add up, because waking an idle process costs as much as the scrub of a small segment.
-const minThrottleWait = 50 * time.Millisecond
-
-// Throttle limits the combined bytes per second of all its users.
-type Throttle struct {
-	mu   sync.Mutex
-	rate float64
-	next time.Time // the time at which the rate limit has covered all bytes charged so far
-}
-
-// NewThrottle creates a Throttle with the given rate. A rate of 0 or less is unlimited.
-func NewThrottle(bytesPerSecond float64) *Throttle { return &Throttle{rate: bytesPerSecond} }
-
-// Set changes the rate for subsequent I/O.
-func (p *Throttle) Set(bytesPerSecond float64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.rate = bytesPerSecond
-}
-
-// take waits until the rate allows n more bytes, or until ctx is done.
-func (p *Throttle) take(ctx context.Context, n int64) error {
-	if p == nil {
-		return ctx.Err()
-	}
-	p.mu.Lock()
-	if p.rate <= 0 || p.rate >= math.MaxInt64 {
-		p.mu.Unlock()
-		return ctx.Err()
-	}
-	now := time.Now()
-	if p.next.Before(now) {
-		p.next = now
-	}
-	wait := p.next.Sub(now)
-	p.next = p.next.Add(time.Duration(float64(n) / p.rate * float64(time.Second)))
-	p.mu.Unlock()
-	if wait < minThrottleWait {
-		return ctx.Err()
-	}
-	return retry.Sleep(ctx, wait)
 }
