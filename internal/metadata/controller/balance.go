@@ -213,14 +213,20 @@ func (c *Controller) serveTasks(
 	if free <= 0 {
 		return nil
 	}
+	racks := balance.NewRacks(seats)
 	for _, m := range balance.Plan(seats, parts, free) {
 		r, e := c.reassign(img, m.TopicPartition, ids(m.To), true)
 		if e != nil || r == nil {
 			continue
 		}
 		recs = append(recs, r)
+		t, _ := img.Topic(m.Topic)
+		// An operator chose three racks, and a drain leaves two. The pin would now protect a placement that nobody chose,
+		// and keep the partition from getting its third rack back.
+		if racks.Narrows(m) && balance.PinsOf(img, t).Of(m.Partition) == balance.Pinned {
+			recs = append(recs, balance.PinRecord(t.ID, m.Partition, false))
+		}
 		if m.Copies() > 0 {
-			t, _ := img.Topic(m.Topic)
 			b.moving[model.TopicIDPartition{ID: t.ID, Partition: m.Partition}] = true
 		}
 	}

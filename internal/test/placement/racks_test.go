@@ -91,6 +91,7 @@ func TestADrainKeepsTheRacksOrSaysSo(t *testing.T) {
 		if c.narrow("orders") > 0 || strings.Contains(printed, "fewer") {
 			c.T.Fatalf("the drain has narrowed the spread:\n%s", printed)
 		}
+		c.must("cluster reassign orders --partition 0,1,2,3,4,5 --to 1,4 --execute") // which pins them
 		c.settle()
 		c.want("cluster drain 4 --execute", 0, `leaves 8 partitions in fewer racks \(first: orders-\d, in 1 instead of 2`)
 
