@@ -309,7 +309,7 @@ func (r paceReport) findings() []Finding {
 		return []Finding{{fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age), ""}}
 	case r.pace.over > 0:
 		return []Finding{{fmt.Sprintf("%s and is not catching up: %v%s.%s", state, r.pace, skew, age), fix}}
-	case errclass.Denied(r.unmeasured):
+	case errclass.Denied(r.unmeasured) && !r.stallReported:
 		what := fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v.", state, age, r.unmeasured)
 		return []Finding{{what, fixUndecided}}
 	case !r.stallReported: // a stall already explains why the pace is unknown

@@ -143,7 +143,8 @@ func (r stallReport) finding(p *GroupPartition, owner *Member, begin int64) Find
 	}
 	show := fmt.Sprintf("`ottla consume %s -p %d --from %d -n 1` shows the record", p.Topic, p.Partition, begin)
 	switch {
-	case v.progress == undecided:
+	// Without the history, notDue only means that the records have waited less than the slowest common consumers take.
+	case v.progress == undecided, v.progress == notDue && v.usual == 0 && r.missing != nil:
 		return Finding{
 			fmt.Sprintf("%s. Whether a commit is overdue is unknown, because %v.", state, r.missing), fixUndecided,
 		}

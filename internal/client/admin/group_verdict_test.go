@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -201,5 +202,14 @@ func TestCommitsWithoutMembers(t *testing.T) {
 		if got := c.scene.commitsWithoutMembers(); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
+	}
+}
+
+func TestWithoutTheHistoryNoCommitIsCalledOnTime(t *testing.T) {
+	s := newScene().waits(30 * sec)
+	s.hasHistory = false
+	report := stallReport{verdicts: s.judge(), missing: errors.New("access is denied")}
+	if got := fmt.Sprint(s.group.compare(s.group, s.interval, report, nil)); !strings.Contains(got, "is unknown") {
+		t.Error(got)
 	}
 }
