@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 func brokerAddress(b kgo.BrokerMetadata) string {
@@ -178,7 +179,24 @@ func (c *cluster) probe() error {
 	defer cancel()
 	hasKey := file.props["ssl.keystore.location"]+file.props["ssl.keystore.key"] != ""
 	protocol := cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT")
-	return mismatch(*addr, client.Probe(ctx, *addr, strings.HasSuffix(protocol, "SSL")), protocol, hasKey)
+	listener := client.Probe(ctx, *addr, strings.HasSuffix(protocol, "SSL"))
+	err := mismatch(*addr, listener, protocol, hasKey)
+	isSecured := listener.TLS || len(listener.Mechanisms) > 0
+	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
+		return fmt.Errorf("%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
+			err, human.ShellWord(name))
+	}
+	return err
+}
+
+// bypassedProfile returns the name of the default profile, if it has client properties that -b has kept from being used.
+// They do not apply by themselves, because -b may name another cluster, which must not get the profile's password.
+func (c *cluster) bypassedProfile() string {
+	all, err := readProfiles()
+	if err != nil || c.isSet == nil || c.config != "" || c.profile != "" || all.Profiles[all.Used].Config == "" {
+		return ""
+	}
+	return all.Used
 }
 
 // mismatch returns the reason why a client with a security protocol cannot use a listener, or nil.
