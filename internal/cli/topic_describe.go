@@ -62,7 +62,7 @@ func newTopicDescribe(h Host, c *cluster) *cobra.Command {
              uploaded, the leader's local, remote and pending (not uploaded) bytes, age of the
              oldest pending record, state of the uploads, and their last error
   backup     if the cluster has restore points and the topic does not opt out: topic, time and
-             age of the last one
+             age of the cluster's last point, which lacks a topic that was created after it
   standby    of a topic that rejects records: topic, mirroring or read-only, since when, and the
              standby that copies it
 

@@ -27,7 +27,7 @@ type tierRow struct {
 
 // lastPointRow is the cluster's last restore point, which may be older than the topic.
 type lastPointRow struct {
-	Time human.Timestamp `json:"time"   head:"last_restore_point"`
+	Time human.Timestamp `json:"time"   head:"last_restore_point_of_cluster"`
 	Age  elapsed         `json:"age_ms" head:"age"`
 }
 
