@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -215,6 +216,9 @@ func (s *Cluster) quorumHealth() (out []Problem) {
 				fmt.Sprintf("controller %d does not respond, and has stopped contacting the active controller", v.ID),
 				fixController,
 			})
+		} else if !v.caughtUp() && v.Lag == 0 {
+			what := fmt.Sprintf("controller %d is silent; its last contact was %d ms ago", v.ID, v.Silent)
+			out = append(out, Problem{Warn, what, fixController})
 		} else if !v.caughtUp() {
 			out = append(out, Problem{
 				Warn,
@@ -264,6 +268,8 @@ func (s *Cluster) RestartCheck(id int32) (out []Problem) {
 		out = append(out, Problem{
 			Bad, fmt.Sprintf("the state of the controller quorum is unknown: %v", s.QuorumErr), fixRetryLater,
 		})
+	} else if errclass.Denied(s.ReassignmentsErr) {
+		out = append(out, Problem{Bad, s.ReassignmentsErr.Error(), "run this as a user with " + describeCluster})
 	} else if s.ReassignmentsErr != nil {
 		out = append(out, Problem{Bad, s.ReassignmentsErr.Error(), fixRetryLater})
 	}
