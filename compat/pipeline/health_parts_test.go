@@ -46,7 +46,8 @@ func TestHealthNamesEachPartThatBreaks(t *testing.T) {
 		}
 	}
 	for _, kind := range condition.PartKinds() {
-		if !kinds[kind] {
+		// A standby needs a second cluster. The tests of internal/standby break that part.
+		if !kinds[kind] && kind != condition.Standby {
 			t.Errorf("the cluster has no %s", kind)
 		}
 	}
