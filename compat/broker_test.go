@@ -119,7 +119,8 @@ func (b *broker) launch(t *testing.T) {
 	t.Helper()
 	if b.kind == "kafka" {
 		b.launchWith(
-			t, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-cp", jars(t, "kafka_2.13", serverVersion),
+			t, java(t), "-Xms256m", "-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			"-cp", jars(t, "kafka_2.13", serverVersion),
 			"-Dlog4j2.configurationFile="+repoFile(t, "java/log4j2.xml"), "kafka.Kafka", b.Properties,
 		)
 		return
