@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -40,17 +41,21 @@ func newClusterStatus(h Host, c *cluster) *cobra.Command {
   controller  ID, active or voter, lag in records, milliseconds since the last contact (-1 if
               there was none since the active controller was elected)
   move        topic, partition, current replicas, adding replicas, removing replicas
+  dir-move    topic, partition, broker, current and future log directory
 
 With -o json the cluster is one object.`,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
-				for _, err := range []error{s.ReassignmentsErr, s.TasksErr} {
+			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+				status := s.Status()
+				var dirsErr error
+				status.DirMoves, dirsErr = a.DirMoves(ctx)
+				for _, err := range []error{cmp.Or(s.ReassignmentsErr, dirsErr), s.TasksErr} {
 					if err != nil {
 						warning(h.Err, "%v", err)
 					}
 				}
-				return f.Print(h.Out, []admin.Status{s.Status()})
+				return f.Print(h.Out, []admin.Status{status})
 			})
 		},
 	}

@@ -2,13 +2,16 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
@@ -28,7 +31,7 @@ and --export prints a plan in that format.
 --to, --log-dir, --file and --cancel pin the partitions: automatic rebalancing then leaves them
 alone. --unpin ends that for a topic, or without one for all topics.
 
---throttle also changes the rate of moves that are running. It is removed when they have ended;
+--throttle alone changes the rate of a topic's running moves. It is removed when they have ended;
 with Apache Kafka only if the command waits for that.`
 
 // reassignFlags holds the flags of `ottla cluster reassign`.
@@ -41,6 +44,22 @@ type reassignFlags struct {
 	export, unpin bool
 }
 
+// byteRate is a flag for bytes per second, such as 50000000, 50MB or 50MiB/s.
+type byteRate int64
+
+func (*byteRate) Type() string     { return "int64" }
+func (r *byteRate) String() string { return strconv.FormatInt(int64(*r), 10) }
+
+func (r *byteRate) Set(text string) error {
+	// The parser drops commas, and would take 1,5MB for 15 MB.
+	bytes, err := humanize.ParseBytes(strings.TrimSuffix(text, "/s"))
+	if err != nil || bytes > math.MaxInt64 || strings.Contains(text, ",") {
+		return errors.New("expected bytes per second, such as 50000000 or 50MB")
+	}
+	*r = byteRate(bytes)
+	return nil
+}
+
 func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	var f reassignFlags
 	cmd := &cobra.Command{
@@ -49,7 +68,7 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 		Long:  reassignLong,
 		Example: `  ottla cluster reassign orders --replication-factor 3 --execute
   ottla cluster reassign orders --partition 0,1 --to 2,3,1 --execute
-  ottla cluster reassign orders --log-dir 2=/disk2/ottla --throttle 50000000 --execute
+  ottla cluster reassign orders --log-dir 2=/disk2/ottla --throttle 50MB --execute
   ottla cluster reassign orders --cancel --execute
   ottla cluster reassign --file reassignment.json --execute`,
 		Args: arguments(0, 1),
@@ -91,7 +110,8 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&f.export, "export", false, "print the plan as Kafka's reassignment JSON")
 	cmd.Flags().StringArrayVar(&f.logDirs, "log-dir", nil,
 		"move a broker's replicas to one of its log directories, as `broker=path`; repeatable")
-	cmd.Flags().Int64Var(&f.throttle, "throttle", 0, "limit the moves to this many `bytes` per second and broker")
+	cmd.Flags().Var((*byteRate)(&f.throttle), "throttle",
+		"limit the moves to this many `bytes` per second and broker, such as 50MB")
 	cmd.Flags().BoolVar(&f.unpin, "unpin", false, "let automatic rebalancing move the partitions again")
 	f.flags(cmd)
 	return cmd
@@ -120,6 +140,8 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 		return UsageErrorf("missing argument: specify a topic or --file")
 	case changed("log-dir") && count("replication-factor", "cancel") > 0:
 		return UsageErrorf("--log-dir cannot be combined with --replication-factor or --cancel")
+	case changed("throttle") && actions+count("log-dir") == 0:
+		f.spec.Continue = true
 	case actions != 1 && !f.unpin && !changed("log-dir"):
 		return UsageErrorf("specify exactly one of --to, --replication-factor, --cancel, --log-dir, --unpin")
 	}

@@ -194,6 +194,8 @@ type Status struct {
 	Brokers     []Broker      `json:"brokers" show:"rows=broker"`
 	Controllers []Voter       `json:"controllers" show:"rows=controller"`
 	Moves       []RunningMove `json:"moves" show:"rows=move"`
+	// DirMoves is for the caller to set, from Client.DirMoves.
+	DirMoves []DirMove `json:"dir_moves,omitempty" show:"rows=dir-move,uncounted"`
 }
 
 // Status returns the brokers, the controllers and the running reassignments.
@@ -205,7 +207,7 @@ func (s *Cluster) Status() Status {
 			moves = append(moves, RunningMove{p.Topic, p.Partition, p.Replicas, p.Adding, p.Removing, reason})
 		}
 	}
-	return Status{s.Brokers, s.Voters, moves}
+	return Status{Brokers: s.Brokers, Controllers: s.Voters, Moves: moves}
 }
 
 // checkBrokers returns an error if an ID is not that of a registered broker.

@@ -93,13 +93,17 @@ func (s *Cluster) placement() (found []Problem) {
 }
 
 // impossibleFactors reports topics that cannot be created on first use because their replication
-// factor exceeds the number of live brokers. Ottla's nodes report those of the coordinators themselves.
+// factor exceeds the brokers that take replicas. Ottla's nodes report the topics of the coordinators themselves.
 func (s *Cluster) impossibleFactors() (found []Problem) {
-	live := 0
-	for _, b := range s.Brokers {
-		if b.State == "live" {
-			live++
-		}
+	usable := s.placeableBrokers()
+	brokers := human.Count(usable, "live broker", "live brokers")
+	fix := "start more brokers, or lower it in the brokers' properties and restart them"
+	switch {
+	case usable < len(s.Brokers):
+		brokers = human.Count(usable, "broker that is not drained", "brokers that are not drained")
+		fix = "add a broker, or end a drain with `ottla cluster add BROKER --execute`"
+	case usable > len(s.liveBrokers()):
+		brokers = human.Count(usable, "registered broker", "registered brokers")
 	}
 	for _, c := range []struct {
 		property, topic string
@@ -122,13 +126,9 @@ func (s *Cluster) impossibleFactors() (found []Problem) {
 	} {
 		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
 		reported := c.topic != "" && s.reportsCoordinators()
-		if n := s.factors[c.property]; n > live && !exists && !reported {
-			found = append(found, Problem{
-				c.level,
-				fmt.Sprintf("%s=%d exceeds the %s: %s",
-					c.property, n, human.Count(live, "live broker", "live brokers"), c.effect),
-				"start more brokers, or lower it in the brokers' properties and restart them",
-			})
+		if n := s.factors[c.property]; n > usable && !exists && !reported {
+			what := fmt.Sprintf("%s=%d exceeds the %s: %s", c.property, n, brokers, c.effect)
+			found = append(found, Problem{c.level, what, fix})
 		}
 	}
 	return found

@@ -53,6 +53,12 @@ func (s *Cluster) plannerBrokers() (brokers []balance.Broker) {
 	return brokers
 }
 
+// placeableBrokers returns the highest replication factor that a new topic can have. A fenced broker counts, because
+// it is given followers.
+func (s *Cluster) placeableBrokers() int {
+	return len(slices.DeleteFunc(s.plannerBrokers(), func(b balance.Broker) bool { return b.Drain }))
+}
+
 // placementHealth reports partitions in too few racks, and brokers that are still drained.
 func (s *Cluster) placementHealth() (out []Problem) {
 	brokers := s.plannerBrokers()

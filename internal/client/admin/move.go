@@ -21,6 +21,8 @@ type Move struct {
 	CopyBytes int64 `json:"copy_bytes,omitempty" show:"wide"`
 	// LogDirs has a log directory or "any" for each replica of To. It is nil if the move chooses none.
 	LogDirs []string `json:"log_dirs,omitempty" show:"if-set"`
+
+	partition *Partition // as it is now; nil in the preview of a task
 }
 
 func (m Move) name() model.TopicPartition {

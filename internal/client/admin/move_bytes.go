@@ -19,11 +19,12 @@ type MoveBytes struct {
 	Remote int64
 }
 
-// added returns the number of replicas that a move creates.
+// added returns the number of replicas that a move creates. A cancellation creates none: it returns to replicas that
+// the running reassignment has not removed yet.
 func (m Move) added() int64 {
 	var n int64
 	for _, id := range m.To {
-		if !slices.Contains(m.From, id) {
+		if !slices.Contains(m.From, id) && !slices.Contains(deref(m.partition).Replicas, id) {
 			n++
 		}
 	}

@@ -22,6 +22,7 @@ type ReassignSpec struct {
 	Partitions []int32 // nil selects all
 
 	Cancel            bool    // revert the running reassignments
+	Continue          bool    // select the running moves and change nothing, so that they can be throttled
 	To                []int32 // the new replicas, with the preferred leader first
 	ReplicationFactor int     // add or remove replicas until there are this many
 
@@ -33,15 +34,16 @@ type ReassignSpec struct {
 type Reassignment struct {
 	Moves   []Move
 	Running int // selected partitions that are already being reassigned
-	// DirBytes is what moves between log directories copy. PlanLogDirs sets it and Warnings.
+	// DirBytes is what moves between log directories copy. PlanLogDirs sets it.
 	DirBytes int64
 	Warnings []string
 
-	cancel   bool
-	intent   balance.Intent
-	selected []Move                           // all selected partitions, also if their replicas stay
-	want     map[model.TopicPartition][]int32 // the replicas to wait for
-	dirs     map[ReplicaID]string             // the log directories to wait for
+	cancel    bool
+	continues bool // see ReassignSpec.Continue
+	intent    balance.Intent
+	selected  []Move                           // all selected partitions, also if their replicas stay
+	want      map[model.TopicPartition][]int32 // the replicas to wait for
+	dirs      map[ReplicaID]string             // the log directories to wait for
 
 	understood bool // the controller has confirmed the intent
 	movingDirs bool // moves between log directories have started, and were not seen to end
@@ -80,17 +82,23 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 	if err := s.checkBrokers(spec.To); err != nil {
 		return nil, err
 	}
+	if hasDuplicate(spec.To) {
+		return nil, fmt.Errorf("the target replicas %s list a broker twice", human.IDs(spec.To))
+	}
 	loads := make(map[int32]int)
 	for _, b := range s.Brokers {
 		loads[b.ID] = b.Replicas
 	}
 	plan := newReassignment(spec.Cancel)
+	plan.continues = spec.Continue
 	plan.intent.Computed = !spec.Cancel && spec.To == nil && len(spec.LogDirs) == 0
 	for _, p := range parts {
 		to := spec.To
 		switch {
 		case spec.Cancel:
 			to = p.Replicas
+		case spec.Continue:
+			to = p.target()
 		case to == nil && len(spec.LogDirs) > 0:
 			to = p.target()
 			if !slices.ContainsFunc(to, func(id int32) bool { return spec.LogDirs[id] != "" }) {
@@ -103,7 +111,12 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 		}
 		plan.add(p, to)
 	}
+	plan.Warnings = s.reassignmentWarnings(plan)
 	return plan, plan.wantBrokerDirs(spec.LogDirs)
+}
+
+func hasDuplicate(ids []int32) bool {
+	return len(slices.Compact(slices.Sorted(slices.Values(ids)))) < len(ids)
 }
 
 // add plans the target replicas of a partition.
@@ -112,7 +125,7 @@ func (plan *Reassignment) add(p *Partition, to []int32) {
 		plan.Running++
 		plan.want[p.TopicPartition] = to
 	}
-	m := Move{Topic: p.Topic, Partition: p.Partition, From: p.target(), To: to}
+	m := Move{Topic: p.Topic, Partition: p.Partition, From: p.target(), To: to, partition: p}
 	plan.selected = append(plan.selected, m)
 	if !slices.Equal(m.From, to) {
 		plan.Moves = append(plan.Moves, m)
@@ -199,8 +212,16 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 	}
 	lastRunning := time.Now()
 	missing := 0
-	_, err := c.poll(ctx, len(plan.want), progress, func(s *Cluster) (int, bool) {
+	betweenDirs := 0 // the partitions that only move between log directories, which the controller does not list
+	show := func(p Progress) {
+		p.Running += betweenDirs
+		if progress != nil {
+			progress(p)
+		}
+	}
+	_, err := c.poll(ctx, len(plan.want), show, func(s *Cluster) (int, bool) {
 		missing = len(plan.want)
+		betweenDirs = 0
 		misplaced, copying := c.pendingDirs(ctx, plan)
 		if copying {
 			lastRunning = time.Now()
@@ -209,6 +230,8 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 			switch to, planned := plan.want[s.Partitions[i].TopicPartition]; {
 			case planned && s.Partitions[i].Reassigning():
 				lastRunning = time.Now()
+			case copying && misplaced[s.Partitions[i].TopicPartition]:
+				betweenDirs++
 			case planned && slices.Equal(s.Partitions[i].Replicas, to) && !misplaced[s.Partitions[i].TopicPartition]:
 				missing--
 			}

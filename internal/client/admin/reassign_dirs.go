@@ -63,6 +63,34 @@ func locate(all kadm.DescribedAllLogDirs, r ReplicaID) (at location) {
 	return at
 }
 
+// A DirMove is a replica that a broker is copying to another of its log directories.
+type DirMove struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Broker    int32  `json:"broker"`
+	From      string `json:"from"`
+	To        string `json:"to"`
+}
+
+// DirMoves returns the running moves between log directories. The error concerns the brokers that did not respond.
+func (c *Client) DirMoves(ctx context.Context) (moves []DirMove, err error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	defer cancel()
+	all, err := c.adm.DescribeAllLogDirs(ctx, nil)
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		for _, p := range all[id].SortedPartitions() {
+			if p.IsFuture {
+				at := locate(all, ReplicaID{model.TopicPartition{Topic: p.Topic, Partition: p.Partition}, id})
+				moves = append(moves, DirMove{p.Topic, p.Partition, id, at.current, at.future})
+			}
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("cannot list all moves between log directories: %w", Unshard(err))
+	}
+	return moves, err
+}
+
 // dirBrokers returns the brokers on which the plan chooses log directories.
 func (plan *Reassignment) dirBrokers() (ids []int32) {
 	for r := range plan.dirs {
@@ -92,10 +120,10 @@ func (plan *Reassignment) wantBrokerDirs(dirs map[int32]string) error {
 }
 
 // PlanLogDirs checks the log directories that a plan names, and adds the replicas that are elsewhere to
-// its moves. A cancellation gets the running moves between log directories.
+// its moves. A plan that cancels or continues gets the running moves between log directories.
 func (c *Client) PlanLogDirs(ctx context.Context, s *Cluster, plan *Reassignment) error {
 	brokers := plan.dirBrokers()
-	if plan.cancel {
+	if plan.cancel || plan.continues {
 		brokers = s.liveBrokers()
 	}
 	if len(brokers) == 0 {
@@ -132,6 +160,9 @@ func (plan *Reassignment) addDir(m *Move, index int, wanted map[ReplicaID]string
 	dir := wanted[r]
 	if plan.cancel { // a move to the current directory cancels the running one
 		dir = at.current
+	}
+	if plan.continues {
+		dir = at.future
 	}
 	if dir == "" {
 		return nil

@@ -60,7 +60,7 @@ func ParseReassignment(file []byte) (*Targets, error) {
 		switch {
 		case targets.Replicas[tp] != nil:
 			return nil, fmt.Errorf("%s is listed twice", tp)
-		case len(slices.Compact(slices.Sorted(slices.Values(e.Replicas)))) < len(e.Replicas):
+		case hasDuplicate(e.Replicas):
 			return nil, fmt.Errorf("%s lists a replica twice", tp)
 		case unmatched, slices.Contains(e.LogDirs, ""):
 			return nil, fmt.Errorf(`%s: log_dirs must have a path or "any" for each replica`, tp)
@@ -116,5 +116,6 @@ func (s *Cluster) PlanTargets(targets map[model.TopicPartition][]int32, cancel b
 		}
 		plan.add(p, to)
 	}
+	plan.Warnings = s.reassignmentWarnings(plan)
 	return plan, nil
 }

@@ -32,7 +32,8 @@ type Rebalance struct {
 	Stuck   int    // replicas on draining brokers that cannot be moved now
 	// Orphans says why replicas will remain on unregistered brokers. It is nil if none will.
 	Orphans error
-	// Warnings name the moves that cost a partition a rack, or that change an operator's assignment.
+	// Warnings name the moves that cost a partition a rack or change an operator's assignment, and the topics that
+	// a drain leaves too few brokers to create.
 	Warnings []string
 }
 
@@ -78,6 +79,11 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
 	plan.Warnings = s.moveWarnings(candidates, moves, task)
+	if task == Drain {
+		for _, p := range after.impossibleFactors() {
+			plan.Warnings = append(plan.Warnings, "once the drain starts, "+p.What)
+		}
+	}
 	plan.Orphans = after.orphans()
 	return plan, nil
 }

@@ -1,6 +1,7 @@
 package placement_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 )
@@ -48,7 +49,9 @@ func TestAThrottleLastsAsLongAsTheMove(t *testing.T) {
 
 				c.must(reassign + move.there + " --detach")
 				c.settle()
-				c.must("cluster reassign orders --cancel --execute")
+				if printed := c.must("cluster reassign orders --cancel --execute"); strings.Contains(printed, "copy") {
+					c.T.Errorf("a cancellation copies nothing, but prints\n%s", printed)
+				}
 				c.await("the removal of the throttle", func() bool { return c.stored(throttleKeys) == nil })
 				c.stays(longEnough)
 				c.want("cluster reassign orders "+move.back, 0, "^no replicas need to move")
@@ -71,5 +74,50 @@ func TestAReassignmentFileChoosesLogDirectories(t *testing.T) {
 		c.want("cluster reassign orders --log-dir /a", 2, "BROKER=PATH")
 		c.want("cluster reassign orders --to 1 --throttle 0", 2, "at least 1 byte")
 		c.want("cluster reassign orders --to 1 --unpin", 2, "--unpin moves nothing")
+	})
+}
+
+func TestARunningMoveIsShownAndTakesANewThrottle(t *testing.T) {
+	for move, row := range map[string]string{
+		"--to 2":         "\nmove\torders\t0\t1\t2\t1\n",
+		"--log-dir 1=/b": "\ndir-move\torders\t0\t1\t/a\t/b\n",
+	} {
+		t.Run(move, func(t *testing.T) {
+			run(t, "- -", func(c cluster) {
+				c.withOrders()
+				c.must("cluster reassign orders --throttle 10kB --execute --detach " + move)
+				c.stays(15 * time.Second)
+				c.want("cluster status", 0, row)
+				start := time.Now()
+				c.want("cluster reassign orders --throttle 500KiB/s --execute", 0, "moved, 1 in progress")
+				if took := time.Since(start); took > time.Minute {
+					c.T.Errorf("the rest of the move has taken %v of fake time", took)
+				}
+				c.await("the removal of the throttle", func() bool { return c.stored(throttleKeys) == nil })
+			})
+		})
+	}
+}
+
+func TestAPlanWarnsOfSlips(t *testing.T) {
+	run(t, "a b c a", func(c cluster) {
+		c.Props["default.replication.factor"] = "3"
+		c.Start(c.Nodes...)
+		c.must("kafka-topics --create --topic orders --replica-assignment 1:2:3 --config min.insync.replicas=2")
+		c.want("cluster reassign orders --to 4,2,3", 0, "^orders.*\ndry run")
+		c.want("cluster reassign orders --to 1,2,4", 0, "1 partition in fewer racks")
+		c.want("cluster reassign orders --to 1", 0, "fewer replicas than min.insync.replicas")
+		c.want("cluster reassign orders --to 1,2", 0, "stopping one broker blocks writes")
+		c.want("cluster reassign orders --to 1,1,2", 1, "list a broker twice")
+		c.want("cluster reassign orders --throttle 1,5MB", 2, "such as 50000000 or 50MB")
+		c.must("cluster drain 4 --execute")
+		c.want("cluster reassign orders --to 4,2,3", 0, "to broker 4, whose drain")
+		c.want("cluster drain 3", 0, "default.replication.factor=3 exceeds the 2 brokers that are not drained")
+
+		c.Stop(c.Node(3), c.Node(4))
+		c.must("topic create created")
+		if printed, _ := c.try("doctor "+c.T.TempDir(), ""); strings.Contains(printed, "default.replication.factor") {
+			c.T.Errorf("topics can be created, but doctor prints\n%s", printed)
+		}
 	})
 }
