@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -80,7 +78,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringVar(&c.format, "format", "", "`format` of the settings: properties, or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+RegistryURLEnv+")")
-	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, and its --file")
+	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
 	flags.BoolVar(&c.keepPassword, "keep-password", false, "only add ACLs to an existing user")
 	return cmd
 }
@@ -110,16 +108,24 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 			"settings, after which the old ones cannot log in", c.name)
 	case len(existing) == 0 && changesUser:
 		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password", c.name)
-	case c.keepPassword:
+	}
+	stored, _ := a.ListACLs(ctx) // they only add a warning and a default
+	stored = slices.DeleteFunc(stored, func(b acl.Binding) bool { return b.Principal != "User:"+c.name })
+	if len(existing) == 0 {
+		c.warnOfLeftovers(stored, bindings)
+	} else if len(c.rights.groups) == 0 && slices.ContainsFunc(stored, allowsGroup) {
+		bindings = slices.DeleteFunc(bindings, allowsGroup) // the application needs no default group
+	}
+	if c.keepPassword {
 		return c.grant(ctx, a, bindings)
 	}
-	settings, err := c.settings(ctx, a, bindings)
+	settings, err := c.settings(ctx, slices.Concat(bindings, stored))
 	if err != nil {
 		return err
 	}
-	content := settings.properties()
-	if c.format == "json" || c.format == "" && filepath.Ext(c.file) == ".json" {
-		content = settings.json()
+	content, err := c.content(settings)
+	if err != nil {
+		return err
 	}
 	return c.deliver(content, func() error {
 		if err := c.grant(ctx, a, bindings); err != nil {
@@ -129,35 +135,13 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 	})
 }
 
-// deliver prints or stores the settings if apply succeeds. It tries the directory of the file first, because a password
-// that has been set but not stored is lost.
-func (c *appCommand) deliver(content []byte, apply func() error) error {
-	if c.file == "" {
-		if err := apply(); err != nil {
-			return err
+// warnOfLeftovers names the ACLs that a new user inherits. As in Kafka, the deletion of a user leaves its ACLs.
+func (c *appCommand) warnOfLeftovers(stored, wanted []acl.Binding) {
+	for _, b := range stored {
+		if !slices.Contains(wanted, b) {
+			c.Warn("an older ACL also applies, until `ottla acl remove` deletes it: %s", b.String())
 		}
-		_, err := c.Out.Write(content)
-		return err
 	}
-	if info, err := os.Lstat(c.file); err == nil && (!c.newPassword || !info.Mode().IsRegular()) {
-		return fmt.Errorf("%s already exists; specify another --file", c.file)
-	}
-	pending, err := os.CreateTemp(filepath.Dir(c.file), filepath.Base(c.file)+".*")
-	if err != nil {
-		return fmt.Errorf("--file: %w", err)
-	}
-	_, err = pending.Write(content)
-	if err = errors.Join(err, pending.Close()); err == nil {
-		err = apply()
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(pending.Name()))
-	}
-	if err := os.Rename(pending.Name(), c.file); err != nil {
-		return fmt.Errorf("the settings remain in %s: %w", pending.Name(), err)
-	}
-	fmt.Fprintf(c.Err, "%s: the client settings, with the password\n", c.file)
-	return nil
 }
 
 func (c *appCommand) grant(ctx context.Context, a *admin.Client, bindings []acl.Binding) error {
@@ -189,7 +173,7 @@ func (c *appCommand) setPassword(ctx context.Context, a *admin.Client, s clientS
 }
 
 // settings sends the application to the listener that this command uses.
-func (c *appCommand) settings(ctx context.Context, a *admin.Client, bindings []acl.Binding) (clientSettings, error) {
+func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (clientSettings, error) {
 	own := c.cluster.resolved.Load().props
 	s := clientSettings{
 		servers:   c.cluster.servers,
@@ -213,10 +197,6 @@ func (c *appCommand) settings(ctx context.Context, a *admin.Client, bindings []a
 	var hasTrust bool
 	if s.ca, hasTrust = trustedPEM(own); !hasTrust {
 		c.Warn("the settings lack the CA, because your truststore is not a PEM file; add it to them")
-	}
-	if c.newPassword { // the user may have got its group earlier
-		stored, _ := a.ListACLs(ctx) // without them, the settings only lack group.id
-		bindings = slices.Concat(bindings, stored)
 	}
 	s.group = groupIn(bindings, c.name)
 	s.registry = c.registryURLs(ctx)

@@ -60,10 +60,14 @@ func (r appRights) bindings(app string) (all []acl.Binding, _ error) {
 // groupIn returns the first group that the ACLs allow an application by its whole name, or "".
 func groupIn(bindings []acl.Binding, app string) string {
 	for _, b := range bindings {
-		isOneGroup := b.Type == acl.Group && b.Pattern == acl.Literal && b.Name != acl.Wildcard
-		if isOneGroup && b.Principal == "User:"+app && b.Permission == acl.Allow && b.Operation == acl.Read {
+		isOneGroup := b.Pattern == acl.Literal && b.Name != acl.Wildcard
+		if isOneGroup && b.Principal == "User:"+app && allowsGroup(b) {
 			return b.Name
 		}
 	}
 	return ""
+}
+
+func allowsGroup(b acl.Binding) bool {
+	return b.Type == acl.Group && b.Permission == acl.Allow && b.Operation == acl.Read
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // clientConfig holds the connection settings from a Kafka client properties file, the file that
@@ -151,8 +153,31 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 	return p, nil
 }
 
+// parseClientText parses properties, or the JSON that `ottla app create` writes.
+func parseClientText(text []byte) (map[string]string, error) {
+	var settings struct {
+		Kafka    map[string]any `json:"kafka"`
+		Registry map[string]any `json:"registry"`
+	}
+	decoded, err := textfile.Decode(text)
+	if err != nil || json.Unmarshal(decoded, &settings) != nil || settings.Kafka == nil {
+		return config.ParseProperties(text)
+	}
+	props := make(map[string]string)
+	for key, value := range settings.Kafka {
+		props[key] = fmt.Sprint(value) // librdkafka's bindings also take numbers and booleans
+	}
+	names := map[string]string{"url": registryURLProperty, registryLoginProperty: registryLoginProperty}
+	for key, property := range names {
+		if value, ok := settings.Registry[key].(string); ok {
+			props[property] = value
+		}
+	}
+	return props, nil
+}
+
 func parseClientFile(text []byte, dir string, files *readFiles) (map[string]string, error) {
-	props, err := config.ParseProperties(text)
+	props, err := parseClientText(text)
 	if err == nil {
 		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
 	}

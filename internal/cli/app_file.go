@@ -1,0 +1,86 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/textfile"
+)
+
+// This file writes the client settings of `ottla app create`.
+
+// content returns what the command prints, or writes to --file.
+func (c *appCommand) content(s clientSettings) ([]byte, error) {
+	info, err := os.Lstat(c.file)
+	switch exists := err == nil; {
+	case exists && c.newPassword && info.Mode().IsRegular():
+		return c.withNewPassword(s.password)
+	case exists:
+		return nil, fmt.Errorf("%s already exists; specify another --file", c.file)
+	case c.format == "json" || c.format == "" && filepath.Ext(c.file) == ".json":
+		return s.json(), nil
+	}
+	return s.properties(), nil
+}
+
+// withNewPassword returns the existing --file with only its password replaced, because applications add their own
+// settings to it. It rejects the file of another user, which may be the only copy of that user's password.
+func (c *appCommand) withNewPassword(password string) ([]byte, error) {
+	text, err := os.ReadFile(c.file)
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--file: %w", err)
+	}
+	props, _ := parseClientText(text) // a file that cannot be parsed names no user
+	user := props["sasl.username"]
+	old := props["sasl.password"]
+	if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil {
+		user = login.Options["username"]
+		old = login.Options["password"]
+	}
+	if user != c.name {
+		return nil, fmt.Errorf("%s has the login of %s, not of %s; specify another --file",
+			c.file, cmp.Or(user, "no user"), c.name)
+	}
+	// A password that a person chose could also be part of another value, or be written with escapes.
+	if !regexp.MustCompile(`^[A-Z2-7]{26,}$`).MatchString(old) || !bytes.Contains(text, []byte(old)) {
+		return nil, fmt.Errorf("the password in %s is not from this command; specify another --file", c.file)
+	}
+	return bytes.ReplaceAll(text, []byte(old), []byte(password)), nil
+}
+
+// deliver prints or stores the settings if apply succeeds. It tries the directory of the file first, because a password
+// that has been set but not stored is lost.
+func (c *appCommand) deliver(content []byte, apply func() error) error {
+	if c.file == "" {
+		if err := apply(); err != nil {
+			return err
+		}
+		_, err := c.Out.Write(content)
+		return err
+	}
+	pending, err := os.CreateTemp(filepath.Dir(c.file), filepath.Base(c.file)+".*")
+	if err != nil {
+		return fmt.Errorf("--file: %w", err)
+	}
+	_, err = pending.Write(content)
+	if err = errors.Join(err, pending.Close()); err == nil {
+		err = apply()
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(pending.Name()))
+	}
+	if err := os.Rename(pending.Name(), c.file); err != nil {
+		return fmt.Errorf("the settings remain in %s: %w", pending.Name(), err)
+	}
+	fmt.Fprintf(c.Err, "%s: the client settings, with the password\n", c.file)
+	return nil
+}
