@@ -78,6 +78,8 @@ type rest struct {
 	connection
 	urls    []string        // all servers among which it has chosen; nil for the default address
 	cluster cli.WithCluster // which the server at the default address must suit; nil for another server
+	// mayRunElsewhere means that the default address is used because the cluster has refused to name its servers.
+	mayRunElsewhere bool
 }
 
 // A connection is how requests reach one server.
@@ -202,6 +204,9 @@ type timeoutError struct{ error }
 func (c *rest) explain(err error) error {
 	var op *net.OpError
 	switch {
+	case errors.As(err, &op) && op.Op == "dial" && c.mayRunElsewhere:
+		return fmt.Errorf("cannot reach %s: %w\nThe cluster names its own %s only to a user with Describe on the "+
+			"cluster; use such a user, or specify the address with %s", c.base, op.Err, c.peer.name, c.peer.flag)
 	case errors.As(err, &op) && op.Op == "dial":
 		return fmt.Errorf(
 			"cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s", c.base,

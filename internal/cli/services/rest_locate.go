@@ -71,6 +71,7 @@ func (c *rest) locateByCluster(ctx context.Context, e cli.Endpoint) error {
 	}
 	c.connection = atDefault
 	c.cluster = e.Cluster
+	c.mayRunElsewhere = reported.Denied
 	return nil
 }
 
@@ -95,6 +96,9 @@ func (c *rest) firstLive(ctx context.Context, e cli.Endpoint, urls []string, clu
 	}
 	if unavailable.transport != nil { // it may be starting or slow, and the request itself has more time
 		return unavailable, nil
+	}
+	if len(urls) > 1 {
+		first = fmt.Errorf("none of the %d addresses of the %s works; the first: %w", len(urls), c.peer.name, first)
 	}
 	return connection{}, first
 }

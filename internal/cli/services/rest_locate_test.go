@@ -1,6 +1,7 @@
 package services
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -8,8 +9,11 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func TestAProfilesPasswordGoesOnlyToItsServices(t *testing.T) {
@@ -56,5 +60,17 @@ func TestAStoredPasswordNeedsTLSOrLoopback(t *testing.T) {
 		if got := to.fallback() != nil; got != want {
 			t.Errorf("%s gets the password: %v", address, got)
 		}
+	}
+}
+
+func TestAServiceThatTheUserMayNotLocateIsNotCalledStopped(t *testing.T) {
+	worker := workerPeer("--url")
+	worker.address = testbed.FreeAddr(t)
+	denied := func(context.Context, string) admin.ServiceLocation { return admin.ServiceLocation{Denied: true} }
+	c := worker.client(cli.Endpoint{Locate: denied, Timeout: time.Minute})
+	noError(t, c.locate(t.Context()))
+	_, err := worker.clusterID(t.Context(), c.exchange)
+	if err == nil || !strings.Contains(err.Error(), "only to a user with Describe") {
+		t.Error(err)
 	}
 }

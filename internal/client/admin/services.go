@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 )
 
@@ -17,6 +18,8 @@ type ServiceLocation struct {
 	URLs      []string // in the order of the brokers
 	// Degraded means that a listener has a problem, such as a temporary port because its default port is in use.
 	Degraded bool
+	// Denied means that the user may not ask, so the service may run although URLs is empty.
+	Denied bool
 }
 
 // LocateService asks all brokers for the URL of a service, which needs Describe on the cluster. It leaves out a broker
@@ -37,6 +40,7 @@ func (c *Client) LocateService(ctx context.Context, name string) (ServiceLocatio
 
 	found := ServiceLocation{ClusterID: cluster.Cluster}
 	for i, n := range nodes {
+		found.Denied = found.Denied || errclass.Denied(n.err)
 		for _, part := range n.ownParts() {
 			if part.Name != name {
 				continue
