@@ -124,6 +124,10 @@ func (c *cluster) resolve() (*clientConfig, error) {
 		if err != nil {
 			return nil, err
 		}
+		if p.Config != "" && isMissing(p.Config) {
+			return nil, fmt.Errorf("the profile's file %s does not exist\nIf it has moved, save the profile again "+
+				"with `ottla init DIR` or `ottla profile add`", p.Config)
+		}
 		c.config = p.Config
 		c.configDir = p.Dir
 		if !named && p.Servers != "" {

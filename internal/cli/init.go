@@ -143,19 +143,20 @@ func (c *initCommand) parseOptions() error {
 	return cmp.Or(c.authority.checkDays(), c.parseStore())
 }
 
-// parseStore turns the path of a directory into its URL.
+// storeURL turns the path of a directory into its URL, and returns any other store as it is.
+func storeURL(store string) string {
+	dir, err := filepath.Abs(store)
+	if err != nil || strings.Contains(store, ":") {
+		return store
+	}
+	return (&url.URL{Scheme: "file", Path: dir}).String()
+}
+
 func (c *initCommand) parseStore() error {
-	store := c.options.Store
-	if store == "" {
+	if c.options.Store == "" {
 		return nil
 	}
-	if !strings.Contains(store, ":") {
-		dir, err := filepath.Abs(store)
-		if err != nil {
-			return err
-		}
-		c.options.Store = (&url.URL{Scheme: "file", Path: dir}).String()
-	}
+	c.options.Store = storeURL(c.options.Store)
 	if _, err := objstore.ParseLocation(objstore.Location{URL: c.options.Store}); err != nil {
 		return UsageErrorf("--backup: %w", err)
 	}
@@ -163,6 +164,9 @@ func (c *initCommand) parseStore() error {
 }
 
 func (c *initCommand) newPlan() error {
+	if !isMissing(c.path(serverFile)) && !isMissing(c.path("..", planFile)) {
+		return UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
+	}
 	if len(c.hosts) == 0 || c.add || c.renew {
 		return UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
 	}
@@ -233,7 +237,7 @@ func (c *initCommand) extendPlan() (err error) {
 	case c.add && len(c.hosts) == 0:
 		return UsageErrorf("--add needs the host of the new node")
 	case c.add:
-		c.plan.Nodes, err = withNodes(c.plan.Nodes, c.hosts)
+		c.plan.Nodes, err = withNodes(c.plan.Nodes, slices.DeleteFunc(c.hosts, c.plan.hasAdded))
 		if err == nil && len(c.plan.controllers()) == 1 {
 			c.Warn("the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails")
 		}

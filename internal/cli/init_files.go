@@ -211,7 +211,7 @@ func (c *initCommand) saveProfile() (isDefault bool, _ error) {
 		return false, err
 	}
 	if isMissing(wanted.Config) {
-		c.Warn("no profile is saved, because %s is missing", c.path(adminFile))
+		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory", c.path(adminFile))
 		return false, nil
 	}
 	name := c.plan.Profile

@@ -183,6 +183,14 @@ func (p *clusterPlan) controllers() []plannedNode {
 	return slices.DeleteFunc(slices.Clone(p.Nodes), func(n plannedNode) bool { return !n.Controller })
 }
 
+// hasAdded reports whether a HOST or HOST:PORT is a broker that is no controller, so that --add can be repeated.
+func (p *clusterPlan) hasAdded(host string) bool {
+	n, err := parseNode(host)
+	return err == nil && slices.ContainsFunc(p.Nodes, func(known plannedNode) bool {
+		return !known.Controller && known.Host == n.Host && known.Port == cmp.Or(n.Port, usualPort)
+	})
+}
+
 // isLocal reports whether the nodes run on this machine.
 func (p *clusterPlan) isLocal() bool { return admin.IsLoopback(p.Nodes[0].Host) }
 

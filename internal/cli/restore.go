@@ -83,6 +83,9 @@ func (c *restoreCommand) command() *cobra.Command {
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.location.URL = args[0]
+			if !isMissing(args[0]) { // anything else may be a bucket without its s3://
+				c.location.URL = storeURL(args[0])
+			}
 			if err := c.parse(); err != nil {
 				return usageError{err}
 			}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -162,6 +163,9 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("configuration file %s not found; docs/users/installing.md has a minimal example",
 			src.file)
+	}
+	if errors.Is(err, syscall.EISDIR) {
+		return nil, fmt.Errorf("configuration: %w; specify the file in it, such as %s", err, serverFile)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
