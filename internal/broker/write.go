@@ -35,6 +35,11 @@ type Write struct {
 	// file.
 	Written func(*Write)
 
+	// Detached, if set, is called after Written, when the write no longer refers to the caller's records and TxnID.
+	// Batch is then a copy of the header alone. Detached runs under the partition's lock, and must not block.
+	Detached func(*Write)
+	header   [batch.HeaderSize]byte
+
 	p    *Partition
 	next *Write // link in one of the partition's lists; guarded by Partition.mu
 	late error  // the error from a call to Abandon before the write started waiting; guarded by the partition's mu
@@ -56,7 +61,7 @@ func NewWrite(finish func(*Write)) *Write {
 }
 
 // Write validates one produced batch and appends it. It modifies records in place, and the caller
-// must keep them valid until Finish is called. now is in Unix milliseconds. All results, including
+// must keep them valid until Finish or Detached is called. now is in Unix milliseconds. All results, including
 // errors, are delivered through Finish.
 //
 // Writes from one caller are appended in the order of the calls. A caller that sets w.More must call
@@ -169,6 +174,11 @@ func (w *Write) written(*storage.Append) {
 	p := w.p
 	p.mu.Lock()
 	p.wroteLocked(w)
+	if w.Detached != nil { // under the lock, because Abandon reads Batch
+		copy(w.header[:], w.Batch)
+		w.Batch = w.header[:]
+		w.Detached(w)
+	}
 	var err error
 	switch {
 	case p.lead == nil:

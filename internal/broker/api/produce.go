@@ -53,6 +53,7 @@ type produce struct {
 	parts     []*producePart // all topics' partitions, in request order
 	used      int            // number of parts used by this request
 	left      atomic.Int32   // unfinished parts, plus one while start is running
+	bodyUsers atomic.Int32   // see produce_memory.go
 	timer     *time.Timer    // for acks=all; nil until first needed
 	armed     bool
 	abandoned func() // p.expire, allocated once
@@ -64,7 +65,7 @@ type produce struct {
 }
 
 type produceTopic struct {
-	name string // aliases the request body
+	name string // aliases the request body, until start has found the topic
 	id   model.UUID
 	n    int // number of partitions
 }
@@ -149,6 +150,7 @@ func (p *produce) part() *producePart {
 	if p.used == len(p.parts) {
 		part := new(producePart)
 		part.Write = broker.NewWrite(func(*broker.Write) { p.finished(part) })
+		part.Detached = func(*broker.Write) { p.detached(part) }
 		p.parts = append(p.parts, part)
 	}
 	p.used++
@@ -166,6 +168,7 @@ func (p *produce) start() {
 	now := p.s.cfg.Broker.Clock().Latest().UnixMilli()
 	p.applyQuota()
 	p.left.Store(int32(p.used) + 1)
+	p.useBody()
 	rejected := p.transaction()
 	hasGaps := p.gaps.exist(now)
 	at := 0
@@ -175,6 +178,11 @@ func (p *produce) start() {
 		if p.s.cfg.Authorizer != nil && !p.may(img, t) {
 			topic = nil
 			err = denied(acl.Topic)
+		}
+		if topic == nil {
+			p.bodyUsers.Add(1) // the response repeats the name
+		} else if p.r.Version < 13 {
+			t.name = topic.Name
 		}
 		for range t.n {
 			part := p.parts[at]
@@ -188,6 +196,9 @@ func (p *produce) start() {
 	}
 	if (p.acks == broker.AcksAll || p.txn) && p.left.Load() > 1 {
 		p.arm()
+	}
+	if p.left.Load() > 1 { // otherwise the response frees the body right away
+		p.leaveBody()
 	}
 	p.done()
 }

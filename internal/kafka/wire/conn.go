@@ -45,6 +45,7 @@ type Conn struct {
 	bare     atomic.Bool
 	phase    atomic.Uint32 // the reader's current phase, for the timeout scan
 	progress atomic.Uint64 // incremented on each read or write that counts as activity
+	detached atomic.Int64  // sum of Request.detached over the requests that are not completed
 
 	rd reader
 	// These belong to the writer role; see pace.go.
@@ -269,6 +270,9 @@ func (c *Conn) complete(r *Request) {
 		panic("BUG: wire: request completed twice")
 	}
 	r.Release()
+	if r.detached > 0 {
+		c.detached.Add(-r.detached)
+	}
 	if r.timed != nil {
 		r.completed = time.Since(c.srv.stats.began)
 	}

@@ -23,6 +23,8 @@ type Request struct {
 	next  *Request // in arrival order, in Conn.queue or in a batch being written; guarded by conn.mu while queued
 	frame *buf     // buffer that holds Body; nil once released
 	grant grant    // the frame's charge against the budget
+	// detached is the size of the body that Detach has freed, or 0.
+	detached int64
 
 	reply *buf              // from Buffer; nil if none
 	head  [maxRespHead]byte // response header, if it is not stored in reply
@@ -88,6 +90,22 @@ func (r *Request) Release() {
 	r.grant = grant{}
 	r.Body = nil
 }
+
+// Detach is Release for a handler whose own state is bounded nowhere else: up to keep bytes stay charged until the
+// request is completed. Conn.Detached counts the body until then.
+func (r *Request) Detach(keep int) {
+	srv := r.conn.srv
+	r.detached = int64(len(r.Body))
+	r.conn.detached.Add(r.detached)
+	srv.pool.put(r.frame)
+	r.frame = nil
+	r.Body = nil
+	r.grant = srv.cfg.Budget.shrink(r.grant, int64(keep))
+}
+
+// Detached returns the bytes of the connection's requests that are detached and not completed. The budget no longer
+// limits these bytes, so the handler should.
+func (c *Conn) Detached() int64 { return c.detached.Load() }
 
 // Discount declares that n bytes of Body are used in place, although the budget has charged them with DecodeFactor.
 // Otherwise one request with bulk data would keep other large requests waiting until it is completed.
