@@ -19,6 +19,7 @@ faults     |alone |real processes that are killed or cut off under load
 libraries  |alone |every version of each client
 kafka      |alone |the other tests with the clients and servers of Apache Kafka
 volume     |alone |pipelines with much data, through faults
+verify     |alone |the comparison of a million captured rows with their source
 pipelines  |alone |the other pipelines, and the commands of the manual
 copies     |alone |copies of tables through schema migrations
 spark      |alone |Iceberg tables in Spark
@@ -63,6 +64,7 @@ faults      compat           ^TestKill|LosesNothing|ExactlyOnce
 libraries   compat           ^TestClients|^TestLanguages|^TestTransactions
 kafka       compat
 volume      compat/pipeline  ThroughFaults|^TestGigabyte
+verify      compat/pipeline  ^TestSmokeVerify
 pipelines   compat/pipeline
 copies      compat/migrations
 spark       compat/lake      ^TestSpark
