@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -120,9 +121,25 @@ const (
 	failoverTimeout = 30 * time.Second
 )
 
+// Deposed is in the Error of a Progress if the backup has ended because the role of the coordinator has moved. Brokers
+// of all releases report that only with this text, so it must not change.
+const Deposed = "another broker has become the coordinator of backups; run the backup again"
+
 // Run writes a restore point with everything that was committed before the call, and waits until it is
 // stored. progress may be nil. If ctx ends first, the backup goes on.
 func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
+	// In a rolling restart, the broker with the lowest ID takes the role back when it returns.
+	const maxAttempts = 4
+	for attempt := 1; ; attempt++ {
+		p, err := runOnce(ctx, to, progress)
+		moved := err != nil && strings.Contains(err.Error(), Deposed)
+		if !moved || attempt == maxAttempts || retry.Sleep(ctx, lastPoll) != nil {
+			return p, err
+		}
+	}
+}
+
+func runOnce(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
 	ticket, err := call[Ticket](ctx, to, Start, struct{}{})
 	if err != nil {
 		return Point{}, err

@@ -35,7 +35,7 @@ const (
 	jobsKept = 64
 )
 
-var errDeposed = errors.New("another broker has become the coordinator of backups; run the backup again")
+var errDeposed = errors.New(backupop.Deposed)
 
 // coordinator runs backups and expiry, one at a time, while this broker has that role.
 type coordinator struct {
