@@ -5,7 +5,8 @@ export default {
     await t.page.getByLabel("Filter groups").fill("bill");
     await t.page.getByRole("link", { name: "reports" }).waitFor({ state: "detached" });
     await t.click("billing");
-    await t.see("behind the end, at the committed offset 40", "Time behind");
+    // The member never commits, so the verdict depends on how long the earlier scenarios took.
+    await t.see(/behind the end, at the committed offset 40|is behind on orders:.* It may be stalled/, "Time behind");
     await t.check("group");
     await t.click("Members");
     await t.see("billing-1");
