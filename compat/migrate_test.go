@@ -23,40 +23,40 @@ import (
 // must arrive once and in order.
 func TestMigration(t *testing.T) {
 	migrationOnly(t)
-	for _, c := range []struct {
-		name   string
-		layout kafkaLayout
-		kill   bool // kill -9 the command and the node in each step
-		extra  bool // also try a canary first, and migrate a second time to finish
-	}{
-		{name: "3.9-static", layout: kafkaLayout{version: "3.9.1"}, extra: true},
-		{name: "3.9-static-killed", layout: kafkaLayout{version: "3.9.1"}, kill: true},
-		{name: "4.4-dynamic", layout: kafkaLayout{version: serverVersion, dynamic: true}, extra: true},
-		{
-			name:   "4.4-separate-secure-killed",
-			layout: kafkaLayout{version: serverVersion, separate: true, secure: true},
-			kill:   true,
-		},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			o := newOperator(newFleet(t, c.layout), c.kill)
-			load := o.startLoad()
-			o.check()
-			if c.extra {
-				o.canary()
-			}
-			o.forward()
-			load.logPause("to Ottla")
-			o.rejectsUpgrades()
-			o.back()
-			load.logPause("to Ottla and back")
-			if c.extra {
-				o.forward()
-				o.finish()
-			}
-			load.stop()
-		})
+	t.Run("3.9-static", migrationCase{layout: kafkaLayout{version: "3.9.1"}, extra: true}.run)
+	t.Run("3.9-static-killed", migrationCase{layout: kafkaLayout{version: "3.9.1"}, kill: true}.run)
+	t.Run("4.4-dynamic", migrationCase{layout: kafkaLayout{version: serverVersion, dynamic: true}, extra: true}.run)
+}
+
+// This case takes about as long as the cases of TestMigration together, so it has a shard of its own.
+func TestMigrationOfASecuredCluster(t *testing.T) {
+	migrationOnly(t)
+	migrationCase{layout: kafkaLayout{version: serverVersion, separate: true, secure: true}, kill: true}.run(t)
+}
+
+type migrationCase struct {
+	layout kafkaLayout
+	kill   bool // kill -9 the command and the node in each step
+	extra  bool // also try a canary first, and migrate a second time to finish
+}
+
+func (c migrationCase) run(t *testing.T) {
+	o := newOperator(newFleet(t, c.layout), c.kill)
+	load := o.startLoad()
+	o.check()
+	if c.extra {
+		o.canary()
 	}
+	o.forward()
+	load.logPause("to Ottla")
+	o.rejectsUpgrades()
+	o.back()
+	load.logPause("to Ottla and back")
+	if c.extra {
+		o.forward()
+		o.finish()
+	}
+	load.stop()
 }
 
 // migrationOnly is like fullOnly, but the test does not run in parallel: it has up to seven JVMs, whose

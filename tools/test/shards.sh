@@ -13,6 +13,7 @@ diff       |alone |the same requests to Ottla and to a live Apache Kafka
 upgrades   |alone |rolling upgrades from each release
 released   |alone |the names and the stored data of the releases
 migrate    |alone |migration from Apache Kafka in place
+migratetls |alone |the same for a secured cluster with dedicated controllers
 interop    |alone |Apache Kafka in the same cluster, on the same files, and as the source of a standby
 tools      |alone |the command-line tools of Apache Kafka
 faults     |alone |real processes that are killed or cut off under load
@@ -57,6 +58,7 @@ readonly RULES="
 numbers     compat           $measurements
 diff        compat           ^TestDiff
 upgrades    compat           ^TestTwoVersions|RollingUpgrade
+migratetls  compat           ^TestMigrationOfASecured
 migrate     compat           ^TestMigration
 interop     compat           ^TestInterop|BrokerJoins|^TestStandby|FromKafka
 tools       compat           Tool|Command|^TestApply
