@@ -112,7 +112,7 @@ func execute(ctx context.Context, h Host) error {
 	root.SetOut(h.Out)
 	root.SetErr(h.Err)
 	if cmd, _, err := root.Find(h.Args); err == nil {
-		acceptDurations(cmd)
+		acceptUnits(cmd)
 		acceptKafkaFlags(cmd)
 	}
 	cmd, err := root.ExecuteContextC(context.WithValue(ctx, dialKey{}, h.Dial))

@@ -2,16 +2,13 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/output"
@@ -42,22 +39,6 @@ type reassignFlags struct {
 	logDirs       []string
 	throttle      int64
 	export, unpin bool
-}
-
-// byteRate is a flag for bytes per second, such as 50000000, 50MB or 50MiB/s.
-type byteRate int64
-
-func (*byteRate) Type() string     { return "int64" }
-func (r *byteRate) String() string { return strconv.FormatInt(int64(*r), 10) }
-
-func (r *byteRate) Set(text string) error {
-	// The parser drops commas, and would take 1,5MB for 15 MB.
-	bytes, err := humanize.ParseBytes(strings.TrimSuffix(text, "/s"))
-	if err != nil || bytes > math.MaxInt64 || strings.Contains(text, ",") {
-		return errors.New("expected bytes per second, such as 50000000 or 50MB")
-	}
-	*r = byteRate(bytes)
-	return nil
 }
 
 func newClusterReassign(h Host, c *cluster) *cobra.Command {
@@ -110,7 +91,7 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&f.export, "export", false, "print the plan as Kafka's reassignment JSON")
 	cmd.Flags().StringArrayVar(&f.logDirs, "log-dir", nil,
 		"move a broker's replicas to one of its log directories, as `broker=path`; repeatable")
-	cmd.Flags().Var((*byteRate)(&f.throttle), "throttle",
+	cmd.Flags().Int64Var(&f.throttle, "throttle", 0,
 		"limit the moves to this many `bytes` per second and broker, such as 50MB")
 	cmd.Flags().BoolVar(&f.unpin, "unpin", false, "let automatic rebalancing move the partitions again")
 	f.flags(cmd)

@@ -1,20 +1,23 @@
 package cli
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"ottla.dev/ottla/internal/text/timetext"
 )
 
-// acceptDurations makes the duration flags of a command, and its flags for properties, take what timetext.Duration
+// acceptUnits makes the duration flags of a command, and its flags for properties, take what timetext.Duration
 // parses. A command can therefore declare a flag with pflag's DurationVar, which knows neither 7d nor PT30S.
-func acceptDurations(cmd *cobra.Command) {
+// Likewise, --throttle takes 50MB.
+func acceptUnits(cmd *cobra.Command) {
 	propertyFlags := []string{"set", "override", "config", "topic-config", "command-property"}
 	adapt := func(f *pflag.Flag) {
 		switch {
@@ -23,6 +26,8 @@ func acceptDurations(cmd *cobra.Command) {
 			if f.DefValue == "0s" {
 				f.DefValue = "0" // the help omits this default
 			}
+		case f.Value.Type() == "int64" && f.Name == "throttle":
+			f.Value = byteRateFlag{f.Value}
 		case f.Value.Type() == "stringArray" && slices.Contains(propertyFlags, f.Name):
 			f.Value = propertyFlag{f.Value}
 			if f.DefValue == "[]" {
@@ -42,6 +47,17 @@ func (f durationFlag) Set(text string) error {
 		return err
 	}
 	return f.Value.Set(d.String())
+}
+
+type byteRateFlag struct{ pflag.Value }
+
+func (f byteRateFlag) Set(text string) error {
+	// The parser drops commas, and would take 1,5MB for 15 MB.
+	bytes, err := humanize.ParseBytes(strings.TrimSuffix(text, "/s"))
+	if err != nil || strings.Contains(text, ",") {
+		return errors.New("expected bytes per second, such as 50000000 or 50MB")
+	}
+	return f.Value.Set(strconv.FormatUint(bytes, 10))
 }
 
 type propertyFlag struct{ pflag.Value }
