@@ -512,6 +512,7 @@ func TestASinkThatKeepsTruncatedRecordsWarns(t *testing.T) {
 		}}
 		_, err = create.RequestWith(r.Context(), r.cluster.Client())
 		r.check(err)
+		time.Sleep(settled) // a new broker may still name the ID of the deleted topic, which a producer would keep
 		r.produce(0, "0")
 		r.configure()
 		r.cluster.Stop(follower)
