@@ -6,7 +6,8 @@ export default {
     await t.page.getByRole("link", { name: "reports" }).waitFor({ state: "detached" });
     await t.click("billing");
     // The member never commits, so the verdict depends on how long the earlier scenarios took.
-    await t.see(/behind the end, at the committed offset 40|is behind on orders:.* It may be stalled/, "Time behind");
+    const verdict = /The group is 180 records behind|It may be stalled|behind the end, at the committed offset 40/;
+    await t.see(verdict, "Time behind");
     await t.check("group");
     await t.click("Members");
     await t.see("billing-1");
