@@ -221,7 +221,7 @@ func (c *Controller) serveTasks(
 		}
 		recs = append(recs, r)
 		t, _ := img.Topic(m.Topic)
-		// An operator chose three racks, and a drain leaves two. The pin would now protect a placement that nobody chose,
+		// An operator chose three racks, and a drain leaves two. The pin would now protect the placement of the drain,
 		// and keep the partition from getting its third rack back.
 		if racks.Narrows(m) && balance.PinsOf(img, t).Of(m.Partition) == balance.Pinned {
 			recs = append(recs, balance.PinRecord(t.ID, m.Partition, false))
