@@ -41,7 +41,11 @@ func TestGroupListShowsLagOnATerminal(t *testing.T) {
 	s.want("group list", 0, "g\tclassic\t-\tEmpty\t1\n", "")
 
 	changing(p, func(r *kmsg.ListOffsetsResponse) {
-		r.Topics[0].Partitions[0].ErrorCode = kerr.UnknownServerError.Code
+		for _, topic := range r.Topics { // in random order, and with topics that the group does not read
+			if topic.Topic == "t" {
+				topic.Partitions[0].ErrorCode = kerr.UnknownServerError.Code
+			}
+		}
 	})
 	expect("group list", row+">=2", "are unknown: UNKNOWN_SERVER_ERROR")
 
