@@ -438,10 +438,11 @@ func TestMovesRespectTheRateLimit(t *testing.T) {
 			}
 			return bytes, moved
 		}
-		time.Sleep(30 * time.Second)
-		// Each of the two moves may be ahead of the rate limit by one read of 1 MiB.
+		// The rate allows a read of about 1 MiB at 0, 10, 20 and 30 s, so a sample at 30 s would race with the fourth.
+		// Each of the two moves is ahead of the rate limit by one more read.
+		time.Sleep(29 * time.Second)
 		if bytes, moved := copied(); moved || bytes < 2_000_000 || bytes > 3_000_000+2<<20 {
-			t.Errorf("%d bytes were copied in 30 s at 100,000 per second, and that was all: %v", bytes, moved)
+			t.Errorf("%d bytes were copied in 29 s at 100,000 per second, and that was all: %v", bytes, moved)
 		}
 		pace("1000000")
 		for _, moved := copied(); !moved; _, moved = copied() {
@@ -450,7 +451,7 @@ func TestMovesRespectTheRateLimit(t *testing.T) {
 				t.Fatal("the moves do not end")
 			}
 		}
-		if took := time.Since(started); took < 31*time.Second || took > 55*time.Second {
+		if took := time.Since(started); took < 30*time.Second || took > 55*time.Second {
 			t.Errorf("the moves took %v; without the second pace it would be a minute", took)
 		}
 		c.c.Close()
