@@ -72,7 +72,8 @@ func (c *Cluster) CreateTopic(name string, partitions int32, configs Props) {
 	}
 	admin := c.Admin()
 	defer admin.Close()
-	if created, err := admin.CreateTopic(c.Context(), partitions, -1, values, name); err != nil {
+	created, err := admin.CreateTopic(c.Context(), partitions, -1, values, name)
+	if err != nil {
 		c.T.Fatalf("creating %s: %v: %s", name, err, created.ErrMessage)
 	}
 	for _, n := range c.Nodes {
@@ -80,8 +81,9 @@ func (c *Cluster) CreateTopic(name string, partitions int32, configs Props) {
 			if n.Node == nil {
 				return true
 			}
-			_, known := n.Image().Topic(name)
-			return known
+			// A node that is behind can still know a deleted topic of the same name.
+			topic, known := n.Image().Topic(name)
+			return known && [16]byte(topic.ID) == created.ID
 		})
 	}
 }
