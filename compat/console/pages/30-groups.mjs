@@ -1,3 +1,9 @@
+// openFindings shows all findings of a group. The page folds the findings about members until one of them is a problem.
+async function openFindings(t) {
+  await t.see("Check again");
+  for (const fold of await t.page.locator("main summary", { hasText: /more finding/ }).all()) await fold.click();
+}
+
 export default {
   async groups(t, { markup }) {
     await t.go("/groups", "billing", markup, /^\d+(\.\d)? h$/, "Steady");
@@ -5,9 +11,9 @@ export default {
     await t.page.getByLabel("Filter groups").fill("bill");
     await t.page.getByRole("link", { name: "reports" }).waitFor({ state: "detached" });
     await t.click("billing");
+    await openFindings(t);
     // The member never commits, so the verdict depends on how long the earlier scenarios took.
-    const verdict = /The group is 180 records behind|It may be stalled|behind the end, at the committed offset 40/;
-    await t.see(verdict, "Time behind");
+    await t.see(/behind the end, at the committed offset 40|is behind on orders:.* It may be stalled/, "Time behind");
     await t.check("group");
     await t.click("Members");
     await t.see("billing-1");
@@ -16,6 +22,7 @@ export default {
 
     await t.go("/groups");
     await t.click(markup);
+    await openFindings(t);
     await t.see(`client ${markup}`);
     await t.click("Members");
     await t.see("Member ID");
