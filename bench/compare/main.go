@@ -12,9 +12,10 @@
 //	baseline ─┘           └───────┴───────┴ …
 //
 // The workloads come from internal/client/load, as in `ottla bench`, and from Apache Kafka's Java
-// client (sustained.go). Run the command from the repository root:
+// client (sustained.go, perftest.go). Run the command from the repository root:
 //
 //	go run ./bench/compare -what sustained -warm 90s -results sustained.jsonl -out bench/results
+//	go run ./bench/compare -what perftest -warm 90s -out bench/results
 //	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
 //	go run ./bench/compare -what unsynced -out bench/results
 //	go run ./bench/compare -what survey -out bench/results/survey
@@ -60,6 +61,7 @@ type bench struct {
 	durable     strings.Builder // their table rows so far
 
 	sustained sustainedFlags
+	records   int // in each run of perftest
 
 	table table
 }
@@ -100,7 +102,7 @@ func main() {
 		&b.tools,
 		"tools",
 		filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"),
-		"the class path of Apache Kafka's tools, which has the Java clients of sustained",
+		"the class path of Apache Kafka's tools, for sustained and perftest",
 	)
 	var rows []string
 	for _, s := range durableRows {
@@ -114,6 +116,7 @@ func main() {
 		"systems that durable-1 and durable-3 compare; before is the binary of -before",
 	)
 	b.sustained.register()
+	flag.IntVar(&b.records, "records", 8_000_000, "records of 1 KB in each run of perftest")
 	var all []rig.Measurement
 	add := func(set string, scenarios []scenario) {
 		for _, s := range scenarios {
@@ -126,7 +129,10 @@ func main() {
 	}
 	add("unsynced", unsynced)
 	add("survey", survey)
-	all = append(all, rig.Measurement{Name: "sustained", Run: b.measureSustained})
+	all = append(all,
+		rig.Measurement{Name: "sustained", Run: b.measureSustained},
+		rig.Measurement{Name: "perftest", Run: b.measurePerfTest},
+	)
 	for _, nodes := range []int{1, 3} {
 		all = append(all, rig.Measurement{
 			Name: fmt.Sprint("durable-", nodes),

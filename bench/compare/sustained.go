@@ -44,7 +44,7 @@ var setups = []setup{
 // phaseTimes holds the durations of a run's phases. All but the ramp may be 0, which skips the phase.
 type phaseTimes struct{ ramp, peak, steady, catchUp time.Duration }
 
-// sustainedFlags holds the flags that only the sustained benchmark uses.
+// sustainedFlags holds the flags of the sustained benchmark.
 type sustainedFlags struct {
 	setups, brokers string
 	producer        string
@@ -57,7 +57,7 @@ func (f *sustainedFlags) register() {
 	flag.StringVar(&f.setups, "setups", "one,three,bandwidth",
 		"set-ups of sustained: one or three replicas, or one on a disk that limits bandwidth, operations or both")
 	flag.StringVar(&f.brokers, "brokers", "kafka,ottla",
-		"sides of sustained: kafka, ottla or before, each with any broker properties as in ottla+name=value")
+		"sides of sustained and perftest: kafka, ottla or before, with any broker properties as in ottla+name=value")
 	flag.StringVar(&f.producer, "producer", "", "producer properties for sustained, separated by spaces")
 	flag.StringVar(&f.results, "results", "",
 		"file to which sustained appends each run; the runs that it already has are skipped")
@@ -189,7 +189,7 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 		return err
 	}
 	if !setup.limited() {
-		return s.alternate(ctx, setup, d, runs)
+		return s.alternate(ctx, setup, d, runs, s)
 	}
 	free, err := d.freeBytes()
 	if err != nil {
@@ -198,7 +198,7 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 	size := min(s.times.diskBytes(setup.limits, slices.Contains(runs, rig.Kafka)), free-2*reserveBytes)
 	s.progress("%s: writing a disk image of %d GB", setup.name, size/1e9)
 	return withLimitedDisk(ctx, dir, size, setup.limits, func(limited disk) error {
-		return s.alternate(ctx, setup, limited, runs)
+		return s.alternate(ctx, setup, limited, runs, s)
 	})
 }
 
@@ -216,9 +216,17 @@ func (t phaseTimes) diskBytes(l limits, withKafka bool) int64 {
 	return size
 }
 
+// clusterLoad is what alternate applies to each side's brokers.
+type clusterLoad interface {
+	// warmUp prepares new brokers of Apache Kafka, and leaves no topic.
+	warmUp(context.Context, *sustainedCluster) error
+	// runAndRecord makes one measured run on a new topic.
+	runAndRecord(context.Context, *sustainedCluster) error
+}
+
 // alternate makes the runs. Apache Kafka's brokers serve all of their side's runs, because the JIT
 // compiler needs minutes. Ottla's start for each, so that every run includes the same background work.
-func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []string) error {
+func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []string, load clusterLoad) (err error) {
 	running := map[string]*sustainedCluster{}
 	defer func() {
 		for _, cluster := range running {
@@ -228,23 +236,20 @@ func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []s
 	for i, side := range runs {
 		cluster := running[side]
 		if cluster == nil {
-			var err error
 			if cluster, err = s.startCluster(ctx, setup, side, d); err != nil {
 				return fmt.Errorf("%s: %w", side, err)
 			}
 			running[side] = cluster
-			if err := s.warmUp(ctx, cluster); err != nil {
+			if cluster.kind == rig.Kafka {
+				err = load.warmUp(ctx, cluster)
+			}
+			if err != nil {
 				return fmt.Errorf("%s: warm-up: %w", side, err)
 			}
 		}
 		s.progress("%s: run %d of %d: %s", setup.name, i+1, len(runs), side)
-		result, err := s.runPhases(ctx, cluster, s.times)
-		if err != nil {
+		if err := load.runAndRecord(ctx, cluster); err != nil {
 			return fmt.Errorf("%s: %w", side, err)
-		}
-		s.done = append(s.done, result)
-		if err := appendResult(s.results, result); err != nil {
-			return err
 		}
 		if cluster.kind == rig.Kafka && slices.Contains(runs[i+1:], side) {
 			err = cluster.deleteTopic(ctx)
@@ -259,11 +264,17 @@ func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []s
 	return nil
 }
 
+func (s *sustained) runAndRecord(ctx context.Context, cluster *sustainedCluster) error {
+	result, err := s.runPhases(ctx, cluster, s.times)
+	if err != nil {
+		return err
+	}
+	s.done = append(s.done, result)
+	return appendResult(s.results, result)
+}
+
 // warmUp gives new brokers of Apache Kafka short runs for -warm, and discards the results.
 func (s *sustained) warmUp(ctx context.Context, cluster *sustainedCluster) error {
-	if cluster.kind != rig.Kafka {
-		return nil
-	}
 	const (
 		longest = 45 * time.Second // limits the size of the topic
 		brief   = 4 * time.Second
