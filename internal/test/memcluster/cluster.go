@@ -29,6 +29,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // timeout limits a start, a stop and a Context. It only ends a test that hangs.
@@ -109,11 +110,15 @@ func (c *Cluster) Voters() string {
 	return strings.Join(voters, ",")
 }
 
-// Join starts another broker, with the next ID.
+// Join starts another broker, with the next ID. It waits until all running nodes know the broker, because a client
+// may ask any of them for the broker's address.
 func (c *Cluster) Join() *Node {
 	c.T.Helper()
 	n := c.Add(int32(len(c.Nodes)+1), Broker)
 	c.Start(n)
+	joined := n.Image().Offset()
+	isBehind := func(other *Node) bool { return other.Node != nil && other.Image().Offset() < joined }
+	wait.Until(c.T, "the metadata of the new broker", func() bool { return !slices.ContainsFunc(c.Nodes, isBehind) })
 	return n
 }
 
