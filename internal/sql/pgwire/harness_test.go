@@ -102,7 +102,12 @@ func dial(t *testing.T, s *pgwire.Server) *client {
 }
 
 func logIn(t *testing.T, url string) *client {
-	hijacked := must(connect(t, url).PgConn().Hijack())
+	conn := connect(t, url).PgConn()
+	// After a slow write, pgx has a read pending in the background, which would take the first response.
+	if err := conn.SyncConn(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	hijacked := must(conn.Hijack())
 	c := newClient(t, hijacked.Conn)
 	c.key = pgproto3.CancelRequest{ProcessID: hijacked.PID, SecretKey: hijacked.SecretKey}
 	return c
