@@ -3,6 +3,7 @@ package sql_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -138,6 +139,20 @@ func TestAnalyticQueriesMatchPostgres(t *testing.T) {
 	}
 }
 
+// liveRejection returns the reason for which --follow rejects an analytic query, or "" if the query must run.
+// docs/users/sql-queries.md has both rules.
+func liveRejection(text string) string {
+	switch {
+	case strings.Contains(text, "ORDER BY id DESC) y"):
+		return "ORDER BY needs a LIMIT"
+	case joinOfTopics.MatchString(text):
+		return "this join needs a time bound"
+	}
+	return ""
+}
+
+var joinOfTopics = regexp.MustCompile(`FROM t x( JOIN| FULL JOIN|,) u y`)
+
 func TestAnalyticViewsAndLiveQueriesMatchHistory(t *testing.T) {
 	for _, s := range seed.Each(1) {
 		g, data := newGenerator(s)
@@ -151,6 +166,12 @@ func TestAnalyticViewsAndLiveQueriesMatchHistory(t *testing.T) {
 			}
 			live := setup{follow: true, history: g.IntN(30), batch: 1 + g.IntN(7), memory: 20000}
 			r, err := live.run(t, data, text)
+			if reason := liveRejection(text); reason != "" {
+				if err == nil || !strings.Contains(err.Error(), reason) {
+					t.Errorf("%s\ngot the error %v, want %q", text, err, reason)
+				}
+				return
+			}
 			if err != nil {
 				t.Errorf("%s\n%v", text, err)
 			} else if got := r.rows(t, false); !slices.Equal(got, want) {
