@@ -184,6 +184,9 @@ func (f *flow) producerCluster(ctx context.Context) (string, error) {
 // unable to reach.
 func (f *flow) requireClusters(ctx context.Context) error {
 	problems, err := f.checkClusters(ctx)
+	if errors.Is(ctx.Err(), context.Canceled) { // the connector is stopping, which says nothing about the clusters
+		return ctx.Err()
+	}
 	if err = errors.Join(err, connect.Errors(problems)); err != nil {
 		return err
 	}
