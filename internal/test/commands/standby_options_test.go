@@ -152,8 +152,8 @@ func TestAStandbyCopiesAHostedRegistry(t *testing.T) {
 	r.write("registries", login+"target.basic.auth.user.info=me:west\n")
 	r.must(create, "")
 	r.removeKeys()
-	r.omits("standby status dr -o json"+west, "key:east", "PRIVATE KEY")
 	r.await("standby status dr" + west)
+	r.omits("standby status dr -o json"+west, "key:east", "PRIVATE KEY")
 
 	r.Cut(true)
 	r.must(failover+west, "")
