@@ -79,19 +79,13 @@ go_test() {
 }
 
 # race_test FLAG VALUE PACKAGE... is go_test with the race detector.
+#
+# Go 1.26 gives all timers of a testing/synctest bubble one context of the detector, and two threads that run timers at
+# once corrupt it (golang/go#78156). The process then crashes in one of many ways, so each process gets one thread. The
+# detector reports accesses that nothing orders, whether or not they were simultaneous. Go 1.28 does not need -cpu.
 race_test() {
   local -x CGO_ENABLED=1
-  local out=$logs/race.first
-  build_tests -race "${@:3}" || return 1
-  go_test pkgname -race "$@" | tee "$out" && return 0
-  # The race detector itself can crash when two threads run the timers of one testing/synctest bubble
-  # (golang/go#78156). The tests of that process then have the result "(unknown)". If nothing else
-  # failed, their packages run again on one thread.
-  grep -qE 'ThreadSanitizer: CHECK failed|goroutine 0 .*(synctest bubble|\[idle\])' "$out" || return 1
-  if grep -q 'DATA RACE' "$out" || grep '^=== FAIL' "$out" | grep -v '(unknown)$' >/dev/null; then return 1; fi
-  say "the race detector crashed; running those packages again on one thread"
-  # shellcheck disable=SC2046 # one word for each package
-  GOMAXPROCS=1 go_test pkgname -race "${@:1:2}" $(awk '/^=== FAIL/ { print "./" $3 }' "$out" | sort -u)
+  build_tests -race "${@:3}" && go_test pkgname -race -cpu 1 "$@"
 }
 
 # steps_of TIER... prints the names of the steps that start in these tiers.
