@@ -44,6 +44,8 @@ packages   |alone |the installation of the archive, the .deb and the Go module
 rest       |shared|all other packages
 lint       |step  |the formatters and linters
 race       |step  |the race detector on the concurrent packages
+racecli    |step  |the race detector on the command line
+racesql    |step  |the race detector on SQL and the stream engine
 racerest   |step  |the race detector on the other packages
 seeded     |step  |a seed of a simulation gives the same run twice
 clients    |step  |the clients that are built from source
