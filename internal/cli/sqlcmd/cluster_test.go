@@ -275,12 +275,19 @@ func TestRecordsDeletedBeforeTheFirstPollAreReported(t *testing.T) {
 	deleted.AddOffset("t", 0, 2, -1)
 	_, err := kadm.NewClient(c.client).DeleteRecords(t.Context(), deleted)
 	check(t, err)
-	first, err := r.Poll(t.Context())
-	check(t, err)
-	second, err := r.Poll(t.Context())
-	if err != nil || !strings.Contains(fmt.Sprint(first.Warnings), "offsets 0 to 1 were deleted") ||
-		len(second.Records) != 1 {
-		t.Errorf("got %q, %d records, %v", first.Warnings, len(second.Records), err)
+
+	// A poll returns nothing if the leader is slow, so the number of polls varies.
+	var warnings []string
+	records := 0
+	for remaining := int64(1); remaining > 0; {
+		f, err := r.Poll(t.Context())
+		check(t, err)
+		warnings = append(warnings, f.Warnings...)
+		records += len(f.Records)
+		remaining = f.Remaining
+	}
+	if !strings.Contains(fmt.Sprint(warnings), "offsets 0 to 1 were deleted") || records != 1 {
+		t.Errorf("got %q and %d records", warnings, records)
 	}
 }
 
