@@ -23,7 +23,7 @@ var perfTestJVM = []string{
 	"-XX:+ExplicitGCInvokesConcurrent",
 }
 
-// perfTestRun is the result of one run of the tool.
+// perfTestRun is the result of one run of kafka-producer-perf-test.
 type perfTestRun struct {
 	megabytesPerSecond float64
 	p50, p99           float64 // in milliseconds, including the time in the producer's full buffer

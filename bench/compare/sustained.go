@@ -191,13 +191,21 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 	if !setup.limited() {
 		return s.alternate(ctx, setup, d, runs, s)
 	}
+	cgroup, err := blkioCgroup()
+	if err != nil {
+		return err
+	}
+	// Ottla syncs its own writes. Apache Kafka leaves them to the kernel, which only the root cgroup limits.
+	if cgroup != blkioRoot && slices.Contains(runs, rig.Kafka) && s.times.peak > 0 {
+		return errors.New("only the root blkio cgroup limits the writes of Apache Kafka; run there, or omit kafka from -brokers")
+	}
 	free, err := d.freeBytes()
 	if err != nil {
 		return err
 	}
 	size := min(s.times.diskBytes(setup.limits, slices.Contains(runs, rig.Kafka)), free-2*reserveBytes)
 	s.progress("%s: writing a disk image of %d GB", setup.name, size/1e9)
-	return withLimitedDisk(ctx, dir, size, setup.limits, func(limited disk) error {
+	return withLimitedDisk(ctx, dir, cgroup, size, setup.limits, func(limited disk) error {
 		return s.alternate(ctx, setup, limited, runs, s)
 	})
 }

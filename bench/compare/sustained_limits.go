@@ -22,8 +22,8 @@ import (
 type limits struct{ bytes, operations int }
 
 // withLimitedDisk calls use with a new file system of the given size, whose image and mount point are in
-// dir, and then removes it.
-func withLimitedDisk(ctx context.Context, dir string, size int64, l limits, use func(disk) error) (err error) {
+// dir, and then removes it. The limits hold for the processes of the cgroup.
+func withLimitedDisk(ctx context.Context, dir, cgroup string, size int64, l limits, use func(disk) error) (err error) {
 	lower, err := attachImage(ctx, filepath.Join(dir, "image"), size)
 	if err != nil {
 		return err
@@ -56,9 +56,12 @@ func withLimitedDisk(ctx context.Context, dir string, size int64, l limits, use 
 		return err
 	}
 
-	lift := sync.OnceValue(func() error { return limits{}.apply(lower) })
+	if err := chargeCommits(cgroup, upper); err != nil {
+		return err
+	}
+	lift := sync.OnceValue(func() error { return limits{}.apply(cgroup, lower) })
 	defer func() { err = errors.Join(err, lift()) }()
-	if err := l.apply(lower); err != nil {
+	if err := l.apply(cgroup, lower); err != nil {
 		return err
 	}
 	// An interrupt must not wait for a sync of gigabytes at the limited rate.
@@ -89,24 +92,42 @@ func detach(device string) error {
 	return err
 }
 
-// apply sets the limits of a device. The rules name only that device, but they are in the root cgroup, to
-// which cgroup v1 charges all write-back. The brokers must be in that cgroup too, so that their syncs and
-// the write-back share one budget.
-func (l limits) apply(device string) error {
+// blkioRoot is the root of cgroup v1's blkio hierarchy, to which the kernel charges its own write-back.
+const blkioRoot = "/sys/fs/cgroup/blkio"
+
+// blkioCgroup returns the directory of the cgroup of this process, and so of the brokers.
+func blkioCgroup() (string, error) {
 	cgroups, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		return "", err
+	}
+	for line := range strings.Lines(string(cgroups)) {
+		if _, path, found := strings.Cut(strings.TrimSpace(line), ":blkio:"); found {
+			return filepath.Join(blkioRoot, path), nil
+		}
+	}
+	return "", errors.New("a limited disk needs the blkio controller of cgroup v1")
+}
+
+// chargeCommits moves the kernel thread that writes the ext4 journal of a device into a cgroup, so that the commits
+// count against the cgroup's limits. The thread ends when the device is unmounted.
+func chargeCommits(cgroup, device string) error {
+	thread, err := os.ReadFile(filepath.Join("/sys/fs/ext4", filepath.Base(device), "journal_task"))
 	if err != nil {
 		return err
 	}
-	if !strings.Contains(string(cgroups), ":blkio:/\n") {
-		return errors.New("a limited disk needs a process in the root of cgroup v1's blkio hierarchy")
-	}
+	return os.WriteFile(filepath.Join(cgroup, "tasks"), thread, 0)
+}
+
+// apply sets the limits of a device for the processes of a cgroup.
+func (l limits) apply(cgroup, device string) error {
 	number, err := os.ReadFile(filepath.Join("/sys/block", filepath.Base(device), "dev"))
 	if err != nil {
 		return err
 	}
 	set := func(name string, limit int) error {
 		rule := fmt.Append(nil, strings.TrimSpace(string(number)), " ", limit)
-		return os.WriteFile("/sys/fs/cgroup/blkio/blkio.throttle."+name, rule, 0)
+		return os.WriteFile(filepath.Join(cgroup, "blkio.throttle."+name), rule, 0)
 	}
 	return errors.Join(
 		set("read_bps_device", l.bytes),
