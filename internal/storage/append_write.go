@@ -146,7 +146,9 @@ func (l *Log) publish() (flushed, sync bool) {
 		flushed = l.raiseLocked(end)
 	}
 	w.unsynced += records
-	w.unsyncedBytes += w.bytes
+	// The journal's checkpoints sync the segment too. If they did not count, the partitions of an evenly loaded topic
+	// would all reach maxUnsynced at the same moment, and their syncs would delay the journal.
+	w.unsyncedBytes = min(w.unsyncedBytes+w.bytes, s.size-s.synced)
 	w.written = true
 	sync = w.unsynced >= l.cfg.FlushMessages || w.unsyncedBytes >= maxUnsynced || l.disk.files.scarce()
 	spill := len(s.index.tail) >= spillBytes || len(s.times.tail) >= spillBytes

@@ -1,8 +1,10 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 )
 
@@ -16,11 +18,23 @@ const (
 	// delay the syncs for which producers are waiting.
 	checkpointSyncs = 4
 
-	// maxCheckpointStep is the longest pause of a checkpoint between two segments, and maxCheckpointSpan
-	// the limit of their sum, because the checkpoint that a sweep requests waits for the running one.
+	// A checkpoint takes checkpointShare of the time until the next is due, so segments are written back at little more
+	// than the producers' rate. In half of that time, a load of 41 MB/s would already saturate a volume of 125 MB/s.
+	checkpointShare = 0.875
+
+	// A checkpoint need not be slower than gentleRate bytes per second, or than one segment per gentleStep, whichever
+	// takes longer. It ends within maxCheckpointSpan, because the checkpoint that a sweep requests waits for it.
+	gentleRate        = 8 << 20
+	gentleStep        = 10 * time.Millisecond
 	maxCheckpointSpan = sweepEvery / 4
-	maxCheckpointStep = 10 * time.Millisecond
 )
+
+// checkpointSpan returns the time over which to spread the syncs for a file that has taken so many bytes of so many logs
+// during inUse.
+func checkpointSpan(inUse time.Duration, bytes int64, logs int) time.Duration {
+	gentle := max(time.Duration(bytes)*time.Second/gentleRate, time.Duration(logs)*gentleStep)
+	return min(time.Duration(checkpointShare*float64(inUse)), gentle, maxCheckpointSpan)
+}
 
 // checkpointSize returns the size at which a file with entries of so many logs is checkpointed.
 func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog*int64(logs)) }
@@ -35,9 +49,8 @@ func (j *journal) makeRoom(n int64) bool {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	// The load may have risen since the checkpoint chose its pace. It must be done when the current file
-	// is halfway to its own.
-	j.pace.advance(2*end, limit)
+	// The load may have risen since the checkpoint chose its pace. It must be done before the current file is due.
+	j.pace.advance(end, int64(checkpointShare*float64(limit)))
 	if end > j.capacity {
 		j.blocked = j.cleaning
 	}
@@ -54,7 +67,7 @@ func (j *journal) rotate(aged bool) bool {
 		return false
 	}
 	file := j.current()
-	span := min(time.Since(j.switched)/2, maxCheckpointSpan)
+	span := checkpointSpan(time.Since(j.switched), file.end, len(file.logs))
 	j.active = (j.active + 1) % len(j.files)
 	j.switched = time.Now()
 	j.sequence++
@@ -71,6 +84,10 @@ func (j *journal) rotate(aged bool) bool {
 
 // checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
 func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpointPace) {
+	// Every checkpoint uses the same order. A log that came first last time and last now would have twice as much to sync.
+	slices.SortFunc(file.logs, func(a, b *Log) int {
+		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
+	})
 	errs := make([]error, len(file.logs))
 	each(checkpointSyncs, len(file.logs), func(i int) {
 		if l := file.logs[i]; l.needsJournal() {
@@ -126,7 +143,7 @@ func newCheckpointPace(syncs int, span time.Duration) checkpointPace {
 	for i := range turns {
 		turns[i] = make(chan struct{})
 	}
-	step := min(span/time.Duration(max(syncs, 1)), maxCheckpointStep)
+	step := span / time.Duration(max(syncs, 1))
 	return checkpointPace{began: time.Now(), step: step, turns: turns}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 func TestTheCheckpointSizeGrowsWithTheNumberOfLogs(t *testing.T) {
@@ -43,9 +44,9 @@ func (r *journalRig) settledRound() {
 	}
 }
 
-func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
+func TestACheckpointIsSpreadOverMostOfTheTimeThatItsFileWasInUse(t *testing.T) {
 	for inUse, step := range map[time.Duration]time.Duration{
-		200 * time.Millisecond: 5 * time.Millisecond, time.Minute: maxCheckpointStep,
+		160 * time.Millisecond: 7 * time.Millisecond, time.Minute: gentleStep,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := checkpointing(t, inUse)
@@ -69,8 +70,8 @@ func TestACheckpointIsSpreadOverHalfTheTimeThatItsFileWasInUse(t *testing.T) {
 func TestACheckpointKeepsPaceWithTheOtherFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := checkpointing(t, time.Minute)
-		// A round takes 20 of the file's 128 blocks, and all 20 segments are due at 64.
-		for round, want := range []int64{6, 12, 19, 20} {
+		// A round takes 20 of the file's 128 blocks, and all 20 segments are due at 112.
+		for round, want := range []int64{3, 7, 10, 14, 18, 20} {
 			r.settledRound()
 			if got := r.segmentSyncs.Load(); got != want {
 				t.Errorf("after %d rounds, %d segments are synced, want %d", round+1, got, want)
@@ -149,4 +150,48 @@ func TestASegmentThatOutgrewItsPreallocationIsTruncatedWhenItsLogCloses(t *testi
 	if !truncated.Load() {
 		t.Error("the segment was not truncated")
 	}
+}
+
+// A volume enforces its bandwidth within fractions of a second, so a burst of write-back delays the journal's frames even
+// if the average is far below the limit.
+func TestASteadyLoadIsWrittenBackAtAnEvenRate(t *testing.T) {
+	suite.Bulk(t)
+	const (
+		logs    = 20
+		size    = 32 << 10
+		perTurn = 30 * time.Millisecond // between two writes to a log: 22 MB/s in total
+		window  = 8                     // turns
+		windows = 20                    // each log passes maxUnsynced
+	)
+	synctest.Test(t, func(t *testing.T) {
+		r := usingJournal(t, logs, 64<<20)
+		r.f.disk.journal.checkpointAt = func(int) int64 { return 16 << 20 }
+		value := strings.Repeat("x", size)
+		for i := range windows {
+			before := r.syncedBytes()
+			for range window {
+				for _, l := range r.logs {
+					lead(t, l, plain(1, 1000, value))
+					time.Sleep(perTurn / logs)
+				}
+			}
+			// The first checkpoint is larger, because each segment has waited since the start of the load.
+			ratio := float64(r.syncedBytes()-before) / (window * logs * size)
+			if i > 6 && ratio > 1.4 {
+				t.Errorf("in window %d, %.1f bytes were synced for each appended byte", i, ratio)
+			}
+		}
+		if r.syncedBytes() < windows*window*logs*size/2 {
+			t.Errorf("only %d bytes were synced", r.syncedBytes())
+		}
+	})
+}
+
+func (r *journalRig) syncedBytes() (sum int64) {
+	for _, l := range r.logs {
+		l.mu.Lock()
+		sum += l.active().synced
+		l.mu.Unlock()
+	}
+	return sum
 }
