@@ -169,7 +169,7 @@ func newJournal(c LogDirConfig, disk *Syncer) *journal {
 		"Number of times that a journal file became reusable because its segments were synced.")
 	j.size = c.Metrics.Gauge("ottla_log_journal_size_bytes",
 		"Size of the journal's files in bytes; 0 while the journal is not in use.", "log_dir").WithLabelValues(c.Path)
-	disk.meter = newMeter(&disk.scheduler, c.Metrics.Gauge("ottla_log_journal_write_limit_bytes",
+	disk.meter = newMeter(disk, c.Metrics.Gauge("ottla_log_journal_write_limit_bytes",
 		"Size in bytes of the largest write that is journaled; larger ones sync their segment.", "log_dir",
 	).WithLabelValues(c.Path))
 	return j

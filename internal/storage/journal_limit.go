@@ -38,6 +38,9 @@ const (
 	tieRatio     = 0.95
 	losingRatio  = 0.9
 
+	// A saturated disk that delivers less than stallRatio of its known rate counts as stalled.
+	stallRatio = 0.75
+
 	// The pause after a trial that changes nothing starts at firstPause, because a hiccup may have decided it, and
 	// grows by pauseGrowth each time. A limit that has won is challenged after winnerPause. Each pause is a multiple
 	// of the shorter ones; see tuner.due.
@@ -98,10 +101,15 @@ type tuner struct {
 	recent []diskPeriod // the last ratePeriods periods under limit
 	trial  *trial       // nil unless limit is being tried
 
-	usualRate float64 // what usualLimit achieved before the current limit replaced it
-
-	pause     time.Duration // after the latest trial
+	learned
 	nextTrial time.Time
+}
+
+// learned is the result of a tuner's trials. It outlasts a fall of the load, and a restart (journal_tuning.go).
+type learned struct {
+	winner    int64         // the limit that won the latest trial, or 0 before the first
+	usualRate float64       // what usualLimit achieved before another limit replaced it
+	pause     time.Duration // after the latest trial
 }
 
 // trial is an attempt to beat the rate of another limit.
@@ -127,6 +135,9 @@ func (t *tuner) next(p diskPeriod) int64 {
 	switch {
 	case t.trial != nil:
 		t.judge(p.end)
+	case t.knowsBetter(p):
+		t.trial = &trial{from: usualLimit, rate: max(t.usualRate, p.rate())}
+		t.use(t.winner)
 	case len(t.recent) < ratePeriods:
 	case t.limit != usualLimit && t.rate() < t.usualRate:
 		t.reset(p.end) // the load has fallen to what usualLimit can take
@@ -134,6 +145,14 @@ func (t *tuner) next(p diskPeriod) int64 {
 		t.try()
 	}
 	return t.limit
+}
+
+// knowsBetter reports whether a period looks like the saturation that the winner relieved last time, as when a nightly
+// import starts again. The winner then returns at once. It does so on trial, because the volume may have been upgraded.
+// A disk that is busy far below usualRate has stalled, which another limit would not help.
+func (t *tuner) knowsBetter(p diskPeriod) bool {
+	winnerUnused := t.limit == usualLimit && t.winner != usualLimit
+	return winnerUnused && p.alternative(usualLimit) == t.winner && p.rate() >= stallRatio*t.usualRate
 }
 
 // due reports whether a trial may start now. With replication, the slowest node sets the rate, so a trial gains
@@ -182,24 +201,43 @@ func (t *tuner) judge(now time.Time) {
 	switch {
 	case undecided:
 		return
-	case rate >= goal:
-		t.usualRate = t.trial.rate
-		t.rest(now, winnerPause)
-	default:
+	case rate < goal:
 		t.use(t.trial.from)
-		t.rest(now, min(max(pauseGrowth*t.pause, firstPause), longestPause))
+	case t.limit != usualLimit:
+		t.usualRate = t.trial.rate
 	}
+	t.rest(now, t.pauseAfterTrial())
+	t.winner = t.limit
 	t.trial = nil
+}
+
+// pauseAfterTrial returns the pause after the trial that has just left t.limit in use.
+func (t *tuner) pauseAfterTrial() time.Duration {
+	switch {
+	case t.limit == t.winner: // the same result again
+		return min(pauseGrowth*t.pause, longestPause)
+	case t.limit != t.trial.from:
+		return winnerPause
+	}
+	return firstPause
 }
 
 // reset returns to usualLimit after the load has fallen.
 func (t *tuner) reset(now time.Time) {
 	if t.limit != usualLimit {
 		// A long pause spared producers the trials of usualLimit. It must not delay the way back.
-		t.rest(now, firstPause)
+		t.nextTrial = now
 	}
 	t.trial = nil
 	t.use(usualLimit)
+}
+
+// restore continues with what an earlier process has learned.
+func (t *tuner) restore(now time.Time, l learned) {
+	t.learned = l
+	if l.winner == usualLimit {
+		t.rest(now, l.pause)
+	}
 }
 
 func (t *tuner) use(limit int64) {

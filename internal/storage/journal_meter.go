@@ -11,9 +11,9 @@ import (
 // It has a timer only while there are writes whose way the limit decides.
 // A nil meter ignores syncs, and saves no bandwidth.
 type meter struct {
-	scheduler *scheduler
-	limit     atomic.Int64 // size of the largest write that is journaled
-	gauge     prometheus.Gauge
+	disk  *Syncer
+	limit atomic.Int64 // size of the largest write that is journaled
+	gauge prometheus.Gauge
 
 	// These are the sums of the current diskPeriod.
 	appended, synced, medium, large atomic.Int64
@@ -21,13 +21,14 @@ type meter struct {
 	frameTime, syncTime             atomic.Int64
 
 	// running means that a call of endPeriod is scheduled, which owns the fields below.
-	running atomic.Bool
-	began   time.Time
-	tuner   tuner
+	running  atomic.Bool
+	began    time.Time
+	tuner    tuner
+	restored bool // .ottla_tuning has been read
 }
 
-func newMeter(scheduler *scheduler, gauge prometheus.Gauge) *meter {
-	m := &meter{scheduler: scheduler, gauge: gauge, tuner: newTuner()}
+func newMeter(disk *Syncer, gauge prometheus.Gauge) *meter {
+	m := &meter{disk: disk, gauge: gauge, tuner: newTuner()}
 	m.setLimit(usualLimit)
 	return m
 }
@@ -62,7 +63,7 @@ func (m *meter) noteAppend(bytes, size int64) {
 // scheduleEnd schedules the end of the period. Periods end at whole seconds, on all nodes at once; see tuner.due.
 func (m *meter) scheduleEnd() {
 	end := time.Now().Add(tuningPeriod).Round(tuningPeriod)
-	m.scheduler.after(time.Until(end), m.endPeriod)
+	m.disk.scheduler.afterAsync(time.Until(end), m.endPeriod)
 }
 
 // noteFrame counts a write and sync of the journal.
@@ -114,6 +115,14 @@ func (m *meter) endPeriod() {
 		m.running.Store(false)
 		return
 	}
+	if !m.restored {
+		m.restored = true
+		m.tuner.restore(p.end, m.disk.readTuning())
+	}
+	before := m.tuner.learned
 	m.setLimit(m.tuner.next(p))
+	if m.tuner.learned != before {
+		m.disk.writeTuning(m.tuner.learned)
+	}
 	m.scheduleEnd()
 }

@@ -55,6 +55,7 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 		reservedFile, format.BallastFile, format.MetadataMarkFile, format.MetadataMarkFile + format.TmpSuffix,
 		format.ClockFile, format.ClockFile + format.TmpSuffix, format.ProbeFile,
 		format.SamplesFile, format.SamplesFile + format.TmpSuffix,
+		format.TuningFile, format.TuningFile + format.TmpSuffix,
 	} {
 		delete(names, name)
 	}

@@ -75,6 +75,8 @@ const (
 	ClockFile = ".ottla_clock"
 	// SamplesFile holds the last day of the figures in the console's charts.
 	SamplesFile = ".ottla_samples"
+	// TuningFile records whether the journal or direct syncs were faster on the log directory's disk.
+	TuningFile = ".ottla_tuning"
 )
 
 // SegmentPath returns the path of a segment's file in dir.
