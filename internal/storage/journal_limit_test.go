@@ -261,3 +261,28 @@ func TestOneSyncOfARoundCoversTheBatchesInFlight(t *testing.T) {
 		r.survives()
 	})
 }
+
+func TestASlowRoundWaitsForRequestsThatTakeLongerToArrive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, d := newSlowRig(t, 20*mbPerSecond, time.Microsecond)
+		r.saturate(16<<10, time.Millisecond) // raises the logs' typical size
+		r.f.disk.meter.setLimit(lowLimit)
+		r.saturate(16<<10, time.Millisecond) // the first round shows that the disk is slow
+		time.Sleep(longestRound)
+		synctest.Wait()
+		before := d.segmentSyncs
+
+		for range 5 {
+			for _, l := range r.logs {
+				lead(t, l, plain(1, 1000, strings.Repeat("x", 16<<10)))
+			}
+			time.Sleep(7 * time.Millisecond)
+		}
+		time.Sleep(longestRound)
+		synctest.Wait()
+		if syncs := d.segmentSyncs - before; syncs != len(r.logs) {
+			t.Errorf("five batches for each of %d logs took %d syncs", len(r.logs), syncs)
+		}
+		r.survives()
+	})
+}

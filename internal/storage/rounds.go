@@ -15,9 +15,10 @@ import (
 // their commits of the file system's journal.
 
 const (
-	// A round begins when nothing has been written for roundGap, or else after longestGather.
-	roundGap      = 3 * time.Millisecond
-	longestGather = 18 * time.Millisecond
+	// A round begins when nothing has been written for a gap, or else after gatherGaps times that gap.
+	shortestGap = 3 * time.Millisecond
+	longestGap  = 8 * time.Millisecond
+	gatherGaps  = 6
 
 	// longestRound limits the wait for a round, because one log's sync may be waiting for its truncation.
 	longestRound = 100 * time.Millisecond
@@ -29,6 +30,17 @@ type rounds struct {
 	logs    []*Log // each has inRound set
 	writes  int    // counts the calls of syncInRound
 	running bool
+
+	lastRound time.Duration // what the latest round's syncs took; the running goroutine owns it
+}
+
+// roundGap returns the pause in the writes that starts the next round.
+//
+// A producer needs some milliseconds to send each of its five requests of 1 MB. If a round starts between two of them,
+// the later requests change the files during their syncs, and the file system commits its journal again for every few
+// files. The slower a round is, the more it pays to wait for them.
+func roundGap(lastRound time.Duration) time.Duration {
+	return min(max(lastRound/3, shortestGap), longestGap)
 }
 
 // syncWrite requests the sync of a write that the journal has not taken. It runs on the writer.
@@ -65,17 +77,20 @@ func (r *rounds) run(stopping <-chan struct{}) {
 		if len(logs) == 0 {
 			return
 		}
+		began := time.Now()
 		syncTogether(logs)
+		r.lastRound = time.Since(began)
 	}
 }
 
 // gather waits for a pause in the writes.
 func (r *rounds) gather(stopping <-chan struct{}) {
-	deadline := time.Now().Add(longestGather)
+	gap := roundGap(r.lastRound)
+	deadline := time.Now().Add(gatherGaps * gap)
 	for time.Now().Before(deadline) {
 		before := r.countWrites()
 		select {
-		case <-time.After(roundGap):
+		case <-time.After(gap):
 		case <-stopping:
 			return
 		}
