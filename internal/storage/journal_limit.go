@@ -24,6 +24,9 @@ const (
 	tuningPeriod = time.Second
 	ratePeriods  = 3
 
+	// A known winner returns after recallPeriods saturated periods. One alone could be the backlog of a short stall.
+	recallPeriods = 2
+
 	// The journal lacks bandwidth if it is writing for busyShare of the time, in frames of at least largeFrame on
 	// average. Smaller frames take the time of a sync, whatever their size.
 	busyShare  = 0.6
@@ -135,7 +138,7 @@ func (t *tuner) next(p diskPeriod) int64 {
 	switch {
 	case t.trial != nil:
 		t.judge(p.end)
-	case t.knowsBetter(p):
+	case t.knowsBetter():
 		t.trial = &trial{from: usualLimit, rate: max(t.usualRate, p.rate())}
 		t.use(t.winner)
 	case len(t.recent) < ratePeriods:
@@ -147,12 +150,21 @@ func (t *tuner) next(p diskPeriod) int64 {
 	return t.limit
 }
 
-// knowsBetter reports whether a period looks like the saturation that the winner relieved last time, as when a nightly
-// import starts again. The winner then returns at once. It does so on trial, because the volume may have been upgraded.
-// A disk that is busy far below usualRate has stalled, which another limit would not help.
-func (t *tuner) knowsBetter(p diskPeriod) bool {
-	winnerUnused := t.limit == usualLimit && t.winner != usualLimit
-	return winnerUnused && p.alternative(usualLimit) == t.winner && p.rate() >= stallRatio*t.usualRate
+// knowsBetter reports whether the latest periods look like the saturation that the winner relieved last time, as when a
+// nightly import starts again. The winner then returns without waiting for nextTrial. It does so on trial, because the
+// volume may have been upgraded. A disk that is busy far below usualRate has stalled, which no limit would help.
+func (t *tuner) knowsBetter() bool {
+	if t.limit != usualLimit || t.winner == usualLimit || len(t.recent) < recallPeriods {
+		return false
+	}
+	var sum float64
+	for _, p := range t.recent[len(t.recent)-recallPeriods:] {
+		if p.alternative(usualLimit) != t.winner {
+			return false
+		}
+		sum += p.rate()
+	}
+	return sum/recallPeriods >= stallRatio*t.usualRate
 }
 
 // due reports whether a trial may start now. With replication, the slowest node sets the rate, so a trial gains

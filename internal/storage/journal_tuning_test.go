@@ -20,12 +20,12 @@ func (r *tunerRig) restarted() *tunerRig {
 	return next
 }
 
-func TestTheFasterWayReturnsAfterOneSecondOfOverload(t *testing.T) {
+func TestTheFasterWayReturnsAfterTwoSecondsOfOverload(t *testing.T) {
 	r := newTunerRig(16<<10, map[int64]int64{lowLimit: 95 * mbPerSecond, usualLimit: 62 * mbPerSecond})
 	r.run(overload, time.Hour)
 	r.run(20*mbPerSecond, time.Minute)
 	for when, r := range map[string]*tunerRig{"after a quiet minute": r, "after a restart": r.restarted()} {
-		if seconds := r.run(overload, 2*time.Minute); seconds[usualLimit] != 1 {
+		if seconds := r.run(overload, 2*time.Minute); seconds[usualLimit] != 2 {
 			t.Errorf("%s, seconds by limit = %v", when, seconds)
 		}
 	}
@@ -55,6 +55,7 @@ func TestALoadThatTheJournalCanTakeKeepsTheRememberedWay(t *testing.T) {
 	r := newTunerRig(16<<10, map[int64]int64{lowLimit: 95 * mbPerSecond, usualLimit: 62 * mbPerSecond})
 	r.run(overload, time.Hour)
 	r = r.restarted()
+	r.run(overload, time.Second) // the backlog of a stall
 	if seconds := r.run(30*mbPerSecond, time.Minute); seconds[lowLimit] != 0 || r.winner != lowLimit {
 		t.Errorf("seconds by limit = %v, and the winner is %d", seconds, r.winner)
 	}
@@ -67,9 +68,10 @@ func TestALogDirectoryStartsWithTheWayThatItsFileNames(t *testing.T) {
 		text, err := vfs.ReadFile(first.mem.CrashClone(nil), tuningPath, format.MaxMeta)
 		first.must(err)
 
-		second, _ := newSlowRig(t, 4*mbPerSecond, 100*time.Microsecond)
+		time.Sleep(time.Until(time.Now().Add(firstPause).Truncate(firstPause)))
+		second, _ := newSlowRig(t, 5*mbPerSecond, 100*time.Microsecond) // well above stallRatio of the first
 		second.must(vfs.WriteFileSync(second.mem, tuningPath, text, 0o644))
-		second.saturate(16<<10, 2200*time.Millisecond) // less than the ratePeriods before a first trial
+		second.saturate(16<<10, 3200*time.Millisecond) // a first trial would wait for a multiple of firstPause
 		if limit := second.f.disk.meter.limit.Load(); limit != lowLimit {
 			t.Errorf("with %s, limit = %d", text, limit)
 		}
