@@ -97,7 +97,7 @@ func (p *produce) parse(body []byte, version int16) bool {
 	p.timeout = time.Duration(r.Int32()) * time.Millisecond
 	p.topics = p.topics[:0]
 	p.used = 0
-	limit := len(body)/batch.HeaderSize + sparePartitions
+	limit := sparePartitions
 	for range r.Array(minTopic(r.Flexible())) {
 		var t produceTopic
 		if version >= 13 {
@@ -105,14 +105,16 @@ func (p *produce) parse(body []byte, version int16) bool {
 		} else {
 			t.name = r.Text()
 		}
-		if t.n = r.Array(minPartition(r.Flexible())); p.used+t.n > limit {
-			return false
-		}
+		t.n = r.Array(minPartition(r.Flexible()))
 		for range t.n {
 			part := p.part()
 			part.index = r.Int32()
 			part.records = r.Bytes()
 			r.Tags(nil)
+			limit += len(part.records) / batch.HeaderSize
+			if p.used > limit {
+				return false
+			}
 		}
 		r.Tags(nil)
 		p.topics = append(p.topics, t)
@@ -125,7 +127,7 @@ func (p *produce) parse(body []byte, version int16) bool {
 }
 
 // sparePartitions is the number of partitions that a Produce request may list beyond the number of
-// batches that could fit in its size. A partition without a batch is rejected anyway, and 100 MB of
+// batches that could fit in its records so far. A partition without a batch is rejected anyway, and 100 MB of
 // such entries would decode into gigabytes.
 const sparePartitions = 1000
 
