@@ -33,6 +33,11 @@ func (c *Controller) keepDeleted(env Env, t *image.Topic) []record.Metadata {
 	if c.cfg.Undelete != nil {
 		period = c.cfg.Undelete(env.Image)
 	}
+	for _, p := range mirror.OfPartitions(env.Image, t.ID) {
+		if p.Stop != nil {
+			period = max(period, time.Duration(p.Stop.KeepMs)*time.Millisecond)
+		}
+	}
 	if period <= 0 || model.InternalTopic(t.Name) || withoutUndelete(env.Image) != model.NoNode {
 		if old, ok := trash.Find(env.Image, t.ID); ok { // the topic has been undeleted before
 			return old.Remove()

@@ -173,7 +173,14 @@ type Stop struct {
 	Time   time.Time `json:"time"`
 	// Agreed is the offset below which the copy is known to equal the source, or model.NoOffset.
 	Agreed model.Offset `json:"agreed"`
+	// KeepMs, if it is positive, lets the standby delete the mirror by itself. The controller then keeps the deleted
+	// topic for at least that long, whatever ottla.topic.undelete.ms is.
+	KeepMs int64 `json:"keep_ms,omitempty"`
 }
+
+// KeepReplaced is how long the copy of a Recreated topic can be undeleted. No operator has asked for its deletion, so
+// the period must outlast a weekend.
+const KeepReplaced = 7 * 24 * time.Hour
 
 // Cause is a kind of Stop.
 type Cause string

@@ -109,6 +109,8 @@ type PromotePlan struct {
 	Instant bool `json:"instant"`
 	// Apart has the topics that were promoted earlier, in a state that may not agree with the one that the others get.
 	Apart []string `json:"apart,omitempty"`
+	// LeftOut has the topics of the source that a failover's checkpoint leaves out, so that the result is no instant.
+	LeftOut []string `json:"left_out,omitempty"`
 	// Waiting has what must end first, such as writes to the source.
 	Waiting  []string `json:"waiting,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`

@@ -29,6 +29,8 @@ type Status struct {
 	Fix   string          `json:"fix,omitempty"`
 
 	Source string `json:"source"` // its bootstrap.servers
+	// Brokers has the further addresses that the source has advertised.
+	Brokers []string `json:"brokers,omitempty"`
 	// ResponseAgeMs is how long ago the source has responded to a check. It is nil if the last check has failed.
 	ResponseAgeMs *int64 `json:"response_age_ms,omitempty"`
 	// Definition has no client properties.
@@ -52,6 +54,10 @@ type Checkpoint struct {
 	// Instant means that a failover to it keeps all transactions whole. NotInstant has the reason otherwise.
 	Instant    bool   `json:"instant"`
 	NotInstant string `json:"not_instant,omitempty"`
+	// LeftOut has the topics that were not being copied, so that the checkpoint is no instant. OthersInstant means that
+	// a failover still returns all other topics to one.
+	LeftOut       []string `json:"left_out,omitempty"`
+	OthersInstant bool     `json:"others_instant,omitempty"`
 }
 
 // TopicStatus describes a mirror topic, or one that has been promoted.
