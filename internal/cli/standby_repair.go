@@ -21,7 +21,7 @@ func newStandbyResync(h Host, c *cluster) *cobra.Command {
 		Short: "Make stopped partitions follow the source again, discarding what only the standby has",
 		Long: `A partition stops if the source loses records, or deletes its topic, because the standby may then have
 the only copy. Read what you need with ottla consume first: the plan lists the offsets that are
-discarded. A topic that the source has deleted, or created again, is deleted here.`,
+discarded. A topic that the source has deleted is deleted here.`,
 		Example: "  ottla standby resync main\n  ottla standby resync main --topics orders --all --execute",
 		Args:    arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -115,6 +115,9 @@ func printStandby(w io.Writer, s standbyop.Status) {
 	if !s.Definition.Ended {
 		line("groups", strconv.Itoa(len(s.Groups)))
 		line("checkpoint", describeCheckpoint(s.Checkpoint))
+		if s.Checkpoint != nil {
+			line("left out", strings.Join(s.Checkpoint.LeftOut, ", "))
+		}
 		line("held by", s.HeldBy)
 		line("lag", offsetsOrUnknown(s.Lag))
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -80,7 +79,15 @@ func (p *promotion) noteApart(
 }
 
 // apartWarnings names the topics that are apart, and the work that they affect in some services.
-func apartWarnings(apart []string, services []servicetopic.Service) (warnings []string) {
+func apartWarnings(apart []string, services []servicetopic.Service) []string {
+	const text = "the result is not one instant: these topics were promoted earlier, in what may be another state of " +
+		"the source, so a transaction with them can be torn, and the others can have the effects of records that " +
+		"these lack or repeat"
+	return append(naming(text, apart), jobWarnings(apart, services)...)
+}
+
+// jobWarnings names the views and connectors that use some topics, which do not agree with the other topics.
+func jobWarnings(topics []string, services []servicetopic.Service) []string {
 	var jobs []servicetopic.Job
 	var unread []string
 	for _, s := range services {
@@ -89,18 +96,12 @@ func apartWarnings(apart []string, services []servicetopic.Service) (warnings []
 			unread = append(unread, fmt.Sprintf("it is unknown whether %s uses them: %v", s.Name, s.Unread))
 		}
 	}
-	warn := func(text string, names []string) {
-		if len(names) > 0 {
-			warnings = append(warnings, text+": "+strings.Join(distinctNames(names), ", "))
-		}
-	}
-	warn("the result is not one instant: these topics were promoted earlier, in what may be another state of the source, "+
-		"so a transaction with them can be torn, and the others can have the effects of records that these lack or repeat",
-		apart)
-	views, connectors := affectedJobs(jobs, apart)
-	warn(wrongViews, views)
-	warn("these connectors may skip or repeat records; check their offsets", connectors)
-	return append(warnings, unread...)
+	views, connectors := affectedJobs(jobs, topics)
+	return slices.Concat(
+		naming(wrongViews, views),
+		naming("these connectors may skip or repeat records; check their offsets", connectors),
+		unread,
+	)
 }
 
 // affectedJobs returns the names of the jobs that use some topics, or the output of a query that does.

@@ -34,7 +34,7 @@ func (c *coordinator) borrowSource(ctx context.Context, def mirror.Standby) (*bo
 		if err != nil {
 			return nil, err
 		}
-		reader := checkpoint.NewReader(client, c.cfg.Node.Codecs())
+		reader := c.newReader(client)
 		s = &borrowedSource{def: def, client: client, reader: reader, closeClient: closeClient}
 	}
 	s.detach = context.AfterFunc(ctx, s.closeClient)

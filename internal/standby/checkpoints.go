@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -31,7 +33,7 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 	} else {
 		defer closeSource()
 	}
-	reader := checkpoint.NewReader(source, w.cfg.Node.Codecs())
+	reader := w.newReader(source)
 	defer reader.Close()
 	failures := problemLog{log: w.log, message: "a standby cannot take a checkpoint"}
 	for ctx.Err() == nil {
@@ -54,6 +56,18 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 	}
 }
 
+// newReader returns a reader that also reads the known groups which the source no longer lists.
+func (c *coordinator) newReader(source *kgo.Client) *checkpoint.Reader {
+	reader := checkpoint.NewReader(source, c.cfg.Node.Codecs())
+	reader.Recall(&c.seenGroups, func() *checkpoint.Checkpoint {
+		if current := c.session.Load(); current != nil {
+			return current.store.Last(c.name)
+		}
+		return nil
+	})
+	return reader
+}
+
 // outdated is the reason why a checkpoint that has been read can never be completed.
 type outdated string
 
@@ -65,27 +79,31 @@ func (c *coordinator) holdBack(reason string) {
 }
 
 func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) error {
-	topics := where(w.topics(), topic.isFollowing)
-	if err := w.claimOffsets(ctx, topics); err != nil {
+	following := where(w.topics(), topic.isFollowing)
+	if err := w.claimOffsets(ctx, following); err != nil {
 		return err
 	}
-	if stop := firstStop(topics); stop != "" || len(topics) == 0 {
-		return errorOf(stop)
+	denied := w.observed().denied
+	if reason := whyNoCheckpoints(following, denied); reason != "" || len(following) == 0 {
+		return errorOf(reason)
 	}
+	topics, leftOut := splitLeftOut(following, denied)
 	groups, err := w.def.Groups.Selector()
 	if err != nil {
 		return err
 	}
 	cp, err := reader.Read(ctx, forCheckpoint(topics), groups, w.holdBack)
-	if errors.Is(err, checkpoint.ErrTopicChanged) {
-		return cmp.Or(w.confirm(ctx, topics, nil), err)
+	if errors.Is(err, checkpoint.ErrTopicChanged) || errclass.Denied(err) {
+		return cmp.Or(w.confirm(ctx, following, nil), err)
 	}
 	if err != nil {
 		return err
 	}
-	if err := w.confirm(ctx, topics, nil); err != nil {
+	if err := w.confirm(ctx, following, nil); err != nil {
 		return err
 	}
+	cp.LeftOut = leftOut
+	cp.Uncopied = uncopied(w.observed().skipped)
 	all, err := w.awaitCopy(ctx, cp, topics)
 	if err != nil {
 		return err
@@ -104,6 +122,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 			}
 			o.saving = true
 		})
+		cp.CarryOver(w.store.Last(w.name), groups)
 		if err := w.store.Save(ctx, w.name, cp); err != nil {
 			return err
 		}
@@ -133,7 +152,8 @@ func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) e
 		return outdated("the source has new topics or partitions")
 	}
 	doubts := w.observed().doubts
-	if lost := where(topics, func(t topic) bool { return !doubts[t.id].IsZero() }); len(lost) > 0 {
+	isInDoubt := func(t topic) bool { return !doubts[t.id].IsZero() && !t.isStopped() }
+	if lost := where(topics, isInDoubt); len(lost) > 0 {
 		return outdated("the source seems to have deleted " + listed(namesOf(lost)))
 	}
 	return nil

@@ -52,6 +52,9 @@ type coordinator struct {
 	// far. Nothing outdates that.
 	claimed sync.Map
 
+	// seenGroups is shared by the readers of checkpoints and of switch-overs.
+	seenGroups checkpoint.SeenGroups
+
 	state sync.Mutex
 	// epoch ends when an operation outdates what the background work has read so far.
 	epoch    context.Context
@@ -67,6 +70,8 @@ type observations struct {
 	source   error     // why the last survey has failed
 	// skipped has the reasons why selected topics are not copied, by name.
 	skipped map[string]string
+	// denied has the reasons why the login cannot read the topics of some mirrors.
+	denied map[model.UUID]string
 	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
 	doubts map[model.UUID]time.Time
 	// later has what the source has done with the promoted topics since their handovers.

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -41,6 +42,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		}
 		order, err := f.plan(&plan)
 		p.noteApart(ctx, &plan, f.last, f.mirrors())
+		p.noteLeftOut(ctx, &plan, f.last)
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
 		leavesAll := len(f.left) > 0 && len(order.Topics) == 0
 		if err != nil || !p.req.Execute || leavesAll {
@@ -131,6 +133,11 @@ func (p *promotion) leap(last *checkpoint.Checkpoint, offset model.Offset) gap.L
 	if last != nil {
 		reading.At = last.Time
 	}
+	for _, l := range last.AllLeftOut() { // the source has gone on writing to these topics, unobserved
+		if since := cmp.Or(l.Since, p.def.Created); since.Before(reading.At) {
+			reading.At = since
+		}
+	}
 	reading.Offset = int64(offset)
 	reading.ProducerID = p.broker.Image().NextProducerID()
 	return gap.LeapBeyond([]gap.Reading{reading}, p.broker.Clock().Latest())
@@ -165,8 +172,14 @@ func (f failover) covers(t topic) bool {
 	return found
 }
 
-// isWhole reports whether a topic returns to an instant.
-func (f failover) isWhole(t topic) bool { return f.toInstant() && f.covers(t) }
+// isWhole reports whether a topic returns to an instant. A topic that is left out keeps all copied records: its earlier
+// instant would not agree with the other topics either, and the source may have lost what a return to that discards.
+func (f failover) isWhole(t topic) bool {
+	return f.toInstant() && f.covers(t) && !f.last.LeavesOut(t.id)
+}
+
+// wasDeleted reports whether the source had deleted a topic by the checkpoint, whose transactions are whole without it.
+func (f failover) wasDeleted(t topic) bool { return t.isOrphan() && f.last != nil && !f.covers(t) }
 
 // highestOffset returns the highest offset that the source is known to have used.
 func (f failover) highestOffset() (highest model.Offset) {
@@ -221,6 +234,7 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	// A topic that the instant lacks keeps what was copied, with its parts of the transactions that the others discard.
 	plan.Instant = f.toInstant() && len(torn) == 0
 	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), f.missingKeyWarnings(order), f.kept.warnings())
+	plan.Warnings = append(plan.Warnings, deniedGroupWarnings(f.last)...)
 	plan.Waiting = describeLeft(plan.Topics)
 	return order, nil
 }
@@ -273,7 +287,7 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 		planned.HeldBackMs = max(planned.HeldBackMs, copied.Sub(f.last.Time).Milliseconds())
 		planned.HeldBackUnknown = planned.HeldBackUnknown || !known
 	}
-	if !f.isWhole(t) && leader.Transactional {
+	if !f.isWhole(t) && !f.wasDeleted(t) && leader.Transactional {
 		planned.Torn = true
 	}
 }
@@ -328,7 +342,8 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 		warnf("the first copy of these topics is incomplete, so they keep what was copied, "+
 			"and no group has offsets in them: %s", listed(namesOf(uncovered)))
 	}
-	if stop := firstFault(f.topics); stop != "" {
+	isRead := func(t topic) bool { return !f.last.LeavesOut(t.id) } // noteLeftOut reports the others
+	if stop := firstFault(where(f.topics, isRead)); stop != "" {
 		warnf("%s", stop)
 	}
 	if offline := offlineOf(f.mirrors()); len(offline) > 0 {

@@ -168,7 +168,7 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	})
 	reasons := waitingFor([]topic{others}, f.polled, func(p partition, leader replica) string {
 		_, inCheckpoint := entryOf(f.last, p.id)
-		if leader.Settled || f.toInstant() && inCheckpoint {
+		if leader.Settled || f.isWhole(t) && inCheckpoint {
 			return ""
 		}
 		return unsettled

@@ -70,7 +70,7 @@ func TestStoppedTopicThatTheSourceDeletesNeedsOneResync(t *testing.T) {
 		must(t, p.B.Running().Broker().ChangeMirror(p.B.Context(), change))
 		_, err := p.A.Admin().DeleteTopic(p.A.Context(), "orders")
 		must(t, err)
-		awaitState(p.B, condition.Degraded, "has deleted the topic orders")
+		awaitWarning(p.B, "whose copies are kept: orders")
 		plan, err := p.B.Resync(standbyop.ResyncRequest{Name: name, Execute: true})
 		must(t, err)
 		equal(t, "dropped", fmt.Sprint(plan.Dropped), "[orders]")

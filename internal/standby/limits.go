@@ -90,7 +90,7 @@ func rewindLimit(cp *checkpoint.Checkpoint, id model.TopicIDPartition) model.Off
 		_, hasTopic = entryOf(cp, model.TopicIDPartition{ID: id.ID})
 	}
 	switch {
-	case hasTopic && cp.Instant:
+	case hasTopic && cp.Instant && !cp.LeavesOut(id.ID):
 		return min(p.Stable, p.End) // 0 for a partition that was added after the instant
 	case found && p.Keep != model.NoOffset:
 		return min(p.Stable, p.Keep)

@@ -297,14 +297,14 @@ func TestTopicThatTheSourceUndeletesIsCopiedOn(t *testing.T) {
 		expect("b", "0=a 1=b")
 
 		remove()
-		awaitState(p.B, condition.Degraded, "has deleted the topic orders")
+		awaitWarning(p.B, "whose copies are kept: orders")
 		undelete(p.A, "orders")
 		awaitState(p.B, condition.Degraded, "has undeleted it; `ottla standby resync` continues the copy")
 		equal(t, "discarded", resync().Partitions[0].Range, mirror.Range{First: 2, End: 2})
 		expect("c", "0=a 1=b 2=c")
 
 		remove()
-		awaitState(p.B, condition.Degraded, "has deleted the topic orders")
+		awaitWarning(p.B, "whose copies are kept: orders")
 		equal(t, "dropped", fmt.Sprint(resync().Dropped), "[orders]")
 		undelete(p.A, "orders")
 		awaitState(p.B, condition.Degraded, "ottla topic delete orders --erase")

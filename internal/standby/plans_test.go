@@ -358,7 +358,7 @@ func TestStatusIsWorkingOnlyWithoutProblems(t *testing.T) {
 		"unreachable":     {func(s *situation) { s.source = errors.New("down") }, condition.Degraded},
 		"another cluster": {func(s *situation) { s.source = errOtherCluster }, condition.Failed},
 		"truncated":       {stop(mirror.Truncated), condition.Failed},
-		"deleted":         {stop(mirror.Deleted), condition.Degraded},
+		"deleted":         {stop(mirror.Deleted), condition.Idle},
 		"skipped":         {func(s *situation) { s.skipped = map[string]string{"u": "taken"} }, condition.Degraded},
 		"settings":        {func(s *situation) { s.settings.Problems = []string{"ACLs"} }, condition.Degraded},
 		"group": {

@@ -18,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
 	"ottla.dev/ottla/internal/test/suite"
-	"ottla.dev/ottla/internal/test/wait"
 )
 
 func waitsFor(s *standbytest.Site, reason string, topics ...string) {
@@ -346,36 +345,6 @@ func TestTruncatedSourceStopsTheCopyUntilAResync(t *testing.T) {
 		produce(p.A, "orders", 0, "b")
 		p.B.AwaitCheckpoint(name)
 		equal(t, "records", records(p.B, "orders", 0), "0=a 1=b")
-		awaitState(p.B, condition.Working, "")
-	})
-}
-
-func TestDeletedAndRecreatedTopicsAreKeptUntilAResync(t *testing.T) {
-	withPair(t, 1, nil, func(t *testing.T, p *standbytest.Pair) {
-		for _, topic := range []string{"deleted", "recreated", "stays"} {
-			p.A.CreateTopic(topic, 1, nil)
-			produce(p.A, topic, 0, "old")
-		}
-		p.B.Follow(name, p.A)
-		p.B.AwaitCheckpoint(name)
-		_, err := p.A.Admin().DeleteTopic(p.A.Context(), "deleted")
-		must(t, err)
-		p.B.AwaitCheckpoint(name)
-		awaitState(p.B, condition.Degraded, "has deleted the topic deleted")
-
-		_, err = p.A.Admin().DeleteTopic(p.A.Context(), "recreated")
-		must(t, err)
-		p.A.CreateTopic("recreated", 1, nil)
-		produce(p.A, "recreated", 0, "new", "new")
-		awaitState(p.B, condition.Failed, "recreated-0 has stopped")
-		equal(t, "deleted", records(p.B, "deleted", 0), "0=old")
-		equal(t, "recreated", records(p.B, "recreated", 0), "0=old")
-
-		plan, err := p.B.Resync(standbyop.ResyncRequest{Name: name, Execute: true})
-		must(t, err)
-		equal(t, "dropped", fmt.Sprint(plan.Dropped), "[deleted recreated]")
-		p.B.AwaitCheckpoint(name)
-		wait.Until(t, "the new topic", func() bool { return records(p.B, "recreated", 0) == "0=new 1=new" })
 		awaitState(p.B, condition.Working, "")
 	})
 }

@@ -139,7 +139,7 @@ func (s *session) saved(standby string, id model.TopicIDPartition) (copier.Saved
 	if !found {
 		return copier.Saved{}, false
 	}
-	return copier.Saved{Time: last.Time, End: p.End, Position: p.Position, NextEpoch: p.NextEpoch}, true
+	return copier.Saved{Time: last.TimeOf(id.ID), End: p.End, Position: p.Position, NextEpoch: p.NextEpoch}, true
 }
 
 // entryOf returns a partition of a checkpoint, which may be nil.

@@ -40,7 +40,7 @@ var errOtherCluster = errors.New("another cluster responds at the source's addre
 
 // connect returns a client of a standby's source. Its errors do not contain the values of properties.
 func (s *Service) connect(def mirror.Standby, more ...kgo.Opt) (*kgo.Client, error) {
-	servers := client.Servers(def.Client[serversKey])
+	servers := s.serversOf(def)
 	if len(servers) == 0 {
 		return nil, errors.New("the client properties of the source lack " + serversKey)
 	}
@@ -60,6 +60,7 @@ func (s *Service) connect(def mirror.Standby, more ...kgo.Opt) (*kgo.Client, err
 		kgo.MetadataMinAge(metadataMinAge),
 		kgo.DisableClientMetrics(),
 		client.RefreshOnFailure(),
+		kgo.WithHooks(&reseeder{servers: servers, current: func() []string { return s.serversOf(def) }}),
 	}
 	return kgo.NewClient(slices.Concat(opts, own, more)...)
 }
@@ -124,8 +125,9 @@ type sourceTopic struct {
 
 // sourceMetadata is the metadata of a source.
 type sourceMetadata struct {
-	id     model.ClusterID
-	topics map[string]sourceTopic
+	id      model.ClusterID
+	topics  map[string]sourceTopic
+	brokers map[int32]string // see brokersIn
 }
 
 // describeSource returns the named topics, or all that the client may describe.
@@ -148,6 +150,7 @@ func describeSource(ctx context.Context, source *kgo.Client, names ...string) (s
 		return sourceMetadata{}, errors.New("the source does not report a cluster ID")
 	}
 	described := sourceMetadata{id: model.ClusterID(*resp.ClusterID), topics: map[string]sourceTopic{}}
+	described.brokers = brokersIn(resp)
 	for _, t := range resp.Topics {
 		if t.Topic == nil || t.IsInternal {
 			continue

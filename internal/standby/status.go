@@ -39,7 +39,12 @@ func (s *Service) describe(ctx context.Context, req standbyop.StatusRequest) (st
 			return resp, err
 		}
 		c.pollReports(ctx, pollRequest{})
-		resp.Standbys = append(resp.Standbys, c.situation(def).status(req.Partitions))
+		now := c.situation(def)
+		status := now.status(req.Partitions)
+		status.Brokers = s.furtherServers(def)
+		topics := slices.AppendSeq(namesOf(now.topics), maps.Keys(now.skipped))
+		status.Warnings = append(status.Warnings, replacedWarnings(s.broker.Image(), topics)...)
+		resp.Standbys = append(resp.Standbys, status)
 	}
 	return resp, nil
 }
@@ -181,12 +186,7 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 	status.Definition.Client = nil
 	status.Definition.Registry = nil
 	if s.last != nil {
-		status.Checkpoint = &standbyop.Checkpoint{
-			Time:       s.last.Time,
-			AgeMs:      max(0, s.age().Milliseconds()),
-			Instant:    s.last.Instant,
-			NotInstant: s.last.NotInstant,
-		}
+		status.Checkpoint = s.describeCheckpoint()
 	}
 	if s.source == nil && !s.surveyed.IsZero() {
 		status.ResponseAgeMs = new(max(0, s.now.Sub(s.surveyed).Milliseconds()))
@@ -214,7 +214,38 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 		}
 	}
 	status.Warnings = distinct(status.Warnings, s.uncountedWarnings(), missedWarnings(s.topics), s.settings.Warnings)
+	if !s.def.Ended {
+		status.Warnings = slices.Concat(status.Warnings, s.deletedWarnings(), deniedGroupWarnings(s.last))
+	}
 	return status
+}
+
+func (s situation) describeCheckpoint() *standbyop.Checkpoint {
+	described := &standbyop.Checkpoint{
+		Time:       s.last.Time,
+		AgeMs:      max(0, s.age().Milliseconds()),
+		Instant:    s.last.Instant,
+		NotInstant: s.last.NotInstant,
+		LeftOut:    s.last.LeftOutNames(),
+	}
+	if described.Instant && len(described.LeftOut) > 0 {
+		described.Instant = false
+		described.OthersInstant = true
+		described.NotInstant = "it leaves out " + listed(described.LeftOut)
+	}
+	return described
+}
+
+// deletedWarnings names the copies of the topics that the source has deleted. They do not degrade the standby: most
+// deletions are meant, and the copies stay until an operator decides.
+func (s situation) deletedWarnings() []string {
+	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isOrphan() && s.skipped[t.name] == "" })
+	if len(deleted) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("the source has deleted these topics, whose copies are kept: %s; "+
+		"`ottla standby resync %s` deletes them here too, and a promotion keeps them",
+		listed(namesOf(deleted)), s.def.Name)}
 }
 
 // copies reports whether the standby has a topic to take checkpoints of.
@@ -230,7 +261,7 @@ func (s situation) age() time.Duration {
 
 // obstacle returns what the next checkpoint waits for.
 func (s situation) obstacle() string {
-	stop := firstStop(where(s.topics, topic.isFollowing))
+	stop := whyNoCheckpoints(where(s.topics, topic.isFollowing), s.denied)
 	return cmp.Or(stop, s.storeProblem, textOf(s.source), s.heldBy, "the source has not responded yet")
 }
 
@@ -281,7 +312,7 @@ func (s situation) describePartition(t topic, p partition) standbyop.PartitionSt
 		Partition: p.Partition,
 	}
 	if !t.isMirror() {
-		if saved, found := entryOf(s.last, p.id); found && saved.Position.Epoch >= 0 {
+		if saved, found := entryOf(s.last, p.id); found && saved.Position.Epoch >= 0 && !s.last.LeavesOut(t.id) {
 			status.Copied = &standbyop.SourcePosition{
 				Offset:      model.Offset(saved.Position.Offset),
 				LeaderEpoch: model.Epoch(saved.Position.Epoch),
@@ -341,6 +372,8 @@ func (s situation) progress() finding {
 		return finding{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
 	case isVoided(s.last):
 		return finding{state: condition.Starting, cause: "the copy after a resync is under way: " + s.obstacle()}
+	case len(s.last.AllLeftOut()) > 0:
+		return finding{state: condition.Starting, cause: "no checkpoint has " + listed(s.last.LeftOutNames()) + " yet"}
 	}
 	return finding{state: condition.Working}
 }
@@ -396,11 +429,11 @@ func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []findin
 	}
 	for i, t := range s.topics {
 		switch {
-		case s.skipped[t.name] == undeleted: // reported below
-		case t.isMirror() && t.isOrphan():
-			degraded("the source has deleted the topic "+t.name+", whose copy is kept",
-				fmt.Sprintf("`ottla standby resync %s` deletes it here too; a promotion keeps it", s.def.Name))
-		case topics[i].Problem != "" && firstStop([]topic{t}) == "":
+		case t.isStopped(): // see copyFindings and deletedWarnings
+		case t.isMirror() && s.denied[t.id] != "":
+			degraded(fmt.Sprintf("topic %s is not copied: %s", t.name, s.denied[t.id]),
+				"grant the right to the standby's login; if the topic was deleted with its ACLs, exclude it")
+		case topics[i].Problem != "":
 			degraded(
 				fmt.Sprintf("topic %s: %s", t.name, topics[i].Problem), "remove the cause; the copy then continues",
 			)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -23,9 +25,13 @@ const (
 	// partitionsPerChange keeps a change that creates topics below the controller's limit for one request.
 	partitionsPerChange = 2000
 
-	readDenied = "the source denies the right Read on it"
-	undeleted  = "the source has undeleted it; `ottla standby resync` continues the copy"
+	describeDenied = "the source denies the right Describe on it"
+	readDenied     = "the source denies the right Read on it"
+	undeleted      = "the source has undeleted it; `ottla standby resync` continues the copy"
 )
+
+// errTopicsChanging ends a survey that must be repeated, although nothing is wrong with the source.
+const errTopicsChanging = outdated("the mirror of a topic that the source has deleted is being stopped or replaced")
 
 // The actions of standbyop.PlannedTopic.
 const (
@@ -42,12 +48,13 @@ func (w *work) survey(ctx context.Context) error {
 	topics := w.topics()
 	source, err := describeSourceOf(ctx, w.source, w.def, topics)
 	if err == nil {
+		w.rememberBrokers(ctx, source.brokers)
 		w.countLaterWrites(ctx, source, where(topics, topic.isPromoted))
 	}
 	if err == nil && !w.def.Ended {
-		err = errors.Join(w.stopLost(ctx, source, topics), w.addTopics(ctx, source))
+		err = w.followTopics(ctx, source, topics)
 	}
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && !errors.Is(err, errTopicsChanging) {
 		w.observe(func(o *observations) {
 			o.source = err
 			if err == nil {
@@ -58,20 +65,63 @@ func (w *work) survey(ctx context.Context) error {
 	return err
 }
 
-// stopLost stops the mirrors of the topics that the source has deleted or created again.
-func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []topic) error {
+// followTopics makes the mirrors agree with the topics of the source.
+func (w *work) followTopics(ctx context.Context, source sourceMetadata, topics []topic) error {
+	source, err := withoutAbandoned(source, topics, w.def.Topics)
+	if err != nil {
+		return err
+	}
+	deniedChanged := w.findDenied(ctx, source, topics)
+	stopped, err := w.stopLost(ctx, source, topics)
+	if deniedChanged || stopped {
+		defer w.startOver() // a checkpoint may be waiting for the topic; this can end ctx, so it comes last
+	}
+	return errors.Join(err, w.addTopics(ctx, source))
+}
+
+// withoutAbandoned returns metadata in which a mirror's topic counts as deleted if the filter excludes it, and the
+// source hides it or has another topic with its name. A topic that is deleted together with its ACLs looks like a
+// denied one for ever, so only the operator can tell the standby that it is gone.
+func withoutAbandoned(source sourceMetadata, topics []topic, filter mirror.Filter) (sourceMetadata, error) {
+	selects, err := filter.Selector()
+	if err != nil {
+		return source, err
+	}
+	source.topics = maps.Clone(source.topics)
+	for _, t := range where(topics, topic.isMirror) {
+		theirs := source.topics[t.name]
+		if (errclass.Denied(theirs.err) || theirs.succeeds(t)) && !selects(t.name) {
+			source.topics[t.name] = sourceTopic{name: t.name, err: kerr.UnknownTopicOrPartition}
+		}
+	}
+	return source, nil
+}
+
+// stopLost stops the mirrors of the topics that the source has deleted or created again, and deletes the latter.
+func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []topic) (changed bool, _ error) {
 	stops, doubts := planStops(source, topics, w.observed().doubts, time.Now())
 	w.observe(func(o *observations) { o.doubts = doubts })
-	if len(stops) == 0 {
-		return nil
+	if len(stops) == 0 && len(replaceable(source, topics)) == 0 {
+		return false, nil
 	}
-	return w.writeFor(ctx, w.def, func(ctx context.Context) error {
-		if err := w.change(ctx, mirror.Change{Stops: stops}); err != nil {
-			return fmt.Errorf("stopping the mirror of a lost topic: %w", err)
+	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the turn
+	defer cancel()
+	err := w.writeFor(ctx, w.def, func(ctx context.Context) error {
+		// Another survey may have replaced a mirror meanwhile.
+		if stops, _ := planStops(source, w.reread(topics), doubts, time.Now()); len(stops) > 0 {
+			if err := w.change(ctx, mirror.Change{Stops: stops}); err != nil {
+				return fmt.Errorf("stopping the mirror of a lost topic: %w", err)
+			}
+			changed = true
 		}
-		w.startOver() // a checkpoint may be waiting for the topic
-		return nil
+		dropped, err := w.dropReplaced(ctx, replaceable(source, w.reread(topics)))
+		changed = changed || dropped
+		return during("replacing the mirror of a topic that the source has created again", err)
 	})
+	if ctx.Err() != nil {
+		return changed, errTopicsChanging
+	}
+	return changed, err
 }
 
 // planStops returns the stops that are due, and since when each lost topic has been in doubt.
@@ -79,15 +129,18 @@ func planStops(
 	source sourceMetadata, topics []topic, before map[model.UUID]time.Time, now time.Time,
 ) (stops []mirror.PartitionStop, doubts map[model.UUID]time.Time) {
 	doubts = map[model.UUID]time.Time{}
-	for _, t := range where(topics, topic.isFollowing) {
+	for _, t := range where(topics, topic.isMirror) {
 		stop := mirror.Stop{Time: now, Agreed: model.NoOffset}
 		switch theirs := source.topics[t.name]; {
-		case theirs.isDeleted():
+		case theirs.isDeleted() && !t.isOrphan():
 			stop.Cause = mirror.Deleted
 			stop.Detail = "the source has deleted the topic"
-		case theirs.replaces(t):
+		case theirs.succeeds(t), theirs.replaces(t) && !t.isOrphan():
 			stop.Cause = mirror.Recreated
 			stop.Detail = "the source has deleted the topic, and created another with its name"
+			if !t.isLeft() { // the rest of the failover needs this copy
+				stop.KeepMs = mirror.KeepReplaced.Milliseconds()
+			}
 		default:
 			continue
 		}
@@ -96,8 +149,10 @@ func planStops(
 			since = now
 		}
 		doubts[t.id] = since
+		// After a deletion, stale metadata could show only the old topic, which its ID gives away.
+		isCertain := now.Sub(since) >= lossDelay || t.isOrphan() && !t.OwnID
 		for _, p := range t.partitions {
-			if isNews := p.Stop == nil || p.Stop.Cause != stop.Cause; isNews && now.Sub(since) >= lossDelay {
+			if isNews := p.Stop == nil || p.Stop.Cause != stop.Cause; isNews && isCertain {
 				stops = append(stops, mirror.PartitionStop{PartitionEpoch: p.inEpoch(), Stop: stop})
 			}
 		}
@@ -176,6 +231,9 @@ func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 			defer w.settingsDue.Raise()
 			return w.createTopics(ctx, mirror.Change{}, created, skipped)
 		})
+	}
+	if errors.Is(err, kerr.LeaderNotAvailable) { // a name is held back until all brokers have seen its topic's deletion
+		return errTopicsChanging
 	}
 	if err == nil {
 		w.observe(func(o *observations) { o.skipped = skipped })

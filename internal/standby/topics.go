@@ -74,7 +74,11 @@ func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
 // isOrphan reports whether the source has deleted the topic.
 func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
 
-// isFollowing reports whether the topic belongs in checkpoints.
+func (t topic) isStopped() bool {
+	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil })
+}
+
+// isFollowing reports whether the topic belongs in checkpoints, which either read it or name it as left out.
 func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
 
 // numCopied returns the number of partitions, without those that may have been added after the topic's promotion.

@@ -34,7 +34,12 @@ type Checkpoint struct {
 	Partitions map[model.TopicIDPartition]Partition
 	// Groups has those with an offset in one of the partitions.
 	Groups map[string]Group
+	// LeftOut has the mirrors that were not read (leftout.go), and Uncopied the selected topics of the source that had no
+	// mirror following them, by name. Time and Instant apply to neither.
+	LeftOut  map[model.UUID]LeftOut
+	Uncopied map[string]LeftOut
 
+	denied []string // see DeniedGroups
 	// epochs has the source's leader epochs from before a Read, for Reader.Confirm. It is not stored.
 	epochs map[model.TopicIDPartition]int32
 	// active has the groups with members, and subscribed what those consume. They are not stored.
@@ -121,7 +126,10 @@ func (c *Checkpoint) hasBodyOf(other *Checkpoint) bool {
 	}
 	sameGroup := func(g, h Group) bool { return g.Share == h.Share && maps.Equal(g.Offsets, h.Offsets) }
 	return maps.EqualFunc(c.Partitions, other.Partitions, samePartition) &&
-		maps.EqualFunc(c.Groups, other.Groups, sameGroup)
+		maps.EqualFunc(c.Groups, other.Groups, sameGroup) &&
+		maps.EqualFunc(c.LeftOut, other.LeftOut, LeftOut.equal) &&
+		maps.EqualFunc(c.Uncopied, other.Uncopied, LeftOut.equal) &&
+		slices.Equal(c.denied, other.denied)
 }
 
 // GroupsOf returns the sorted names of the groups with an offset in one of the topics; nil means all.

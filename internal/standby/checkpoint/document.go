@@ -30,6 +30,7 @@ const (
 	checkpointKind = "checkpoint"
 	settingsKind   = "settings"
 	ledgerKind     = "ledger"
+	brokersKind    = "brokers"
 )
 
 type documentID struct{ kind, standby string }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -13,8 +14,17 @@ import (
 // The JSON of a checkpoint's body and of a ledger. See docs/formats/standby.md.
 type (
 	storedBody struct {
-		Topics []storedTopic[storedPartition] `json:"topics,omitempty"`
-		Groups []storedGroup                  `json:"groups,omitempty"`
+		Topics  []storedTopic[storedPartition] `json:"topics,omitempty"`
+		Groups  []storedGroup                  `json:"groups,omitempty"`
+		LeftOut []storedLeftOut                `json:"left_out,omitempty"`
+		Denied  []string                       `json:"denied_groups,omitempty"`
+	}
+	storedLeftOut struct {
+		ID     storedID  `json:"id,omitzero"`
+		Name   string    `json:"name"`
+		Reason string    `json:"reason"`
+		Since  time.Time `json:"since,omitzero"`
+		Moved  []string  `json:"moved,omitempty"`
 	}
 	storedTopic[P any] struct {
 		ID         storedID `json:"id"`
@@ -85,7 +95,7 @@ func byPartition[V, P any](topics []storedTopic[P], convert func(P) (int32, V)) 
 }
 
 func encodeBody(c *Checkpoint) ([]byte, error) {
-	body := storedBody{Topics: byTopic(c.Partitions, storePartition)}
+	body := storedBody{Topics: byTopic(c.Partitions, storePartition), LeftOut: storeLeftOut(c), Denied: c.denied}
 	for _, name := range slices.Sorted(maps.Keys(c.Groups)) {
 		g := c.Groups[name]
 		stored := storedGroup{Name: name, Share: g.Share, Topics: byTopic(g.Offsets, storeOffset)}
@@ -104,7 +114,40 @@ func decodeBody(data []byte) (*Checkpoint, error) {
 	for _, g := range body.Groups {
 		c.Groups[g.Name] = Group{Share: g.Share, Offsets: byPartition(g.Topics, loadOffset)}
 	}
+	c.denied = body.Denied
+	loadLeftOut(body.LeftOut, c)
 	return c, nil
+}
+
+func storeLeftOut(c *Checkpoint) (stored []storedLeftOut) {
+	add := func(id model.UUID, l LeftOut) {
+		entry := storedLeftOut{ID: storedID{id}, Name: l.Name, Reason: l.Reason, Since: l.Since, Moved: l.Moved}
+		stored = append(stored, entry)
+	}
+	compareIDs := func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) }
+	for _, id := range slices.SortedFunc(maps.Keys(c.LeftOut), compareIDs) {
+		add(id, c.LeftOut[id])
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Uncopied)) {
+		add(model.ZeroUUID, c.Uncopied[name])
+	}
+	return stored
+}
+
+func loadLeftOut(stored []storedLeftOut, into *Checkpoint) {
+	if len(stored) == 0 {
+		return
+	}
+	into.LeftOut = map[model.UUID]LeftOut{}
+	into.Uncopied = map[string]LeftOut{}
+	for _, entry := range stored {
+		l := LeftOut{Name: entry.Name, Reason: entry.Reason, Since: entry.Since, Moved: entry.Moved}
+		if entry.ID.UUID == model.ZeroUUID {
+			into.Uncopied[l.Name] = l
+		} else {
+			into.LeftOut[entry.ID.UUID] = l
+		}
+	}
 }
 
 func storePartition(index int32, p Partition) storedPartition {

@@ -28,7 +28,7 @@ func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
 	if err != nil {
 		return err
 	}
-	if err := r.readGroups(ctx, c.Groups); err != nil {
+	if err := r.readGroups(ctx, c); err != nil {
 		return err
 	}
 	keep, marks, err := r.readMarks(ctx, all)
@@ -61,14 +61,22 @@ func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
 	return nil
 }
 
-func (r *reading) readGroups(ctx context.Context, into groupOffsets) error {
+func (r *reading) readGroups(ctx context.Context, c *Checkpoint) error {
 	consumers, shares, err := r.listGroups(ctx)
 	if err != nil {
 		return err
 	}
-	if err := readShareOffsets(ctx, r.client, shares, r.topics, into); err != nil {
+	if err := readShareOffsets(ctx, r.client, shares, r.topics, c.Groups); err != nil {
 		return err
 	}
+	if err := r.readUnlisted(ctx, r.unlistedGroups(consumers), c); err != nil {
+		return err
+	}
+	return r.readStable(ctx, consumers, c.Groups)
+}
+
+// readStable adds the offsets of consumer groups. It waits for the open transactions that have one of them.
+func (r *reading) readStable(ctx context.Context, consumers []string, into groupOffsets) error {
 	// A busy group may never be stable in all partitions at once, and need not be.
 	var awaited map[groupPartition]bool
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}

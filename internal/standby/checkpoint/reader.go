@@ -27,12 +27,15 @@ var ErrTopicChanged = errors.New("the source's topic differs from its mirror")
 type Reader struct {
 	client *kgo.Client
 	admin  *admin.Client
+	seen   *SeenGroups
+	last   func() *Checkpoint
 
 	turn         chan struct{} // a lock on the fields below, whose wait can end with a context
 	instants     *instant.Follower
 	failingSince time.Time // zero unless the last cut has failed
 	logs         *sourceLogs
 	connect      connectTopics
+	deniedAt     map[string]time.Time // by group
 }
 
 // NewReader returns a reader, which must be closed. It sends no request yet.
@@ -44,6 +47,9 @@ func NewReader(source *kgo.Client, codecs *batch.Codecs) *Reader {
 		instants: instant.NewFollower(source, codecs),
 		logs:     &sourceLogs{cluster: fetch.Via(source)},
 		connect:  connectTopics{},
+		deniedAt: map[string]time.Time{},
+		seen:     new(SeenGroups),
+		last:     func() *Checkpoint { return nil },
 	}
 }
 

@@ -126,9 +126,11 @@ func (s *Store) Last(standby string) *Checkpoint {
 	if err != nil {
 		return nil // Save replaces it
 	}
-	return &Checkpoint{
-		Time: h.Time, Instant: h.Instant, NotInstant: h.NotInstant, Partitions: body.Partitions, Groups: body.Groups,
-	}
+	last := *body
+	last.Time = h.Time
+	last.Instant = h.Instant
+	last.NotInstant = h.NotInstant
+	return &last
 }
 
 // Save replaces the checkpoint of a standby, atomically.
@@ -170,7 +172,7 @@ func (s *Store) Discard(ctx context.Context, standby string) error {
 
 // Delete removes all that is stored for a standby.
 func (s *Store) Delete(ctx context.Context, standby string) error {
-	return s.remove(ctx, standby, checkpointKind, settingsKind, ledgerKind)
+	return s.remove(ctx, standby, checkpointKind, settingsKind, ledgerKind, brokersKind)
 }
 
 func (s *Store) remove(ctx context.Context, standby string, kinds ...string) error {
@@ -194,10 +196,28 @@ func (s *Store) Ledger(standby string) *Document {
 	return &Document{store: s, id: documentID{ledgerKind, standby}}
 }
 
+// Brokers returns the place in which a standby remembers the addresses of its source's brokers.
+func (s *Store) Brokers(standby string) *Document {
+	return &Document{store: s, id: documentID{brokersKind, standby}}
+}
+
 // A Document is a value of any size in a Store.
 type Document struct {
 	store *Store
 	id    documentID
+}
+
+// Last returns the last value that this broker has received, or nil if it has no readable one. It does no I/O.
+func (d *Document) Last() []byte {
+	_, stored, err := d.store.current().load(d.id)
+	if err != nil || stored == nil {
+		return nil
+	}
+	data, err := stored.data()
+	if err != nil {
+		return nil
+	}
+	return data
 }
 
 // Load returns the value that was saved last by any broker, or nil.

@@ -109,7 +109,11 @@ func (v *verdict) Error() string {
 
 func newStop(cause mirror.Cause, format string, args ...any) *verdict {
 	detail := fmt.Sprintf(format, args...)
-	return &verdict{stop: &mirror.Stop{Cause: cause, Detail: detail, Time: time.Now(), Agreed: model.NoOffset}}
+	stop := &mirror.Stop{Cause: cause, Detail: detail, Time: time.Now(), Agreed: model.NoOffset}
+	if cause == mirror.Recreated {
+		stop.KeepMs = mirror.KeepReplaced.Milliseconds()
+	}
+	return &verdict{stop: stop}
 }
 
 // truncated returns the stop of a log that differs from the source's at an offset, and possibly before it.

@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/test/bubble"
 )
 
@@ -23,15 +25,18 @@ func (r regions) omits(line string, parts ...string) {
 	}
 }
 
-// holdBackCheckpoints stops them with a topic that east creates again.
+// holdBackCheckpoints stops the topic other as a failover does that has to leave it. The copy of orders goes on.
 func (r regions) holdBackCheckpoints() {
 	r.must("produce other"+east, "first")
 	r.follow()
-	r.Cut(true)
-	r.must("topic delete other"+east, "")
-	settle()
-	r.must("topic create other"+east, "")
-	r.Cut(false)
+	broker := r.B.Running().Broker()
+	stop := mirror.PartitionStop{Stop: mirror.Stop{Cause: "failover"}}
+	stop.TopicIDPartition = broker.Topic("other").Partition(0).ID()
+	stop.LeaderEpoch = model.NoEpoch
+	change := mirror.Change{Standby: "dr", Stops: []mirror.PartitionStop{stop}}
+	if err := broker.ChangeMirror(r.t.Context(), change); err != nil {
+		r.t.Fatal(err)
+	}
 	bubble.Elapse(time.Minute)
 }
 
@@ -50,7 +55,7 @@ func TestAFailoverDiscardsALongCopyOnlyOnRequest(t *testing.T) {
 			r.holdBackCheckpoints()
 			r.produceOld("late")
 			bubble.Elapse(10 * time.Second)
-			r.expect("standby status dr"+west, 3, "failover dr --keep-all` keeps them")
+			r.expect("standby status dr"+west, 3, "held by:    other-0 has stopped")
 			r.expect("standby failover dr"+west, 3, "choose --keep-all or --to-checkpoint",
 				"both clusters accept writes", "some partitions are not being copied")
 			r.expect(failover+west, 1, "nothing was changed", "discards 1 offsets")

@@ -96,7 +96,7 @@ func TestASecondStandbyDoesNotTakeOverUnnoticed(t *testing.T) {
 	}
 }
 
-func TestASwitchOverRejectsTheCopyOfATopicThatIsBack(t *testing.T) {
+func TestASwitchOverDoesNotPromoteTheOldCopyOfATopicThatIsBack(t *testing.T) {
 	for name, command := range map[string]string{"undeleted": "topic undelete", "recreated": "topic create"} {
 		t.Run(name, func(t *testing.T) {
 			inRegions(t, func(_ *testing.T, r regions) {
@@ -106,8 +106,10 @@ func TestASwitchOverRejectsTheCopyOfATopicThatIsBack(t *testing.T) {
 				settle()
 				r.must("produce orders"+east, "new")
 				const promote = "standby promote dr --no-reverse --execute" + west
-				r.expect(promote, 1, "the source has orders again", "ottla standby resync")
-				r.must("standby resync dr --execute"+west, "")
+				if name == "undeleted" {
+					r.expect(promote, 1, "the source has orders again", "ottla standby resync")
+					r.must("standby resync dr --execute"+west, "")
+				}
 				bubble.Elapse(time.Minute)
 				r.must(promote, "")
 				r.equal("west", r.committed("orders", west), "new")

@@ -1,0 +1,138 @@
+package standby
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// A standby is usually created with one address of its source. If that broker is down when a broker of the standby
+// restarts, the copy must go on through the others. So the coordinator stores the addresses that the source advertises,
+// and every client of the source has them as further bootstrap servers.
+
+// storedBrokers is the JSON of the document "brokers" (docs/formats/standby.md).
+type storedBrokers struct {
+	// SourceID and Servers are from the definition. Other bootstrap servers may lead to another listener or network.
+	SourceID  model.ClusterID  `json:"source_id"`
+	Servers   string           `json:"servers"`
+	Addresses map[int32]string `json:"addresses"`
+}
+
+// brokersIn returns the addresses of a source's brokers by ID. A broker that is down, but has a replica, has "".
+func brokersIn(resp *kmsg.MetadataResponse) map[int32]string {
+	brokers := map[int32]string{}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			for _, id := range p.Replicas {
+				brokers[id] = ""
+			}
+		}
+	}
+	for _, b := range resp.Brokers {
+		brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	return brokers
+}
+
+// knownBrokers returns the stored addresses of a source's brokers by ID. It does no I/O.
+func (s *Service) knownBrokers(def mirror.Standby) map[int32]string {
+	current := s.session.Load()
+	if current == nil {
+		return nil
+	}
+	var stored storedBrokers
+	err := json.Unmarshal(current.store.Brokers(def.Name).Last(), &stored)
+	if err != nil || stored.SourceID != def.SourceID || stored.Servers != def.Client[serversKey] {
+		return nil // the next survey stores them
+	}
+	return stored.Addresses
+}
+
+// furtherServers returns the stored addresses that are not among a definition's bootstrap servers, sorted.
+func (s *Service) furtherServers(def mirror.Standby) []string {
+	configured := client.Servers(def.Client[serversKey])
+	known := distinctNames(slices.Collect(maps.Values(s.knownBrokers(def))))
+	return slices.DeleteFunc(known, func(addr string) bool { return slices.Contains(configured, addr) })
+}
+
+// serversOf returns all addresses at which a client tries to reach a source, the configured ones first.
+func (s *Service) serversOf(def mirror.Standby) []string {
+	return append(client.Servers(def.Client[serversKey]), s.furtherServers(def)...)
+}
+
+// rememberBrokers stores the result of brokersIn if it has changed. The next survey repeats an attempt that fails.
+func (w *work) rememberBrokers(ctx context.Context, brokers map[int32]string) {
+	configured := client.Servers(w.def.Client[serversKey])
+	known := w.knownBrokers(w.def)
+	next := storedBrokers{SourceID: w.def.SourceID, Servers: w.def.Client[serversKey], Addresses: map[int32]string{}}
+	for id, addr := range brokers {
+		if addr == "" {
+			addr = known[id]
+		}
+		if addr != "" && !slices.Contains(configured, addr) {
+			next.Addresses[id] = addr
+		}
+	}
+	if maps.Equal(next.Addresses, known) {
+		return
+	}
+	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the turn
+	defer cancel()
+	err := w.writeFor(ctx, w.def, func(ctx context.Context) error {
+		data, err := json.Marshal(next)
+		if err != nil {
+			return err
+		}
+		return w.store.Brokers(w.name).Save(ctx, data)
+	})
+	if err != nil && ctx.Err() == nil {
+		w.log.Warn("cannot store the addresses of the source's brokers", "error", err)
+	}
+}
+
+// A reseeder is a hook that updates a client's bootstrap servers when one of them fails. The copier creates its clients
+// before any address is stored, and may first use one of them hours later, when a partition has caught up.
+type reseeder struct {
+	current func() []string
+
+	mu      sync.Mutex
+	client  *kgo.Client
+	servers []string
+}
+
+// OnNewClient implements kgo.HookNewClient. It ignores the clients that are made from the options of the first.
+func (r *reseeder) OnNewClient(cl *kgo.Client) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.client == nil {
+		r.client = cl
+	}
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (r *reseeder) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	if isSeed := to.NodeID < 0; isSeed && err != nil {
+		go r.update() // an update stops the seed whose goroutine calls this hook
+	}
+}
+
+func (r *reseeder) update() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	servers := r.current()
+	if r.client != nil && !slices.Equal(servers, r.servers) && r.client.UpdateSeedBrokers(servers...) == nil {
+		r.servers = servers
+	}
+}

@@ -1,0 +1,138 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/servicetopic"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+)
+
+// A topic whose copy has stopped, or that the login may not read, would hold back all checkpoints until an operator
+// acts. This file decides which topics the checkpoints leave out instead, and what a failover reports about them.
+
+// findDenied notes the mirrors whose topics the source no longer lets the login describe or read. A denial is no Stop,
+// because the copy goes on by itself when the right is back.
+func (w *work) findDenied(ctx context.Context, source sourceMetadata, topics []topic) (changed bool) {
+	seen := w.observed()
+	hasProblem := func(p partition) bool { return seen.polled.reports[p.id].Problem != "" }
+	denied := map[model.UUID]string{}
+	var suspects []topic
+	for _, t := range where(topics, func(t topic) bool { return t.isMirror() && !t.isStopped() }) {
+		switch {
+		case errclass.Denied(source.topics[t.name].err):
+			denied[t.id] = describeDenied
+		case seen.denied[t.id] != "" || slices.ContainsFunc(t.partitions, hasProblem):
+			suspects = append(suspects, t)
+		}
+	}
+	// A suspect's leader may be down, which must not delay the survey for long.
+	probing, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	theirs := mapTopics(suspects, func(t topic) sourceTopic { return source.topics[t.name] })
+	denials, err := unreadable(probing, w.source, theirs)
+	for _, t := range suspects {
+		if denials[t.name] != nil || err != nil && seen.denied[t.id] != "" {
+			denied[t.id] = readDenied
+		}
+	}
+	w.observe(func(o *observations) {
+		changed = !maps.Equal(o.denied, denied)
+		o.denied = denied
+	})
+	return changed
+}
+
+// splitLeftOut returns the mirrors that the next checkpoint reads, and why it leaves out the others.
+func splitLeftOut(
+	topics []topic, denied map[model.UUID]string,
+) (read []topic, leftOut map[model.UUID]checkpoint.LeftOut) {
+	leftOut = map[model.UUID]checkpoint.LeftOut{}
+	for _, t := range topics {
+		switch {
+		case t.isStopped():
+			leftOut[t.id] = checkpoint.LeftOut{Name: t.name, Reason: firstStop([]topic{t})}
+		case denied[t.id] != "":
+			leftOut[t.id] = checkpoint.LeftOut{Name: t.name, Reason: denied[t.id]}
+		default:
+			read = append(read, t)
+		}
+	}
+	return read, leftOut
+}
+
+// whyNoCheckpoints returns why the mirrors that follow the source get no checkpoint at all, or "".
+func whyNoCheckpoints(topics []topic, denied map[model.UUID]string) string {
+	if stop := firstStop(where(topics, topic.isLeft)); stop != "" {
+		return stop
+	}
+	read, leftOut := splitLeftOut(topics, denied)
+	if len(read) > 0 || len(topics) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("topic %s: %s", topics[0].name, leftOut[topics[0].id].Reason)
+}
+
+// uncopied returns the Checkpoint.Uncopied for the topics that a survey has skipped.
+func uncopied(skipped map[string]string) map[string]checkpoint.LeftOut {
+	topics := map[string]checkpoint.LeftOut{}
+	for name, reason := range skipped {
+		topics[name] = checkpoint.LeftOut{Name: name, Reason: reason}
+	}
+	return topics
+}
+
+// noteLeftOut adds the topics that a checkpoint, which may be nil, leaves out to the plan of a failover. They count
+// even if the request does not choose them, because the groups of the chosen topics may have written to them.
+func (p *promotion) noteLeftOut(ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint) {
+	plan.LeftOut = cp.LeftOutNames()
+	if len(plan.LeftOut) > 0 {
+		plan.Instant = false
+		plan.Warnings = append(plan.Warnings, leftOutWarnings(cp, p.findServices(ctx))...)
+	}
+}
+
+// leftOutWarnings names the topics that a checkpoint leaves out, and the groups and jobs that this can affect.
+func leftOutWarnings(cp *checkpoint.Checkpoint, services []servicetopic.Service) (warnings []string) {
+	var moved []string
+	for _, l := range cp.AllLeftOut() {
+		lacks := "any of its records"
+		if !l.Since.IsZero() {
+			lacks = "its records since " + l.Since.Format(time.RFC3339)
+		}
+		warnings = append(warnings, fmt.Sprintf(
+			"the checkpoint leaves out topic %s, so this cluster may lack %s: %s", l.Name, lacks, l.Reason))
+		moved = append(moved, l.Moved...)
+	}
+	slices.Sort(warnings)
+	warnings = append(warnings, "a topic that is left out keeps what was copied, and transactions with it can be torn; "+
+		"the rest is only in the source: read it there when that is back, or save it with `ottla standby failback`")
+	if len(cp.LeftOut) > 0 {
+		warnings = append(warnings, naming("these groups have older offsets in the topics that are left out, "+
+			"and can repeat records", cp.GroupsOf(slices.Collect(maps.Keys(cp.LeftOut))))...)
+	}
+	warnings = append(warnings, naming("these groups have read on meanwhile; if one writes to a topic that is left out, "+
+		"that output is missing until you move the group back with `ottla group reset-offsets`", moved)...)
+	return append(warnings, jobWarnings(cp.LeftOutNames(), services)...)
+}
+
+// naming returns a warning that ends with all of some names, or none if there are no names.
+func naming(text string, names []string) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return []string{text + ": " + strings.Join(distinctNames(names), ", ")}
+}
+
+// deniedGroupWarnings names the groups that have older offsets in a checkpoint, which may be nil.
+func deniedGroupWarnings(cp *checkpoint.Checkpoint) []string {
+	return naming("the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
+		"records; grant it, or exclude them", cp.DeniedGroups())
+}
