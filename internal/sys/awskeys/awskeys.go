@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -110,6 +109,8 @@ type Machine struct {
 	Getenv   func(name string) string
 	ReadFile func(name string) ([]byte, error)
 	Region   string // of the Security Token Service
+	// IsOperators is false for a connector, whose profile may use the machine's role only with InstanceRoleVariable.
+	IsOperators bool
 }
 
 // Variables is the Source of the key in the environment.
@@ -121,46 +122,6 @@ func (m Machine) Variables(*credentials.CredContext) (credentials.Value, error) 
 	}
 	if v.AccessKeyID != "" && v.SecretAccessKey == "" {
 		return v, ErrNoSecretKey
-	}
-	return v, nil
-}
-
-// Profile is the Source of the key in the shared credentials file.
-func (m Machine) Profile(*credentials.CredContext) (v credentials.Value, _ error) {
-	name := m.Getenv("AWS_SHARED_CREDENTIALS_FILE")
-	profile := m.Getenv("AWS_PROFILE")
-	explicit := name != "" || profile != ""
-	if home := m.Getenv("HOME"); name == "" && home != "" {
-		name = filepath.Join(home, ".aws", "credentials")
-	}
-	if name == "" {
-		return v, nil
-	}
-	text, err := m.ReadFile(name)
-	if err != nil && explicit {
-		return v, fmt.Errorf("cannot read the AWS credentials file: %w", err)
-	}
-	profile = cmp.Or(profile, "default")
-	section := ""
-	found := map[string]string{}
-	for line := range strings.Lines(string(text)) {
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "["); ok {
-			section, _, _ = strings.Cut(rest, "]")
-		} else if key, value, ok := strings.Cut(line, "="); ok && strings.TrimSpace(section) == profile {
-			found[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
-		}
-	}
-	v = credentials.Value{
-		AccessKeyID:     found["aws_access_key_id"],
-		SecretAccessKey: found["aws_secret_access_key"],
-		SessionToken:    found["aws_session_token"],
-	}
-	if (explicit || len(found) > 0) && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
-		return v, fmt.Errorf(
-			"profile %s in %s has no aws_access_key_id and aws_secret_access_key; other kinds of profile are not supported",
-			profile,
-			name,
-		)
 	}
 	return v, nil
 }
@@ -197,21 +158,31 @@ func (m Machine) WebIdentity(cc *credentials.CredContext) (v credentials.Value, 
 	if name == "" {
 		return v, nil
 	}
-	token, err := m.ReadFile(name)
+	role := Role{
+		ARN:         m.Getenv("AWS_ROLE_ARN"),
+		SessionName: cmp.Or(m.Getenv("AWS_ROLE_SESSION_NAME"), defaultSessionName),
+	}
+	return m.assumeWithToken(cc, name, role, "AWS_ROLE_ARN")
+}
+
+// assumeWithToken exchanges a web identity token for credentials of a role. origin is where the role was named.
+func (m Machine) assumeWithToken(
+	cc *credentials.CredContext, tokenFile string, role Role, origin string,
+) (v credentials.Value, _ error) {
+	token, err := m.ReadFile(tokenFile)
 	if err != nil {
 		return v, fmt.Errorf("cannot read the web identity token: %w", err)
 	}
 	sts := credentials.STSWebIdentity{
-		Client: withSessionName(cc.Client, cmp.Or(m.Getenv("AWS_ROLE_SESSION_NAME"), defaultSessionName)),
+		Client: withSessionName(cc.Client, role.SessionName),
 
-		STSEndpoint: m.STSEndpoint(), RoleARN: m.Getenv("AWS_ROLE_ARN"),
+		STSEndpoint: m.STSEndpoint(), RoleARN: role.ARN,
 		GetWebIDTokenExpiry: func() (*credentials.WebIdentityToken, error) {
 			return &credentials.WebIdentityToken{Token: strings.TrimSpace(string(token))}, nil
 		},
 	}
 	if v, err = sts.RetrieveWithCredContext(cc); err != nil {
-		return v, fmt.Errorf("cannot assume the role %q of AWS_ROLE_ARN with the web identity token: %w",
-			sts.RoleARN, err)
+		return v, fmt.Errorf("cannot assume the role %q of %s with the web identity token: %w", role.ARN, origin, err)
 	}
 	return v, nil
 }

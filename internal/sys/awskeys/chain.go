@@ -17,6 +17,7 @@ import (
 // UsualChain looks for credentials in the order of Amazon's own libraries.
 func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, error) {
 	const none = "no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
+	m.IsOperators = true
 	v, err := First(cc, m.Variables, m.WebIdentity, m.Profile)
 	if errors.Is(err, ErrNoSecretKey) {
 		return v, objstore.Permanent(err)
@@ -24,10 +25,7 @@ func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, err
 	if err != nil || v.AccessKeyID != "" {
 		return v, err
 	}
-	container := cmp.Or(
-		m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-	)
-	if container == "" && strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
+	if !m.hasMetadataService() {
 		return v, objstore.Permanent(errors.New(none))
 	}
 	v, err = m.InstanceRole(cc)
@@ -35,6 +33,13 @@ func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, err
 		return v, fmt.Errorf("%s (%w)", none, err)
 	}
 	return v, nil
+}
+
+func (m Machine) hasMetadataService() bool {
+	container := cmp.Or(
+		m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
+	)
+	return container != "" || !strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 
 // InstanceRoleVariable is how a worker's operator lets connectors use the machine's role. No connector property
