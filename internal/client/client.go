@@ -60,10 +60,16 @@ func Options(props map[string]string, fs vfs.FS) (opts []kgo.Opt, err error) {
 // dialer returns nil if the default dialer of franz-go will do.
 func dialer(props map[string]string, fs vfs.FS) (Dial, error) {
 	dial, err := TLSDialer(props, fs)
-	if servers := Servers(props["bootstrap.servers"]); err == nil && len(servers) > 1 {
-		dial = NewFailover(servers, orPlaintext(dial)).Dial
+	if err != nil {
+		return nil, err
 	}
-	return dial, err
+	if servers := Servers(props["bootstrap.servers"]); len(servers) > 1 {
+		return NewFailover(servers, orPlaintext(dial)).Dial, nil
+	}
+	if strings.EqualFold(props["sasl.mechanism"], mskIAM) || hasMSKTokens(props) {
+		return repeatingLogins(orPlaintext(dial)), nil
+	}
+	return dial, nil
 }
 
 func orPlaintext(dial Dial) Dial {
@@ -128,7 +134,7 @@ func saslMechanism(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	switch mechanism {
 	case config.Plain, config.ScramSHA256, config.ScramSHA512:
 	case config.OAuthBearer:
-		if strings.HasSuffix(strings.TrimSpace(props[loginHandlerProperty]), iamTokenHandler) {
+		if hasMSKTokens(props) {
 			return mskTokens(props, fs)
 		}
 		return oauthBearer(props, fs)

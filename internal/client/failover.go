@@ -89,13 +89,13 @@ func (f *Failover) Live(limit time.Duration) []string {
 	return live
 }
 
-// Dial is a function for kgo.Dialer.
+// Dial is a function for kgo.Dialer. Its connections repeat a login that the broker has throttled.
 func (f *Failover) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	redundant := len(f.servers) > 1
 	if redundant && f.isSilent(ctx, addr) && f.anotherResponds(ctx, addr) {
 		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: errSilent}}
 	}
-	conn, err := f.dial(ctx, network, addr)
+	conn, err := repeatingLogins(f.dial)(ctx, network, addr)
 	if errclass.Untrusted(err) && f.anotherResponds(ctx, addr) {
 		// franz-go tries another broker only after a *net.OpError.
 		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: err}}
@@ -236,10 +236,14 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Unwatched returns the connection that underlies one of a Failover, for a caller that needs vectored writes.
+// Unwatched returns the connection that underlies one of a Failover, for a caller that needs vectored writes. Any
+// login must be complete.
 func Unwatched(conn net.Conn) net.Conn {
 	if watched, ok := conn.(*watchedConn); ok {
-		return watched.Conn
+		conn = watched.Conn
+	}
+	if repeating, ok := conn.(*loginConn); ok {
+		return repeating.conn()
 	}
 	return conn
 }

@@ -56,6 +56,10 @@ func mskSignatures(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	return newSigner(props, fs)
 }
 
+func hasMSKTokens(props map[string]string) bool {
+	return strings.HasSuffix(strings.TrimSpace(props[loginHandlerProperty]), iamTokenHandler)
+}
+
 // mskTokens returns the mechanism OAUTHBEARER with the tokens of Amazon MSK.
 func mskTokens(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	s, err := newSigner(props, fs)
@@ -215,5 +219,7 @@ func awsMachine(options map[string]string, fs vfs.FS) (_ awskeys.Machine, isConf
 		Getenv:   getenv,
 		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(fs, name, config.MaxFile) },
 		Region:   cmp.Or(region, getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"), globalRegion),
+
+		IsOperators: !isConfined,
 	}, isConfined
 }

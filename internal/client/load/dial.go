@@ -32,9 +32,8 @@ func newDialer(cl *kgo.Client) dialer {
 
 func (d dialer) connect(ctx context.Context, addr string) (net.Conn, error) {
 	conn, err := d.dial(ctx, "tcp", addr)
-	conn = client.Unwatched(conn)
 	if err != nil || len(d.mechanisms) == 0 {
-		return conn, err
+		return client.Unwatched(conn), err
 	}
 	const timeout = 15 * time.Second
 	_ = conn.SetDeadline(time.Now().Add(timeout))
@@ -42,7 +41,7 @@ func (d dialer) connect(ctx context.Context, addr string) (net.Conn, error) {
 		conn.Close()
 		return nil, fmt.Errorf("SASL authentication with %s failed: %w", addr, err)
 	}
-	return conn, conn.SetDeadline(time.Time{})
+	return client.Unwatched(conn), conn.SetDeadline(time.Time{})
 }
 
 // authenticate performs the SASL handshake and authentication. Re-authentication is not supported,
