@@ -224,30 +224,26 @@ func referencedBy(s *state, q *request) (any, error) {
 	return page(q, slices.Compact(ids)), nil
 }
 
-func (q *request) candidate(s *state, subject string, lookup bool) (*candidate, error) {
-	var c content
-	if err := q.decode(&c); err != nil {
-		return nil, err
-	}
-	return s.newCandidate(subject, c, q.flag("normalize"), lookup)
-}
-
 // lookupIn returns the version of a subject that has the request's schema.
 func lookupIn(s *state, q *request, subject string) (*version, error) {
 	versions := visible(s.subjects[subject], q.flag("deleted"))
 	if len(versions) == 0 {
 		return nil, noSubject(subject)
 	}
-	c, err := q.candidate(s, subject, true)
-	if err != nil {
+	var req content
+	if err := q.decode(&req); err != nil {
 		return nil, err
+	}
+	c, invalid := s.newCandidate(subject, req, q.flag("normalize"), true)
+	if invalid != nil {
+		c = verbatim(req)
 	}
 	v := s.lookup(versions, c, c.given.filter())
 	if v == nil && s.contractConfig(subject).hasContract() {
 		v = s.lookup(versions, c, s.filterAsRegistered(subject, c.given))
 	}
 	if v == nil {
-		return nil, fail(codeNoSchema, "Schema not found")
+		return nil, cmp.Or(invalid, fail(codeNoSchema, "Schema not found"))
 	}
 	return v, nil
 }
@@ -279,7 +275,11 @@ func checkCompatibility(s *state, q *request) (any, error) {
 		}
 		previous = []*version{v}
 	}
-	c, err := q.candidate(s, q.subject, false)
+	var req content
+	if err := q.decode(&req); err != nil {
+		return nil, err
+	}
+	c, err := s.newCandidate(q.subject, req, q.flag("normalize"), false)
 	if err == nil {
 		err = s.validate(q.subject, c)
 	}

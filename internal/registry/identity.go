@@ -107,15 +107,15 @@ func (s *state) parse(subject string, c content) (parsed format.Schema, conflict
 type candidate struct {
 	content
 	given     contract
-	parsed    format.Schema
-	conflict  error // see parse
+	parsed    format.Schema // nil in a verbatim candidate
+	conflict  error         // see parse
 	outline   outline
 	identity  *fingerprint
 	normalize bool
 }
 
-// newCandidate parses a request's schema. Only a lookup may refer to soft-deleted versions.
-func (s *state) newCandidate(subject string, req content, normalize, lookup bool) (*candidate, error) {
+// newCandidate parses a request's schema. Only a lookup or an import sets deleted, to refer to soft-deleted versions.
+func (s *state) newCandidate(subject string, req content, normalize, deleted bool) (*candidate, error) {
 	if strings.TrimSpace(req.Schema) == "" {
 		return nil, fail(codeInvalidSchema, "Invalid schema: the schema is empty")
 	}
@@ -126,7 +126,7 @@ func (s *state) newCandidate(subject string, req content, normalize, lookup bool
 	}
 	c.tidy()
 	for i, r := range c.References {
-		v, err := s.version(r.Target(subject), r.Version, lookup && r.Version != latest)
+		v, err := s.version(r.Target(subject), r.Version, deleted && r.Version != latest)
 		if err != nil {
 			return nil, fail(codeInvalidSchema, "Invalid schema: reference %q to version %d of subject %q: %v",
 				r.Name, r.Version, r.Subject, err)
@@ -145,6 +145,17 @@ func (s *state) newCandidate(subject string, req content, normalize, lookup bool
 	c.outline = outlineOf(subject, c.content)
 	c.identity = fingerprintOf(c.content, c.parsed)
 	return c, nil
+}
+
+// verbatim returns a candidate for a schema that newCandidate rejects, such as one with an undeclared Protobuf option.
+// Another registry may have accepted it, and records then have its ID. It can be imported and found by its text.
+func verbatim(req content) *candidate {
+	c := &candidate{
+		content: content{Type: req.Type, References: req.References, Schema: req.Schema},
+		given:   contractOf(req),
+	}
+	c.tidy()
+	return c
 }
 
 func (c *candidate) matches(stored *fingerprint) bool {
@@ -175,6 +186,8 @@ func (s *state) same(c *candidate, v *version) bool {
 		return false
 	case v.Schema == c.Schema && slices.Equal(v.References, c.References):
 		return true
+	case c.parsed == nil:
+		return sameButForLayout(c.content, v.content)
 	}
 	return (v.outline == c.outline || v.outline.sum == digest{}) && c.matches(s.identity(v))
 }
@@ -187,7 +200,7 @@ func (s *state) lookup(versions []*version, c *candidate, admits func(*version) 
 			return v
 		}
 	}
-	if c.schemaType() != format.TypeAvro || len(c.References) > 0 {
+	if c.parsed == nil || c.schemaType() != format.TypeAvro || len(c.References) > 0 {
 		return nil
 	}
 	for _, v := range slices.Backward(versions) {

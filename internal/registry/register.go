@@ -63,12 +63,16 @@ func (s *state) register(subject string, req schemaValue, normalize bool) (any, 
 	if !importing {
 		req.content = s.withLatestSchema(subject, req.content)
 	}
-	c, err := s.newCandidate(subject, req.content, normalize, false)
+	c, err := s.newCandidate(subject, req.content, normalize, importing)
 	if err != nil {
-		return nil, nil, err
+		c = verbatim(req.content)
 	}
 	if v := s.registered(subject, c, req); v != nil {
 		return v.schemaValue, nil, nil
+	}
+	isImport := importing && req.ID > 0 && strings.TrimSpace(req.Schema) != ""
+	if err != nil && !isImport {
+		return nil, nil, err
 	}
 	if err := checkContract(req.content); err != nil {
 		return nil, nil, err
@@ -91,6 +95,9 @@ func (s *state) register(subject string, req schemaValue, normalize bool) (any, 
 	if v.ID > math.MaxInt32 || v.Version > math.MaxInt32 {
 		return nil, nil, fail(codeNotPermitted, "ID %d or version %d does not fit in 32 bits", v.ID, v.Version)
 	}
+	if old := s.find(subject, v.Version); old != nil && !old.Deleted { // imported before, in another spelling
+		return old.schemaValue, nil, nil
+	}
 	stored := storedValue{schemaValue: v}
 	v.GUID = v.guid()
 	if holders := s.ids[schemaID{contextOf(subject), v.ID}]; len(holders) > 0 && holders[0].GUID != v.GUID {
@@ -110,7 +117,8 @@ func (s *state) importVersion(v *schemaValue, c *candidate, req schemaValue) err
 		v.Version = req.Version
 	}
 	if holders := s.ids[schemaID{contextOf(v.Subject), v.ID}]; len(holders) > 0 {
-		if admits := c.given.filter(); !admits(holders[0]) || !s.same(c, holders[0]) {
+		isSame := s.same(c, holders[0]) || sameButForLayout(c.content, holders[0].content)
+		if admits := c.given.filter(); !admits(holders[0]) || !isSame {
 			return fail(
 				codeNotPermitted,
 				"Overwrite new schema with id %d is not permitted: the ID belongs to another schema",

@@ -4,7 +4,8 @@
 // The topic is the only storage. One goroutine reads its committed records into a state, and
 // nothing else changes that state. A request that changes something is a pure function from the
 // state to the records to append. Requests use snapshots of the state, so none waits for another's parse
-// or compatibility check. Starting parses nothing, and a registration parses only the stored schemas
+// or compatibility check. Starting parses only the texts that share an ID (spelling.go),
+// and a registration parses only the stored schemas
 // that it resembles (identity.go) or must be compatible with.
 //
 // There is no leader. The instances fence each other as package statetopic describes, so no schema ID is
@@ -22,7 +23,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -216,11 +219,26 @@ func (r *Registry) Problem() error {
 func (r *Registry) Warning() (cause, remedy string) {
 	ids := r.store().ids
 	if !ids.denied.Load() {
-		return "", ""
+		return r.store().duplicateWarning()
 	}
 	cause = fmt.Sprintf("the ACLs deny topic %s, so schema IDs can be assigned again if the schema topic is lost "+
 		"while no instance runs", ids.name)
 	return cause, "allow the registry Create, Read and Write on that topic, and restart it"
+}
+
+func (s *store) duplicateWarning() (cause, remedy string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	subjects := slices.Sorted(maps.Keys(s.state.duplicates))
+	if len(subjects) == 0 {
+		return "", ""
+	}
+	cause = fmt.Sprintf("the last version of subject %q is not served, because topic %s has given its %s to another "+
+		"schema before", subjects[0], s.topic, s.state.duplicates[subjects[0]])
+	if len(subjects) > 1 {
+		cause += fmt.Sprintf(" (%d subjects have such a version)", len(subjects))
+	}
+	return cause, "register the version again, which gives it a new ID, and check the records that have the old ID"
 }
 
 // Close stops the registry. Requests that wait for the cluster fail.

@@ -109,7 +109,7 @@ func (s *state) conflict(known *state) error {
 		"the request. To keep those of the topic, restart this instance and set force=true"
 	for _, v := range known.all(true) {
 		id := v.schemaID()
-		if holders := s.ids[id]; len(holders) > 0 && holders[0].Schema != v.Schema {
+		if holders := s.ids[id]; len(holders) > 0 && !known.sameSchema(v.Subject, holders[0].content, v.content) {
 			return fail(codeNotPermitted, "Cannot restore: the topic now has another schema with %s. %s", id, remedy)
 		}
 		if other := s.find(v.Subject, v.Version); other != nil && other.ID != v.ID {

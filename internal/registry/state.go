@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -82,6 +83,15 @@ type recordKey struct {
 	Subject string `json:"subject,omitempty"` // empty for a global setting
 	Version int    `json:"version,omitempty"`
 	Magic   int    `json:"magic"`
+	Seq     *int64 `json:"seq,omitempty"` // only Redpanda writes it; see collisionFilter
+}
+
+// own returns the key as this registry writes it.
+func (k recordKey) own() recordKey { return keyOf(k.Type, k.Subject, k.Version) }
+
+// isTombstone includes the JSON values that Karapace reads as a deletion.
+func isTombstone(value []byte) bool {
+	return len(value) == 0 || string(value) == "null" || string(value) == `""`
 }
 
 // keyOf returns the key that this registry writes. version is 0 except for a SCHEMA record.
@@ -128,6 +138,8 @@ type state struct {
 	modes     map[string]members
 	// spellings are the other bytes under which other registries have written the value of a key.
 	spellings map[recordKey][]string
+	// duplicates has the subjects whose last SCHEMA record was skipped, because its ID belongs to another schema.
+	duplicates map[string]schemaID
 
 	readers atomic.Int32 // the snapshots in use; see store.snapshot
 }
@@ -144,6 +156,7 @@ func newState(level string) *state {
 		configs:      map[string]members{},
 		modes:        map[string]members{},
 		spellings:    map[recordKey][]string{},
+		duplicates:   map[string]schemaID{},
 	}
 }
 
@@ -161,6 +174,7 @@ func (s *state) clone() *state {
 		configs:      maps.Clone(s.configs),
 		modes:        maps.Clone(s.modes),
 		spellings:    maps.Clone(s.spellings),
+		duplicates:   maps.Clone(s.duplicates),
 	}
 }
 
@@ -205,9 +219,16 @@ func (s *state) apply(rawKey, value []byte) error {
 		return fmt.Errorf("key: %w", err)
 	}
 	subject := key.Subject
-	s.noteSpelling(keyOf(key.Type, subject, key.Version), rawKey, len(value) > 0)
+	if isTombstone(value) {
+		value = nil
+	}
+	s.noteSpelling(key.own(), rawKey, len(value) > 0)
+	isFromRedpanda := key.Seq != nil
 	switch key.Type {
 	case "SCHEMA":
+		if isFromRedpanda { // a later record of the version must not repeat the seq, which would mark it as a collision
+			rawKey = marshal(key.own())
+		}
 		return s.applySchema(subject, key.Version, rawKey, value)
 	case "CONFIG":
 		err := applyMembers(s.configs, subject, value)
@@ -223,6 +244,10 @@ func (s *state) apply(rawKey, value []byte) error {
 			return nil
 		}
 		err := json.Unmarshal(value, &upTo)
+		if isFromRedpanda { // it deletes all versions, whatever the value has
+			upTo.Version = math.MaxInt
+		}
+		delete(s.duplicates, subject)
 		for _, v := range s.subjects[subject] {
 			if !v.Deleted && v.Version <= upTo.Version {
 				deleted := *v
@@ -258,6 +283,7 @@ func applyMembers(to map[string]members, subject string, value []byte) error {
 }
 
 func (s *state) applySchema(subject string, number int, key, value []byte) error {
+	delete(s.duplicates, subject)
 	v := &version{key: bytes.Clone(key), value: bytes.Clone(value), identity: new(atomic.Pointer[fingerprint])}
 	if len(value) > 0 {
 		var stored storedValue
@@ -269,11 +295,9 @@ func (s *state) applySchema(subject string, number int, key, value []byte) error
 			return errors.New("missing subject, version or schema")
 		}
 		v.GUID = cmp.Or(formatGUID(stored.MD5), v.GUID, v.guid()) // before tidy, because empty metadata counts
-		for _, h := range s.ids[schemaID{contextOf(subject), v.ID}] {
-			if h.Schema != v.Schema && (h.Subject != subject || h.Version != number) {
-				return fmt.Errorf("duplicate schema ID %d: it belongs to another schema, version %d of subject %s",
-					v.ID, h.Version, h.Subject)
-			}
+		v.tidy()
+		if err := s.checkID(subject, number, v); err != nil {
+			return err
 		}
 	}
 	if old := s.find(subject, number); old != nil {
@@ -282,13 +306,28 @@ func (s *state) applySchema(subject string, number int, key, value []byte) error
 	if len(value) == 0 {
 		return nil
 	}
-	v.tidy()
 	v.Subject = subject
 	v.Version = number
 	v.outline = outlineOf(subject, v.content)
 	v.contract = contractOf(v.content).key()
 	s.add(v)
 	return nil
+}
+
+// checkID rejects a record whose ID belongs to another schema. Karapace would serve the later of the two, but the topic
+// does not show which registry has written it, so the subject is noted for a warning.
+func (s *state) checkID(subject string, number int, v *version) error {
+	id := schemaID{contextOf(subject), v.ID}
+	holders := s.ids[id]
+	other := slices.IndexFunc(holders, func(h *version) bool { return h.Subject != subject || h.Version != number })
+	if other < 0 || s.sameSchema(subject, holders[other].content, v.content) {
+		return nil
+	}
+	if !v.Deleted {
+		s.duplicates[subject] = id
+	}
+	return fmt.Errorf("duplicate schema ID %d: it belongs to another schema, version %d of subject %s",
+		v.ID, holders[other].Version, holders[other].Subject)
 }
 
 func compareNumber(v *version, number int) int { return cmp.Compare(v.Version, number) }

@@ -39,8 +39,9 @@ type store struct {
 	stop      context.CancelFunc
 	growing   sync.WaitGroup
 
-	mu    sync.RWMutex // never held during a parse or a compatibility check; see snapshot
-	state *state
+	mu         sync.RWMutex // never held during a request's parse or compatibility check; see snapshot
+	state      *state
+	collisions *collisionFilter
 	// assigned is what the ID topic had before the state was last synchronized. The state falls short
 	// of it only if the schema topic has lost records.
 	assigned highestIDs
@@ -101,12 +102,13 @@ func followStore(
 	set settings, topic statetopic.Info, admin *kgo.Client, options []kgo.Opt, log *slog.Logger,
 ) (_ *store, err error) {
 	s := &store{
-		settings:  set,
-		log:       log,
-		clusterID: topic.ClusterID,
-		admin:     admin,
-		state:     newState(set.level),
-		assigned:  highestIDs{},
+		settings:   set,
+		log:        log,
+		clusterID:  topic.ClusterID,
+		admin:      admin,
+		state:      newState(set.level),
+		collisions: newCollisionFilter(),
+		assigned:   highestIDs{},
 	}
 	wanted := cmp.Or(set.replicas, statetopic.UsualReplicas)
 	s.ids = &idTopic{
@@ -143,7 +145,7 @@ func (s *store) apply(records []*kgo.Record) {
 		if statetopic.IsMark(r) {
 			continue
 		}
-		if err := s.state.apply(r.Key, r.Value); err != nil {
+		if err := s.state.applyFiltered(s.collisions, r); err != nil {
 			s.log.Warn("skipping an invalid record of the schema topic",
 				"topic", s.topic, "offset", r.Offset, "error", err)
 		}
