@@ -246,6 +246,8 @@ type work struct {
 	// current and its store are nil only while the standby does not exist yet.
 	current *session
 	store   *checkpoint.Store
+
+	hostedRegistry settings.RegistryMemory
 }
 
 // open returns the store and the clients for a definition.
@@ -378,6 +380,7 @@ func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
 	mirrors := where(w.topics(), topic.isMirror)
 	cfg := w.settingsConfig(mirrors)
 	cfg.Progress = w.noteProgress
+	cfg.Registry = w.registryRound()
 	summary, err := settings.Sync(ctx, cfg)
 	var change mirror.Change
 	for _, t := range mirrors {

@@ -1,10 +1,8 @@
 package settings
 
 import (
-	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -13,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
-	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -22,8 +19,6 @@ const (
 	targetPrefix = "target."
 	// parallelReads is low because hosted registries limit the rate of requests.
 	parallelReads = 4
-	// throttledAttempts is how often a request is sent while a registry responds that there are too many.
-	throttledAttempts = 8
 	// idleTimeout lets the requests of one run share their connections, which saves each the round trips of a handshake.
 	idleTimeout = 2 * time.Second
 )
@@ -36,6 +31,11 @@ type registry struct {
 
 // openRegistry uses the properties that start with prefix, which is "" or targetPrefix. Its errors have no values.
 func (cfg Config) openRegistry(prefix string) (registry, error) {
+	return cfg.openPaced(prefix, new(pacer))
+}
+
+// openPaced is openRegistry with a pacer that outlasts the connection.
+func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 	props := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(cfg.Standby.Registry)) {
 		name, isTarget := strings.CutPrefix(key, targetPrefix)
@@ -68,7 +68,7 @@ func (cfg Config) openRegistry(prefix string) (registry, error) {
 		endpoint.Transport = transport
 		reg.close = transport.CloseIdleConnections
 	}
-	reg.Call = whenThrottled(endpoint.Call)
+	reg.Call = p.paced(endpoint.Call)
 	return reg, nil
 }
 
@@ -90,20 +90,6 @@ func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, 
 	e.URL = strings.TrimRight(address.String(), "/")
 	e.Timeout = requestTimeout
 	return e, nil
-}
-
-// whenThrottled repeats the requests that a registry rejects for their rate.
-func whenThrottled(call restclient.Call) restclient.Call {
-	return func(ctx context.Context, method, path string, body, result any) (http.Header, error) {
-		backoff := retry.Backoff{First: time.Second / 4, Max: requestTimeout}
-		for attempt := 1; ; attempt++ {
-			header, err := call(ctx, method, path, body, result)
-			isThrottled := restclient.Status(err) == http.StatusTooManyRequests
-			if !isThrottled || attempt == throttledAttempts || backoff.Wait(ctx) != nil {
-				return header, err
-			}
-		}
-	}
 }
 
 // contextOf returns the qualifier of a subject, such as ":.orders:", or "" in the default context.

@@ -50,6 +50,9 @@ func (reg registry) read(
 		return contents{}, err
 	}
 	all, err := reg.readListing(ctx)
+	if isThrottled(err) { // reading each subject would take far more requests
+		return contents{}, err
+	}
 	if err != nil { // not every registry has the listing, or allows it
 		all = contents{versions: map[versionKey]version{}}
 	}

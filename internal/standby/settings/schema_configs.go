@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 
@@ -28,29 +27,19 @@ func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
 	// The global config comes first, because the level that this cluster's registry reports for "" depends on it.
 	subjects := slices.Concat([]string{globalContext}, slices.Sorted(maps.Keys(known)), s.guessSubjects(known))
 
-	configs := make([]map[string]any, len(subjects))
-	denied := make([]bool, len(subjects))
-	progress := s.step("reading the configs of subjects")
-	err := inParallel(ctx, len(subjects), progress, func(ctx context.Context, i int) (err error) {
-		subject := subjects[i]
-		// The default context needs what it inherits: Confluent's registry otherwise reports its built-in level.
-		configs[i], err = s.source.readConfig(ctx, subject, subject == "")
-		denied[i] = restclient.Status(err) == http.StatusForbidden
-		isInvalidName := !known[subject] && (isRejection(err) || restclient.Status(err) == http.StatusBadRequest)
-		if err != nil && !denied[i] && !isInvalidName {
-			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
-		}
-		return nil
-	})
-	if err != nil {
+	if err := s.refreshConfigs(ctx, subjects, known); err != nil {
 		return err
 	}
 	rejected := findings{}
 	defer func() { s.summary.Warnings = append(s.summary.Warnings, rejected.messages()...) }()
-	for i, subject := range subjects {
-		if denied[i] {
+	for _, subject := range subjects {
+		config, isRead := s.round.Memory.configs[subject]
+		if !isRead {
+			continue
+		}
+		if config.isDenied {
 			rejected.add(nameOf(subject), "the source's registry denies reading the compatibility of")
-		} else if err := s.copySchemaConfig(ctx, subject, configs[i], rejected); err != nil {
+		} else if err := s.copySchemaConfig(ctx, subject, config.settings, rejected); err != nil {
 			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
 		}
 	}

@@ -63,6 +63,7 @@ func IsImporting(ctx context.Context, cfg Config) (bool, error) {
 // A schemaRun is the part of a run that copies a registry.
 type schemaRun struct {
 	*run
+	round          RegistryRound
 	source, target registry
 	want, have     map[versionKey]version
 	aliases        []string // of the source
@@ -87,8 +88,10 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 			r.block("schemas", message, withoutRegistry)
 		}
 	}()
-	s := &schemaRun{run: r}
-	if s.source, err = r.openRegistry(""); err != nil {
+	s := &schemaRun{run: r, round: r.Registry}
+	s.round.Memory = cmp.Or(s.round.Memory, new(RegistryMemory))
+	s.round.Memory.pacer.beginRound()
+	if s.source, err = r.openPaced("", &s.round.Memory.pacer); err != nil {
 		return err
 	}
 	defer s.source.close()

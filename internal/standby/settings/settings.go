@@ -56,6 +56,7 @@ type Config struct {
 	SkipSourceIDs func(context.Context) error
 	// Progress, unless it is nil, is called concurrently with how far a step that can take long has come.
 	Progress func(step string, done, total int)
+	Registry RegistryRound
 }
 
 // Summary is the result of a run.

@@ -1,0 +1,139 @@
+package settings
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/retry/retryafter"
+)
+
+const (
+	// sourceRate is a third of the 75 reads a second that Confluent Cloud allows all clients of a registry together.
+	sourceRate rate.Limit = 25
+	// minRate keeps a round moving while other clients use up the registry's limit.
+	minRate rate.Limit = 5
+	// rateRecovery is the factor by which a lowered rate grows after a round without a rejection.
+	rateRecovery = 1.1
+	// A registry without GET /schemas takes three requests or more for each subject. With thousands of subjects, no round
+	// would end before its timeout. So each request after the first longRound adds rateStep, until one is rejected.
+	longRound            = 1500
+	rateStep  rate.Limit = 0.02
+
+	// throttledAttempts is how often a request is sent while a registry responds that there are too many.
+	throttledAttempts = 8
+	// maxPause is the longest Retry-After that a round waits for. A longer wait would hold up ACLs and topic configs, so
+	// the copy of the schemas fails until that time has passed.
+	maxPause = time.Minute
+)
+
+// A pacer spaces out the requests to one registry. The zero value only pauses after a rejection; beginRound adds a
+// rate. It is safe for concurrent use.
+type pacer struct {
+	mu      sync.Mutex
+	limiter *rate.Limiter
+	// pausedUntil applies to all requests, since a registry limits them together. rejection is its cause.
+	pausedUntil time.Time
+	rejection   error
+
+	// These describe the current round.
+	requests     int
+	wasThrottled bool
+}
+
+func (p *pacer) beginRound() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.limiter = cmp.Or(p.limiter, rate.NewLimiter(sourceRate, parallelReads))
+	limit := p.limiter.Limit()
+	if !p.wasThrottled {
+		limit *= rateRecovery
+	}
+	p.limiter.SetLimit(min(limit, sourceRate))
+	p.requests = 0
+	p.wasThrottled = false
+}
+
+// paced returns a Call that keeps to the rate, and repeats the requests that the registry throttles.
+func (p *pacer) paced(call restclient.Call) restclient.Call {
+	return func(ctx context.Context, method, path string, body, result any) (http.Header, error) {
+		backoff := retry.Backoff{First: time.Second, Max: requestTimeout}
+		for attempt := 1; ; attempt++ {
+			if err := p.wait(ctx); err != nil {
+				return nil, err
+			}
+			header, err := call(ctx, method, path, body, result)
+			requested := retryafter.Delay(header, time.Now())
+			isBusy := restclient.Status(err) == http.StatusServiceUnavailable && requested > 0
+			if !isThrottled(err) && !isBusy {
+				return header, err
+			}
+			p.slowDown(max(requested, backoff.Next()), err)
+			if attempt == throttledAttempts {
+				return header, err
+			}
+		}
+	}
+}
+
+func isThrottled(err error) bool { return restclient.Status(err) == http.StatusTooManyRequests }
+
+// wait returns when a request may be sent.
+func (p *pacer) wait(ctx context.Context) error {
+	for {
+		if err := retry.Sleep(ctx, p.reserve()); err != nil {
+			return err
+		}
+		pause, rejection := p.pause()
+		if pause <= 0 {
+			return nil
+		}
+		deadline, hasDeadline := ctx.Deadline()
+		if pause > maxPause || hasDeadline && pause > time.Until(deadline) {
+			return fmt.Errorf("%w; the next request must wait for %v", rejection, pause.Round(time.Second))
+		}
+		if err := retry.Sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// reserve counts a request, and returns how long the rate delays it.
+func (p *pacer) reserve() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.limiter == nil {
+		return 0
+	}
+	p.requests++
+	if p.requests > longRound && !p.wasThrottled {
+		p.limiter.SetLimit(p.limiter.Limit() + rateStep)
+	}
+	return p.limiter.Reserve().Delay()
+}
+
+func (p *pacer) pause() (left time.Duration, rejection error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Until(p.pausedUntil), p.rejection
+}
+
+// slowDown pauses all requests, and halves the rate. Parallel requests that are rejected together halve it once.
+func (p *pacer) slowDown(pause time.Duration, rejection error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	left := time.Until(p.pausedUntil)
+	if p.limiter != nil && left <= 0 {
+		p.limiter.SetLimit(max(p.limiter.Limit()/2, minRate))
+	}
+	p.pausedUntil = time.Now().Add(max(pause, left))
+	p.rejection = rejection
+	p.wasThrottled = true
+}

@@ -1,0 +1,136 @@
+package settings
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/restclient"
+)
+
+// No request lists the configs of subjects, so 400 subjects take 400 requests, although configs rarely change. A round
+// therefore reads the configs of new and changed subjects, and a few others in turn. A switch-over reads all.
+
+const (
+	// A round reads minRereads unchanged subjects, or as many as it takes to reach each within rereadRounds.
+	minRereads   = 20
+	rereadRounds = 60
+	// configsTime is how long a round reads configs. During a switch-over, the applications are stopped meanwhile.
+	configsTime = time.Minute
+)
+
+// RegistryRound tells a Sync how much of the source's registry to read. With the zero value, it reads everything.
+type RegistryRound struct {
+	Memory *RegistryMemory
+	// IsSwitchOver means that a switch-over waits for this Sync.
+	IsSwitchOver bool
+}
+
+// RegistryMemory is what one Sync of a standby passes to the next. The zero value is ready to use.
+type RegistryMemory struct {
+	pacer   pacer
+	configs map[string]sourceConfig // by subject
+}
+
+// A sourceConfig is the last response to a request for the config of a subject or context.
+type sourceConfig struct {
+	settings map[string]any // nil if there is no config
+	isDenied bool
+	readAt   time.Time
+	// idSum is the sum of the IDs of the subject's live versions at that time. A registration or deletion changes it.
+	idSum int
+}
+
+// dueConfigs returns the subjects whose configs a round reads, the most urgent first.
+func (r RegistryRound) dueConfigs(subjects []string, idSums map[string]int) []string {
+	configs := r.Memory.configs
+	var due, unchanged []string
+	for _, subject := range subjects {
+		last, isRead := configs[subject]
+		isContext := subject == contextOf(subject)
+		if isContext || !isRead || last.idSum != idSums[subject] {
+			due = append(due, subject)
+		} else {
+			unchanged = append(unchanged, subject)
+		}
+	}
+	slices.SortStableFunc(unchanged, func(a, b string) int { return configs[a].readAt.Compare(configs[b].readAt) })
+	rereads := len(unchanged)
+	if !r.IsSwitchOver {
+		rereads = min(rereads, max(minRereads, len(unchanged)/rereadRounds+1))
+	}
+	return append(due, unchanged[:rereads]...)
+}
+
+// refreshConfigs updates the remembered configs of the subjects. A subject that is not in known is a guess.
+func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known map[string]bool) error {
+	idSums := map[string]int{}
+	for _, v := range s.want {
+		if !v.deleted {
+			idSums[v.Subject] += v.ID
+		}
+	}
+	due := s.round.dueConfigs(subjects, idSums)
+	found := make([]*sourceConfig, len(due))
+	deadline := time.Now().Add(configsTime)
+	err := inParallel(ctx, len(due), s.step("reading the configs of subjects"), func(ctx context.Context, i int) error {
+		if time.Now().After(deadline) {
+			return nil
+		}
+		subject := due[i]
+		// The default context needs what it inherits: Confluent's registry otherwise reports its built-in level.
+		settings, err := s.source.readConfig(ctx, subject, subject == "")
+		isDenied := restclient.Status(err) == http.StatusForbidden
+		isInvalidName := !known[subject] && (isRejection(err) || restclient.Status(err) == http.StatusBadRequest)
+		if err != nil && !isDenied && !isInvalidName {
+			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
+		}
+		found[i] = &sourceConfig{settings: settings, isDenied: isDenied, readAt: time.Now(), idSum: idSums[subject]}
+		return nil
+	})
+
+	// The next round continues from here, also after a failure.
+	configs := map[string]sourceConfig{}
+	maps.Copy(configs, s.round.Memory.configs)
+	isWanted := setOf(subjects)
+	maps.DeleteFunc(configs, func(subject string, _ sourceConfig) bool { return !isWanted[subject] })
+	var skipped []string
+	for i, subject := range due {
+		if found[i] == nil {
+			skipped = append(skipped, subject)
+		} else {
+			configs[subject] = *found[i]
+		}
+	}
+	s.round.Memory.configs = configs
+	if err == nil {
+		s.reportSkipped(skipped)
+	}
+	return err
+}
+
+// reportSkipped names the subjects for which a round had no time. A switch-over waits until each has been read once.
+func (s *schemaRun) reportSkipped(subjects []string) {
+	var unread, outdated []string
+	var age time.Duration
+	for _, subject := range subjects {
+		if last, isRead := s.round.Memory.configs[subject]; isRead {
+			outdated = append(outdated, nameOf(subject))
+			age = max(age, time.Since(last.readAt))
+		} else {
+			unread = append(unread, nameOf(subject))
+		}
+	}
+	if len(unread) > 0 {
+		message := "the configs of these subjects have not been read yet: " + list(unread)
+		s.warn("%s", message)
+		s.summary.Blockers = append(s.summary.Blockers, message)
+	}
+	if s.round.IsSwitchOver {
+		s.warnOf(fmt.Sprintf("the source's registry has too many configs to read again; set a compatibility level "+
+			"here too if it has changed within the last %v for", age.Round(time.Second)), outdated)
+	}
+}
