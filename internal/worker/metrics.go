@@ -126,6 +126,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.gauge
 	ch <- c.kafka.status
 	ch <- c.kafka.failedTasks
+	ch <- c.kafka.confluentFailedTasks
 	for _, m := range c.values {
 		ch <- m.desc
 	}

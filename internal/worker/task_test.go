@@ -58,6 +58,7 @@ func TestABadRecordFailsTheTaskUntilItIsTolerated(t *testing.T) {
 	equal(t, []any{task.Details.FailedRecord, *task.Details.Lag}, []any{"in-0 at offset 1", 3})
 	wait.For(t, "the metrics show the failure", func() error {
 		if metric(t, metrics, "ottla_connect_task_state", "failed") != 1 ||
+			metric(t, metrics, "kafka_connect_connect_worker_metrics_connector_failed_task_count", "c") != 1 ||
 			metric(t, metrics, "kafka_connect_worker_connector_failed_task_count", "c") != 1 {
 			return errors.New("they do not")
 		}

@@ -55,6 +55,9 @@ func (d *Deriver) Derive(own []*dto.MetricFamily) (derived []*dto.MetricFamily) 
 		if r.keep != nil {
 			all = limit(all, d.maxSeries, r.keep)
 		}
+		if r.hasNoSum {
+			all = slices.DeleteFunc(all, series.isRest)
+		}
 		if len(all) > 0 {
 			derived = append(derived, r.families(all)...)
 		}
@@ -73,6 +76,8 @@ type row struct {
 	series func(*scrape) []series
 	// keep is set if the number of series has no limit yet. The first ones in this order keep their labels.
 	keep func(a, b series) int
+	// hasNoSum drops the series beyond the limit, for values such as IDs.
+	hasNoSum bool
 }
 
 // A series is one sample. A sum over all topics has no label values.
@@ -80,6 +85,9 @@ type series struct {
 	labels []string
 	value  float64
 }
+
+// isRest reports whether the series is the sum of the series beyond the limit.
+func (s series) isRest() bool { return len(s.labels) > 0 && s.labels[0] == metric.Other }
 
 func byLabels(a, b series) int { return slices.Compare(a.labels, b.labels) }
 
@@ -92,7 +100,8 @@ func limit(all []series, n int, order func(a, b series) int) []series {
 	if len(all) <= n {
 		return all
 	}
-	slices.SortFunc(all, order)
+	// A sum that the series already have goes last, and so becomes part of the new sum.
+	slices.SortFunc(all, func(a, b series) int { return cmp.Or(oneIf(a.isRest())-oneIf(b.isRest()), order(a, b)) })
 	rest := series{labels: slices.Repeat([]string{metric.Other}, len(all[0].labels)), value: total(all[n:])}
 	return append(all[:n], rest)
 }

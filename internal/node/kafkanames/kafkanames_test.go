@@ -96,6 +96,8 @@ func TestDashboardsGetKafkasFigures(t *testing.T) {
 			"kafka_topic_partition_oldest_offset" + partition:              {0},
 			"kafka_consumergroup_current_offset" + commit:                  {4},
 			"kafka_consumergroup_lag" + commit:                             {6},
+
+			"kafka_server_kafkaserver_brokerstate": {3, 3, 3},
 		})
 		_, _ = c.Admin().DeleteTopics(c.Context(), "unknown") // errors have a series once there is one
 		all := c.scrape()
@@ -111,9 +113,51 @@ func TestDashboardsGetKafkasFigures(t *testing.T) {
 			"kafka_cluster_partition_underminisr" + partition:              {1},
 			"kafka_topic_partition_under_replicated_partition" + partition: {1},
 			"kafka_brokers": {2},
+			"kafka_topic_partition_leader" + partition: {4},
 		})
 		checkManual(t, all)
 	})
+}
+
+func TestExportersFiguresOfAGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := start(t, props{"ottla.metrics.kafka.names": "all", "ottla.metrics.series": "2"})
+		c.CreateTopic("t", 3, nil)
+		var offsets kadm.Offsets
+		for partition := range int32(3) {
+			c.Produce("t", partition, 0, 10)
+			offsets.AddOffset("t", partition, 4, -1)
+		}
+		check(t, c.Admin().CommitAllOffsets(c.Context(), "g", offsets))
+		const members = `kafka_consumergroup_members{consumergroup="g"}`
+		c.await(map[string][]float64{
+			`kafka_consumergroup_current_offset_sum{consumergroup="g",topic="t"}`: {12},
+			`kafka_consumergroup_lag_sum{consumergroup="g",topic="t"}`:            {18},
+			`kafka_topic_partition_leader{topic="(other)",partition="(other)"}`:   nil,
+			members: {0},
+		})
+	})
+}
+
+func TestMembersBeyondTheSeriesLimitHaveOneSum(t *testing.T) {
+	own := metric.New()
+	collector := own.NewCollector()
+	members := collector.Gauge("ottla_group_members", "Members.", "group")
+	collector.Register(func(s metric.Scrape) {
+		members(s, 5, "g")
+		members(s, 2, metric.Other)
+	})
+	families, err := own.Gather()
+	check(t, err)
+	got := map[string]float64{}
+	for _, family := range kafkanames.New("all", 1).Derive(families) {
+		for _, m := range family.Metric {
+			got[m.Label[0].GetValue()] = m.GetGauge().GetValue()
+		}
+	}
+	if !maps.Equal(got, map[string]float64{"g": 5, metric.Other: 2}) {
+		t.Errorf("the members are %v", got)
+	}
 }
 
 // checkManual checks that the manual lists exactly the names that are served.

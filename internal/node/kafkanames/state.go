@@ -1,6 +1,7 @@
 package kafkanames
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -126,6 +127,67 @@ func lags(s *scrape) (all []series) {
 		}
 	}
 	return all
+}
+
+// sumOverPartitions adds up the series of commits for each group and topic.
+func sumOverPartitions(ofCommits func(*scrape) []series) func(*scrape) []series {
+	return func(s *scrape) (all []series) {
+		sums := map[[2]string]float64{}
+		for _, commit := range ofCommits(s) {
+			sums[[2]string(commit.labels)] += commit.value
+		}
+		for labels, sum := range sums {
+			all = append(all, series{labels: labels[:], value: sum})
+		}
+		return all
+	}
+}
+
+// groupMembers adds a 0 for each group that has only offsets, because rules compare the members with 0.
+func groupMembers(s *scrape) []series {
+	all := sumBy(s.metrics("ottla_group_members"), "group")
+	if slices.ContainsFunc(all, series.isRest) { // a group without a series may have members
+		return all
+	}
+	hasSeries := map[string]bool{}
+	for _, members := range all {
+		hasSeries[members.labels[0]] = true
+	}
+	for _, commit := range committedOffsets(s) {
+		if group := commit.labels[0]; !hasSeries[group] {
+			hasSeries[group] = true
+			all = append(all, series{labels: []string{group}})
+		}
+	}
+	return all
+}
+
+// leaders leaves out the partitions without a leader, as kafka_exporter does.
+func leaders(s *scrape) []series {
+	all := eachPartition(func(p *image.Partition) int { return int(p.Leader) })(s)
+	return slices.DeleteFunc(all, func(leader series) bool { return leader.value < 0 })
+}
+
+// brokerState returns the value of Kafka's BrokerState that the broker's registration corresponds to.
+func brokerState(s *scrape) []series {
+	const (
+		starting                  = 1
+		recovery                  = 2
+		running                   = 3
+		pendingControlledShutdown = 6
+	)
+	if s.broker == nil {
+		return nil
+	}
+	switch b, isRegistered := s.broker.Image().Broker(s.broker.NodeID()); {
+	case !isRegistered:
+		return []series{{value: starting}}
+	case b.InControlledShutdown:
+		return []series{{value: pendingControlledShutdown}}
+	case b.Fenced:
+		return []series{{value: recovery}}
+	}
+	return []series{{value: running}}
 }
 
 func hasPreferredLeader(p *image.Partition) bool { return p.Leader == p.Replicas[0] }

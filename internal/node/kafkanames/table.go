@@ -39,6 +39,11 @@ func brokerRows() []row {
 	ofPartition := []string{"topic", "partition"}
 	return []row{
 		{
+			name:   "kafka_server_kafkaserver_brokerstate",
+			help:   "1 before the broker is registered, 2 while it is fenced, 3 while it runs, 6 in its shutdown.",
+			series: brokerState,
+		},
+		{
 			name:   "kafka_server_replicamanager_partitioncount",
 			help:   "Replicas on this broker.",
 			series: own("ottla_replicas"),
@@ -184,6 +189,14 @@ func exporterRows() []row {
 			keep:   smallestFirst,
 		},
 		{
+			name:     "kafka_topic_partition_leader",
+			help:     "ID of the broker that leads the partition.",
+			labels:   ofPartition,
+			series:   leaders,
+			keep:     byLabels,
+			hasNoSum: true,
+		},
+		{
 			name:   "kafka_topic_partition_leader_is_preferred",
 			help:   "1 if the preferred replica leads the partition, otherwise 0.",
 			labels: ofPartition,
@@ -225,6 +238,27 @@ func exporterRows() []row {
 			labels: ofCommit,
 			series: lags,
 			keep:   largestFirst,
+		},
+		{
+			name:   "kafka_consumergroup_current_offset_sum",
+			help:   "The group's committed offsets, summed over the topic's partitions.",
+			labels: []string{"consumergroup", "topic"},
+			series: sumOverPartitions(committedOffsets),
+			keep:   byLabels,
+		},
+		{
+			name:   "kafka_consumergroup_lag_sum",
+			help:   "The group's lag, summed over the topic's partitions for which it is known.",
+			labels: []string{"consumergroup", "topic"},
+			series: sumOverPartitions(lags),
+			keep:   largestFirst,
+		},
+		{
+			name:   "kafka_consumergroup_members",
+			help:   "Members of the group.",
+			labels: []string{"consumergroup"},
+			series: groupMembers,
+			keep:   smallestFirst,
 		},
 	}
 }
