@@ -11,3 +11,7 @@ scrape_configs:
   - job_name: ottla
     static_configs:
       - targets: ["node-1:8080", "node-2:8080", "node-3:8080"]
+  # Each further cluster, such as a standby, has its own job:
+  # - job_name: ottla-west
+  #   static_configs:
+  #     - targets: ["west-1:8080", "west-2:8080", "west-3:8080"]

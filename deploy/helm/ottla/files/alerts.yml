@@ -1,17 +1,18 @@
 # Prometheus alert rules, loaded by rule_files in prometheus.yml.
 # The thresholds are starting points; adjust them to your workload.
+# Nodes with the same labels job and cluster count as one cluster. The name of the job must start with "ottla".
 groups:
   - name: ottla
     rules:
       - alert: OttlaNodeDown
-        expr: 'up{job="ottla"} == 0'
+        expr: 'up{job=~"ottla.*"} == 0'
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} cannot be scraped'
           description: 'Check that the process is running and that /healthz responds.'
       - alert: OttlaNoActiveController
-        expr: 'sum(ottla_controller_active) != 1'
+        expr: 'sum by (job, cluster) (ottla_controller_active) != 1'
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -137,21 +138,21 @@ groups:
       # One alert for each listener, certificate, coordinator, service, connector, task, view or table, however many
       # nodes report it. A part can fail for a moment while its node restarts.
       - alert: OttlaPartFailed
-        expr: 'max by (kind, name) (ottla_part_failed) > 0'
+        expr: 'max by (job, cluster, kind, name) (ottla_part_failed) > 0'
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.kind }} {{ $labels.name }} does not work'
           description: 'Remove the cause, which `ottla cluster health` shows.'
       - alert: OttlaPartDegraded
-        expr: 'max by (kind, name) (ottla_part_degraded) > 0'
+        expr: 'max by (job, cluster, kind, name) (ottla_part_degraded) > 0'
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.kind }} {{ $labels.name }} needs attention'
           description: 'Remove the cause, which `ottla cluster health` shows.'
       - alert: OttlaStandbyBehind
-        expr: 'max by (standby) (ottla_standby_checkpoint_age_seconds) > 60'
+        expr: 'max by (job, cluster, standby) (ottla_standby_checkpoint_age_seconds) > 60'
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -185,7 +186,7 @@ groups:
           summary: '{{ $labels.log_dir }} of {{ $labels.instance }} will be full within a day'
           description: 'The estimate uses the growth of the last six hours. The metric ottla_topic_log_bytes shows the largest topics.'
       - alert: OttlaDiskSlow
-        expr: 'histogram_quantile(0.99, sum by (le, instance, log_dir) (rate(ottla_log_sync_seconds_bucket[5m]))) > 0.5'
+        expr: 'histogram_quantile(0.99, sum by (job, cluster, le, instance, log_dir) (rate(ottla_log_sync_seconds_bucket[5m]))) > 0.5'
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -237,9 +238,9 @@ groups:
         # When its coordinator moves, a group's series continue with another instance, so this rule and the next
         # one first merge those of all instances.
         expr: |
-          sum by (group) (min by (group, topic) (min_over_time(ottla_group_lag[15m]))) > 100000
-            > sum by (group) (min by (group, topic) (min_over_time(ottla_group_lag[15m] offset 15m)))
-            and on (group) ottla_group_committed_offset
+          sum by (job, cluster, group) (min by (job, cluster, group, topic) (min_over_time(ottla_group_lag[15m]))) > 100000
+            > sum by (job, cluster, group) (min by (job, cluster, group, topic) (min_over_time(ottla_group_lag[15m] offset 15m)))
+            and on (job, cluster, group) ottla_group_committed_offset
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -250,14 +251,14 @@ groups:
         # in the last 4 hours. A group that commits more rarely gets 3 hours.
         expr: |
           (
-            max by (group, topic) (ottla_group_lag) > max by (group, topic) (ottla_group_lag offset 10m > 0)
-              and max by (group, topic) (ottla_group_committed_offset)
-                == max by (group, topic) (ottla_group_committed_offset offset 10m)
-              and sum by (group, topic) (changes(ottla_group_committed_offset[4h])) >= 80
-            or max by (group, topic) (ottla_group_lag) > max by (group, topic) (ottla_group_lag offset 3h > 0)
-              and max by (group, topic) (ottla_group_committed_offset)
-                == max by (group, topic) (ottla_group_committed_offset offset 3h)
-          ) and on (group) ottla_group_members
+            max by (job, cluster, group, topic) (ottla_group_lag) > max by (job, cluster, group, topic) (ottla_group_lag offset 10m > 0)
+              and max by (job, cluster, group, topic) (ottla_group_committed_offset)
+                == max by (job, cluster, group, topic) (ottla_group_committed_offset offset 10m)
+              and sum by (job, cluster, group, topic) (changes(ottla_group_committed_offset[4h])) >= 80
+            or max by (job, cluster, group, topic) (ottla_group_lag) > max by (job, cluster, group, topic) (ottla_group_lag offset 3h > 0)
+              and max by (job, cluster, group, topic) (ottla_group_committed_offset)
+                == max by (job, cluster, group, topic) (ottla_group_committed_offset offset 3h)
+          ) and on (job, cluster, group) ottla_group_members
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -268,16 +269,16 @@ groups:
         # coordinator moves, and last_over_time keeps that from resetting the alert. A group without members has the
         # next rule, and a group that has never committed may store its offsets elsewhere.
         expr: |
-          max by (group, topic) (last_over_time(ottla_group_lag_seconds[5m])) > 3600
-            and on (group) last_over_time(ottla_group_members[5m])
-            and on (group) last_over_time(ottla_group_committed_offset[5m])
+          max by (job, cluster, group, topic) (last_over_time(ottla_group_lag_seconds[5m])) > 3600
+            and on (job, cluster, group) last_over_time(ottla_group_members[5m])
+            and on (job, cluster, group) last_over_time(ottla_group_committed_offset[5m])
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: 'the oldest record of {{ $labels.topic }} that group {{ $labels.group }} has not read is {{ $value | humanizeDuration }} old'
           description: 'Unless the group is replaying old records, find the cause with `ottla group explain`.'
       - alert: OttlaGroupAbandoned
-        expr: 'sum by (group) (ottla_group_lag > 0) unless on (group) ottla_group_members'
+        expr: 'sum by (job, cluster, group) (ottla_group_lag > 0) unless on (job, cluster, group) ottla_group_members'
         for: 30m
         labels: {severity: warning}
         annotations:
@@ -285,14 +286,14 @@ groups:
           description: 'Its consumers are not running. Delete the group if it is no longer needed.'
       - alert: OttlaGroupLagUnknown
         # Only NaN differs from itself.
-        expr: 'count by (topic) (ottla_group_lag != ottla_group_lag)'
+        expr: 'count by (job, cluster, topic) (ottla_group_lag != ottla_group_lag)'
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'the lag of {{ $value }} groups on {{ $labels.topic }} is unknown, so the alerts on it cannot fire'
           description: 'A leader of the topic, or a share coordinator, is missing or does not respond. Run `ottla doctor`.'
       - alert: OttlaFewFilesLeft
-        expr: 'process_open_fds{job="ottla"} / process_max_fds{job="ottla"} > 0.8'
+        expr: 'process_open_fds{job=~"ottla.*"} / process_max_fds{job=~"ottla.*"} > 0.8'
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -115,3 +115,41 @@ tests:
               summary: the last checkpoint of the standby s is 6m 2s old
               description: A failover can lose what was written since. `ottla standby status` shows what holds the next one back.
       - {eval_time: 19m, alertname: OttlaStandbyBehind}
+
+  - name: two clusters are told apart by their jobs
+    interval: 1m
+    input_series:
+      - {series: 'ottla_controller_active{job="ottla",instance="a"}', values: '1x40'}
+      - {series: 'ottla_controller_active{job="ottla-west",instance="b"}', values: '1x20 0x20'}
+      - {series: 'up{job="ottla-west",instance="c"}', values: '1x20 0x20'}
+      - {series: 'ottla_group_members{job="ottla",instance="a",group="g"}', values: '1x40'}
+      - {series: 'ottla_group_committed_offset{job="ottla",instance="a",group="g",topic="t"}', values: '7x40'}
+      - {series: 'ottla_group_lag{job="ottla-west",instance="b",group="g",topic="t"}', values: '5x40'}
+      - {series: 'ottla_group_lag_seconds{job="ottla-west",instance="b",group="g",topic="t"}', values: '9000x40'}
+    promql_expr_test:
+      - {expr: *fired, eval_time: 20m}
+      - expr: 'group by (alertname, job, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="OttlaNoActiveController",job="ottla-west"}', value: 1}
+          - {labels: '{alertname="OttlaNodeDown",job="ottla-west"}', value: 1}
+          - {labels: '{alertname="OttlaGroupAbandoned",job="ottla-west"}', value: 1}
+
+  - name: two clusters are told apart by the label cluster
+    interval: 1m
+    input_series:
+      - {series: 'ottla_controller_active{job="ottla",cluster="east",instance="a"}', values: '1x40'}
+      - {series: 'ottla_controller_active{job="ottla",cluster="west",instance="b"}', values: '1x20 0x20'}
+      - {series: 'up{job="ottla",cluster="west",instance="c"}', values: '1x20 0x20'}
+      - {series: 'ottla_group_members{job="ottla",cluster="east",instance="a",group="g"}', values: '1x40'}
+      - {series: 'ottla_group_committed_offset{job="ottla",cluster="east",instance="a",group="g",topic="t"}', values: '7x40'}
+      - {series: 'ottla_group_lag{job="ottla",cluster="west",instance="b",group="g",topic="t"}', values: '5x40'}
+      - {series: 'ottla_group_lag_seconds{job="ottla",cluster="west",instance="b",group="g",topic="t"}', values: '9000x40'}
+    promql_expr_test:
+      - {expr: *fired, eval_time: 20m}
+      - expr: 'group by (alertname, job, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="OttlaNoActiveController",job="ottla",cluster="west"}', value: 1}
+          - {labels: '{alertname="OttlaNodeDown",job="ottla",cluster="west"}', value: 1}
+          - {labels: '{alertname="OttlaGroupAbandoned",job="ottla",cluster="west"}', value: 1}
