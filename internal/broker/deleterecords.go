@@ -69,7 +69,7 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 	if s.readOnly != nil {
 		return 0, s.readOnly
 	}
-	if s.Compact && !s.Delete {
+	if s.Compact && !s.Delete || s.mirror.Rehearsal {
 		return 0, ErrPolicy
 	}
 	high := p.High()

@@ -109,7 +109,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 // would make all replicas delete the same once it leads.
 func (p *Partition) expirable() model.Offset {
 	if p.Role().Leading && !p.Pinned() && p.Topic.Settings().Expires() {
-		return p.High()
+		return min(p.High(), p.rewindLimit())
 	}
 	return min(p.High(), p.Log().StartOffset())
 }

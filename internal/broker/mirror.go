@@ -70,12 +70,12 @@ func (p *Partition) SetRewindLimit(to model.Offset) { p.rewinds.limit.Store(int6
 
 // rewindLimit returns the lowest offset to which the replica may yet have to rewind.
 func (p *Partition) rewindLimit() model.Offset {
-	state := p.Topic.Settings().mirror.State // before the order, which a promotion stores first
+	topic := &p.Topic.Settings().mirror // before the order, which a promotion stores first
 	order := p.rewinds.order.Load()
 	switch {
-	case order != nil && !p.rewinds.hasObeyed(order), state == mirror.ReadOnly:
+	case order != nil && !p.rewinds.hasObeyed(order), topic.State == mirror.ReadOnly, topic.Rehearsal:
 		return 0
-	case state == mirror.Mirroring:
+	case topic.State == mirror.Mirroring:
 		return model.Offset(p.rewinds.limit.Load())
 	}
 	return noEnd
@@ -94,7 +94,8 @@ func (p *Partition) RewindFloor() model.Offset {
 var errNoMirror = errors.New("the topic is not a mirror")
 
 // RaiseMirrorStart raises the log start offset of a mirror that this node leads, at most to the high watermark. Unlike
-// DeleteRecords, it waits neither for the followers nor for a checkpoint, so a crash may undo it.
+// DeleteRecords, it waits neither for the followers nor for a checkpoint, so a crash may undo it. It leaves a mirror
+// with its own retention as it is.
 func (b *Broker) RaiseMirrorStart(ctx context.Context, p *Partition, to model.Offset) error {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil {
@@ -103,7 +104,7 @@ func (b *Broker) RaiseMirrorStart(ctx context.Context, p *Partition, to model.Of
 	if !p.Topic.isMirror() {
 		return errNoMirror
 	}
-	if to = min(to, p.High()); to <= p.StartOffset() {
+	if to = min(to, p.High()); to <= p.StartOffset() || p.Topic.Mirror().OwnRetention {
 		return nil
 	}
 	if err := p.AwaitUnpinned(ctx); err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -20,9 +21,14 @@ type Tier struct {
 // SetTier connects the broker to tiered storage, or disconnects it for nil. It may be called at any time.
 func (b *Broker) SetTier(t *Tier) { b.tier.Store(t) }
 
-// Expires reports whether retention raises the topic's log start offsets. Those of a mirror follow the source, and a
-// read-only topic keeps what another cluster may still need.
-func (s *Settings) Expires() bool { return s.Delete && s.readOnly == nil }
+// Expires reports whether retention raises the topic's log start offsets. A mirror's usually follow the source. A
+// read-only topic keeps what another cluster may still need, and a rehearsal keeps the whole copy.
+func (s *Settings) Expires() bool {
+	if s.mirror.State == mirror.Mirroring {
+		return s.Delete && s.mirror.OwnRetention
+	}
+	return s.Delete && s.readOnly == nil && !s.mirror.Rehearsal
+}
 
 // LocalCleanup returns the retention of a tiered topic's local segments.
 func (s *Settings) LocalCleanup() storage.Cleanup {

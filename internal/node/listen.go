@@ -324,6 +324,7 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 		{Name: feature.Skips, Max: 1},
 		{Name: trash.Feature, Max: 1},
 		{Name: mirror.Feature, Max: 1},
+		{Name: mirror.RehearsalFeature, Max: 1},
 		{Name: controller.LeaseFeature, Max: 1},
 	}
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {

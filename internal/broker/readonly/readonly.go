@@ -108,10 +108,15 @@ func (s Service) states(
 func (s Service) visibleStates(caller operation.Caller, topics []string) standbyop.StatesResponse {
 	resp := standbyop.StatesIn(s.Broker.Image(), topics)
 	isHidden := func(topic string) bool { return !caller.MaySee(acl.Describe, acl.Topic, topic) }
-	for topic := range resp.Topics {
+	for topic, state := range resp.Topics {
+		if len(state.OwnConfigs) > 0 && !caller.MaySee(acl.DescribeConfigs, acl.Topic, topic) {
+			state.OwnConfigs = nil
+			resp.Topics[topic] = state
+		}
 		if isHidden(topic) {
 			delete(resp.Topics, topic)
 			delete(resp.Sources, topic)
+			delete(resp.OwnKeys, topic)
 		}
 	}
 	maps.DeleteFunc(resp.Awaited, func(topic, _ string) bool { return isHidden(topic) })
@@ -119,7 +124,9 @@ func (s Service) visibleStates(caller operation.Caller, topics []string) standby
 }
 
 // set handles standbyop.SetReadOnly.
-func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.ReadOnlyRequest) (done struct{}, _ error) {
+func (s Service) set(
+	ctx context.Context, _ operation.Caller, req standbyop.ReadOnlyRequest,
+) (done standbyop.ReadOnlyResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, setTimeout)
 	defer cancel()
 	if err := s.catchUp(ctx); err != nil {
@@ -133,7 +140,9 @@ func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.Read
 	if req.ReadOnly {
 		change = mirror.Change{ReadOnly: ids}
 	}
-	if err := s.Broker.ChangeMirror(ctx, change); err != nil {
+	change.HoldChange = req.HoldChange
+	// With IfHeld, the leaders have confirmed the state in an earlier request.
+	if err := s.Broker.ChangeMirror(ctx, change); err != nil || req.IfHeld {
 		return done, s.awaiting("the controller", err)
 	}
 
@@ -141,7 +150,7 @@ func (s Service) set(ctx context.Context, _ operation.Caller, req standbyop.Read
 	for {
 		err := s.askLeaders(ctx, ids)
 		if err == nil {
-			return done, nil
+			return standbyop.ReadOnlyResponse{ReadOnly: readOnlyAmong(s.Broker.Image(), ids)}, nil
 		}
 		if ctx.Err() == nil || obstacle == nil { // the last round is cut short, and says less
 			obstacle = err
@@ -179,6 +188,15 @@ func selectTopics(img *image.Image, names []string) (ids []model.UUID, _ error) 
 		}
 	}
 	return ids, nil
+}
+
+func readOnlyAmong(img *image.Image, ids []model.UUID) (names []string) {
+	for _, id := range ids {
+		if t, exists := img.TopicByID(id); exists && mirror.OfTopic(img, id).State == mirror.ReadOnly {
+			names = append(names, t.Name)
+		}
+	}
+	return names
 }
 
 // askLeaders sends obeyOperation to the current leaders of topics. One that is elected later has their states before

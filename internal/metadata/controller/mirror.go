@@ -59,7 +59,7 @@ func (m *mirrorChange) run(value []byte) *apiError {
 		m.Standby = m.Define.Name
 	}
 	steps := []func() *apiError{
-		m.define, m.drop, m.adopt, m.create, // a topic that is adopted may need more partitions
+		m.define, m.drop, m.adopt, m.discard, m.create, // a topic that is adopted may need more partitions
 		m.policies, m.replaceGaps, m.rewind, m.stop, m.obeyed, m.promote, m.inexact, m.lost,
 		m.remove, m.readOnly, m.writable,
 	}

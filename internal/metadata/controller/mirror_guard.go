@@ -18,7 +18,11 @@ import (
 
 // checkMirrorDeletion returns an error if a standby needs a topic.
 func checkMirrorDeletion(img *image.Image, t *image.Topic) *apiError {
-	if state := mirror.OfTopic(img, t.ID); state.State == mirror.Mirroring {
+	state := mirror.OfTopic(img, t.ID)
+	if state.Rehearsal {
+		return inRehearsal(t, state)
+	}
+	if state.State == mirror.Mirroring {
 		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Promote it first with "+
 			"`ottla standby promote`, or delete the standby and its topics with `ottla standby delete`.",
 			t.Name, state.Standby)
@@ -37,11 +41,19 @@ func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
 		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Add the partitions in the "+
 			"source cluster, or promote the topic first with `ottla standby promote`.", t.Name, state.Standby)
 	}
+	if state.Rehearsal {
+		return inRehearsal(t, state)
+	}
 	if state.State == mirror.ReadOnly {
 		return reject(kerr.PolicyViolation, "Topic '%s' is read-only, because another cluster is taking it over. "+
 			"Add the partitions there, once the topic is promoted.", t.Name)
 	}
 	return nil
+}
+
+// inRehearsal rejects a change that the end of a rehearsal could not undo.
+func inRehearsal(t *image.Topic, state mirror.Topic) *apiError {
+	return reject(kerr.PolicyViolation, "Topic '%s' must stay as it is: %s.", t.Name, mirror.InRehearsal(state.Standby))
 }
 
 // startBeyondGap makes the new partitions of a promoted topic start after its last gap, as if a failover had found

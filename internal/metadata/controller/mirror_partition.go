@@ -222,8 +222,12 @@ func (m *mirrorChange) promote() *apiError {
 	if e != nil {
 		return e
 	}
+	if ids := brokersWithout(m.env.Image, mirror.RehearsalFeature); m.Promote.Rehearsal && len(ids) > 0 {
+		return reject(kerr.InvalidRequest, "brokers %v are of a release without rehearsals, and would start the "+
+			"source's connectors here; upgrade or unregister them first", ids)
+	}
 	for _, want := range m.Promote.Topics {
-		if e := m.promoteTopic(want); e != nil {
+		if e := m.promoteTopic(s, want); e != nil {
 			return e
 		}
 	}
@@ -239,12 +243,15 @@ func (m *mirrorChange) promote() *apiError {
 	if !m.Promote.End {
 		return nil
 	}
+	if !s.Ended { // the topics have the mode of the first request, if two operators have sent one each
+		s.Rehearsal = m.Promote.Rehearsal
+	}
 	s.Ended = true
 	m.edit.SetStandby(s)
 	return m.checkNoMirrors("end")
 }
 
-func (m *mirrorChange) promoteTopic(want mirror.PromotedTopic) *apiError {
+func (m *mirrorChange) promoteTopic(s mirror.Standby, want mirror.PromotedTopic) *apiError {
 	t, e := m.topic(want.ID)
 	if e != nil {
 		return e
@@ -268,6 +275,8 @@ func (m *mirrorChange) promoteTopic(want mirror.PromotedTopic) *apiError {
 	state.State = mirror.Promoted
 	state.Since = m.env.Now.UTC()
 	state.Failover = m.Promote.Failover
+	state.Rehearsal = m.Promote.Rehearsal
+	state.OwnConfigs = s.OwnConfigsOf(m.env.Image, t.Name)
 	m.edit.SetTopic(t.ID, state)
 	return nil
 }

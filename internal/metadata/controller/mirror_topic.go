@@ -37,6 +37,10 @@ func (m *mirrorChange) topic(id model.UUID) (*image.Topic, *apiError) {
 }
 
 func (m *mirrorChange) drop() *apiError {
+	var keep time.Duration
+	if m.Promote != nil { // the operator has asked for a switch-over, and may overlook that it deletes the only copy
+		keep = mirror.KeepReplaced
+	}
 	for id := range distinct(m.Drop, func(id *model.UUID) model.UUID { return *id }) {
 		t, exists := m.env.Image.TopicByID(*id)
 		switch {
@@ -54,7 +58,7 @@ func (m *mirrorChange) drop() *apiError {
 			m.added = append(m.added, undeleted.Remove()...)
 			m.gaps[t.ID] = nil
 		} else {
-			m.added = append(m.added, m.c.keepDeleted(m.env, t)...)
+			m.added = append(m.added, m.c.keepDeleted(m.env, t, keep)...)
 		}
 		m.added = append(m.added, &record.RemoveTopicRecord{TopicID: t.ID})
 		forgetMirror(m.env.Image, m.edit, t)
@@ -217,18 +221,41 @@ func (m *mirrorChange) adopt() *apiError {
 		case mirror.OfTopic(m.env.Image, id).State != mirror.ReadOnly:
 			return reject(kerr.InvalidRequest, "topic %q cannot become a mirror, because it is not read-only", t.Name)
 		}
-		m.edit.SetTopic(id, mirror.Topic{
-			State:   mirror.Mirroring,
-			Standby: m.Standby,
-			Adopted: true,
-			Since:   m.env.Now.UTC(),
-		})
-		for index := range t.Partitions() { // a mirror must not be sealed
-			partition := model.TopicIDPartition{ID: id, Partition: index}
-			m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})
-		}
+		m.follow(t, mirror.Topic{Adopted: true, OwnRetention: slices.Contains(m.OwnRetention, id)})
 	}
 	return nil
+}
+
+func (m *mirrorChange) discard() *apiError {
+	for _, id := range m.Discard {
+		t, e := m.topic(id)
+		if e != nil {
+			return e
+		}
+		was := m.edit.Topic(id)
+		switch {
+		case m.is(id, mirror.Mirroring):
+			continue
+		case !m.is(id, mirror.Promoted) || !was.Failover:
+			return reject(kerr.InvalidRequest, "topic %q has not failed over with standby %q", t.Name, m.Standby)
+		}
+		m.follow(t, mirror.Topic{
+			OwnID: was.OwnID, OwnPolicy: was.OwnPolicy, Adopted: was.Adopted, OwnRetention: was.OwnRetention,
+		})
+	}
+	return nil
+}
+
+// follow makes a topic that has records a mirror of the standby.
+func (m *mirrorChange) follow(t *image.Topic, state mirror.Topic) {
+	state.State = mirror.Mirroring
+	state.Standby = m.Standby
+	state.Since = m.env.Now.UTC()
+	m.edit.SetTopic(t.ID, state)
+	for index := range t.Partitions() { // a mirror must not be sealed
+		partition := model.TopicIDPartition{ID: t.ID, Partition: index}
+		m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})
+	}
 }
 
 func (m *mirrorChange) policies() *apiError {
@@ -240,56 +267,4 @@ func (m *mirrorChange) policies() *apiError {
 		}
 	}
 	return nil
-}
-
-func (m *mirrorChange) readOnly() *apiError {
-	if len(m.ReadOnly) == 0 {
-		return nil
-	}
-	for _, id := range m.ReadOnly {
-		t, e := m.topic(id)
-		if e != nil {
-			return e
-		}
-		if e := checkNotInternal(t.Name); e != nil {
-			return e
-		}
-		if state := m.edit.Topic(id); !state.State.RejectsWrites() {
-			state.PromotedAt = state.Since // zero for an ordinary topic
-			state.State = mirror.ReadOnly
-			state.Since = m.env.Now.UTC()
-			m.edit.SetTopic(id, state)
-		}
-	}
-	return m.checkSupport()
-}
-
-func (m *mirrorChange) writable() *apiError {
-	for _, id := range m.Writable {
-		if _, e := m.topic(id); e != nil {
-			return e
-		}
-		state := m.edit.Topic(id)
-		if state.State != mirror.ReadOnly {
-			continue
-		}
-		state.State = ""
-		if m.edit.Partition(model.TopicIDPartition{ID: id}).Handover != nil {
-			state.State = mirror.Promoted
-		}
-		state.Since = promotionTime(m.env.Image, state)
-		state.PromotedAt = time.Time{}
-		m.edit.SetTopic(id, state)
-	}
-	return nil
-}
-
-// promotionTime returns when a read-only topic was promoted. If an earlier release has dropped that, it returns a time
-// before the promotion, because one after it could make a stale cluster count as the current one.
-func promotionTime(img *image.Image, state mirror.Topic) time.Time {
-	if !state.PromotedAt.IsZero() {
-		return state.PromotedAt
-	}
-	s, _ := mirror.Find(img, state.Standby)
-	return s.Created
 }

@@ -401,7 +401,7 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 		default:
 			r := record.NewRemoveTopicRecord()
 			r.TopicID = t.ID
-			recs = append(recs, c.keepDeleted(env, t)...) // first, so that no node sees the deletion without it
+			recs = append(recs, c.keepDeleted(env, t, 0)...) // first, so that no node sees the deletion without it
 			c.noteDeletion(t, env.Next+model.Offset(len(recs)))
 			recs = append(recs, r)
 			forgetMirror(env.Image, mirrors, t)

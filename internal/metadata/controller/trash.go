@@ -28,11 +28,12 @@ const (
 )
 
 // keepDeleted returns the records that let a topic that is being deleted come back, if it can.
-func (c *Controller) keepDeleted(env Env, t *image.Topic) []record.Metadata {
+func (c *Controller) keepDeleted(env Env, t *image.Topic, atLeast time.Duration) []record.Metadata {
 	var period time.Duration
 	if c.cfg.Undelete != nil {
 		period = c.cfg.Undelete(env.Image)
 	}
+	period = max(period, atLeast)
 	for _, p := range mirror.OfPartitions(env.Image, t.ID) {
 		if p.Stop != nil {
 			period = max(period, time.Duration(p.Stop.KeepMs)*time.Millisecond)

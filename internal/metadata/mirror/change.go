@@ -23,6 +23,10 @@ type Change struct {
 	Create []NewTopic `json:"create,omitempty"`
 	// Adopt makes read-only topics mirrors. Rewinds must order what their logs need for that.
 	Adopt []model.UUID `json:"adopt,omitempty"`
+	// OwnRetention has the topics of Adopt that get Topic.OwnRetention.
+	OwnRetention []model.UUID `json:"own_retention,omitempty"`
+	// Discard makes topics that have failed over mirrors again. Rewinds must remove what they have got since.
+	Discard []model.UUID `json:"discard,omitempty"`
 	// Policies sets Topic.OwnPolicy. Topics that are no mirrors of the standby are skipped.
 	Policies []TopicPolicy `json:"policies,omitempty"`
 	// Gaps replaces the gaps of mirror partitions with those that the source has.
@@ -43,6 +47,17 @@ type Change struct {
 	// ReadOnly makes ordinary or promoted topics reject writes, and Writable undoes that.
 	ReadOnly []model.UUID `json:"read_only,omitempty"`
 	Writable []model.UUID `json:"writable,omitempty"`
+	HoldChange
+}
+
+// HoldChange is what a Change does with the holds of the topics that it makes read-only or writable.
+type HoldChange struct {
+	// Hold is added to the topics, or removed. Without an ID, all holds are removed.
+	Hold Hold `json:"hold,omitzero"`
+	// IfHeld rejects the change unless the topics already have a hold with that ID.
+	IfHeld bool `json:"if_held,omitempty"`
+	// Force is required to remove the hold of another command that is promoting.
+	Force bool `json:"force,omitempty"`
 }
 
 // ChangeResult is the controller's response to a Change.
@@ -106,6 +121,8 @@ type PartitionLoss struct {
 type Promotion struct {
 	Topics   []PromotedTopic `json:"topics"`
 	Failover bool            `json:"failover,omitempty"`
+	// Rehearsal sets Topic.Rehearsal and Standby.Rehearsal. It needs Failover and End.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 	// End also sets Standby.Ended.
 	End bool `json:"end,omitempty"`
 	// NextProducerID and FirstSchemaID raise the cluster's counters, unless they are higher.

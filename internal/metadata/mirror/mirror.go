@@ -9,6 +9,8 @@
 //	                adopt │                         │ the switch-over in the other direction
 //	ordinary ─────────▶ ReadOnly ◀──────────────────┘
 //
+// A failover can also be discarded, which leads from Promoted back to Mirroring.
+//
 // Each arrow is one [Change], which the controller applies atomically. What the logs must do for it is a [Rewind],
 // which every replica carries out by itself. So no step depends on the source, or on the broker that has started it.
 package mirror
@@ -21,6 +23,14 @@ import (
 
 // Feature is registered by the brokers that obey the states of this package. It is never finalized.
 const Feature = "ottla.mirror"
+
+// RehearsalFeature is registered by the brokers that obey Topic.Rehearsal. It is never finalized.
+const RehearsalFeature = "ottla.mirror.rehearsal"
+
+// InRehearsal returns why a rehearsal rules something out, with the remedy.
+func InRehearsal(standby string) string {
+	return "standby " + standby + " is rehearsing a failover, until `ottla standby discard " + standby + "`"
+}
 
 // Version is that of the stored JSON objects (docs/formats/standby.md).
 const Version = 1
@@ -45,9 +55,14 @@ type Standby struct {
 	TopicConfigs map[string]string `json:"topic_configs,omitempty"`
 	NoACLs       bool              `json:"no_acls,omitempty"`
 	NoQuotas     bool              `json:"no_quotas,omitempty"`
+	// TopicACLs is an exception to NoACLs: the ACLs that name one mirror topic are copied. It is for the topics that
+	// have switched over while the other topics, and the other ACLs, are still copied in the opposite direction.
+	TopicACLs bool `json:"topic_acls,omitempty"`
 
 	// Ended means that all topics have been promoted. The standby then only watches the source for later writes.
 	Ended bool `json:"ended,omitempty"`
+	// Rehearsal means that the standby has ended with a failover that is to be discarded.
+	Rehearsal bool `json:"rehearsal,omitempty"`
 }
 
 // Filter selects names by Java's regular expressions, each of which must match a whole name.
@@ -92,6 +107,15 @@ type Topic struct {
 	PromotedAt time.Time `json:"promoted_at,omitzero"`
 	// Failover means that a promoted topic has not waited for the source.
 	Failover bool `json:"failover,omitempty"`
+	// Rehearsal means that the failover is to be discarded, so the topic keeps its copy as it was.
+	Rehearsal bool `json:"rehearsal,omitempty"`
+	// Holds has the commands that keep the topic read-only.
+	Holds []Hold `json:"holds,omitempty"`
+	// OwnConfigs is the result of Standby.OwnConfigsOf at the promotion.
+	OwnConfigs map[string]string `json:"own_configs,omitempty"`
+	// OwnRetention means that an adopted mirror applies its own retention instead of following the source's log start
+	// offsets, because the source's OwnConfigs keep less. It stays set after the mirror's promotion.
+	OwnRetention bool `json:"own_retention,omitempty"`
 }
 
 // Partition is what the metadata has about one partition. Usually that is nothing.

@@ -22,7 +22,14 @@ const (
 	// Login replaces only the client properties of a standby, which may have ended.
 	Login = "standby.login" // CreateRequest with a name and those, CreatePlan without topics and groups
 	// SetReadOnly is for the source of a switch-over. It returns when all leaders obey the new state.
-	SetReadOnly = "standby.readonly" // ReadOnlyRequest, empty
+	SetReadOnly = "standby.readonly" // ReadOnlyRequest, ReadOnlyResponse
+	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. A broker that would ignore these
+	// fields rejects the operations.
+	Rehearse       = "standby.rehearse"
+	FailoverSaving = "standby.failover.saving"
+
+	DiscardFailover   = "standby.discard"   // DiscardRequest, DiscardPlan
+	DescribeOwnership = "standby.ownership" // OwnershipRequest, Ownership
 )
 
 // Names of the other operations.
@@ -43,6 +50,10 @@ type CreateRequest struct {
 	// Adopt has, for read-only topics that become mirrors, the offset below which each partition equals the source.
 	// The filter need not select them.
 	Adopt map[string][]model.Offset `json:"adopt,omitempty"`
+	// Inherit is set if the source has been this cluster's standby.
+	Inherit Ownership `json:"inherit,omitempty"`
+	// AcceptLoss allows the losses of the plan.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Optional has topics whose problems do not stop the request. The standby reports those, and tries again.
 	Optional []string `json:"optional,omitempty"`
 	// NoRegistry removes the stored registry, which a definition without one otherwise keeps.
@@ -64,6 +75,8 @@ type CreatePlan struct {
 	Problems []string       `json:"problems,omitempty"`
 	// Transient means that some problem may pass within seconds, as when a leader moves.
 	Transient bool `json:"transient,omitempty"`
+	// Effects compares this cluster before and after the plan.
+	Effects
 }
 
 // PlannedTopic is a topic that a standby selects.
@@ -95,7 +108,37 @@ type PromoteRequest struct {
 	MaxHeldBackMs int64 `json:"max_held_back_ms,omitempty"`
 	// ReuseOffsets makes a failover leave no gap.
 	ReuseOffsets bool `json:"reuse_offsets,omitempty"`
-	Execute      bool `json:"execute,omitempty"`
+	// Rehearse makes a failover one that DiscardFailover can undo without the source.
+	Rehearse bool `json:"rehearse,omitempty"`
+	// Save asks for the Tails of a failover, and rejects an execution unless Saved covers them.
+	Save  bool   `json:"save,omitempty"`
+	Saved []Tail `json:"saved,omitempty"`
+	// Held, unless it is nil, has the topics that the command holds read-only in the source. A switch-over waits until
+	// that is true of all.
+	Held map[string]bool `json:"held,omitzero"`
+	// Reverses means that the source is to become the standby.
+	Reverses bool `json:"reverses,omitempty"`
+	// Preview asks for the Effects in the plan of a switch-over, which takes further requests to the source.
+	Preview bool `json:"preview,omitempty"`
+	// AcceptLoss allows the losses of the plan.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
+	Execute    bool `json:"execute,omitempty"`
+}
+
+// Operation returns the name under which the request is sent.
+func (r PromoteRequest) Operation() string {
+	switch {
+	case r.Rehearse:
+		return Rehearse
+	case r.Save:
+		return FailoverSaving
+	}
+	return Promote
+}
+
+// Refuses reports whether the request must not be executed with some effects. No retention applies in a rehearsal.
+func (r PromoteRequest) Refuses(e Effects) bool {
+	return len(e.Losses) > 0 && !r.AcceptLoss && !r.Rehearse
 }
 
 // PromotePlan describes a promotion.
@@ -116,6 +159,10 @@ type PromotePlan struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// Done means that all partitions accept writes.
 	Done bool `json:"done"`
+	// Tails is set for a request with Save.
+	Tails []Tail `json:"tails,omitempty"`
+	// Effects compares the source with this cluster.
+	Effects
 }
 
 // PromotedTopic is a topic in a PromotePlan.
@@ -181,6 +228,12 @@ type DeletePlan struct {
 type ReadOnlyRequest struct {
 	Topics   []string `json:"topics"`
 	ReadOnly bool     `json:"read_only"`
+	mirror.HoldChange
+}
+
+// ReadOnlyResponse has the topics of a request that are read-only after it. It is empty for a request with IfHeld.
+type ReadOnlyResponse struct {
+	ReadOnly []string `json:"read_only,omitempty"`
 }
 
 // MaxStatesWait is the longest time for which a broker delays the response to a StatesRequest.
@@ -198,6 +251,8 @@ type StatesResponse struct {
 	Topics map[string]mirror.Topic `json:"topics,omitempty"`
 	// Sources has the cluster that each mirror among them copies.
 	Sources map[string]model.ClusterID `json:"sources,omitempty"`
+	// OwnKeys has the result of mirror.Topic.OwnKeys for each topic that has any.
+	OwnKeys map[string][]string `json:"own_keys,omitempty"`
 	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
 	Awaited map[string]string `json:"awaited,omitempty"`
 }

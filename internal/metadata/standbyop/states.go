@@ -12,21 +12,27 @@ import (
 
 // StatesIn returns the response to States for some topics, or for all if none is named.
 func StatesIn(img *image.Image, topics []string) StatesResponse {
-	resp := StatesResponse{Topics: map[string]mirror.Topic{}, Sources: map[string]model.ClusterID{}}
-	byStandby := map[string]model.ClusterID{}
+	resp := StatesResponse{
+		Topics: map[string]mirror.Topic{}, Sources: map[string]model.ClusterID{}, OwnKeys: map[string][]string{},
+	}
+	standbys := map[string]mirror.Standby{}
 	add := func(t *image.Topic) {
 		m := mirror.OfTopic(img, t.ID)
-		if m.State != "" {
-			resp.Topics[t.Name] = m
-		}
-		if m.State != mirror.Mirroring {
+		if m.State == "" {
 			return
 		}
-		if byStandby[m.Standby] == "" {
-			s, _ := mirror.Find(img, m.Standby)
-			byStandby[m.Standby] = s.SourceID
+		if m.State == mirror.Mirroring {
+			if standbys[m.Standby].Name == "" {
+				standbys[m.Standby], _ = mirror.Find(img, m.Standby)
+			}
+			resp.Sources[t.Name] = standbys[m.Standby].SourceID
+			// The former source may ask a broker that has not seen the promotion yet.
+			m.OwnConfigs = standbys[m.Standby].OwnConfigsOf(img, t.Name)
 		}
-		resp.Sources[t.Name] = byStandby[m.Standby]
+		resp.Topics[t.Name] = m
+		if keys := m.OwnKeys(img, t.Name); len(keys) > 0 {
+			resp.OwnKeys[t.Name] = keys
+		}
 	}
 	if len(topics) == 0 {
 		for t := range img.Topics() {
@@ -55,7 +61,7 @@ func awaited(img *image.Image, topics []string) (found map[string]string) {
 		// Such a standby imports the schemas through the registry, which needs topics of its own for that.
 		importsSchemas := len(s.Registry) > 0 && slices.ContainsFunc(topics, isIDTopic)
 		selects, invalid := s.Topics.Selector() // Create rejects an invalid filter
-		if s.Ended || importsSchemas || invalid != nil {
+		if s.Ended && !s.Rehearsal || importsSchemas || invalid != nil {
 			continue
 		}
 		for _, topic := range topics {
@@ -88,7 +94,7 @@ func IsCopyable(topic string) bool {
 // means that it may.
 type Pause struct {
 	Topic string
-	// State is empty for a topic that the standby has yet to create.
+	// State is empty for a topic that the standby has yet to create, and Promoted in a rehearsal.
 	State   mirror.State
 	Standby string
 }
@@ -96,7 +102,8 @@ type Pause struct {
 // Pause returns the first reason among the topics of a service, which must be those of the request.
 func (r StatesResponse) Pause(topics []string) Pause {
 	for _, name := range topics {
-		if t := r.Topics[name]; t.State.RejectsWrites() {
+		// In a rehearsal the source's services still run, and use the same databases and warehouse.
+		if t := r.Topics[name]; t.State.RejectsWrites() || t.Rehearsal {
 			return Pause{Topic: name, State: t.State, Standby: t.Standby}
 		}
 		if standby := r.Awaited[name]; standby != "" {
@@ -119,6 +126,8 @@ func (p Pause) Error() string {
 	case mirror.Mirroring:
 		return fmt.Sprintf("topic %s is a mirror of the standby %s, until `ottla standby promote %[2]s` or "+
 			"`ottla standby failover %[2]s`", p.Topic, p.Standby)
+	case mirror.Promoted:
+		return "the source still runs the service: " + mirror.InRehearsal(p.Standby)
 	case mirror.ReadOnly:
 		return fmt.Sprintf("topic %s is read-only, because another cluster is taking it over; if none does, "+
 			"run `ottla standby release`", p.Topic)

@@ -1,0 +1,29 @@
+package mirror
+
+import (
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// A standby was created with `--topic-config retention.ms=3600000`, and is promoted. The former source then copies the
+// topic's configs, and must not take that hour for a decision about the topic. But if an operator sets another retention
+// on the promoted topic, the former source must follow. So a promotion stores the values in Topic.OwnConfigs, and a
+// config is the standby's own for as long as it keeps the stored value.
+
+// OwnConfigsOf returns the overrides that a mirror has for the keys of the standby's TopicConfigs. A key without an
+// override has an empty value.
+func (s Standby) OwnConfigsOf(img *image.Image, topic string) map[string]string {
+	own := maps.Clone(s.TopicConfigs)
+	for key := range own {
+		own[key] = img.Config(resource(topic))[key]
+	}
+	return own
+}
+
+// OwnKeys returns the sorted keys of OwnConfigs that still have the stored value.
+func (t Topic) OwnKeys(img *image.Image, topic string) []string {
+	hasChanged := func(key string) bool { return img.Config(resource(topic))[key] != t.OwnConfigs[key] }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(t.OwnConfigs)), hasChanged)
+}
