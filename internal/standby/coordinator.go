@@ -403,6 +403,8 @@ func (w *work) settingsConfig(mirrors []topic) settings.Config {
 		FS:      w.cfg.FS,
 		Log:     w.log,
 
+		Adopted:       namesOf(where(mirrors, func(t topic) bool { return t.Adopted })),
+		Authorizer:    w.authorizer(),
 		Transport:     w.cfg.Registries,
 		SkipSourceIDs: w.skipSourceIDs,
 	}

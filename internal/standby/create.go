@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
@@ -31,6 +30,8 @@ type creation struct {
 	// adopted is the part of the change that adopts topics.
 	adopted mirror.Change
 	created []mirror.NewTopic
+	// sourceStates has the states that the topics to adopt have in the source.
+	sourceStates standbyop.StatesResponse
 	// problems has those of single topics, by name.
 	problems map[string]string
 }
@@ -38,6 +39,9 @@ type creation struct {
 // create is the handler of standbyop.Create.
 func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
 	stored, exists := mirror.Find(s.broker.Image(), req.Standby.Name)
+	if err := checkNoRehearsal(stored); err != nil {
+		return standbyop.CreatePlan{}, err
+	}
 	def := definitionOf(req, stored, time.Now())
 	source, closeSource, err := s.connectUntil(ctx, def)
 	if err != nil {
@@ -79,6 +83,8 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	case !req.Execute || len(c.plan.Problems) > 0:
 	case dropsRegistry:
 		err = c.executeWithoutRegistry(ctx)
+	case req.Inherit != nil:
+		err = c.executeInheriting(ctx)
 	default:
 		err = c.intervene(ctx, stored, c.execute)
 	}
@@ -112,6 +118,7 @@ func (c *creation) executeWithoutRegistry(ctx context.Context) error {
 func definitionOf(req standbyop.CreateRequest, stored mirror.Standby, now time.Time) mirror.Standby {
 	def := req.Standby
 	def.Ended = false
+	def.Rehearsal = false
 	def.Created = now
 	if stored.Name != "" && !stored.Ended {
 		def.Created = stored.Created
@@ -167,7 +174,7 @@ func (c *creation) check(ctx context.Context) error {
 	if source.id == c.cfg.Node.ClusterID() {
 		return fmt.Errorf("the source has the ID of this cluster, %s; a standby copies another one", source.id)
 	}
-	all := c.poll(ctx, pollRequest{Replicas: c.adoptedIDs()})
+	all := c.poll(ctx, pollRequest{Replicas: idsOf(c.adoptable())})
 	for _, id := range slices.Sorted(maps.Keys(all.failed)) {
 		c.problemf("%s", brokerProblem(id, all.failed[id]))
 		c.noteCause(all.failed[id])
@@ -193,15 +200,6 @@ func (c *creation) check(ctx context.Context) error {
 		return err
 	}
 	return c.planSettings(ctx)
-}
-
-func (c *creation) adoptedIDs() (ids []model.UUID) {
-	for name := range c.req.Adopt {
-		if t, found := c.broker.Image().Topic(name); found {
-			ids = append(ids, t.ID)
-		}
-	}
-	return ids
 }
 
 func sourceNames(topics []sourceTopic) (names []string) {
@@ -266,6 +264,9 @@ func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all p
 	if err != nil {
 		return err
 	}
+	if c.sourceStates, err = statesAt(ctx, c.source, c.adoptable()); err != nil {
+		return err
+	}
 	var fresh, existing []sourceTopic
 	for _, theirs := range selected {
 		ours := topicNamed(img, theirs.name)
@@ -304,31 +305,6 @@ func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all p
 	c.created = created
 	c.plan.Warnings = append(c.plan.Warnings, warnings...)
 	return err
-}
-
-// adopt plans the adoption of a topic, and returns the offset at which each partition's copy continues.
-func (c *creation) adopt(
-	planned *standbyop.PlannedTopic, ours topic, theirs sourceTopic, source bounds, all polled,
-) (from []model.Offset, problem string) {
-	rewinds, err := planAdoption(ours, theirs, c.req.Adopt[ours.name], source, all)
-	if err != nil {
-		c.noteCause(err)
-		return nil, err.Error()
-	}
-	for _, r := range rewinds {
-		from = append(from, r.Offset)
-		if r.Restart {
-			planned.Recopied = append(planned.Recopied, r.Partition)
-		}
-	}
-	switch {
-	case ours.State == mirror.ReadOnly:
-		c.adopted.Adopt = append(c.adopted.Adopt, ours.id)
-		c.adopted.Rewinds = append(c.adopted.Rewinds, rewinds...)
-	case c.req.Execute:
-		return nil, "it cannot be adopted before it is read-only"
-	}
-	return from, ""
 }
 
 // validate has the controller check the changes.
@@ -385,13 +361,25 @@ func (c *creation) planSettings(ctx context.Context) error {
 	if !c.plan.Instant {
 		c.warnf("a failover can tear transactions: %s", notInstant)
 	}
-	cfg := c.settingsConfig(nil)
+	cfg := c.settingsConfig(where(c.topics(), topic.isMirror))
+	cfg.Inherit = c.req.Inherit
+	adopts := map[string]bool{}
 	for _, t := range c.plan.Topics {
-		if t.Action != actionSkip {
+		if t.Action == actionCreate || t.Action == actionAdopt {
 			cfg.Topics = append(cfg.Topics, t.Name)
+		}
+		if adopts[t.Name] = t.Action == actionAdopt; adopts[t.Name] {
+			cfg.Adopted = append(cfg.Adopted, t.Name)
 		}
 	}
 	summary, err := settings.Plan(ctx, cfg)
+	c.plan.Rights = summary.Effects.Rights
+	// A topic that is a mirror already follows the source's deletions, whatever its configs are.
+	isOfMirror := func(l standbyop.Loss) bool { return !adopts[l.Topic] }
+	c.plan.Losses = append(c.plan.Losses, slices.DeleteFunc(summary.Effects.Losses, isOfMirror)...)
+	if len(c.plan.Losses) > 0 && !c.req.AcceptLoss {
+		c.problemf("%s; --accept-loss allows that", c.plan.Refusal())
+	}
 	c.plan.ACLs = summary.ACLs
 	c.plan.Quotas = summary.Quotas
 	c.plan.Warnings = distinct(c.plan.Warnings, summary.Warnings)
@@ -419,8 +407,13 @@ func (c *creation) execute(ctx context.Context) error {
 			return during("deleting the old checkpoint", err)
 		}
 	}
-	if err := c.lowerOffsets(ctx); err != nil {
-		return fmt.Errorf("moving back the offsets of groups: %w", err)
+	groups, err := c.def.Groups.Selector()
+	if err != nil {
+		return err
+	}
+	adopted := where(c.adoptable(), func(t topic) bool { return !t.isMirror() })
+	if err := c.lowerOffsets(ctx, adopted, groups, c.adopted); err != nil {
+		return err
 	}
 	change := c.adopted
 	change.Define = &c.def
@@ -431,35 +424,13 @@ func (c *creation) execute(ctx context.Context) error {
 	if len(c.created) == 0 {
 		return nil
 	}
-	err := c.createTopics(ctx, mirror.Change{}, c.created, c.problems)
+	err = c.createTopics(ctx, mirror.Change{}, c.created, c.problems)
 	c.reportTopics()
 	return err
 }
 
-// lowerOffsets keeps the offsets of groups from being ahead of what an adoption leaves of the records.
-func (c *creation) lowerOffsets(ctx context.Context) error {
-	groups, err := c.def.Groups.Selector()
-	if err != nil || len(c.adopted.Adopt) == 0 {
-		return err
-	}
-	img := c.broker.Image()
-	var topics []topic
-	for _, id := range c.adopted.Adopt {
-		if t, found := img.TopicByID(id); found {
-			topics = append(topics, topicOf(img, t))
-		}
-	}
-	// The group coordinator accepts the offsets of the usual client only for mirrors.
-	local, err := kgo.NewClient(c.localOptions()...)
-	if err != nil {
-		return err
-	}
-	defer local.Close()
-	return checkpoint.LowerOffsets(ctx, local, forCheckpoint(topics), groups, endsAfter(c.adopted))
-}
-
 // discardCheckpoint removes the checkpoint, but not the list of the settings that the standby has created.
-func (c *creation) discardCheckpoint(ctx context.Context) error {
-	c.observe(func(o *observations) { o.applied = nil })
-	return c.store.Discard(ctx, c.name)
+func (w *work) discardCheckpoint(ctx context.Context) error {
+	w.observe(func(o *observations) { o.applied = nil })
+	return w.store.Discard(ctx, w.name)
 }

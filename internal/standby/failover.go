@@ -44,6 +44,9 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		p.noteApart(ctx, &plan, f.last, f.mirrors())
 		p.noteLeftOut(ctx, &plan, f.last)
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
+		if err == nil {
+			err = p.review(ctx, f, &plan, &order)
+		}
 		leavesAll := len(f.left) > 0 && len(order.Topics) == 0
 		if err != nil || !p.req.Execute || leavesAll {
 			return err

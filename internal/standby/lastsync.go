@@ -9,7 +9,6 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/standby/settings"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -148,11 +147,7 @@ func (p *promotion) denialWarnings() []string {
 	if p.observed().settings.ACLs > 0 {
 		return nil
 	}
-	var local []acl.Binding
-	for r := range p.broker.Image().ACLs() {
-		local = append(local, acl.FromRecord(r))
-	}
-	return settings.DenialWarnings(local)
+	return settings.DenialWarnings(p.localACLs())
 }
 
 // skipSourceIDs keeps this cluster's registry from assigning the IDs that the source's has or will have: mirrored records

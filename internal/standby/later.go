@@ -99,6 +99,9 @@ func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.
 }
 
 func (s situation) laterWriteFindings() (found []finding) {
+	if s.def.Rehearsal { // the source is meant to get writes
+		return []finding{rehearsalFinding(s.def.Name)}
+	}
 	for _, t := range where(s.topics, topic.isPromoted) {
 		switch use := s.later[t.id]; {
 		case use.overtaken != nil:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -43,12 +44,18 @@ type promotion struct {
 
 // promote is the handler of standbyop.Promote.
 func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (plan standbyop.PromotePlan, _ error) {
-	if !req.Failover && (req.KeepAll || req.ReuseOffsets) {
-		return plan, invalidf("keep_all and reuse_offsets are options of a failover")
+	if !req.Failover && (req.KeepAll || req.ReuseOffsets || req.Rehearse || req.Save) {
+		return plan, invalidf("keep_all, reuse_offsets, rehearse and save are options of a failover")
 	}
 	c, def, err := s.find(req.Name)
 	if err != nil {
 		return plan, err
+	}
+	if err := checkNoRehearsal(def); err != nil && !req.Rehearse {
+		return plan, err
+	}
+	if req.Rehearse && def.Ended && !def.Rehearsal {
+		return plan, invalidf("the topics have been promoted here, so there is nothing to rehearse")
 	}
 	p := promotion{req: req}
 	if p.work, err = c.openLocally(ctx, def); err != nil {
@@ -84,6 +91,25 @@ func (p *promotion) mirrors() []topic { return where(p.chosen, topic.isMirror) }
 // ends reports whether the request ends the standby.
 func (p *promotion) ends() bool { return len(p.req.Topics) == 0 }
 
+// drops reports whether the request deletes a mirror instead of promoting it. A topic that was deleted on purpose would
+// otherwise return to both clusters in the next drill.
+func (p *promotion) drops(t topic) bool {
+	mayDelete := p.cfg.Node.CurrentSettings().Bool(config.DeleteTopicEnable)
+	return p.req.Reverses && p.ends() && t.isMirror() && t.isOrphan() && mayDelete
+}
+
+func (p *promotion) keeps(t topic) bool { return !p.drops(t) }
+
+// unheld returns what an execution waits for if its command has not made all topics read-only in the source. The
+// request's own survey may have found a new topic, which both clusters would then accept writes to.
+func (p *promotion) unheld() (waiting []string) {
+	unheld := where(p.chosen, func(t topic) bool { return t.isFollowing() && !p.req.Held[t.name] })
+	if p.req.Held == nil || len(unheld) == 0 {
+		return nil
+	}
+	return []string{"these topics are not read-only in the source yet: " + listed(namesOf(unheld))}
+}
+
 // isComplete reports whether the metadata has all that the request asks for.
 func (p *promotion) isComplete() bool {
 	def, _ := mirror.Find(p.broker.Image(), p.name)
@@ -112,7 +138,7 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	if problem := inexactProblem(p.reread(p.chosen)); problem != "" {
 		plan.Warnings = append(plan.Warnings, problem)
 	}
-	if !p.leavesMirrors() && p.req.Execute {
+	if !p.leavesMirrors() && p.req.Execute && !p.req.Rehearse {
 		if err := p.finishSchemas(ctx); err != nil {
 			plan.Warnings = append(plan.Warnings,
 				fmt.Sprintf("the schema registry rejects new schemas until it has left IMPORT mode: %v", err))
@@ -188,7 +214,10 @@ func (p *promotion) warnings() (warnings []string) {
 			warnings, "these topics have not been copied: "+listed(slices.Sorted(maps.Keys(seen.skipped))),
 		)
 	}
-	if orphans := where(p.mirrors(), topic.isOrphan); len(orphans) > 0 {
+	if dropped := where(p.chosen, p.drops); len(dropped) > 0 {
+		warnings = append(warnings, "the source has deleted these topics, so the switch-over deletes their copies: "+
+			listed(namesOf(dropped))+"; `ottla topic undelete` brings one back within a week")
+	} else if orphans := where(p.mirrors(), topic.isOrphan); len(orphans) > 0 {
 		warnings = append(warnings, "the source has deleted these topics, which keep what was copied: "+
 			listed(namesOf(orphans)))
 	}
@@ -219,6 +248,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	if err != nil {
 		waiting = append(waiting, err.Error())
 	}
+	waiting = append(waiting, p.unheld()...)
 	var promoted []mirror.PromotedTopic
 	var last polled
 	if len(waiting) == 0 {
@@ -228,12 +258,18 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 			return waiting
 		})
 	}
-	plan = basePlan(p.chosen, final)
+	plan = basePlan(where(p.chosen, p.keeps), final)
 	plan.Waiting = waiting
-	plan.Warnings = append(p.warnings(), hiddenGroupWarnings(final)...)
+	plan.Warnings = slices.Concat(p.warnings(), hiddenGroupWarnings(final), deniedGroupWarnings(final))
 	p.noteApart(ctx, &plan, final, p.mirrors())
+	if p.req.Preview {
+		p.previewEffects(ctx, &plan)
+	}
 	if len(waiting) > 0 || !p.req.Execute {
 		return plan, nil
+	}
+	if err := p.checkEffects(ctx, &plan); err != nil {
+		return plan, err
 	}
 	// A client that has not restarted still has a producer ID of the source.
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
@@ -266,7 +302,10 @@ func (p *promotion) execute(
 			}
 		}
 	}
-	if err := p.change(ctx, mirror.Change{Promote: &order}); err != nil {
+	dropped := idsOf(where(p.chosen, p.drops))
+	isDropped := func(t mirror.PromotedTopic) bool { return slices.Contains(dropped, t.ID) }
+	order.Topics = slices.DeleteFunc(order.Topics, isDropped)
+	if err := p.change(ctx, mirror.Change{Drop: dropped, Promote: &order}); err != nil {
 		return err
 	}
 	p.log.Info("mirror topics promoted", "topics", len(order.Topics), "failover", order.Failover, "ended", order.End)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -160,8 +161,9 @@ func planResync(
 	for _, t := range topics {
 		theirs := source.topics[t.name]
 		wasLost := t.isOrphan() || t.hasStop(mirror.Recreated)
+		isGone := theirs.isDeleted() || errclass.Denied(theirs.err) // its ACLs may have been deleted with it
 		switch {
-		case wasLost && (theirs.isDeleted() || theirs.replaces(t) || theirs.err == nil && t.OwnID):
+		case wasLost && (isGone || theirs.replaces(t) || theirs.err == nil && t.OwnID):
 			plan.Dropped = append(plan.Dropped, t.name)
 			change.Drop = append(change.Drop, t.id)
 			continue

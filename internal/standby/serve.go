@@ -44,6 +44,10 @@ func (s *Service) handleOperations() {
 	handle(s, standbyop.CreateWithoutRegistry, acl.Alter, s.create)
 	handle(s, standbyop.Login, acl.Alter, s.login)
 	handle(s, standbyop.Promote, acl.Alter, s.promote)
+	handle(s, standbyop.Rehearse, acl.Alter, s.promote)
+	handle(s, standbyop.FailoverSaving, acl.Alter, s.promote)
+	handle(s, standbyop.DiscardFailover, acl.Alter, s.discard)
+	handle(s, standbyop.DescribeOwnership, acl.Alter, s.ownership)
 	handle(s, standbyop.Resync, acl.Alter, s.resync)
 	handle(s, standbyop.Delete, acl.Alter, s.delete)
 }
@@ -195,6 +199,9 @@ func (s *Service) verify(
 func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan standbyop.DeletePlan, _ error) {
 	c, def, err := s.find(req.Name)
 	if err != nil {
+		return plan, err
+	}
+	if err := checkNoRehearsal(def); err != nil {
 		return plan, err
 	}
 	plan.Topics = namesOf(where(c.topics(), topic.isMirror))

@@ -244,7 +244,7 @@ func (s situation) deletedWarnings() []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the source has deleted these topics, whose copies are kept: %s; "+
-		"`ottla standby resync %s` deletes them here too, and a promotion keeps them",
+		"`ottla standby resync %s` deletes them here too, and `promote --topics` keeps them",
 		listed(namesOf(deleted)), s.def.Name)}
 }
 

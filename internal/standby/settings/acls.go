@@ -29,12 +29,20 @@ func (r *run) copyACLs(ctx context.Context) error {
 	return err
 }
 
-func (r *run) followACLs(ctx context.Context) (err error) {
-	s := scope{mirrors: r.Topics, own: r.own, promoted: r.promoted}
+func (r *run) copiesACLs() bool { return !r.Standby.NoACLs || r.Standby.TopicACLs }
+
+func (r *run) scope() (s scope, err error) {
+	s = scope{mirrors: r.Topics, own: r.own, promoted: r.promoted}
 	if s.topics, err = newSelector(r.Standby.Topics); err != nil {
-		return err
+		return s, err
 	}
-	if s.groups, err = newSelector(r.Standby.Groups); err != nil {
+	s.groups, err = newSelector(r.Standby.Groups)
+	return s, err
+}
+
+func (r *run) followACLs(ctx context.Context) error {
+	s, err := r.scope()
+	if err != nil {
 		return err
 	}
 	local, err := adminOf(r.Local).ListACLs(ctx)
@@ -53,6 +61,7 @@ func (r *run) followACLs(ctx context.Context) (err error) {
 			admin.ErrNoAuthorizer)
 		return nil
 	}
+	want = r.withoutForeign(s, want, source, local)
 	r.summary.ACLs = len(want)
 	if len(source) == 0 {
 		r.warn("the source has no ACLs; if it grants access by IAM policies or roles, create ACLs for its clients here")
@@ -69,6 +78,23 @@ func (r *run) followACLs(ctx context.Context) (err error) {
 	return r.changeACLs(ctx, s, want, local)
 }
 
+// manages reports whether the standby may create or delete an ACL.
+func (r *run) manages(b acl.Binding) bool { return !r.Standby.NoACLs || namesOneOf(b, r.Topics) }
+
+// withoutForeign notes the owners of the ACLs of both clusters, and returns the wanted ACLs that are copied.
+func (r *run) withoutForeign(s scope, want, source, local []acl.Binding) []acl.Binding {
+	isIn := func(section kind, b acl.Binding) bool { return r.ledger.has(aclKind+section, aclItem(b)) }
+	want = filter(want, r.manages)
+	// If only some topics are promoted, the runs go on. The ACLs of these topics keep the owners that they had.
+	handedOver := filter(source, func(b acl.Binding) bool { return s.namesOwnTopic(b) && isIn(shared, b) })
+	local = filter(local, func(b acl.Binding) bool { return isIn(own, b) || r.manages(b) && !s.namesOwnTopic(b) })
+	assignOwners(r.ledger, aclKind, aclItems(slices.Concat(want, handedOver)), aclItems(local))
+
+	isForeign := func(b acl.Binding) bool { return isIn(foreign, b) }
+	r.warnOf("these ACLs"+foreignReason, sentences(filter(want, isForeign)))
+	return slices.DeleteFunc(want, isForeign)
+}
+
 // explainUnreadACLs turns the errors of a source that cannot or may not list its ACLs into warnings.
 func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 	switch {
@@ -78,10 +104,10 @@ func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 		if !isOpen {
 			r.warn("the source has no authorizer, but this cluster has one: create ACLs for the source's clients here")
 		}
-	case isOpen: // none would be copied
-		return harmlessError{fmt.Errorf("the source: %w", err)}
+	case isOpen:
+		r.warn("ACLs are not copied, because this cluster has no authorizer; the source does not list them: %v", err)
 	default:
-		return fmt.Errorf("the source: %w", err)
+		return fmt.Errorf("the source: %w (--no-acls leaves them out)", err)
 	}
 	return nil
 }
@@ -90,22 +116,35 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 	exists := setOf(local)
 	missing := filter(want, func(b acl.Binding) bool { return !exists[b] })
 	created := filter(local, func(b acl.Binding) bool { return r.ledger.has(aclKind, aclItem(b)) })
-	stale, kept := s.retire(created, want, local)
+	stale, kept := s.retire(filter(created, r.manages), want, local)
 	r.warnOf("these ACLs are no longer copied from the source, but stay because promoted topics may need them",
 		sentences(kept))
 	if r.dry {
+		isStale := setOf(stale)
+		r.plannedACLs = slices.Concat(filter(local, func(b acl.Binding) bool { return !isStale[b] }), missing)
+		r.summary.Effects.Rights = r.changedRights(local, r.plannedACLs)
 		return nil
 	}
 
 	replace(r.ledger, aclKind, aclItems(slices.Concat(created, missing)))
+	for _, b := range missing { // after a failover, a shared ACL that this cluster lacks would count as revoked
+		r.ledger.remove(aclKind+shared, aclItem(b))
+	}
 	if err := r.ledger.save(ctx); err != nil {
 		return err
 	}
 
 	// At no time may a principal have a right that it has neither before nor after the change.
 	a := adminOf(r.Local)
-	absent, denyErr := r.applyACLs(ctx, "copied an ACL", a.CreateACLs, filter(missing, isDenial))
-	_, allowErr := r.applyACLs(ctx, "copied an ACL", a.CreateACLs, filter(missing, func(b acl.Binding) bool {
+	create := func(ctx context.Context, batch []acl.Binding) ([]acl.Binding, error) {
+		done, err := a.CreateACLs(ctx, batch)
+		for _, b := range done {
+			r.ledger.add(aclKind+shared, aclItem(b))
+		}
+		return done, err
+	}
+	absent, denyErr := r.applyACLs(ctx, "copied an ACL", create, filter(missing, isDenial))
+	_, allowErr := r.applyACLs(ctx, "copied an ACL", create, filter(missing, func(b acl.Binding) bool {
 		return !isDenial(b) && !slices.ContainsFunc(absent, func(denial acl.Binding) bool { return limits(denial, b) })
 	}))
 	remove := func(ctx context.Context, batch []acl.Binding) ([]acl.Binding, error) {

@@ -68,8 +68,10 @@ func (s scope) includes(b acl.Binding) bool {
 	}
 }
 
-func (s scope) namesOwnTopic(b acl.Binding) bool {
-	return b.Type == acl.Topic && b.Pattern == acl.Literal && has(s.own, b.Name)
+func (s scope) namesOwnTopic(b acl.Binding) bool { return namesOneOf(b, s.own) }
+
+func namesOneOf(b acl.Binding, sortedTopics []string) bool {
+	return b.Type == acl.Topic && b.Pattern == acl.Literal && has(sortedTopics, b.Name)
 }
 
 func canSelect(s selector, b acl.Binding) bool {

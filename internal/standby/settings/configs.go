@@ -32,8 +32,8 @@ const (
 	// maxDifference is what Kafka 3.6 has split into maxBefore and maxAfter, and 4.0 has removed.
 	maxDifference = "message.timestamp.difference.max.ms"
 
-	deniedConfigs = "the source denies DescribeConfigs on these topics, so their mirrors do not follow its configs, " +
-		"and new ones have unlimited retention"
+	deniedConfigs = "the source denies DescribeConfigs on these topics or lacks it, so their mirrors do not " +
+		"follow its configs, and new ones have unlimited retention"
 )
 
 // copiedKeys returns the configs that applications rely on. The others depend on a cluster's brokers and disks.
@@ -90,6 +90,10 @@ func TopicConfigs(
 		want := keepEverything(topic)
 		maps.Copy(want, translate(topic, described[topic].values, s.TopicConfigs, found))
 		maps.Copy(want, s.TopicConfigs)
+		if theirs := described[topic].values; len(theirs) > 0 && Shortens(theirs, s.TopicConfigs) {
+			found.add(topic, "with --topic-config, these topics keep records for less time than the source, "+
+				"so their promotion needs --keep-retention or --accept-loss")
+		}
 		maps.DeleteFunc(want, func(key, value string) bool {
 			_, chosen := s.TopicConfigs[key]
 			property, _ := config.LookupTopic(key)
@@ -151,6 +155,11 @@ func (r *run) copyConfigs(ctx context.Context) error {
 	found := findings{}
 	r.summary.OwnPolicy = map[model.UUID]bool{}
 	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
+	ownKeys, err := r.ownKeysOfSource(ctx)
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
+	}
+	maps.DeleteFunc(r.ledger.uncopied, func(topic string, _ map[string]string) bool { return !has(r.Topics, topic) })
 	for topics := range slices.Chunk(r.followedTopics(found), perRequest) {
 		source, err := describe(ctx, r.Source, topics)
 		if err != nil {
@@ -169,7 +178,13 @@ func (r *run) copyConfigs(ctx context.Context) error {
 				return fmt.Errorf("this cluster denies DescribeConfigs on topic %s", topic)
 			}
 			want := translate(topic, source[topic].values, r.Standby.TopicConfigs, found)
-			if differing := local[topic].lacking(want); len(differing) > 0 && !r.dry {
+			maps.DeleteFunc(want, func(key, _ string) bool { return slices.Contains(ownKeys[topic], key) })
+			r.noteUncopied(topic, source[topic].values, want)
+			differing := local[topic].lacking(want)
+			if r.dry {
+				losses := lossesOf(topic, local[topic].values, overlay(local[topic].values, differing))
+				r.summary.Effects.Losses = append(r.summary.Effects.Losses, losses...)
+			} else if len(differing) > 0 {
 				changes[topic] = differing
 			}
 		}
@@ -182,6 +197,29 @@ func (r *run) copyConfigs(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// ownKeysOfSource returns, for the adopted topics, the configs that the source has from its time as their standby.
+func (r *run) ownKeysOfSource(ctx context.Context) (keys map[string][]string, _ error) {
+	if len(r.Adopted) == 0 {
+		return keys, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	states, err := admin.StandbyStates(ctx, r.Source, r.Adopted...)
+	return states.OwnKeys, err
+}
+
+// noteUncopied stores the source's values of the configs that a mirror does not follow.
+func (r *run) noteUncopied(topic string, source, copied map[string]string) {
+	if len(source) == 0 { // the last values that were read are the best that is known
+		return
+	}
+	uncopied := translate(topic, source, copied, findings{})
+	r.ledger.uncopied[topic] = uncopied
+	if len(uncopied) == 0 {
+		delete(r.ledger.uncopied, topic)
+	}
 }
 
 // followedTopics returns the mirrors whose topics the source still has. The configs of a topic that has taken the name
@@ -244,8 +282,17 @@ func (d description) lacking(want map[string]string) map[string]string {
 	return configs
 }
 
+// describe treats a cluster that lacks DescribeConfigs, as Azure Event Hubs can, like one that denies it.
 func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
-	return describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, append(copiedKeys(), maxDifference))
+	all, err := describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, append(copiedKeys(), maxDifference))
+	if !errclass.Unsupported(err) {
+		return all, err
+	}
+	all = map[string]description{}
+	for _, topic := range topics {
+		all[topic] = description{denied: true}
+	}
+	return all, nil
 }
 
 // describeAll describes topics or groups. Without keys, it describes all their configs.

@@ -2,10 +2,12 @@ package settings
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -26,7 +28,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 		return fmt.Errorf("the source: %w", err)
 	}
 	source, err := describeAll(ctx, r.Source, kmsg.ConfigResourceTypeGroupConfig, groups, nil)
-	if errclass.Unsupported(err) {
+	if errclass.Unsupported(err) || errors.Is(err, kerr.InvalidRequest) { // Kafka 3 does not know the resource type
 		r.warn("group configs are not copied, because the source does not describe them")
 		return nil
 	}
@@ -37,6 +39,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("this cluster: %w", err)
 	}
+	assignOwners(r.ledger, groupConfigKind, groupConfigsIn(source), groupConfigsIn(local))
 	found := findings{}
 	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
 	changes := map[string]map[string]*string{}
@@ -72,6 +75,17 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	return nil
 }
 
+func groupConfigsIn(groups map[string]description) (overrides []groupConfig) {
+	for group, d := range groups {
+		for key, value := range d.values {
+			if d.overridden[key] {
+				overrides = append(overrides, groupConfig{group, key, value})
+			}
+		}
+	}
+	return overrides
+}
+
 // compareGroup returns the configs of a group to set, and with nil values those to remove. It adds the first to the
 // ledger.
 func (r *run) compareGroup(group string, source, local description, found findings) map[string]*string {
@@ -83,6 +97,8 @@ func (r *run) compareGroup(group string, source, local description, found findin
 		_, isKnown := config.LookupGroup(key)
 		switch {
 		case !source.overridden[key] || local.values[key] == value && local.overridden[key]:
+		case r.ledger.has(groupConfigKind+foreign, groupConfig{group, key, value}):
+			found.add(key+" of "+group, "these group configs"+foreignReason)
 		case !isKnown:
 			found.add(group, "%s is not copied to these groups, because Ottla does not have it", key)
 		case local.overridden[key] && !isOurs(key):
@@ -116,10 +132,8 @@ func (r *run) configurableGroups(ctx context.Context) (groups []string, _ error)
 			groups = append(groups, g.Group)
 		}
 	}
-	groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Source))
-	if len(r.ledger.created[groupConfigKind]) > 0 { // the source may have removed all configs of a group
-		groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Local))
-	}
+	// The source may have removed all configs of a group, and a group of this cluster may have its own.
+	groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Source), groupsWithConfigs(ctx, r.Local))
 	groups = slices.DeleteFunc(groups, func(group string) bool { return !selects(group) })
 	slices.Sort(groups)
 	return slices.Compact(groups), nil

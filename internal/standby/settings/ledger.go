@@ -42,6 +42,8 @@ type storedLedger struct {
 	Created   map[kind][]string `json:"created,omitempty"`
 	Importing []string          `json:"importing,omitempty"`
 	Matched   bool              `json:"matched,omitempty"`
+
+	Uncopied map[string]map[string]string `json:"uncopied,omitempty"`
 }
 
 // A ledger has the digests of what the standby has created, or is about to.
@@ -54,10 +56,13 @@ type ledger struct {
 	// matched means that no copied version of a schema is known to differ from the source's. Only then does the newest
 	// version of a subject stand for the older ones. Earlier releases, which did not track that, drop it.
 	matched bool
+	// uncopied has, by topic, the source's values of the configs that the mirror does not follow. The plan of a failover
+	// compares them with the mirror's when the source is lost.
+	uncopied map[string]map[string]string
 }
 
 func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
-	l := &ledger{store: store, created: map[kind]map[string]bool{}}
+	l := &ledger{store: store, created: map[kind]map[string]bool{}, uncopied: map[string]map[string]string{}}
 	if store == nil {
 		return l, nil
 	}
@@ -79,6 +84,7 @@ func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
 	}
 	l.importing = stored.Importing
 	l.matched = stored.Matched
+	maps.Copy(l.uncopied, stored.Uncopied)
 	return l, nil
 }
 
@@ -86,6 +92,7 @@ func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
 func (l *ledger) save(ctx context.Context) error {
 	stored := storedLedger{
 		Version: ledgerVersion, Created: map[kind][]string{}, Importing: l.importing, Matched: l.matched,
+		Uncopied: l.uncopied,
 	}
 	for k, digests := range l.created {
 		if len(digests) > 0 {

@@ -53,7 +53,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 		r.warn("quotas are not copied, because the source does not support DescribeClientQuotas")
 		return nil
 	case err != nil:
-		return fmt.Errorf("the source: %w", err)
+		return fmt.Errorf("the source: %w (--no-quotas leaves them out)", err)
 	}
 	local, _, err := listQuotas(ctx, adminOf(r.Local))
 	if err != nil {
@@ -89,7 +89,8 @@ func (r *run) copyQuotas(ctx context.Context) error {
 
 // compareQuotas returns the quotas that the standby has created, those to set, and those to remove.
 func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale []quotaItem) {
-	var kept, differing []string
+	assignOwners(r.ledger, quotaKind, quotaItems(want), quotaItems(local))
+	var kept, differing, skipped []string
 	for l, value := range local {
 		q := quotaItem{l, value}
 		if !r.ledger.has(quotaKind, q) {
@@ -107,6 +108,8 @@ func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale 
 	for l, value := range want {
 		switch have, exists := local[l]; {
 		case exists && have == value:
+		case r.ledger.has(quotaKind+foreign, quotaItem{l, value}):
+			skipped = append(skipped, l.String())
 		case exists && !r.ledger.has(quotaKind, quotaItem{l, have}):
 			differing = append(differing, l.String())
 		default:
@@ -115,5 +118,13 @@ func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale 
 	}
 	r.warnOf("the source no longer has these quotas, but they stay for the clients of promoted topics", kept)
 	r.warnOf("these quotas are not copied, because this cluster has its own values", differing)
+	r.warnOf("these quotas"+foreignReason, skipped)
 	return created, set, stale
+}
+
+func quotaItems(values map[limit]float64) (items []quotaItem) {
+	for l, value := range values {
+		items = append(items, quotaItem{l, value})
+	}
+	return items
 }

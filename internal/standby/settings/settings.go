@@ -5,6 +5,7 @@
 // protect what the standby's own administrators have set up, and what may be the only copy:
 //
 //   - Only what the standby has created is deleted. A ledger in the [Store] lists that, and is saved before each change.
+//     A former source also deletes what it has handed over (ownership.go).
 //   - An error is never taken for absence: a part that cannot be read changes nothing.
 //   - What a promoted topic may need is kept.
 //
@@ -29,6 +30,8 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -48,6 +51,12 @@ type Config struct {
 	Topics []string
 	Store  Store        // may be nil for Plan
 	Log    *slog.Logger // nil discards the log
+	// Adopted has the topics among Topics that this cluster had before the source took them over.
+	Adopted []string
+	// Inherit makes Plan show the result of a Sync after Inherit.
+	Inherit standbyop.Ownership
+	// Authorizer is this cluster's, or nil if it has none.
+	Authorizer *acl.Config
 	// FS has the files that the ssl.* properties of the registries name. nil means the system's.
 	FS vfs.FS
 	// Transport, unless it is nil, replaces the connections to the registries.
@@ -70,6 +79,8 @@ type Summary struct {
 	Blockers []string
 	// OwnPolicy has the mirror.Topic.OwnPolicy of the mirrors whose configs were compared, by their local IDs.
 	OwnPolicy map[model.UUID]bool
+	// Effects is set by Plan. It has what a Sync would change in this cluster.
+	Effects standbyop.Effects
 }
 
 // Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected. Of a
@@ -80,6 +91,9 @@ func Plan(ctx context.Context, cfg Config) (Summary, error) { return newRun(cfg,
 // does not stop the others, and is among the problems. For a standby that has ended, it only calls FinishSchemas.
 // It also does that, and copies no schemas, while there is no mirror topic.
 func Sync(ctx context.Context, cfg Config) (Summary, error) {
+	if cfg.Standby.Rehearsal { // a schema that was registered here could not be discarded, so IMPORT mode stays
+		return Summary{}, nil
+	}
 	if cfg.Standby.Ended {
 		return Summary{}, FinishSchemas(ctx, cfg)
 	}
@@ -104,6 +118,8 @@ type run struct {
 	sourceIDs, localIDs topicIDs // of all topics
 	// own has the sorted topics of this cluster that are no mirrors, and promoted those of them that have been.
 	own, promoted []string
+	// plannedACLs has the ACLs that this cluster would have if the run were not dry.
+	plannedACLs []acl.Binding
 }
 
 func newRun(cfg Config, dry bool) *run {
@@ -115,11 +131,16 @@ func newRun(cfg Config, dry bool) *run {
 	return &run{Config: cfg, dry: dry}
 }
 
-func (r *run) all(ctx context.Context) (_ Summary, err error) {
+func (r *run) begin(ctx context.Context) (err error) {
 	if r.ledger, err = loadLedger(ctx, r.Store); err != nil {
-		return Summary{}, err
+		return err
 	}
-	if err := r.readTopics(ctx); err != nil {
+	r.ledger.inherit(r.Inherit)
+	return r.readTopics(ctx)
+}
+
+func (r *run) all(ctx context.Context) (Summary, error) {
+	if err := r.begin(ctx); err != nil {
 		return Summary{}, err
 	}
 	for _, part := range []struct {
@@ -129,7 +150,7 @@ func (r *run) all(ctx context.Context) (_ Summary, err error) {
 	}{
 		{"topic configs", true, r.copyConfigs},
 		{"group configs", true, r.copyGroupConfigs},
-		{"ACLs", !r.Standby.NoACLs, r.copyACLs},
+		{"ACLs", r.copiesACLs(), r.copyACLs},
 		{"quotas", !r.Standby.NoQuotas, r.copyQuotas},
 		{"schemas", len(r.Standby.Registry) > 0 && len(r.Topics) > 0, r.copySchemas},
 	} {

@@ -1,0 +1,123 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/standby/settings"
+)
+
+// This file has the part of a CreateRequest that makes a former source the standby of the cluster that has taken over.
+
+// adoptable returns the topics of the request's Adopt that exist here.
+func (c *creation) adoptable() (topics []topic) {
+	for name := range c.req.Adopt {
+		if t := topicNamed(c.broker.Image(), name); t != nil {
+			topics = append(topics, *t)
+		}
+	}
+	return topics
+}
+
+// adopt plans the adoption of a topic, and returns the offset at which each partition's copy continues.
+func (c *creation) adopt(
+	planned *standbyop.PlannedTopic, ours topic, theirs sourceTopic, source bounds, all polled,
+) (from []model.Offset, problem string) {
+	agreed := c.req.Adopt[ours.name]
+	atSource := c.sourceStates.Topics[ours.name]
+	if atSource.OwnRetention {
+		agreed = withHistory(ours, agreed, source, all)
+	}
+	rewinds, err := planAdoption(ours, theirs, agreed, source, all)
+	if err != nil {
+		c.noteCause(err)
+		return nil, err.Error()
+	}
+	for _, r := range rewinds {
+		from = append(from, r.Offset)
+		if r.Restart {
+			planned.Recopied = append(planned.Recopied, r.Partition)
+		}
+	}
+	if settings.Shortens(c.effectiveConfigs(ours.name), atSource.OwnConfigs) {
+		c.adopted.OwnRetention = append(c.adopted.OwnRetention, ours.id)
+		c.plan.Losses = append(c.plan.Losses, lostByRestart(ours, rewinds, all)...)
+	}
+	switch {
+	case ours.State == mirror.ReadOnly:
+		c.adopted.Adopt = append(c.adopted.Adopt, ours.id)
+		c.adopted.Rewinds = append(c.adopted.Rewinds, rewinds...)
+	case c.req.Execute:
+		return nil, "it cannot be adopted before it is read-only"
+	}
+	return from, ""
+}
+
+// withHistory returns agreed offsets that make a partition be copied again if it starts later than the source's. It is
+// for a topic that has had a shorter retention here. A copy only appends, so it would lack the older records for good.
+func withHistory(t topic, agreed []model.Offset, source bounds, all polled) []model.Offset {
+	agreed = slices.Clone(agreed)
+	for i, p := range t.partitions[:min(len(agreed), len(t.partitions))] {
+		if theirs, err := source.of(t.name, p.id.Partition); err == nil && theirs.First < all.leaders[p.id].Start {
+			agreed[i] = model.NoOffset
+		}
+	}
+	return agreed
+}
+
+// lostByRestart returns what the partitions that are copied again have here, and the source has already deleted.
+func lostByRestart(t topic, rewinds []mirror.PartitionRewind, all polled) (losses []standbyop.Loss) {
+	for _, r := range rewinds {
+		leader := all.leaders[r.TopicIDPartition]
+		if end := min(r.Offset, leader.High); r.Restart && leader.Start < end {
+			records := fmt.Sprintf("the offsets %d to %d of partition %d, which the shorter retention of the promoted "+
+				"cluster has deleted there", leader.Start, end-1, r.Partition)
+			losses = append(losses, standbyop.Loss{Topic: t.name, Records: records})
+		}
+	}
+	return losses
+}
+
+// ownership is the handler of standbyop.DescribeOwnership.
+func (s *Service) ownership(ctx context.Context, req standbyop.OwnershipRequest) (standbyop.Ownership, error) {
+	if _, _, err := s.find(req.Name); err != nil {
+		return nil, err
+	}
+	current, err := s.awaitSession(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return settings.OwnershipIn(ctx, current.store.Settings(req.Name))
+}
+
+// executeInheriting stores the request's Ownership before the definition, and lets no copy of the settings run in
+// between. A copy without the Ownership would bring the other cluster's own settings here.
+func (c *creation) executeInheriting(ctx context.Context) error {
+	store := c.store
+	if current := c.session.Load(); current != nil {
+		store = current.store
+	}
+	if store == nil { // this is the cluster's first standby
+		var err error
+		if store, err = checkpoint.OpenStore(ctx, c.localOptions(), c.log); err != nil {
+			return err
+		}
+		defer store.Close()
+	}
+	c.interrupt()
+	if err := c.syncing.take(ctx); err != nil {
+		return err
+	}
+	defer c.syncing.release()
+	return c.intervene(ctx, c.stored, func(ctx context.Context) error {
+		if err := settings.Inherit(ctx, store.Settings(c.name), c.req.Inherit); err != nil {
+			return err
+		}
+		return c.execute(ctx)
+	})
+}

@@ -1,0 +1,195 @@
+package standby
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/standby/checkpoint"
+)
+
+// This file undoes a rehearsal, or a failover that has turned out to be a false alarm.
+
+// discard is the handler of standbyop.DiscardFailover.
+func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (plan standbyop.DiscardPlan, _ error) {
+	c, def, err := s.find(req.Name)
+	if err != nil {
+		return plan, err
+	}
+	hasFailedOver := func(t topic) bool { return t.isPromoted() && t.Failover && t.Rehearsal == def.Rehearsal }
+	topics := where(c.topics(), hasFailedOver)
+	all := c.poll(ctx, pollRequest{Replicas: idsOf(topics)})
+	plan.Rehearsal = def.Rehearsal
+	plan.Topics = mapTopics(topics, all.describeWritten)
+	if len(topics) == 0 && !def.Rehearsal {
+		return plan, nil
+	}
+	w, err := c.openLocally(ctx, def)
+	if err != nil {
+		return plan, err
+	}
+	change := mirror.Change{Discard: idsOf(topics)}
+	if def.Rehearsal {
+		change.Rewinds = rewindsToHandovers(topics)
+	} else if change.Rewinds, err = w.rewindsToSource(ctx, topics, all); err != nil {
+		return plan, withTransientCode(err)
+	}
+	if req.Execute && !def.Rehearsal && !req.AcceptLoss {
+		return plan, invalidf("nothing was changed: this failover was no rehearsal, so only this cluster has what was " +
+			"written since; `ottla standby failback` keeps that, and --accept-loss discards it")
+	}
+	if plan.Waiting = w.localMembers(ctx, topics); len(plan.Waiting) > 0 || !req.Execute {
+		return plan, nil
+	}
+	return plan, c.intervene(ctx, def, func(ctx context.Context) error { return w.resume(ctx, topics, change) })
+}
+
+func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {
+	described := standbyop.DiscardedTopic{Name: t.name, Partitions: int32(len(t.partitions))}
+	var written int64
+	for _, p := range t.partitions {
+		leader, found := all.leader(p)
+		if !found {
+			return described
+		}
+		written += max(0, int64(leader.High-p.handover().Next))
+	}
+	described.Written = &written
+	return described
+}
+
+// handover returns zero for a partition that was added after a failover without a gap.
+func (p partition) handover() (h mirror.Handover) {
+	if p.Handover != nil {
+		h = *p.Handover
+	}
+	return h
+}
+
+// rewindsToHandovers returns the orders that leave exactly what was copied before a rehearsal.
+func rewindsToHandovers(topics []topic) (rewinds []mirror.PartitionRewind) {
+	for _, t := range topics {
+		for _, p := range t.partitions {
+			copied := p.handover().LostRange().First
+			rewinds = append(rewinds, mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: copied})
+		}
+	}
+	return rewinds
+}
+
+// rewindsToSource returns the orders for a real failover. Compaction and retention have changed the logs since, so the
+// source must be there to copy from.
+func (w *work) rewindsToSource(
+	ctx context.Context, topics []topic, all polled,
+) (rewinds []mirror.PartitionRewind, _ error) {
+	client, closeClient, err := w.connectUntil(ctx, w.def)
+	if err != nil {
+		return nil, err
+	}
+	defer closeClient()
+	source, err := describeSourceOf(ctx, client, w.def, topics)
+	if err != nil {
+		return nil, invalidf("a failover that was no rehearsal can be discarded only while the source works: %v", err)
+	}
+	states, err := statesAt(ctx, client, topics)
+	if err != nil {
+		return nil, err
+	}
+	offsets := listBounds(ctx, client, namesOf(topics))
+	for _, t := range topics {
+		if states.Topics[t.name].State.RejectsWrites() {
+			return nil, invalidf("the source takes no writes to topic %s, so the current records are here; "+
+				"return them with `ottla standby failback %s`", t.name, w.name)
+		}
+		orders, err := planDiscard(t, source.topics[t.name], offsets, all)
+		if err != nil {
+			return nil, fmt.Errorf("topic %s: %w; delete the topic here to go on without it", t.name, err)
+		}
+		rewinds = append(rewinds, orders...)
+	}
+	return rewinds, nil
+}
+
+func planDiscard(t topic, theirs sourceTopic, source bounds, all polled) ([]mirror.PartitionRewind, error) {
+	if theirs.isDeleted() {
+		return nil, invalidf("the source has deleted it")
+	}
+	if t.OwnID {
+		theirs.id = t.id
+	}
+	var agreed []model.Offset
+	for _, p := range t.partitions {
+		// The failover has ended the transactions that were open, and compaction may have relied on their outcome.
+		agreed = append(agreed, min(p.handover().Stable, p.handover().LostRange().First))
+	}
+	if len(t.OwnConfigs) > 0 {
+		agreed = withHistory(t, agreed, source, all)
+	}
+	return planAdoption(t, theirs, agreed, source, all)
+}
+
+func anyGroup(string) bool { return true }
+
+// localMembers returns what to wait for while consumers read some topics here. Such a consumer would commit its position
+// beyond the gap again, and its group would skip records after the next failover.
+func (w *work) localMembers(ctx context.Context, topics []topic) (waiting []string) {
+	groups, err := checkpoint.UsersInTime(ctx, w.local, forCheckpoint(topics), anyGroup)
+	if err == nil {
+		groups, err = checkpoint.ActiveGroups(ctx, w.local, groups)
+	}
+	switch {
+	case err != nil:
+		return []string{err.Error()}
+	case len(groups) > 0:
+		return []string{"these groups have members in this cluster: " + listed(groups)}
+	}
+	return nil
+}
+
+// resume moves the offsets of groups back, and then makes topics mirrors again. The caller has the turn.
+func (w *work) resume(ctx context.Context, topics []topic, change mirror.Change) error {
+	if err := w.lowerOffsets(ctx, topics, anyGroup, change); err != nil {
+		return err
+	}
+	if err := w.store.Sync(ctx); err != nil {
+		return err
+	}
+	if last := w.store.Last(w.name); last != nil {
+		// A copied group must also lose the offsets that it has committed in partitions where the source has none.
+		isCopied := func(group string) bool { return len(last.Groups[group].Offsets) > 0 }
+		if _, err := w.current.applier(w.name).Claim(ctx, forCheckpoint(topics), isCopied); err != nil {
+			return during("claiming the offsets of groups", err)
+		}
+	}
+	if !w.def.Rehearsal {
+		if err := w.discardCheckpoint(ctx); err != nil {
+			return during("deleting the old checkpoint", err)
+		}
+	}
+	change.Define = new(w.def)
+	change.Define.Ended = false
+	change.Define.Rehearsal = false
+	w.log.Info("discarding a failover", "topics", len(topics), "rehearsal", w.def.Rehearsal)
+	return w.changeLast(ctx, change)
+}
+
+// lowerOffsets keeps the offsets of groups from being ahead of what a change leaves of some topics' records.
+func (w *work) lowerOffsets(ctx context.Context, topics []topic, groups func(string) bool, change mirror.Change) error {
+	if len(topics) == 0 {
+		return nil
+	}
+	// The group coordinator accepts the offsets of the usual client only for mirrors.
+	local, err := kgo.NewClient(w.localOptions()...)
+	if err != nil {
+		return err
+	}
+	defer local.Close()
+	if err := checkpoint.LowerOffsets(ctx, local, forCheckpoint(topics), groups, endsAfter(change)); err != nil {
+		return fmt.Errorf("moving back the offsets of groups: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package standby
+
+import (
+	"context"
+	"slices"
+
+	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+)
+
+// review applies the options of a request to a failover that has been planned, and rejects it if they forbid it.
+func (p *promotion) review(
+	ctx context.Context, f failover, plan *standbyop.PromotePlan, order *mirror.Promotion,
+) error {
+	if p.req.Rehearse {
+		if err := p.rehearse(ctx, order); err != nil {
+			return err
+		}
+	}
+	if p.req.Save {
+		plan.Tails = f.tails(*order)
+		if err := f.checkSaved(plan.Tails); err != nil {
+			return err
+		}
+	}
+	return p.checkEffects(ctx, plan)
+}
+
+// tails returns what an order removes from the copy.
+func (f failover) tails(order mirror.Promotion) (tails []standbyop.Tail) {
+	for i, t := range f.mirrors() {
+		for index, p := range t.partitions {
+			h := order.Topics[i].Partitions[index]
+			if high := f.polled.leaders[p.id].High; high > h.End {
+				tails = append(tails, standbyop.Tail{Topic: t.name, Partition: p.id.Partition, Handover: h, High: high})
+			}
+		}
+	}
+	return tails
+}
+
+// checkSaved rejects a failover that would remove records that its command has not saved.
+func (f failover) checkSaved(tails []standbyop.Tail) error {
+	if offline := offlineOf(f.mirrors()); len(offline) > 0 {
+		return invalidf("the records of %s cannot be saved without a leader; leave out --save, or choose the other "+
+			"topics with --topics", listed(offline))
+	}
+	for _, t := range tails {
+		covers := func(saved standbyop.Tail) bool {
+			isSame := saved.Partition == t.Partition && saved.Topic == t.Topic
+			return isSame && saved.Handover.End == t.Handover.End && saved.High >= t.High
+		}
+		if f.req.Execute && !slices.ContainsFunc(f.req.Saved, covers) {
+			return invalidf("%s-%d has records that were not there to save; if the source still works, use "+
+				"`ottla standby promote`, and otherwise run the command again with another file", t.Topic, t.Partition)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// An operator wants to see the applications start in the standby's cluster, while the source stays in use. A rehearsal
+// is a failover that keeps all that is needed to undo it: the checkpoint stays, and the topics are neither compacted,
+// uploaded, shortened, grown nor deleted. So discard.go needs no source, which may be lost in the meantime.
+
+// checkNoRehearsal rejects an operation that would take the records of a rehearsal for real ones.
+func checkNoRehearsal(def mirror.Standby) error {
+	if !def.Rehearsal {
+		return nil
+	}
+	return invalidf("%s", mirror.InRehearsal(def.Name))
+}
+
+// rehearse turns the order of a failover into that of a rehearsal.
+func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error {
+	if !order.End { // later checkpoints would lack the topics of the rehearsal
+		return invalidf("a rehearsal needs all topics of the standby, and all their partitions online")
+	}
+	if stop := firstFault(p.chosen); stop != "" {
+		return invalidf("%s; a rehearsal could discard the only copy of some records, so run `ottla standby resync` "+
+			"first", stop)
+	}
+	// A controller without rehearsals ignores their fields, and would carry out a real failover.
+	err := p.commit(ctx, mirror.Change{Discard: []model.UUID{model.ZeroUUID}, ValidateOnly: true})
+	if err == nil {
+		return invalidf("the active controller is of a release without rehearsals; finish the upgrade first")
+	}
+	if !errors.Is(err, kerr.UnknownTopicID) {
+		return err
+	}
+	order.Rehearsal = true
+	order.FirstSchemaID = 0 // the registry assigns no IDs in a rehearsal
+	return nil
+}
+
+func rehearsalFinding(standby string) finding {
+	return finding{
+		state: condition.Degraded,
+		cause: "a failover is being rehearsed, so nothing is copied",
+		fix:   fmt.Sprintf("`ottla standby discard %s` ends the rehearsal", standby),
+	}
+}
