@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/standbyctl"
+	"ottla.dev/ottla/internal/metadata/operation"
 )
 
 const standbyLong = `A standby copies topics of another Kafka or Ottla cluster, its source, into read-only topics with the
@@ -38,7 +39,7 @@ func newStandby(h Host) *cobra.Command {
 	cmd.AddCommand(
 		newStandbyCreate(h, c), newStandbyStatus(h, c), newStandbyVerify(h, c), newStandbyPromote(h, c),
 		newStandbyFailover(h, c), newStandbyFailback(h, c), newStandbyResync(h, c), newStandbyDelete(h, c),
-		newStandbyRelease(h, c),
+		newStandbyRelease(h, c), newStandbyDiscard(h, c),
 	)
 	return cmd
 }
@@ -63,12 +64,33 @@ func (c *cluster) withStandby(ctx context.Context, f func(context.Context, *stan
 		return err
 	}
 	defer closeClient()
-	err = f(ctx, standby)
+	err = withEscapedNames(f(ctx, standby))
 	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 		text := strings.Replace(err.Error(), context.Canceled.Error(), "interrupted", 1)
 		return fmt.Errorf("%s\nRun the command again to continue", text)
 	}
 	return err
+}
+
+// withEscapedNames escapes the parts of an error that a broker has worded. They can have the name of a group, in which
+// any client of the source can put line breaks and commands for the terminal.
+func withEscapedNames(err error) error {
+	if err == nil {
+		return nil
+	}
+	text := escapePart[*operation.Error](err.Error(), err)
+	text = escapePart[*standbyctl.GaveUpError](text, err)
+	text = escapePart[*standbyctl.FailedError](text, err)
+	text = escapePart[standbyctl.ProblemsError](text, err)
+	return admin.WithMessage(err, text)
+}
+
+func escapePart[E error](text string, err error) string {
+	part, found := errors.AsType[E](err)
+	if !found {
+		return text
+	}
+	return strings.ReplaceAll(text, part.Error(), output.Escape(part.Error()))
 }
 
 // topicsFlag adds --topics to a command that applies to all topics of a standby by default.
@@ -169,6 +191,12 @@ func stepTitle(p standbyctl.Progress) string {
 		return "copying until there is a checkpoint"
 	case standbyctl.Promote:
 		return "promoting the topics in " + standby
+	case standbyctl.Watch:
+		return "checking that " + source + " gets no records"
+	case standbyctl.SaveTails:
+		return "saving what was copied after the checkpoint"
+	case standbyctl.Discard:
+		return "discarding the failover"
 	default:
 		return "making the topics writable again in " + source
 	}

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -19,6 +22,9 @@ the source is back. Its steps are:
   2. Save the committed records that only the source has to --save, and sync that file.
   3. Remove those from the source, and make it the standby of this cluster. It copies what it lacks.
   4. Switch over to the source, as ottla standby promote does. This cluster is the standby again.
+
+The plan counts the records that step 3 would remove. If the source gets records while the command
+watches it for five seconds, the command refuses unless you pass --stop-writes.
 
 Step 4 waits for the groups to stop. --no-switch ends before it, so that the applications keep
 running; run the command again when they are to move.
@@ -62,6 +68,8 @@ func newStandbyFailback(h Host, c *cluster) *cobra.Command {
 	flags.DurationVar(
 		&b.pair.Wait, "wait", defaultStandbyWait, "maximum `time` to wait for transactions, and for groups",
 	)
+	flags.BoolVar(&b.req.StopWrites, "stop-writes", false, "go on although producers still write to the source")
+	acceptLossFlag(cmd, &b.req.AcceptLoss)
 	b.source.flags(cmd)
 	executeFlag(cmd, &b.req.Execute)
 	b.form.flag(cmd)
@@ -95,7 +103,9 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 			strings.Join(result.Excluded, ", "))
 	}
 	printWarnings(b.h, result.Warnings)
+	printStandbyEffects(b.h, result.Effects, "in the source")
 	if result.Switch != nil {
+		printStandbyEffects(b.h, result.Switch.Effects, "after the switch-over")
 		printWarnings(b.h, result.Switch.Warnings)
 	}
 	if printErr := b.print(result, err == nil); printErr != nil {
@@ -116,6 +126,13 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 func (b *standbyFailback) explain(result standbyctl.Failback, source string, err error) error {
 	var reverse *standbyctl.ReverseError
 	switch {
+	case errors.As(err, new(*standbyctl.InUseError)):
+		return exitError{3, fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
+			"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
+			"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name)}
+	case isLossRefusal(err):
+		return exitError{3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
+			"`%s standby promote %s --keep-retention` on the source", err, b.h.ottla(), b.pair.Name)}
 	case !errors.As(err, &reverse):
 		return withReadOnlyRemedy(b.h, err)
 	case result.Switch != nil:
@@ -192,6 +209,7 @@ func (b *standbyFailback) print(result standbyctl.Failback, complete bool) error
 	if err := b.form.Print(b.h.Out, rows); err != nil {
 		return err
 	}
+	printRemoved(b.h.Out, result.Removed)
 	if b.file.committed {
 		fmt.Fprintf(b.h.Out, "saved %s in %s\n", human.Count(b.file.count, "record", "records"), b.file.path)
 	}
@@ -199,6 +217,17 @@ func (b *standbyFailback) print(result standbyctl.Failback, complete bool) error
 		b.printOutcome(rewinds)
 	}
 	return nil
+}
+
+// printRemoved prints the counts of a plan, which are nil in a result.
+func printRemoved(w io.Writer, removed map[string]int64) {
+	if removed != nil && len(removed) == 0 {
+		fmt.Fprintln(w, "would remove 0 records from the source")
+	}
+	for _, topic := range slices.Sorted(maps.Keys(removed)) {
+		records := human.Count(removed[topic], "record", "records")
+		fmt.Fprintf(w, "would remove %s of %s from the source\n", records, topic)
+	}
 }
 
 func (b *standbyFailback) printOutcome(rewinds int) {

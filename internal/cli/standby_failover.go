@@ -28,7 +28,10 @@ A topic that needs an offline partition of this cluster stays a mirror, and the 
 command waits for it until --wait has passed. A later run returns it to the same checkpoint.
 
 New records get offsets far beyond those that the source can have used, so that a reader that keeps
-its position elsewhere skips none of them. --reuse-offsets leaves no such gap.`
+its position elsewhere skips none of them. --reuse-offsets leaves no such gap.
+
+--rehearse is for a test while the source is in use. Connectors and the other services stay paused,
+and ottla standby discard removes what the test has written.`
 
 // maxHeldBack is how long after its checkpoint records may have been copied that a failover discards by default. When
 // a source is lost, the copy and the checkpoints end within seconds of each other.
@@ -46,6 +49,12 @@ func newStandbyFailover(h Host, c *cluster) *cobra.Command {
 		if toCheckpoint && p.req.KeepAll {
 			return usageError{errors.New("--to-checkpoint excludes --keep-all")}
 		}
+		if p.req.Rehearse && (len(p.req.Topics) > 0 || p.pair.KeepRetention) {
+			return usageError{errors.New("--rehearse excludes --topics and --keep-retention")}
+		}
+		p.req.Save = p.file.path != ""
+		p.pair.Saver = &p.file
+		defer p.file.discard()
 		if !toCheckpoint && !p.req.KeepAll {
 			p.req.MaxHeldBackMs = maxHeldBack.Milliseconds()
 		}
@@ -58,6 +67,8 @@ func newStandbyFailover(h Host, c *cluster) *cobra.Command {
 		&p.req.KeepAll, "keep-all", false, "keep the records after the checkpoint, even of torn transactions",
 	)
 	cmd.Flags().BoolVar(&p.req.ReuseOffsets, "reuse-offsets", false, "continue without a gap in the offsets")
+	cmd.Flags().BoolVar(&p.req.Rehearse, "rehearse", false, "fail over for a test, which ottla standby discard ends")
+	cmd.Flags().StringVar(&p.file.path, "save", "", "`file` for the committed records that the failover discards")
 	return cmd
 }
 
@@ -71,25 +82,23 @@ type failoverRow struct {
 }
 
 func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status) error {
-	if status.ResponseAgeMs != nil && countMirrors(status) > 0 {
+	if status.ResponseAgeMs != nil && countMirrors(status) > 0 && !p.req.Rehearse {
 		warning(p.h.Err, "the source responded %s ago, and after a failover both clusters accept writes; "+
-			"if it still works, use `%s standby promote %s`",
+			"if it still works, use `%s standby promote %s`, or for a test --rehearse",
 			wholeSeconds(*status.ResponseAgeMs), p.h.ottla(), status.Name)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
+	if p.file.committed {
+		fmt.Fprintf(p.h.Err, "saved %s in %s\n", human.Count(p.file.count, "record", "records"), p.file.path)
+	}
+	if isLossRefusal(err) {
+		return p.refuseLoss(err, func() error { return p.printFailover(status, result) })
+	}
 	if err != nil {
 		return p.explainIncomplete(status, result, err)
 	}
-	if !p.req.Execute {
-		defer printDryRun(p.h)
-	}
-	if p.form.IsText() {
-		err = p.printFailover(status, result)
-	} else {
-		err = p.form.Print(p.h.Out, []standbyctl.Promotion{result})
-	}
-	if err != nil || p.req.Execute {
+	if err := p.printFailover(status, result); err != nil || p.req.Execute {
 		return err
 	}
 	return p.checkHeldBack(result.PromotePlan)
@@ -180,6 +189,12 @@ func failoverRows(topics []standbyop.PromotedTopic) []failoverRow {
 }
 
 func (p *standbyPromotion) printFailover(status standbyop.Status, result standbyctl.Promotion) error {
+	if !p.req.Execute {
+		defer printDryRun(p.h)
+	}
+	if !p.form.IsText() {
+		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
+	}
 	if earlier := p.promotedEarlier(status, result); earlier != "" {
 		fmt.Fprintf(p.h.Out, "nothing was changed: %s\n", earlier)
 		if status.Fix != "" {
@@ -189,6 +204,12 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 	}
 	if err := p.form.Print(p.h.Out, failoverRows(result.Topics)); err != nil {
 		return err
+	}
+	if p.req.Execute && p.req.Rehearse {
+		fmt.Fprintf(p.h.Out, "rehearsing a failover of %s; start test instances with this cluster's address\n",
+			promotedCounts(result))
+		fmt.Fprintf(p.h.Out, "nothing is copied until `%s standby discard %s`\n", p.h.ottla(), status.Name)
+		return nil
 	}
 	if p.req.Execute {
 		if !printDiscarded(p.h.Out, result.PromotePlan) {
@@ -205,6 +226,11 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 		fmt.Fprintf(p.h.Out, "would wait: %s\n", output.Escape(reason))
 	}
 	return nil
+}
+
+// hasInstant reports whether the checkpoint is one instant of the topics that it does not leave out.
+func hasInstant(status standbyop.Status) bool {
+	return status.Checkpoint != nil && (status.Checkpoint.Instant || status.Checkpoint.OthersInstant)
 }
 
 func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.PromotePlan, keepAll bool) {
@@ -235,7 +261,7 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
-	case status.Checkpoint.Instant && !keepAll:
+	case hasInstant(status) && !keepAll:
 		fmt.Fprintf(w, "would return to the checkpoint, and discard %s copied after it; --keep-all would keep those\n",
 			offsets)
 		others := "the topics that the checkpoint lacks"
@@ -250,7 +276,7 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 			human.Count(beyond, "offset", "offsets"),
 		)
 		// This plan does not show whether all topics can return to the instant, so it promises nothing for that.
-		if status.Checkpoint.Instant {
+		if hasInstant(status) {
 			fmt.Fprintln(w, "the plan without --keep-all shows the result of a return to the checkpoint")
 		}
 	}

@@ -38,6 +38,7 @@ type standbyPromotion struct {
 	req      standbyop.PromoteRequest
 	source   sourceFlags
 	noSource bool
+	file     savedRecords // of a failover
 }
 
 // command completes cmd with the flags that promote and failover share, and makes it call do.
@@ -48,6 +49,9 @@ func (p *standbyPromotion) command(
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if p.noSource && p.source.isSet() {
 			return usageError{errors.New("--no-source excludes the other flags for the source")}
+		}
+		if p.pair.KeepRetention && p.req.AcceptLoss {
+			return usageError{errors.New("--keep-retention excludes --accept-loss")}
 		}
 		return p.cluster.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
 			p.pair.Name = args[0]
@@ -61,6 +65,9 @@ func (p *standbyPromotion) command(
 	}
 	topicsFlag(cmd, &p.req.Topics)
 	cmd.Flags().DurationVar(&p.pair.Wait, "wait", defaultStandbyWait, "maximum `time` to wait before giving up")
+	acceptLossFlag(cmd, &p.req.AcceptLoss)
+	cmd.Flags().BoolVar(&p.pair.KeepRetention, "keep-retention", false,
+		"replace the standby's own topic configs with the source's where they keep less")
 	executeFlag(cmd, &p.req.Execute)
 	p.form.flag(cmd)
 	return cmd
@@ -68,9 +75,11 @@ func (p *standbyPromotion) command(
 
 func (p *standbyPromotion) run(ctx context.Context) (standbyctl.Promotion, error) {
 	progress := newStandbyProgress(p.h)
-	defer progress.end()
 	p.pair.Observe = progress.show
-	return p.pair.Promote(ctx, p.req)
+	result, err := p.pair.Promote(ctx, p.req)
+	progress.end()
+	printPromotionEffects(p.h, result, "here")
+	return result, err
 }
 
 func newStandbyPromote(h Host, c *cluster) *cobra.Command {
@@ -99,6 +108,9 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
+	if isLossRefusal(err) {
+		return p.refuseLoss(err, func() error { return p.print(status, result, false) })
+	}
 	if standbyctl.MayBePromoted(err) {
 		return errors.Join(p.explain(err, "the topics may have been promoted"), p.printUncertain(result))
 	}
@@ -166,7 +178,7 @@ func (p *standbyPromotion) connect(ctx context.Context, status standbyop.Status)
 		defer cancel()
 	}
 	closeClient, err := p.source.connect(attempt, p.h, p.cluster, &p.pair, status)
-	isOttla := status.Checkpoint != nil && status.Checkpoint.Instant
+	isOttla := hasInstant(status)
 	switch {
 	case err == nil:
 		return closeClient, nil

@@ -124,7 +124,8 @@ is not changed. After a failover, the command asks for confirmation, or in a scr
 // guardFailback warns if the deletion of a standby rules out a failback, and returns nil if the command may go on.
 func guardFailback(ctx context.Context, h Host, standby *standbyctl.Cluster, name string, ask bool) error {
 	status, err := standby.Status(ctx, name)
-	if err != nil || !slices.ContainsFunc(status.Topics, func(t standbyop.TopicStatus) bool { return t.Failover }) {
+	hasFailedOver := slices.ContainsFunc(status.Topics, func(t standbyop.TopicStatus) bool { return t.Failover })
+	if err != nil || !hasFailedOver || status.Definition.Rehearsal {
 		return err
 	}
 	warning(h.Err, "standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
@@ -140,28 +141,32 @@ func guardFailback(ctx context.Context, h Host, standby *standbyctl.Cluster, nam
 
 func newStandbyRelease(h Host, c *cluster) *cobra.Command {
 	var patterns []string
-	var execute bool
+	var execute, force bool
 	cmd := &cobra.Command{
 		Use:   "release",
 		Short: "Let topics that a switch-over has left read-only accept writes again",
 		Long: `Undoes the first step of a switch-over or failback that will not be completed, for example because the
 standby was lost. Here the connection flags name the cluster with the read-only topics: the source.
 
-Check first that the other cluster has not promoted them. Otherwise both accept writes.`,
+A switch-over that is still waiting then fails. If a command has promoted the topics or was about to,
+you need --force: make sure first that the other cluster takes no writes.`,
 		Example: "  ottla standby release -b east-1:9092 --execute",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStandby(cmd.Context(), func(ctx context.Context, source *standbyctl.Cluster) error {
-				return releaseTopics(ctx, h, source, patterns, execute)
+				return releaseTopics(ctx, h, source, patterns, execute, force)
 			})
 		},
 	}
 	topicsFlag(cmd, &patterns)
+	cmd.Flags().BoolVar(&force, "force", false, "also release topics that the other cluster may have promoted")
 	executeFlag(cmd, &execute)
 	return cmd
 }
 
-func releaseTopics(ctx context.Context, h Host, source *standbyctl.Cluster, patterns []string, execute bool) error {
+func releaseTopics(
+	ctx context.Context, h Host, source *standbyctl.Cluster, patterns []string, execute, force bool,
+) error {
 	topics, err := source.ReadOnlyTopics(ctx, patterns)
 	if err != nil {
 		return err
@@ -174,7 +179,7 @@ func releaseTopics(ctx context.Context, h Host, source *standbyctl.Cluster, patt
 		h.ottla())
 	if !execute {
 		defer printDryRun(h)
-	} else if err := source.SetReadOnly(ctx, topics, false); err != nil {
+	} else if err := source.Release(ctx, topics, force); err != nil {
 		return err
 	}
 	fmt.Fprintf(h.Out, "%s %s writable\n", tense(execute, "make", "made"), strings.Join(topics, ", "))

@@ -74,7 +74,8 @@ func (s *sourceFlags) cluster(c *cluster, status standbyop.Status) (*cluster, er
 	if err != nil {
 		return nil, explainSource(err)
 	}
-	source.servers = cmp.Or(s.servers, saved.Servers, file.servers, status.Source)
+	known := strings.Join(append([]string{status.Source}, status.Brokers...), ",")
+	source.servers = cmp.Or(s.servers, saved.Servers, file.servers, known)
 	return source, nil
 }
 
@@ -133,6 +134,10 @@ func withReadOnlyRemedy(h Host, err error) error {
 	switch {
 	case !errors.As(err, &left):
 		return err
+	case left.HeldByOther:
+		return fmt.Errorf("%w\nThese topics stay read-only, because another command has made them so too: %s. If that "+
+			"no longer runs, repeat this command, or run `%s standby release` on the cluster that was to hand them over",
+			err, strings.Join(left.Topics, ", "), h.ottla())
 	case left.MayBePromoted:
 		return fmt.Errorf(
 			"%w\nThe promotion may have happened, so %s stay read-only in the cluster that is handing them "+

@@ -97,7 +97,7 @@ func (p *pauser) note(now standbyop.Pause) {
 }
 
 func (p *pauser) wantsReader(pause standbyop.Pause) bool {
-	return p.openReader != nil && pause.State.RejectsWrites()
+	return p.openReader != nil && pause.State != ""
 }
 
 // open returns the backend of a term, or nil if it has none.

@@ -80,17 +80,20 @@ func request[T any](
 
 // call runs an operation on any broker. Its time starts again whenever the cluster reports progress.
 func call[T any](ctx context.Context, c *Cluster, extra time.Duration, name string, req any) (T, error) {
-	return callWhile[T](ctx, c, extra, name, req, func() bool { return true })
+	return callWhile[T](ctx, c, extra, name, req, func() bool { return true }, func(error) {})
 }
 
-// callWhile is like call, but returns a report of progress as the error unless goesOn is true.
+// callWhile is like call, but returns a report of progress as the error unless goesOn is true. It tells observe the
+// result of each attempt.
 func callWhile[T any](
 	ctx context.Context, c *Cluster, extra time.Duration, name string, req any, goesOn func() bool,
+	observe func(error),
 ) (T, error) {
 	for {
 		var progress error
 		result, err := request(ctx, c, extra, func(ctx context.Context) (T, error) {
 			result, err := callOn[T](ctx, admin.AnyBroker(c.client), name, req)
+			observe(err)
 			if standbyop.IsProgress(err) {
 				progress = err
 				return result, nil
@@ -162,7 +165,7 @@ func (c *Cluster) define(ctx context.Context, op string, req standbyop.CreateReq
 
 // Promote sends one request. Pair.Promote repeats it until it is done.
 func (c *Cluster) Promote(ctx context.Context, req standbyop.PromoteRequest) (standbyop.PromotePlan, error) {
-	return call[standbyop.PromotePlan](ctx, c, WorkTime, standbyop.Promote, req)
+	return call[standbyop.PromotePlan](ctx, c, WorkTime, req.Operation(), req)
 }
 
 // Resync plans or makes stopped partitions follow the source again.
@@ -221,16 +224,6 @@ func (c *Cluster) ReadOnlyTopics(ctx context.Context, patterns []string) (names 
 	}
 	slices.Sort(names)
 	return names, err
-}
-
-// SetReadOnly makes topics reject writes, or accept them again.
-func (c *Cluster) SetReadOnly(ctx context.Context, topics []string, readOnly bool) error {
-	if len(topics) == 0 {
-		return nil
-	}
-	req := standbyop.ReadOnlyRequest{Topics: topics, ReadOnly: readOnly}
-	_, err := call[struct{}](ctx, c, WorkTime, standbyop.SetReadOnly, req)
-	return err
 }
 
 // withoutDeleted removes the topics that the cluster reports as missing from a list. If it does not respond, the request

@@ -30,15 +30,22 @@ const (
 
 // compare sets the agreed offsets. One is below the handover if the former source has lost records that had been
 // copied, as in an unclean election. The leader epochs of the two logs cannot show that, because a mirror has its own.
-func (p *Pair) compare(ctx context.Context, logs []sourceLog) error {
+func (p *Pair) compare(ctx context.Context, s *survey, logs []sourceLog) error {
 	if len(logs) == 0 {
 		return nil
 	}
 	var topics []string
-	for _, l := range logs {
-		topics = append(topics, l.Topic)
+	var there, here clusterTopic
+	for i, l := range logs {
+		if l.Partition == 0 {
+			topics = append(topics, l.Topic)
+			there = p.Source.topic(l.Topic)
+			here = p.Standby.topic(l.Topic)
+		}
+		logs[i].there = there
+		logs[i].here = here
+		logs[i].handover, logs[i].copied = s.handover(l.Topic, l.Partition)
 	}
-	topics = slices.Compact(topics)
 	starts, err := request(ctx, p.Standby, 0, func(ctx context.Context) (kadm.ListedOffsets, error) {
 		return p.Standby.kadm.ListStartOffsets(ctx, topics...)
 	})

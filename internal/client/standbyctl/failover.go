@@ -31,7 +31,8 @@ func addEarlierParts(plan *standbyop.PromotePlan, earlier standbyop.PromotePlan)
 		plan.Groups = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Groups, plan.Groups))))
 		plan.Groups = append([]string{}, plan.Groups...) // it is never null in JSON
 		plan.Apart = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Apart, plan.Apart))))
-		plan.Instant = plan.Instant && len(plan.Apart) == 0
+		plan.LeftOut = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.LeftOut, plan.LeftOut))))
+		plan.Instant = plan.Instant && len(plan.Apart)+len(plan.LeftOut) == 0
 		isRepeated := func(warning string) bool { return slices.Contains(earlier.Warnings, warning) }
 		plan.Warnings = slices.Concat(earlier.Warnings, slices.DeleteFunc(plan.Warnings, isRepeated))
 	}

@@ -22,7 +22,7 @@ const (
 // Step is a part of a long run.
 type Step int
 
-// The steps, in the order of a failback.
+// The steps. Up to Promote, they are in the order of a failback.
 const (
 	StopWrites      Step = iota + 1 // topics of the source become read-only
 	EndTransactions                 // the open transactions of the former source end
@@ -32,6 +32,9 @@ const (
 	Copy                            // the standby catches up; Done and Total are offsets
 	Promote                         // the promotion waits, or is carried out
 	AllowWrites                     // a switch-over that has not happened is undone
+	Watch                           // the former source is watched for new records
+	SaveTails                       // what a failover removes is saved; Done and Total are partitions
+	Discard                         // a failover is undone
 )
 
 // Progress is what a run is doing. The same value may be reported repeatedly.
@@ -62,6 +65,13 @@ func (e *GaveUpError) Error() string {
 	return fmt.Sprintf("gave up after %v: %s", e.After, strings.Join(e.Waiting, "; "))
 }
 
+// FailedError means that a standby has been in the state condition.Failed for too long to wait for its copy.
+type FailedError struct{ status standbyop.Status }
+
+func (e *FailedError) Error() string {
+	return fmt.Sprintf("standby %s has failed: %s; %s", e.status.Name, e.status.Cause, e.status.Fix)
+}
+
 // AwaitCopy returns the status of a standby once it has a checkpoint of all its mirror topics. It waits for as long as
 // that takes, unless the standby has failed.
 func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) (standbyop.Status, error) {
@@ -81,7 +91,7 @@ func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) 
 		if status.State != condition.Failed {
 			lastAlive = time.Now()
 		} else if time.Since(lastAlive) > failureTimeout {
-			return status, fmt.Errorf("standby %s has failed: %s; %s", name, status.Cause, status.Fix)
+			return status, &FailedError{status}
 		}
 		if status.Lag != nil {
 			progress.Total = max(progress.Total, *status.Lag)

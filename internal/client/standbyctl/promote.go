@@ -30,6 +30,11 @@ type Pair struct {
 	// those that they have used before, and otherwise get DefaultReverse.
 	Reverse, DefaultReverse map[string]string
 
+	// KeepRetention gives the mirrors the source's values of the configs that would keep records for less time.
+	KeepRetention bool
+	// Saver is needed for a failover with Save.
+	Saver Saver
+
 	// Wait limits each wait for clients, transactions and leaders. It does not limit copying and saving.
 	Wait    time.Duration
 	Observe Observer
@@ -42,19 +47,9 @@ type Promotion struct {
 	StopsWrites bool `json:"stops_writes"`
 	// Reverses means that the source becomes the standby of the promoted topics, or is that already.
 	Reverses bool `json:"reverses"`
+	// Kept has the losses that Pair.KeepRetention avoids.
+	Kept []standbyop.Loss `json:"kept,omitempty"`
 }
-
-// StillReadOnlyError means that a switch-over has failed, and has left topics of the source read-only.
-type StillReadOnlyError struct {
-	Topics []string
-	// MayBePromoted means that they must stay so until the outcome of the promotion is known.
-	MayBePromoted bool
-	Err           error
-}
-
-func (e *StillReadOnlyError) Error() string { return e.Err.Error() }
-
-func (e *StillReadOnlyError) Unwrap() error { return e.Err }
 
 // UncertainError means that a request to promote has had no result, and may have taken effect.
 type UncertainError struct{ Err error }
@@ -90,42 +85,58 @@ func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (resul
 	req.Name = p.Name
 	execute := req.Execute
 	req.Execute = false
-	if result.PromotePlan, err = p.send(ctx, req, time.Now().Add(p.Wait)); err != nil {
+	isSwitchOver := p.Source != nil && !req.Failover
+	req.Reverses = isSwitchOver && !p.NoReverse
+	run := &promotion{Pair: p, req: req, hold: newHold(), deadline: time.Now().Add(p.Wait)}
+	req.Preview = true
+	if run.plan, err = run.send(ctx, req); err != nil {
 		return result, err
 	}
-	run := &promotion{Pair: p, req: req, plan: result.PromotePlan}
-	if p.Source != nil && !req.Failover {
+	result.PromotePlan = run.plan
+	if isSwitchOver {
 		if err := run.prepare(ctx, &result); err != nil {
 			return result, err
 		}
 	}
-	if !execute {
-		return result, nil
+	if err := run.avoidLosses(ctx, &result, execute); err != nil || !execute {
+		return result, err
+	}
+	if req.Save {
+		if err := p.saveTails(ctx, run.plan.Tails); err != nil {
+			return result, err
+		}
+		run.req.Saved = run.plan.Tails
 	}
 
 	err = run.await(ctx)
+	run.plan.Effects = result.Effects // only the first plan has compared the clusters in full
 	result.PromotePlan = run.plan
 	result.Warnings = append(result.Warnings, run.warnings...)
 	if err != nil {
 		return result, run.undo(context.WithoutCancel(ctx), err)
 	}
 	if result.Reverses {
-		return result, p.reverseAfterPromotion(ctx, &result)
+		return result, p.reverseAfterPromotion(ctx, &result, req.AcceptLoss)
 	}
 	return result, nil
 }
 
-// send makes one request of a promotion, and repeats it until a deadline while the cluster reports progress. An
+// send makes one request of a promotion, and repeats it until the deadline while the cluster reports progress. An
 // interrupt waits for the response to an execution, which decides what is undone.
-func (p *Pair) send(
-	ctx context.Context, req standbyop.PromoteRequest, deadline time.Time,
-) (standbyop.PromotePlan, error) {
-	goesOn := func() bool { return ctx.Err() == nil && time.Now().Before(deadline) }
+func (r *promotion) send(ctx context.Context, req standbyop.PromoteRequest) (standbyop.PromotePlan, error) {
+	goesOn := func() bool { return ctx.Err() == nil && time.Now().Before(r.deadline) }
 	attempts := ctx
 	if req.Execute {
 		attempts = context.WithoutCancel(ctx)
 	}
-	return callWhile[standbyop.PromotePlan](attempts, p.Standby, WorkTime, standbyop.Promote, req, goesOn)
+	// A broker can still be working on an attempt whose connection has failed, while it responds to the next attempt.
+	observe := func(err error) { r.uncertain = r.uncertain || req.Execute && mayTakeEffect(err) }
+	return callWhile[standbyop.PromotePlan](attempts, r.Standby, WorkTime, req.Operation(), req, goesOn, observe)
+}
+
+// mayTakeEffect reports whether an attempt has failed without a rejection.
+func mayTakeEffect(err error) bool {
+	return err != nil && !errclass.Denied(err) && !errclass.Is(err, kerr.InvalidRequest, kerr.ResourceNotFound)
 }
 
 // A promotion is one run of Pair.Promote.
@@ -134,10 +145,11 @@ type promotion struct {
 	req      standbyop.PromoteRequest // without Execute
 	plan     standbyop.PromotePlan    // the latest
 	warnings []string
-	deadline time.Time // of await
+	deadline time.Time
 
-	stopsWrites bool
-	readOnly    []string // the topics that this run has asked the source to make so
+	hold mirror.Hold
+	// held has the topics on which the run has asked for its hold. It is nil if the run does not stop writes.
+	held map[string]bool
 	// uncertain means that a request to execute has had no response, so it may still take effect.
 	uncertain bool
 }
@@ -158,7 +170,7 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 	if err != nil {
 		return err
 	}
-	r.stopsWrites = true
+	r.held = map[string]bool{}
 	result.StopsWrites = true
 	if r.NoReverse {
 		return nil
@@ -215,43 +227,12 @@ func (r *promotion) await(ctx context.Context) error {
 	return nil
 }
 
-// stopWrites also covers the topics that have become mirrors since the last call.
-func (r *promotion) stopWrites(ctx context.Context) error {
-	names := slices.DeleteFunc(r.unpromoted(), func(name string) bool { return slices.Contains(r.readOnly, name) })
-	if !r.stopsWrites {
-		return nil
-	}
-	if names = r.Source.withoutDeleted(ctx, names); len(names) == 0 {
-		return ctx.Err()
-	}
-	r.Observe.report(Progress{Step: StopWrites})
-	if err := r.stopSourceConnectors(ctx, names); err != nil {
-		return err
-	}
-	return r.makeReadOnly(ctx, names)
-}
-
-// makeReadOnly skips the topics that this run has asked for before.
-func (r *promotion) makeReadOnly(ctx context.Context, names []string) error {
-	names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(r.readOnly, name) })
-	r.readOnly = append(r.readOnly, names...)
-	// A request that was abandoned could take effect after the one that undoes it.
-	err := r.Source.SetReadOnly(context.WithoutCancel(ctx), names, true)
-	if errclass.Denied(err) {
-		r.readOnly = r.readOnly[:len(r.readOnly)-len(names)]
-	}
-	if err != nil {
-		return fmt.Errorf("cannot make the source's topics read-only: %w", err)
-	}
-	return nil
-}
-
 func (r *promotion) attempt(ctx context.Context) error {
 	if r.req.Failover {
 		return r.execute(ctx)
 	}
 	known := len(r.plan.Topics)
-	plan, err := r.send(ctx, r.req, r.deadline)
+	plan, err := r.send(ctx, r.req)
 	if err != nil {
 		return err
 	}
@@ -267,11 +248,14 @@ func (r *promotion) execute(ctx context.Context) error {
 		return err
 	}
 	r.Observe.report(Progress{Step: Promote})
+	if err := r.confirmHold(ctx); err != nil {
+		return err
+	}
 	req := r.req
+	req.Held = r.held
 	req.Execute = true
-	plan, err := r.send(ctx, req, r.deadline)
+	plan, err := r.send(ctx, req)
 	if err != nil {
-		r.uncertain = !errclass.Denied(err) && !errclass.Is(err, kerr.InvalidRequest, kerr.ResourceNotFound)
 		return err
 	}
 	r.update(plan)
@@ -299,33 +283,8 @@ func (r *promotion) update(plan standbyop.PromotePlan) {
 	r.plan.Done = plan.Done
 }
 
-// undo makes the topics that have not been promoted writable in the source again, and returns the cause.
-func (r *promotion) undo(ctx context.Context, cause error) error {
-	mirrors := r.unpromoted()
-	names := slices.DeleteFunc(r.readOnly, func(name string) bool { return !slices.Contains(mirrors, name) })
-	if len(names) == 0 {
-		if r.uncertain && len(mirrors) > 0 {
-			return &UncertainError{Err: cause}
-		}
-		return cause
-	}
-	if r.uncertain {
-		return &StillReadOnlyError{Topics: names, MayBePromoted: true, Err: cause}
-	}
-	// Another run may have promoted them. If the standby does not respond, the source is the only cluster left.
-	if states, err := r.Standby.States(ctx); err == nil {
-		names = slices.DeleteFunc(names, func(name string) bool { return states[name].State == mirror.Promoted })
-	}
-	r.Observe.report(Progress{Step: AllowWrites})
-	names = r.Source.withoutDeleted(ctx, names)
-	if err := r.Source.SetReadOnly(ctx, names, false); err != nil {
-		return &StillReadOnlyError{Topics: names, Err: errors.Join(cause, err)}
-	}
-	return cause
-}
-
 // reverseAfterPromotion discards no record: the source has been read-only since before the copy ended.
-func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion) error {
+func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion, acceptLoss bool) error {
 	s, err := p.survey(ctx)
 	if err != nil {
 		return err
@@ -340,7 +299,11 @@ func (p *Pair) reverseAfterPromotion(ctx context.Context, result *Promotion) err
 	}
 	// The source cannot copy a topic that it has deleted while it can still undelete that. The others must not wait.
 	r.optional = r.named(CopyWhole)
+	r.acceptLoss = acceptLoss
 	err = p.reverse(ctx, &s, &r, refusal{p.Name})
+	if err != nil && p.isReversed(ctx, nil) { // another operator's command has been faster
+		return nil
+	}
 	if len(r.skipped) > 0 {
 		result.Warnings = append(result.Warnings, fmt.Sprintf(
 			"the source does not copy these topics yet: %s; `ottla standby status %s` there shows why",

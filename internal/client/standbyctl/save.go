@@ -44,19 +44,12 @@ func saveRange(ctx context.Context, there, here records, agreed int64, add func(
 			return err
 		}
 	}
-	for {
-		r, err := there.peek(ctx)
-		if err != nil || r == nil {
-			return err
-		}
-		there.skip()
+	return each(ctx, there, func(r *kgo.Record) error {
 		if r.Attrs.IsControl() {
-			continue
+			return nil
 		}
-		if err := add(r); err != nil {
-			return err
-		}
-	}
+		return add(r)
+	})
 }
 
 // abortedHere reads up to agreed, and returns the records of the transactions that are open there, unless this cluster

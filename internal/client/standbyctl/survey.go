@@ -2,6 +2,7 @@ package standbyctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -68,6 +69,9 @@ func (e *OtherClusterError) Error() string {
 func (p *Pair) survey(ctx context.Context) (s survey, err error) {
 	if s.status, err = p.Standby.status(ctx, standbyop.StatusRequest{Name: p.Name, Partitions: true}); err != nil {
 		return s, err
+	}
+	if s.status.Definition.Rehearsal {
+		return s, errors.New(mirror.InRehearsal(p.Name))
 	}
 	if s.here, err = p.Standby.side(ctx); err != nil {
 		return s, err
@@ -191,6 +195,10 @@ type reversal struct {
 	excluded []string
 	// optional has the topics whose problems must not stop it, and skipped those of them that have had one.
 	optional, skipped []string
+
+	acceptLoss bool
+	// effects has what the last plan of the opposite standby changes in the former source.
+	effects standbyop.Effects
 }
 
 func (r *reversal) named(action Action) (names []string) {
@@ -296,11 +304,13 @@ func (s *survey) action(name string, isHere, promoted bool) (_ Action, conflict 
 func (s *survey) reverseDefinition(filter mirror.Filter, topics []string) (mirror.Standby, error) {
 	own := s.status.Definition
 	d := mirror.Standby{Name: own.Name, Topics: filter, Groups: own.Groups, NoACLs: own.NoACLs, NoQuotas: own.NoQuotas}
+	d.TopicACLs = own.TopicACLs
 	if !own.Ended {
 		// The other topics are still copied to this cluster, and so are ACLs and quotas. If those went both ways, each
-		// side would bring back what the other deletes.
+		// side would bring back what the other deletes. Only the ACLs that name a promoted topic go with that topic.
 		d.Topics = only(topics)
 		d.NoACLs = true
+		d.TopicACLs = !own.NoACLs || own.TopicACLs
 		d.NoQuotas = true
 	}
 	if s.opposite == nil {
@@ -321,6 +331,7 @@ func (s *survey) reverseDefinition(filter mirror.Filter, topics []string) (mirro
 		d.Topics = s.opposite.Topics
 		d.Groups = s.opposite.Groups
 		d.NoACLs = s.opposite.NoACLs
+		d.TopicACLs = s.opposite.TopicACLs
 		d.NoQuotas = s.opposite.NoQuotas
 	}
 	return d, nil

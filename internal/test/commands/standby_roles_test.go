@@ -61,7 +61,7 @@ func TestAReleaseDoesNotMakeAnEarlierPromotionTheLaterOne(t *testing.T) {
 		r.must("produce clash"+east, "east")
 		r.must("produce clash"+west, "west")
 		r.expect(failback, 3, "topic clash: both clusters have")
-		r.expect("standby release --execute"+east, 0, "made orders writable")
+		r.expect("standby release --force --execute"+east, 0, "made orders writable")
 		bubble.Elapse(time.Minute)
 		r.omits("standby status"+west, "on the other one")
 		r.expect("standby status"+east, 3, "promoted orders later")
@@ -275,6 +275,7 @@ func TestATopicThatTheSourceHasDeletedDoesNotBlockASwitchOver(t *testing.T) {
 		r.must("produce other"+east, "first")
 		r.follow()
 		r.deleteOrders(r.A)
+		r.must("standby promote dr --topics orders --no-reverse --execute"+west, "") // the deletion was a mistake
 		r.expect("standby promote dr --execute"+west, 0, "promoted 2 topics", "the source is now the standby",
 			"does not copy these topics yet: orders")
 		r.must("produce other"+west, "second")

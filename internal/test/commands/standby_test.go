@@ -140,6 +140,7 @@ func (r regions) followPage(part string, addresses *strings.Replacer) string {
 		}
 		for line := range strings.Lines(strings.TrimSpace(block)) {
 			line = strings.ReplaceAll(addresses.Replace(line), "unreplicated", filepath.Join(r.dir, "unreplicated"))
+			line = strings.ReplaceAll(line, "discarded.json", filepath.Join(r.dir, "discarded.json"))
 			before, args, _ := strings.Cut(line, "ottla ")
 			input, err := exec.Command("sh", "-c", strings.TrimSuffix(before, "| ")).Output()
 			code, text := r.run(strings.TrimSpace(args), string(input))
@@ -171,6 +172,17 @@ func section(t *testing.T, page, from, to string) string {
 	return text
 }
 
+// runbook is section for a part that must fit on one screen.
+func runbook(t *testing.T, page, from, to string) string {
+	t.Helper()
+	const screen = 24
+	text := section(t, page, from, to)
+	if lines := strings.Count(text, "\n"); lines > screen {
+		t.Errorf("%q has %d lines; a screen has %d", from, lines, screen)
+	}
+	return text
+}
+
 // shows checks that both the page and its commands have some lines.
 func shows(t *testing.T, page, printed string, lines ...string) {
 	t.Helper()
@@ -197,21 +209,25 @@ func TestTheStandbyPageSurvivesTheLossOfARegion(t *testing.T) {
 	page := standbyPage(t)
 	addresses := strings.NewReplacer("east-1", "a1", "west-1", "b1")
 	inRegions(t, func(t *testing.T, r regions) {
-		printed := r.followPage(section(t, page, "Survive the loss of a region", "Fail over"), addresses)
+		r.followPage(section(t, page, "Survive the loss of a region", "Run a drill"), addresses)
+		r.followPage(runbook(t, page, "Run a drill", "Rehearse a failover"), addresses)
+		r.B.AwaitCheckpoint("dr")
+		r.followPage(runbook(t, page, "Rehearse a failover", "Recover from a disaster"), addresses)
+		r.B.AwaitCheckpoint("dr")
+
+		lost, back, _ := strings.Cut(runbook(t, page, "Recover from a disaster", "Fail over"), "When east returns")
 		r.Cut(true)
 		r.must("produce orders"+east, "1001\n1002\n1003\n")
 		r.A.Nodes[0].Kill()
 		time.Sleep(time.Minute)
-		printed += r.followPage(section(t, page, "Fail over", "Fail back"), addresses)
+		printed := r.followPage(lost, addresses)
+		shows(t, page, printed, "would return to the checkpoint", "the source does not respond, so it is unknown")
+		r.must("produce orders"+west, "1004")
 		r.Cut(false)
 		r.A.Start(r.A.Nodes...)
-		printed += r.followPage(section(t, page, "Fail back", "Switch over on purpose"), addresses)
-		shows(t, page, printed, "would return to the checkpoint", "the source does not respond, so it is unknown",
-			"discarded no copied records", "saved 3 records in ", "the source has the topics again")
+		r.contains(r.followPage(back, addresses), "saved 3 records in ")
 		r.must("produce orders"+east, "1005")
-
-		r.followPage(section(t, page, "Switch over on purpose", "Options"), addresses)
-		r.must("standby promote dr --execute"+east, "")
+		r.B.AwaitCheckpoint("dr")
 		r.expect("standby verify dr"+west, 0, "records are equal")
 		for _, cluster := range []string{east, west} {
 			r.equal("the records", r.committed("orders", cluster), "1001", "1002", "1003", "1004", "1005")
@@ -248,7 +264,8 @@ func TestASwitchOverStopsNoWritesUnlessItCanReverse(t *testing.T) {
 		r.expect("standby promote dr --no-reverse --execute"+west, 0, "promoted 1 topic")
 		r.expect("standby status"+east, 0, "no standby", "read-only: orders")
 		r.expect("standby release"+east, 0, "would make orders writable", "may already accept writes")
-		r.expect("standby release --execute"+east, 0, "made orders writable")
+		r.expect("standby release --execute"+east, 1, "has promoted topic orders", "--force")
+		r.expect("standby release --force --execute"+east, 0, "made orders writable")
 		r.must("produce orders"+east, "second")
 		r.expect("standby promote dr --execute"+west, 0, "the source does not become the standby")
 		r.equal("east", r.committed("orders", east), "first", "second")
