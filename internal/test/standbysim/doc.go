@@ -22,6 +22,13 @@
 //	M9  A failback saves each record that the failover has left behind.
 //	M10 A failback copies little more than the new records.
 //
+// TestDrills adds rehearsals, a second operator, a standby with its own settings, and an administrator who changes ACLs,
+// quotas, configs and topics in the cluster that the applications use:
+//
+//	M11 In a switch-over, no topic accepts writes in both clusters.
+//	M12 Both clusters come to have the last settings, and all records that their retention keeps. The standby's own
+//	    settings stay in its cluster.
+//
 // An unclean election excuses the records that it may have removed, and their transactions.
 //
 // On the seeded runtime (package bubble), a seed determines a run completely.

@@ -32,7 +32,7 @@ func faults() []fault {
 		{name: "delayed broker", weight: 2, link: true, strike: (*world).delayBroker},
 		{name: "isolated broker", weight: 2, strike: (*world).isolate, fits: hasPeers},
 		{name: "unclean election", weight: 5, strike: (*world).electUncleanly, fits: func(w *world) bool {
-			return w.replicas == 2
+			return w.replicas == 2 && !w.onlyCleanElections
 		}},
 	}
 }

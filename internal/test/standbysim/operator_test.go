@@ -73,6 +73,7 @@ func (w *world) launch(s step) *command {
 		Standby:        standbyctl.New(here, admin.Options{}),
 		Source:         standbyctl.New(there, admin.Options{}),
 		DefaultReverse: map[string]string{"bootstrap.servers": s.standby.servers()},
+		KeepRetention:  true,
 		Wait:           time.Minute,
 	}
 	ctx, cancel := context.WithCancel(process)
@@ -161,6 +162,7 @@ func (w *world) disturb(s step, c *command) {
 
 func (w *world) create() {
 	req := standbyop.CreateRequest{Standby: w.standby.Standby(standbyName, w.source.Site), Execute: true}
+	req.Standby.TopicConfigs = w.overrides
 	run := func(ctx context.Context, p *standbyctl.Pair) error {
 		_, err := p.Standby.Create(ctx, req)
 		return err
@@ -216,12 +218,16 @@ func (w *world) resyncIfStopped(s *site) bool {
 			}
 		}
 	}
+	w.resync(s)
+	return true
+}
+
+func (w *world) resync(s *site) {
 	run := func(ctx context.Context, p *standbyctl.Pair) error {
 		_, err := p.Standby.Resync(ctx, standbyop.ResyncRequest{Name: standbyName, Execute: true})
 		return err
 	}
 	w.take(step{name: resync, standby: s, requests: 3, targets: w.sites(), run: run}, w.disturbedRuns())
-	return true
 }
 
 var errResynced = errors.New("a copy had stopped")

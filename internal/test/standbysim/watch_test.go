@@ -3,6 +3,7 @@ package standbysim
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -101,7 +102,7 @@ func (w *world) checkStatus(s *site, status standbyop.Status, asked time.Time) (
 			if p.Missed != nil && t.Name != events {
 				w.violation("M2: %s-%d has missed %v, but the source has deleted nothing", t.Name, p.Index, p.Missed)
 			}
-			if p.Stop != nil {
+			if p.Stop != nil && !strings.HasPrefix(t.Name, sidePrefix) {
 				stopped = true
 				w.checkStop(s, partition{Topic: t.Name, Partition: p.Index}, p.Stop)
 			}

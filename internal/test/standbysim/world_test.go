@@ -55,6 +55,9 @@ type world struct {
 	load            *load // nil while no application runs
 	// inStep is set while the operator takes a step.
 	inStep bool
+	// overrides has the standby's own topic configs.
+	overrides          map[string]string
+	onlyCleanElections bool
 
 	distance time.Duration
 	slowHost atomic.Pointer[slowHost]
