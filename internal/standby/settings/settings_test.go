@@ -416,6 +416,7 @@ func TestMirrorsConfigsFollowTheSourceButNotARecreatedTopic(t *testing.T) {
 			}
 		}
 		run := newRun(r.Config, false)
+		r.must(run.begin(r.Context()))
 		run.sourceIDs = topicIDs{"t": {1}}
 		run.localIDs = topicIDs{"t": {2}}
 		r.must(run.copyConfigs(r.Context()))
