@@ -23,7 +23,7 @@ func (p *product) standby(m *module) {
 	p.exit("the plan has a problem", "standby create dr --topics none --source "+source+" -b "+address)
 	p.json("standby create dr --execute --source " + source + " -b " + address)
 	for _, line := range []string{
-		"status", "verify dr", "resync dr", "promote dr", "failover dr", "delete dr --delete-topics",
+		"status", "verify dr", "resync dr", "promote dr", "failover dr", "discard dr", "delete dr --delete-topics",
 	} {
 		p.json("standby " + line + " -b " + address)
 	}

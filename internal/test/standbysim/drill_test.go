@@ -112,11 +112,16 @@ func (w *world) switchOverWithRival() {
 		rival.run = release
 	}
 	w.count(rival.name)
-	time.AfterFunc(w.upTo(8*time.Second), w.load.endGroup)
+	if w.oneIn(3) { // the promotion then races with the second operator
+		w.endGroupSoon()
+	}
 	patient := w.launch(first)
 	bubble.Elapse(w.upTo(4 * time.Second))
 	other := w.launch(rival)
 	w.disturb(first, pick(w, patient, other, other))
+	// Producers that find the source writable again would hold back the promotion, and so hide a lost hold.
+	bubble.Elapse(w.upTo(6 * time.Second))
+	w.stopLoad(abruptly)
 	<-patient.done
 	<-other.done
 	w.switchOver()
