@@ -84,7 +84,7 @@ func (j *journal) rotate(aged bool) bool {
 
 // checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
 func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpointPace) {
-	// Every checkpoint uses the same order. A log that came first last time and last now would have twice as much to sync.
+	// Every checkpoint uses the same order. A log that moved from the first place to the last would have twice as much to sync.
 	slices.SortFunc(file.logs, func(a, b *Log) int {
 		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
 	})

@@ -150,7 +150,7 @@ func (t *tuner) next(p diskPeriod) int64 {
 	return t.limit
 }
 
-// knowsBetter reports whether the latest periods look like the saturation that the winner relieved last time, as when a
+// knowsBetter reports whether the latest periods look like the saturation that the winner has relieved before, as when a
 // nightly import starts again. The winner then returns without waiting for nextTrial. It does so on trial, because the
 // volume may have been upgraded. A disk that is busy far below usualRate has stalled, which no limit would help.
 func (t *tuner) knowsBetter() bool {
