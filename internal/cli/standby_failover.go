@@ -222,6 +222,10 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 		return nil
 	}
 	printFailoverChoices(p.h.Out, status, result.PromotePlan, p.req.KeepAll)
+	if p.req.Rehearse {
+		fmt.Fprintf(p.h.Out, "would be a rehearsal: nothing would be copied until `%s standby discard %s`\n",
+			p.h.ottla(), status.Name)
+	}
 	for _, reason := range result.Waiting {
 		fmt.Fprintf(p.h.Out, "would wait: %s\n", output.Escape(reason))
 	}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -254,6 +255,8 @@ func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason stri
 		return problem, false
 	case offsets == 0:
 		return fmt.Sprintf("the copy of %s has yet to be confirmed", reason), false
+	case offsets >= gap.MinSize: // a mirror learns of a gap only when its copy gets there, so the number may include one
+		return "records have yet to be copied, for example of " + reason, false
 	}
 	return fmt.Sprintf("%d offsets have yet to be copied, for example of %s", offsets, reason), false
 }

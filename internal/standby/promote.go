@@ -227,7 +227,8 @@ func (p *promotion) warnings() (warnings []string) {
 
 // switchOver promotes the chosen topics if the source has finished with them, and they have all of its records.
 func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan, err error) {
-	if stop := firstStop(where(p.chosen, topic.isFollowing)); stop != "" {
+	needsOperator := func(t topic) bool { return t.isFollowing() && !t.awaitsReplacement() }
+	if stop := firstStop(where(p.chosen, needsOperator)); stop != "" {
 		return plan, invalidf("%s; run `ottla standby resync` to follow the source, "+
 			"or `ottla standby failover --keep-all` to keep the copy", stop)
 	}

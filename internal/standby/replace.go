@@ -33,10 +33,8 @@ func (t sourceTopic) succeeds(copied topic) bool {
 
 // replaceable returns the mirrors that are to make way for new topics of the source.
 func replaceable(source sourceMetadata, topics []topic) []topic {
-	// A controller that would not keep the copy for that long does not store KeepMs either.
-	isKept := func(p partition) bool { return p.Stop != nil && p.Stop.KeepMs > 0 }
 	return where(topics, func(t topic) bool {
-		return t.isMirror() && slices.ContainsFunc(t.partitions, isKept) && source.topics[t.name].succeeds(t)
+		return t.isMirror() && t.awaitsReplacement() && source.topics[t.name].succeeds(t)
 	})
 }
 
@@ -91,3 +89,10 @@ func replacedWarnings(img *image.Image, topics []string) []string {
 		"disk runs short, unless you run `ottla topic undelete TOPIC --as NAME`",
 		listed(distinctNames(names)), first.UTC().Format(time.RFC3339))}
 }
+
+// awaitsReplacement reports whether a mirror has stopped only until the next survey replaces it.
+func (t topic) awaitsReplacement() bool { return slices.ContainsFunc(t.partitions, partition.isKept) }
+
+// isKept reports whether the controller would keep a stopped partition after its deletion. A controller that would not
+// keep it for mirror.KeepReplaced does not store KeepMs either.
+func (p partition) isKept() bool { return p.Stop != nil && p.Stop.KeepMs > 0 }

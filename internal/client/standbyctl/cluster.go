@@ -252,14 +252,19 @@ func (c *Cluster) Brokers(ctx context.Context) (kadm.Metadata, error) {
 
 // metadata returns the named topics, or all. It does not use the client's cache, nor wait for leaders.
 func (c *Cluster) metadata(ctx context.Context, topics ...string) (*kmsg.MetadataResponse, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
+	req := metadataRequest(topics)
 	var resp *kmsg.MetadataResponse
 	_, err := request(ctx, c, 0, func(ctx context.Context) (_ struct{}, err error) {
 		resp, err = req.RequestWith(ctx, admin.AnyBroker(c.client))
 		return struct{}{}, err
 	})
 	return resp, err
+}
+
+func metadataRequest(topics []string) *kmsg.MetadataRequest {
+	req := kmsg.NewPtrMetadataRequest()
+	for _, name := range topics {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	return req
 }

@@ -1,6 +1,7 @@
 package standbyctl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -54,6 +55,9 @@ type Failback struct {
 func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failback, _ error) {
 	s, err := p.survey(ctx)
 	if err != nil {
+		return result, err
+	}
+	if err := cmp.Or(p.checkReadable(ctx, s.promoted()), s.checkDirection()); err != nil {
 		return result, err
 	}
 	r, err := s.reversal(req.Exclude)
@@ -148,4 +152,19 @@ func (s *survey) isSwitchingBack() bool {
 		}
 	}
 	return false
+}
+
+// checkDirection rejects a failback on the cluster that another failback has made read-only, which would look like an
+// interrupted switch back.
+func (s *survey) checkDirection() error {
+	for _, name := range s.names() {
+		here := s.here.topics[name]
+		there := s.there.topics[name]
+		hasTakenOver := there.State == mirror.Promoted && there.Failover && there.Since.After(here.PromotedAt)
+		if here.State == mirror.ReadOnly && hasTakenOver && s.isShared(name) {
+			return fmt.Errorf("the other cluster, %s, has taken over topic %s in a failover; run the command there",
+				s.status.Source, name)
+		}
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"ottla.dev/ottla/internal/client/errclass"
@@ -58,9 +59,17 @@ func (c *Cluster) setReadOnly(ctx context.Context, req standbyop.ReadOnlyRequest
 
 func (r *promotion) isHeld(topic string) bool { return r.held[topic] }
 
-// heldMirrors returns the topics that the run holds, and has not seen promoted.
+// heldMirrors returns the topics that the run holds, and has not seen promoted. The plan can lack one, while the standby
+// replaces the copy of a recreated topic.
 func (r *promotion) heldMirrors() []string {
-	return slices.DeleteFunc(r.unpromoted(), func(name string) bool { return !r.isHeld(name) })
+	held := maps.Clone(r.held)
+	maps.DeleteFunc(held, func(_ string, isHeld bool) bool { return !isHeld })
+	for _, t := range r.plan.Topics {
+		if t.Promoted {
+			delete(held, t.Name)
+		}
+	}
+	return slices.Sorted(maps.Keys(held))
 }
 
 // stopWrites also covers the topics that have become mirrors since the last call.

@@ -175,6 +175,9 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 	if r.NoReverse {
 		return nil
 	}
+	if err := r.checkReadable(ctx, append(s.promoted(), r.unpromoted()...)); err != nil {
+		return err
+	}
 	earlier, err := s.reversal(nil)
 	if err != nil {
 		return err

@@ -102,6 +102,16 @@ func (p *Pair) survey(ctx context.Context) (s survey, err error) {
 	return s, nil
 }
 
+// promoted returns the topics that the standby has promoted, whether or not the command's login can see them.
+func (s *survey) promoted() (names []string) {
+	for _, t := range s.status.Topics {
+		if t.State == mirror.Promoted {
+			names = append(names, t.Name)
+		}
+	}
+	return names
+}
+
 // isShared reports whether a name means the same topic in both clusters.
 func (s *survey) isShared(name string) bool {
 	there, exists := s.there.topics[name]
@@ -131,6 +141,7 @@ func (s *survey) afterPromotion(names []string, ends bool) *survey {
 		}
 		if t, exists := next.there.topics[name]; exists && t.State != mirror.Mirroring {
 			t.State = mirror.ReadOnly
+			t.id = next.here.topics[name].id // a promotion waits until the copy of a recreated topic is replaced
 			next.there.topics[name] = t
 		}
 	}

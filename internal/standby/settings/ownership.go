@@ -122,4 +122,4 @@ func without(set map[string]bool, others ...map[string]bool) map[string]bool {
 
 // foreignReason continues a warning that begins with a kind of setting.
 const foreignReason = " of the source are not copied, because the source had them for itself as a standby, " +
-	"or this cluster removed them before it became the standby; remove them there, or add them here"
+	"or this cluster removed them before it became the standby; add them here if clients will need them"

@@ -251,3 +251,30 @@ func TestADeletedTopicDoesNotReturnInADrill(t *testing.T) {
 		r.must("topic undelete orders"+west, "")
 	})
 }
+
+func TestASwitchOverWaitsForATopicThatWasJustRecreated(t *testing.T) {
+	inRegions(t, func(_ *testing.T, r regions) {
+		r.follow()
+		r.must("topic delete orders --yes"+east, "")
+		settle()
+		r.must("produce orders"+east, "new")
+		r.expect(promoteNow+west, 0, "promoted 1 topic", "the source is now the standby")
+		r.equal("west", r.committed("orders", west), "new")
+		r.onlyWritable(west)
+	})
+}
+
+func TestAReversalRefusesALoginThatCannotReadTheTopics(t *testing.T) {
+	props := memcluster.Props{
+		"authorizer.class.name": config.StandardAuthorizer, "allow.everyone.if.no.acl.found": "true",
+	}
+	inEmptyRegions(t, 1, props, func(_ *testing.T, r regions) {
+		r.must("produce ledger"+east, "first")
+		r.follow()
+		r.must("acl add"+readRight("analyst")+west, "")
+		r.expect(promoteNow+west, 1, "lacks the right Read on topic ledger")
+		r.must("produce ledger"+east, "second")
+		r.must("standby failover dr --execute"+west, "")
+		r.expect(failback, 1, "lacks the right Read on topic ledger")
+	})
+}

@@ -61,6 +61,7 @@ func TestAReleaseDoesNotMakeAnEarlierPromotionTheLaterOne(t *testing.T) {
 		r.must("produce clash"+east, "east")
 		r.must("produce clash"+west, "west")
 		r.expect(failback, 3, "topic clash: both clusters have")
+		r.expect(strings.Replace(failback, west, east, 1), 1, "run the command there")
 		r.expect("standby release --force --execute"+east, 0, "made orders writable")
 		bubble.Elapse(time.Minute)
 		r.omits("standby status"+west, "on the other one")
