@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // namedLikeConfigTopic reports whether a topic has a usual name of a Connect cluster's config topic,
@@ -19,7 +21,7 @@ func namedLikeConfigTopic(topic string) bool {
 
 // isConnectorConfig reports whether a record is a connector's config in a config topic of any name.
 func isConnectorConfig(r *kgo.Record) bool {
-	return bytes.HasPrefix(r.Key, []byte("connector-")) && bytes.HasPrefix(r.Value, []byte(`{"properties":`))
+	return bytes.HasPrefix(r.Key, []byte(connecttopic.KeyConnector)) && connecttopic.ParseConfig(r.Value) != nil
 }
 
 // warnOfConfigTopic reports that the task copies passwords. The warning stays until the task restarts.

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/move"
 	"ottla.dev/ottla/internal/worker/remote"
@@ -90,7 +91,7 @@ func (e ottlaEnd) SetTarget(ctx context.Context, target string) error {
 func (e ottlaEnd) withOffsets(f func(store.Connector, *prepared) error) error {
 	c, _ := e.configs.Get(e.name)
 	class, err := spec.FindConnector(e.cfg.Plugins.Connectors, c.Config["connector.class"])
-	if err != nil && hasTopics(c.Config) {
+	if err != nil && connecttopic.IsSink(c.Config) {
 		class.Sink = func(context.Context, connect.Env, connect.SinkTask) (connect.Sink, error) { return nil, err }
 	}
 	p := e.prepareAs(class, c.Config)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/worker/move"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
@@ -263,7 +264,7 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 	if err == nil {
 		err = m.runtimeNamed(body.To).admit(ctx, config)
 	}
-	if err == nil && from.kind != unknownType && (from.kind == "sink") != hasTopics(config) {
+	if err == nil && from.kind != unknownType && (from.kind == "sink") != connecttopic.IsSink(config) {
 		err = reject(http.StatusBadRequest, "a move cannot turn a source into a sink, or a sink into a source")
 	}
 	return config, next, err
@@ -288,11 +289,6 @@ func checkConverters(config map[string]string) error {
 		}
 	}
 	return nil
-}
-
-// hasTopics reports whether a valid config is that of a sink, without knowing its class.
-func hasTopics(config map[string]string) bool {
-	return strings.TrimSpace(config["topics"]+config["topics.regex"]) != ""
 }
 
 // finish completes the committed move of an earlier request. If the copy has since been deleted directly on

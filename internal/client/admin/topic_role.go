@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -194,28 +195,23 @@ func RoleByRecord(key, value []byte) TopicRole {
 		keyPrefix, member string
 		role              TopicRole
 	}{
-		{keyPrefix: "connector-", member: "properties", role: ConnectConfigsTopic},
-		{keyPrefix: "task-", member: "properties", role: ConnectConfigsTopic},
-		{keyPrefix: "java-connector-", member: "type", role: ConnectConfigsTopic},
-		{keyPrefix: "session-key", member: "algorithm", role: ConnectConfigsTopic},
-		{keyPrefix: "ottla-takeover", member: "group", role: ConnectConfigsTopic},
-		{keyPrefix: "status-java-connector-", member: "status", role: ConnectStatusTopic},
-		{keyPrefix: "status-connector-", member: "worker_id", role: ConnectStatusTopic},
-		{keyPrefix: "status-task-", member: "worker_id", role: ConnectStatusTopic},
-		{keyPrefix: "status-witness-", member: "partitions", role: ConnectStatusTopic},
-		{keyPrefix: "status-topic-", member: "topic", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyConnector, member: "properties", role: ConnectConfigsTopic},
+		{keyPrefix: connecttopic.KeyTask, member: "properties", role: ConnectConfigsTopic},
+		{keyPrefix: connecttopic.KeyJava, member: "type", role: ConnectConfigsTopic},
+		{keyPrefix: connecttopic.KeySession, member: "algorithm", role: ConnectConfigsTopic},
+		{keyPrefix: connecttopic.KeyTakeover, member: "group", role: ConnectConfigsTopic},
+		{keyPrefix: connecttopic.KeyJavaStatus, member: "status", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyConnectorStatus, member: "worker_id", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyTaskStatus, member: "worker_id", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyWitness, member: "partitions", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyTopicStatus, member: "topic", role: ConnectStatusTopic},
 	} {
 		if strings.HasPrefix(string(key), format.keyPrefix) && members[format.member] != nil {
 			return format.role
 		}
 	}
-	var offsetKey []any // the connector's name, and the partition of its source
-	if json.Unmarshal(key, &offsetKey) == nil && len(offsetKey) == 2 {
-		_, named := offsetKey[0].(string)
-		_, partitioned := offsetKey[1].(map[string]any)
-		if named && partitioned {
-			return ConnectOffsetsTopic
-		}
+	if _, partition, ok := connecttopic.ParseOffsetKey(key); ok && partition[0] == '{' {
+		return ConnectOffsetsTopic
 	}
 	return UserTopic
 }

@@ -1,6 +1,7 @@
 package servicetopic
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
@@ -51,6 +53,26 @@ func FindWorkers(ctx context.Context, cl *kgo.Client, topics []string) (all []Wo
 	return all, err
 }
 
+// A Connector is an entry of a config topic.
+type Connector struct {
+	Name   string
+	Config map[string]string
+}
+
+// Connectors returns the connectors whose configs are in some of a cluster's topics, including stopped connectors.
+// After an error, the list may be incomplete.
+func Connectors(ctx context.Context, cl *kgo.Client, topics []string) (all []Connector, _ error) {
+	workers, failed := FindWorkers(ctx, cl, topics)
+	for _, w := range workers {
+		found, err := Workers{Configs: w.Configs}.readConnectors(ctx, cl)
+		failed = cmp.Or(failed, err)
+		for _, c := range found {
+			all = append(all, Connector{Name: c.name, Config: c.config})
+		}
+	}
+	return all, failed
+}
+
 // A connector is what the topics of its workers have about it.
 type connector struct {
 	name      string
@@ -61,8 +83,6 @@ type connector struct {
 	// workers has the worker ID of each task whose last status is not that of an end.
 	workers []string
 }
-
-func (c *connector) isSink() bool { return c.config["topics"] != "" || c.config["topics.regex"] != "" }
 
 func (c *connector) writesTables() bool {
 	return strings.Contains(c.config["connector.class"], "IcebergSink")
@@ -95,16 +115,14 @@ func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (all []*con
 // connectorsOf takes the records of a config topic.
 func connectorsOf(records map[string][]byte) (all []*connector) {
 	for key, value := range records {
-		var stored struct{ Properties map[string]string }
-		name, isConfig := strings.CutPrefix(key, "connector-")
-		if !isConfig || json.Unmarshal(value, &stored) != nil {
+		kind, name, _ := connecttopic.ParseConfigKey(key)
+		config := connecttopic.ParseConfig(value)
+		if kind != connecttopic.KeyConnector || config == nil {
 			continue
 		}
-		var target struct {
-			State string `json:"state.v2"`
-		}
-		_ = json.Unmarshal(records["target-state-"+name], &target) // the workers skip an invalid one too
-		all = append(all, &connector{name: name, config: stored.Properties, isStopped: target.State == "STOPPED"})
+		var target connecttopic.Target
+		_ = json.Unmarshal(records[connecttopic.KeyTarget+name], &target) // the workers skip an invalid one too
+		all = append(all, &connector{name: name, config: config, isStopped: target.Effective() == connecttopic.Stopped})
 	}
 	return all
 }
@@ -112,22 +130,15 @@ func connectorsOf(records map[string][]byte) (all []*connector) {
 // addStatuses takes the records of a status topic.
 func addStatuses(byName map[string][]*connector, records map[string][]byte) {
 	for key, value := range records {
-		var stored struct {
-			State  string
-			Worker string `json:"worker_id"`
-			Topic  struct{ Connector, Name string }
-		}
-		_ = json.Unmarshal(value, &stored) // the workers skip an invalid one too
-		task, isTask := strings.CutPrefix(key, "status-task-")
-		switch {
-		case strings.HasPrefix(key, "status-topic-"):
-			for _, c := range byName[stored.Topic.Connector] {
-				c.topics = append(c.topics, stored.Topic.Name)
-			}
-		case isTask && slices.Contains([]string{"RUNNING", "PAUSED", "RESTARTING"}, stored.State):
-			name := task[:max(0, strings.LastIndex(task, "-"))] // the task's number follows
+		if name, topic, isTopic := connecttopic.ParseTopicStatusKey(key); isTopic {
 			for _, c := range byName[name] {
-				c.workers = append(c.workers, stored.Worker)
+				c.topics = append(c.topics, topic)
+			}
+		}
+		name, _, isTask := connecttopic.ParseTaskKey(connecttopic.KeyTaskStatus, key)
+		if worker, isActive := connecttopic.ActiveWorker(value); isTask && isActive {
+			for _, c := range byName[name] {
+				c.workers = append(c.workers, worker)
 			}
 		}
 	}
@@ -153,15 +164,20 @@ func (w Workers) service(ctx context.Context, cl *kgo.Client, topics []string) S
 // uses returns the topics that the connector has used, and those of some topics that its config names.
 func (c *connector) uses(topics []string) []string {
 	used := slices.Clone(c.topics)
-	for _, key := range []string{
-		"topics", "topic", "kafka.topic", "offsets.storage.topic", "errors.deadletterqueue.topic.name",
+	keys := []string{
+		"topic", "kafka.topic", "offsets.storage.topic", "errors.deadletterqueue.topic.name",
 		"schema.history.internal.kafka.topic",
-	} {
+	}
+	var pattern string
+	if connecttopic.IsSink(c.config) { // MirrorMaker names the topics of another cluster in the same way
+		keys = append(keys, "topics")
+		pattern = c.config["topics.regex"]
+	}
+	for _, key := range keys {
 		for name := range strings.SplitSeq(c.config[key], ",") {
 			used = append(used, strings.TrimSpace(name))
 		}
 	}
-	pattern := c.config["topics.regex"]
 	if matches, err := (mirror.Filter{Include: []string{pattern}}).Selector(); err == nil && pattern != "" {
 		isOther := func(name string) bool { return !matches(name) }
 		used = append(used, slices.DeleteFunc(slices.Clone(topics), isOther)...)

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // Sources has the names of source connectors that may have written records whose offsets they have not stored yet.
@@ -57,7 +59,7 @@ func RunningSources(ctx context.Context, cl *kgo.Client, all []Workers) (running
 		}
 		for _, c := range connectors {
 			switch {
-			case c.isSink(): // its group shows whether it runs
+			case connecttopic.IsSink(c.config): // its group shows whether it runs
 			case areOttla && !c.isStopped:
 				running.Pausing = append(running.Pausing, c.name)
 			case !areOttla && live.mayRun(c):

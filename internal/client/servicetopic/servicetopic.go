@@ -1,8 +1,8 @@
 // Package servicetopic finds out which topics must change clusters together, because they have the state of one service
 // or its work uses them, and which source connectors run on them.
 //
-// It reads the few members that it needs of the records of Connect and SQL (docs/formats) by itself, because the core
-// build, which promotes the topics of a standby, has neither service.
+// It reads the records of Connect and SQL (docs/formats) without their services, because the core build, which promotes
+// the topics of a standby, has neither.
 package servicetopic
 
 import (

@@ -9,17 +9,12 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // LeftOut begins the text that replaces a connector's secret. The rest is random, so that a restored
 // connector that checks its own clients does not accept an empty or a well-known secret.
 const LeftOut = "left-out-of-backup-"
-
-// Keys of the records with secrets in Connect's config topic.
-const (
-	connectorKey = "connector-"
-	sessionKey   = "session-key" // with which Java workers sign their requests; they replace a missing one
-)
 
 // Redactor removes the secrets from Connect's config topic. A broker knows neither that topic's name nor
 // the connectors' config definitions, so it recognizes records by their form, and secrets by their names.
@@ -27,10 +22,9 @@ const (
 type Redactor struct {
 	codecs *batch.Codecs
 
-	taskKey *regexp.Regexp
-	named   *regexp.Regexp // the name of a property whose whole value is secret
-	within  *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
-	header  *regexp.Regexp // the same for a list of HTTP headers
+	named  *regexp.Regexp // the name of a property whose whole value is secret
+	within *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
+	header *regexp.Regexp // the same for a list of HTTP headers
 	// reference matches references to config providers, which are no secrets. A user name, or the name of a
 	// header and a scheme, may precede each.
 	reference *regexp.Regexp
@@ -39,8 +33,7 @@ type Redactor struct {
 // NewRedactor returns a Redactor.
 func NewRedactor(codecs *batch.Codecs) *Redactor {
 	return &Redactor{
-		codecs:  codecs,
-		taskKey: regexp.MustCompile(`^task-(.+)-\d+$`),
+		codecs: codecs,
 		named: regexp.MustCompile(`(?i)(password|passwd|passphrase|secret|token|credentials?|credentials\.json|` +
 			`keyfile|external\.id|user\.info|query\.masked|sensitive\.headers|authorization|` +
 			`(secret|secret\.access|keystore|api|private|master|account|sse\.customer)[._-]?key)$`),
@@ -93,17 +86,15 @@ func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error
 
 // record returns a record's value without secrets, and their names. The value is nil if nothing remains.
 func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
-	if string(key) == sessionKey && bytes.Contains(value, []byte(`"creation-timestamp"`)) {
-		return nil, []string{"Java workers: " + sessionKey}
+	if string(key) == connecttopic.KeySession && bytes.Contains(value, []byte(`"creation-timestamp"`)) {
+		return nil, []string{"Java workers: " + connecttopic.KeySession}
 	}
-	connector, isConnector := bytes.CutPrefix(key, []byte(connectorKey))
-	if !isConnector {
-		match := r.taskKey.FindSubmatch(key)
-		if match == nil {
-			return nil, nil
-		}
-		connector = match[1]
+	kind, connector, _ := connecttopic.ParseConfigKey(string(key))
+	isConnector := kind == connecttopic.KeyConnector
+	if !isConnector && kind != connecttopic.KeyTask {
+		return nil, nil
 	}
+	// Unlike connecttopic.Config, this keeps a null property as it is.
 	var config struct {
 		Properties map[string]*string `json:"properties"`
 	}
@@ -118,7 +109,7 @@ func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
 		}
 		if text := r.property(name, *value); text != *value {
 			*value = text
-			names = append(names, string(connector)+": "+name)
+			names = append(names, connector+": "+name)
 		}
 	}
 	redacted, _ = json.Marshal(config) // cannot fail for strings

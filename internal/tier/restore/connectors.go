@@ -1,22 +1,20 @@
 package restore
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
 const (
-	connectorKeyPrefix = "connector-"
 	// maxConfigBytes is far above the size of a config topic. It keeps the plan from reading users' large topics.
 	maxConfigBytes = 256 << 20
 	// maxForeignRecords is how many records without a key of Connect show that a topic is not its config topic.
@@ -75,7 +73,7 @@ func (c *connectorConfigs) read(ctx context.Context, s *source, p point.Partitio
 }
 
 func (c *connectorConfigs) replay(r batch.Record) error {
-	if isConnectKey(string(r.Key)) {
+	if connecttopic.IsConfigKey(string(r.Key)) {
 		c.foreign = 0
 	} else {
 		c.foreign++
@@ -84,29 +82,14 @@ func (c *connectorConfigs) replay(r batch.Record) error {
 		return errNoConfigTopic
 	}
 
-	name, isConnector := bytes.CutPrefix(r.Key, []byte(connectorKeyPrefix))
-	if !isConnector {
+	kind, name, _ := connecttopic.ParseConfigKey(string(r.Key))
+	if kind != connecttopic.KeyConnector {
 		return nil
 	}
-	delete(c.byName, string(name))
-	var stored struct {
-		Properties map[string]string `json:"properties"`
-	}
-	if json.Unmarshal(r.Value, &stored) == nil && stored.Properties["connector.class"] != "" {
-		c.byName[string(name)] = connectorOf(string(name), stored.Properties)
+	delete(c.byName, name)
+	config := connecttopic.ParseConfig(r.Value)
+	if class := config["connector.class"]; class != "" {
+		c.byName[name] = Connector{Name: name, Class: class, Sink: connecttopic.IsSink(config)}
 	}
 	return nil
-}
-
-func isConnectKey(key string) bool {
-	prefixes := []string{connectorKeyPrefix, "task", "commit-", "target-state-", "restart-", "session-key", "java-"}
-	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
-}
-
-func connectorOf(name string, properties map[string]string) Connector {
-	class := properties["connector.class"]
-	hasInput := properties["topics"] != "" || properties["topics.regex"] != ""
-	// MirrorMaker's connectors are sources, whose topics are those of the other cluster.
-	isSource := strings.Contains(class, "Source") || strings.Contains(class, "Mirror")
-	return Connector{Name: name, Class: class, Sink: hasInput && !isSource}
 }

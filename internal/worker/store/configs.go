@@ -5,37 +5,22 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // The target states of a connector.
 const (
-	Started = "STARTED"
-	Paused  = "PAUSED"
-	Stopped = "STOPPED"
-)
-
-// The prefixes of the keys in the config topic, which are also the kinds of its records. They are
-// followed by a connector's name, by NAME-I for a task, or by a logger's name.
-const (
-	keyConnector   = "connector-"
-	keyTarget      = "target-state-"
-	keyTask        = "task-"
-	keyCommit      = "commit-"
-	keyFencing     = "tasks-fencing-"
-	keyRestart     = "restart-connector-"
-	keyTaskRestart = "restart-task-"
-	keyLogger      = "logger-cluster-"
+	Started = connecttopic.Started
+	Paused  = connecttopic.Paused
+	Stopped = connecttopic.Stopped
 )
 
 // ownerHeader holds a signature. It is not a member of the value, because a backup removes the secrets only from values
@@ -156,13 +141,12 @@ func (c *Configs) All() (all []Connector, revision int64) {
 
 // configValue has the members of all kinds of records.
 type configValue struct {
-	Properties map[string]string `json:"properties"`
-	State      string            `json:"state"`
-	StateV2    string            `json:"state.v2"`
-	Tasks      int               `json:"tasks"`
-	TaskCount  int               `json:"task-count"`
-	Level      string            `json:"level"`
-	Requests   []TaskRequest     `json:"requests"`
+	connecttopic.Config
+	connecttopic.Target
+	Tasks     int           `json:"tasks"`
+	TaskCount int           `json:"task-count"`
+	Level     string        `json:"level"`
+	Requests  []TaskRequest `json:"requests"`
 	Restart
 
 	signature string // from ownerHeader
@@ -172,11 +156,11 @@ type configValue struct {
 func (c *Configs) apply(r *kgo.Record) {
 	c.revision = r.Offset + 1
 	c.usedBy.apply(r)
-	if name, ok := strings.CutPrefix(string(r.Key), keyJava); ok {
+	kind, name, task := connecttopic.ParseConfigKey(string(r.Key))
+	if kind == connecttopic.KeyJava {
 		c.applyJava(name, r)
 		return
 	}
-	kind, name, task := parseConfigKey(string(r.Key))
 	if kind == "" {
 		return
 	}
@@ -185,7 +169,7 @@ func (c *Configs) apply(r *kgo.Record) {
 		c.logger.Warn("skipping a malformed record in the config topic", "key", string(r.Key), "offset", r.Offset)
 		return
 	}
-	if kind == keyLogger {
+	if kind == connecttopic.KeyLogger {
 		if c.loaded {
 			c.onLevel(name, v.Level)
 		}
@@ -209,22 +193,22 @@ func (c *Configs) apply(r *kgo.Record) {
 // with returns the connector after a record.
 func (c Connector) with(kind string, task int, v configValue, deleted bool, revision int64) Connector {
 	switch {
-	case kind == keyConnector && deleted:
+	case kind == connecttopic.KeyConnector && deleted:
 		// A new connector with this name has the same transactional IDs, and must fence the old tasks.
 		return Connector{FencedTasks: c.FencedTasks}
-	case kind == keyTarget:
-		c.Target = cmp.Or(v.StateV2, v.State)
+	case kind == connecttopic.KeyTarget:
+		c.Target = v.Effective()
 		c.TargetRevision = revision
-	case kind == keyRequests:
+	case kind == connecttopic.KeyRequests:
 		c.Requests = v.Requests
 	case deleted:
-	case kind == keyConnector:
+	case kind == connecttopic.KeyConnector:
 		c.Config = v.Properties
 		c.Signature = v.signature
 		c.Revision = revision
-	case kind == keyTask:
+	case kind == connecttopic.KeyTask:
 		c.staged = withEntry(c.staged, task, v.Properties)
-	case kind == keyCommit:
+	case kind == connecttopic.KeyCommit:
 		// Task configs take effect together, so that no worker runs a mix of old and new ones.
 		c.Tasks = nil
 		c.TasksRevision = revision
@@ -237,12 +221,12 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 			}
 			c.Tasks = append(c.Tasks, c.staged[i])
 		}
-	case kind == keyFencing:
+	case kind == connecttopic.KeyFencing:
 		c.FencedTasks = v.TaskCount
 		c.FencedRevision = revision
-	case kind == keyRestart:
+	case kind == connecttopic.KeyRestart:
 		c.Restart = Restart{v.IncludeTasks, v.OnlyFailed, revision}
-	case kind == keyTaskRestart:
+	case kind == connecttopic.KeyTaskRestart:
 		c.TaskRestarts = withEntry(c.TaskRestarts, task, revision)
 	}
 	return c
@@ -254,34 +238,6 @@ func withEntry[V any](m map[int]V, key int, value V) map[int]V {
 	maps.Copy(next, m)
 	next[key] = value
 	return next
-}
-
-// parseConfigKey returns the kind "" for a key that it does not know.
-func parseConfigKey(key string) (kind, name string, task int) {
-	for _, kind := range []string{
-		keyConnector, keyTarget, keyCommit, keyFencing, keyRestart, keyLogger, keyRequests,
-	} {
-		if name, ok := strings.CutPrefix(key, kind); ok {
-			return kind, name, 0
-		}
-	}
-	for _, kind := range []string{keyTask, keyTaskRestart} {
-		if rest, ok := strings.CutPrefix(key, kind); ok {
-			if name, task, ok := cutTask(rest); ok {
-				return kind, name, task
-			}
-		}
-	}
-	return "", "", 0
-}
-
-func taskKey(kind, name string, task int) string { return fmt.Sprintf("%s%s-%d", kind, name, task) }
-
-// cutTask splits "NAME-I" at the last hyphen, because a name may contain others.
-func cutTask(text string) (name string, task int, ok bool) {
-	i := strings.LastIndexByte(text, '-')
-	task, err := strconv.Atoi(text[i+1:])
-	return text[:max(i, 0)], task, i >= 0 && err == nil
 }
 
 // Batch collects the records of one update.
@@ -304,59 +260,55 @@ func (b *Batch) signLast(signature string) {
 
 // PutConfig sets a connector's config. The signature may be empty.
 func (b *Batch) PutConfig(name string, config map[string]string, signature string) {
-	b.add(keyConnector+name, map[string]any{"properties": config})
+	b.add(connecttopic.KeyConnector+name, connecttopic.Config{Properties: config})
 	b.signLast(signature)
 }
 
 // PutTarget sets a connector's target state.
 func (b *Batch) PutTarget(name, target string) {
-	old := target // workers before Kafka 3.5 do not know STOPPED
-	if target == Stopped {
-		old = Paused
-	}
-	b.add(keyTarget+name, map[string]string{"state": old, "state.v2": target})
+	b.add(connecttopic.KeyTarget+name, connecttopic.NewTarget(target))
 }
 
 // PutTasks replaces a connector's task configs. The signature may be empty.
 func (b *Batch) PutTasks(name string, tasks []map[string]string, signature string) {
 	for i, config := range tasks {
-		b.add(taskKey(keyTask, name, i), map[string]any{"properties": config})
+		b.add(connecttopic.TaskKey(connecttopic.KeyTask, name, i), connecttopic.Config{Properties: config})
 	}
-	b.add(keyCommit+name, map[string]int{"tasks": len(tasks)})
+	b.add(connecttopic.KeyCommit+name, map[string]int{"tasks": len(tasks)})
 	b.signLast(signature)
 }
 
 // PutFenced records that the producers of earlier tasks are fenced, and how many tasks follow.
 func (b *Batch) PutFenced(name string, tasks int) {
-	b.add(keyFencing+name, map[string]int{"task-count": tasks})
+	b.add(connecttopic.KeyFencing+name, map[string]int{"task-count": tasks})
 }
 
 // PutRestart requests the restart of a connector.
-func (b *Batch) PutRestart(name string, r Restart) { b.add(keyRestart+name, r) }
+func (b *Batch) PutRestart(name string, r Restart) { b.add(connecttopic.KeyRestart+name, r) }
 
 // PutTaskRestart requests the restart of one task.
 func (b *Batch) PutTaskRestart(name string, task int) {
-	b.add(taskKey(keyTaskRestart, name, task), struct{}{})
+	b.add(connecttopic.TaskKey(connecttopic.KeyTaskRestart, name, task), struct{}{})
 }
 
 // PutLevel requests a log level on all workers.
 func (b *Batch) PutLevel(logger, level string) {
-	b.add(keyLogger+logger, map[string]string{"level": level})
+	b.add(connecttopic.KeyLogger+logger, map[string]string{"level": level})
 }
 
 // Delete removes a connector, and its task configs, which repeat its secrets.
 func (b *Batch) Delete(c Connector) {
-	b.add(keyConnector+c.Name, nil)
-	b.add(keyTarget+c.Name, nil)
-	b.add(keyCommit+c.Name, nil)
+	b.add(connecttopic.KeyConnector+c.Name, nil)
+	b.add(connecttopic.KeyTarget+c.Name, nil)
+	b.add(connecttopic.KeyCommit+c.Name, nil)
 	if len(c.Requests) > 0 {
 		b.PutRequests(c.Name, nil)
 	}
 	for task := range c.staged {
-		b.add(taskKey(keyTask, c.Name, task), nil)
+		b.add(connecttopic.TaskKey(connecttopic.KeyTask, c.Name, task), nil)
 	}
 	for task := range c.TaskRestarts {
-		b.add(taskKey(keyTaskRestart, c.Name, task), nil)
+		b.add(connecttopic.TaskKey(connecttopic.KeyTaskRestart, c.Name, task), nil)
 	}
 }
 

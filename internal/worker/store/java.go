@@ -5,10 +5,9 @@ import (
 	"maps"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-)
 
-// keyJava is the prefix of the keys whose value is a JavaName.
-const keyJava = "java-connector-"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
+)
 
 // JavaName records that a connector of the Java cluster has a name. With it, all workers keep the
 // name taken and list the connector, also while that cluster is down. It holds no secret.
@@ -70,7 +69,7 @@ func (c *Configs) JavaNames() map[string]JavaName {
 }
 
 // PutJavaName records a connector of the Java cluster.
-func (b *Batch) PutJavaName(name string, value JavaName) { b.add(keyJava+name, value) }
+func (b *Batch) PutJavaName(name string, value JavaName) { b.add(connecttopic.KeyJava+name, value) }
 
 // DeleteJavaName removes that record.
-func (b *Batch) DeleteJavaName(name string) { b.add(keyJava+name, nil) }
+func (b *Batch) DeleteJavaName(name string) { b.add(connecttopic.KeyJava+name, nil) }

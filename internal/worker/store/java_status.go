@@ -8,10 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
-
-// keyJavaStatus is the prefix of the keys in the status topic whose value is a JavaStatus.
-const keyJavaStatus = "status-java-connector-"
 
 // JavaStatus is what a worker has last seen of a connector of the Java cluster.
 type JavaStatus struct {
@@ -43,9 +41,9 @@ func (s *Statuses) PutJava(ctx context.Context, statuses map[string]*JavaStatus)
 	var batch Batch
 	for name, status := range statuses {
 		if status == nil {
-			batch.add(keyJavaStatus+name, nil)
+			batch.add(connecttopic.KeyJavaStatus+name, nil)
 		} else {
-			batch.add(keyJavaStatus+name, status)
+			batch.add(connecttopic.KeyJavaStatus+name, status)
 		}
 	}
 	return s.write(ctx, batch.records...)

@@ -12,6 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -34,6 +37,10 @@ type Offsets struct {
 type storedOffset struct {
 	keys  []string // each spelling of the key that the topic holds
 	value []byte
+
+	// These locate the record of the value in the offsets topic.
+	partition int32
+	offset    int64
 }
 
 // OpenOffsets starts to read an offsets topic. parent is nil for the worker's own. It does not call
@@ -46,15 +53,14 @@ func OpenOffsets(ctx context.Context, opts []kgo.Opt, t Topic, parent *Offsets) 
 	return o, nil
 }
 
-// apply runs with o.mu held. A key is ["CONNECTOR", PARTITION]; other records are skipped.
+// apply runs with o.mu held. It skips records that have no offset's key.
 func (o *Offsets) apply(r *kgo.Record) {
-	var key []json.RawMessage
-	var name string
-	if json.Unmarshal(r.Key, &key) != nil || len(key) != 2 || json.Unmarshal(key[0], &name) != nil {
+	name, spelled, ok := connecttopic.ParseOffsetKey(r.Key)
+	if !ok {
 		return
 	}
 
-	partition := canonical(key[1])
+	partition := canonical(spelled)
 	if r.Value == nil || string(r.Value) == "null" {
 		delete(o.connectors[name], partition)
 		if len(o.connectors[name]) == 0 {
@@ -71,6 +77,8 @@ func (o *Offsets) apply(r *kgo.Record) {
 		stored.keys = append(stored.keys, string(r.Key))
 	}
 	stored.value = bytes.Clone(r.Value)
+	stored.partition = r.Partition
+	stored.offset = r.Offset
 	o.connectors[name][partition] = stored
 }
 
@@ -130,6 +138,26 @@ func (o *Offsets) Get(connector string, partition []byte) []byte {
 		return o.parent.Get(connector, partition)
 	}
 	return value
+}
+
+// Rewound reports whether a failover or a restore has happened since the result of Get was stored, so that later
+// offsets may have been lost. Each leaves a gap in the topic, unless it reuses offsets.
+func (o *Offsets) Rewound(ctx context.Context, connector string, partition []byte) (bool, error) {
+	o.mu.Lock()
+	stored, found := o.connectors[connector][canonical(partition)]
+	o.mu.Unlock()
+	switch {
+	case !found && o.parent != nil:
+		return o.parent.Rewound(ctx, connector, partition)
+	case !found:
+		return false, nil
+	}
+	gaps, err := fetch.Gaps(ctx, o.currentClient(), o.topic)
+	if err != nil {
+		return false, fmt.Errorf("cannot describe the topic %s: %w", o.topic, err)
+	}
+	isLater := func(g gap.Range) bool { return g.First > stored.offset }
+	return slices.ContainsFunc(gaps.Of(o.topic, stored.partition), isLater), nil
 }
 
 // All returns the offsets of a connector in the order of their partitions.

@@ -2,11 +2,11 @@ package store
 
 import (
 	"log/slog"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // Replay holds what the records of a config topic and a status topic amount to. It is for an observer that fetches
@@ -33,9 +33,7 @@ func IsConfigKey(key []byte) bool {
 	if statetopic.IsMark(&kgo.Record{Key: key}) { // the first record of a topic that was lost
 		return true
 	}
-	text := string(key)
-	kind, _, _ := parseConfigKey(text)
-	return kind != "" || text == keySessionKey || text == keyTakeover || strings.HasPrefix(text, keyJava)
+	return connecttopic.IsConfigKey(string(key))
 }
 
 // ApplyConfig applies the next record of the config topic.

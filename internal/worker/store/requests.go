@@ -1,9 +1,10 @@
 package store
 
-import "encoding/json"
+import (
+	"encoding/json"
 
-// keyRequests is the prefix of the keys whose value has the requests that wait for a connector's task.
-const keyRequests = "ottla-requests-"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
+)
 
 // SnapshotRequest is the kind of a request to read tables again.
 const SnapshotRequest = "snapshot"
@@ -22,8 +23,8 @@ type TaskRequest struct {
 // PutRequests replaces the requests that wait for a connector's task.
 func (b *Batch) PutRequests(name string, requests []TaskRequest) {
 	if len(requests) == 0 {
-		b.add(keyRequests+name, nil)
+		b.add(connecttopic.KeyRequests+name, nil)
 		return
 	}
-	b.add(keyRequests+name, map[string]any{"requests": requests})
+	b.add(connecttopic.KeyRequests+name, map[string]any{"requests": requests})
 }

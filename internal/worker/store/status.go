@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // Unit is what the group assigns to a worker: a task, or the connector itself, which divides the
@@ -30,9 +31,9 @@ func (u Unit) IsTask() bool { return u.Task >= 0 }
 // String returns "connector-NAME" or "task-NAME-I".
 func (u Unit) String() string {
 	if u.Task < 0 {
-		return "connector-" + u.Connector
+		return connecttopic.KeyConnector + u.Connector
 	}
-	return fmt.Sprintf("task-%s-%d", u.Connector, u.Task)
+	return connecttopic.TaskKey(connecttopic.KeyTask, u.Connector, u.Task)
 }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -40,10 +41,10 @@ func (u Unit) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (u *Unit) UnmarshalText(text []byte) error {
-	switch kind, name, task := parseConfigKey(string(text)); kind {
-	case keyConnector:
+	switch kind, name, task := connecttopic.ParseConfigKey(string(text)); kind {
+	case connecttopic.KeyConnector:
 		*u = Unit{name, NoTask}
-	case keyTask:
+	case connecttopic.KeyTask:
 		*u = Unit{name, task}
 	default:
 		return fmt.Errorf("%q is neither a connector nor a task", text)
@@ -53,10 +54,10 @@ func (u *Unit) UnmarshalText(text []byte) error {
 
 // The states of a unit, besides Paused and Stopped.
 const (
-	Unassigned = "UNASSIGNED"
-	Running    = "RUNNING"
-	Failed     = "FAILED"
-	Restarting = "RESTARTING"
+	Unassigned = connecttopic.Unassigned
+	Running    = connecttopic.Running
+	Failed     = connecttopic.Failed
+	Restarting = connecttopic.Restarting
 )
 
 type (
@@ -112,11 +113,11 @@ func OpenStatuses(ctx context.Context, opts []kgo.Opt, t Topic) (*Statuses, erro
 
 // apply runs with s.mu held. It skips records that it does not understand.
 func (s *Statuses) apply(r *kgo.Record) {
-	if name, ok := strings.CutPrefix(string(r.Key), keyJavaStatus); ok {
+	if name, ok := strings.CutPrefix(string(r.Key), connecttopic.KeyJavaStatus); ok {
 		s.applyJava(name, r)
 		return
 	}
-	if strings.HasPrefix(string(r.Key), keyWitness) {
+	if strings.HasPrefix(string(r.Key), connecttopic.KeyWitness) {
 		s.witnesses[string(r.Key)] = slices.Clone(r.Value)
 		if r.Value == nil {
 			delete(s.witnesses, string(r.Key))
@@ -126,9 +127,7 @@ func (s *Statuses) apply(r *kgo.Record) {
 	if s.applyVerify(r) {
 		return
 	}
-	key := strings.TrimPrefix(string(r.Key), "status-")
-	if rest, ok := strings.CutPrefix(key, "topic-"); ok {
-		topic, name, _ := strings.Cut(rest, ":connector-")
+	if name, topic, ok := connecttopic.ParseTopicStatusKey(string(r.Key)); ok {
 		if s.topics[name] == nil {
 			s.topics[name] = map[string]bool{}
 		}
@@ -139,6 +138,7 @@ func (s *Statuses) apply(r *kgo.Record) {
 		return
 	}
 
+	key := strings.TrimPrefix(string(r.Key), connecttopic.KeyStatus)
 	var unit Unit
 	var status Status
 	switch {
@@ -169,9 +169,9 @@ func (s *Statuses) Put(ctx context.Context, statuses map[Unit]*Status) error {
 	var batch Batch
 	for unit, status := range statuses {
 		if status == nil {
-			batch.add("status-"+unit.String(), nil)
+			batch.add(connecttopic.KeyStatus+unit.String(), nil)
 		} else {
-			batch.add("status-"+unit.String(), status)
+			batch.add(connecttopic.KeyStatus+unit.String(), status)
 		}
 	}
 	return s.write(ctx, batch.records...)
@@ -193,7 +193,7 @@ func (s *Statuses) Track(ctx context.Context, u Unit, topic string) error {
 		return nil
 	}
 	var batch Batch
-	batch.add(topicKey(u.Connector, topic), map[string]any{"topic": map[string]any{
+	batch.add(connecttopic.TopicStatusKey(u.Connector, topic), map[string]any{"topic": map[string]any{
 		"name": topic, "connector": u.Connector, "task": u.Task, "discoverTimestamp": time.Now().UnixMilli(),
 	}})
 	return s.write(ctx, batch.records...)
@@ -206,11 +206,7 @@ func (s *Statuses) ResetTopics(ctx context.Context, connector string) error {
 	}
 	var batch Batch
 	for _, topic := range s.Topics(connector) {
-		batch.add(topicKey(connector, topic), nil)
+		batch.add(connecttopic.TopicStatusKey(connector, topic), nil)
 	}
 	return s.write(ctx, batch.records...)
-}
-
-func topicKey(connector, topic string) string {
-	return "status-topic-" + topic + ":connector-" + connector
 }

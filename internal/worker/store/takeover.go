@@ -4,13 +4,8 @@ import (
 	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-)
 
-const (
-	// keySessionKey is the key with which Kafka Connect's workers sign their requests. Ottla's never write it.
-	keySessionKey = "session-key"
-	// keyTakeover is the key whose value is a takeover.
-	keyTakeover = "ottla-takeover"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // A takeover records that Ottla's workers have replaced those of Kafka Connect on a config topic.
@@ -28,16 +23,16 @@ type usage struct {
 func (u *usage) apply(r *kgo.Record) {
 	var task configValue
 	key := string(r.Key)
-	switch kind, _, _ := parseConfigKey(key); {
-	case key == keySessionKey:
+	switch kind, _, _ := connecttopic.ParseConfigKey(key); {
+	case key == connecttopic.KeySession:
 		u.java = true
 		u.javaWithoutTakeover = true
-	case key == keyTakeover && r.Value == nil: // the result must be the same after compaction
+	case key == connecttopic.KeyTakeover && r.Value == nil: // the result must be the same after compaction
 		u.takeover = takeover{}
 		u.java = u.javaWithoutTakeover
-	case key == keyTakeover && json.Unmarshal(r.Value, &u.takeover) == nil:
+	case key == connecttopic.KeyTakeover && json.Unmarshal(r.Value, &u.takeover) == nil:
 		u.java = false
-	case kind == keyTask && json.Unmarshal(r.Value, &task) == nil:
+	case kind == connecttopic.KeyTask && json.Unmarshal(r.Value, &task) == nil:
 		u.java = task.Properties["task.class"] != ""
 		u.javaWithoutTakeover = u.java
 	}
@@ -51,4 +46,4 @@ func (c *Configs) LastUsedByJava() bool {
 }
 
 // PutTakeover records that a group of Ottla's workers now runs the topic's connectors.
-func (b *Batch) PutTakeover(group string) { b.add(keyTakeover, takeover{Group: group}) }
+func (b *Batch) PutTakeover(group string) { b.add(connecttopic.KeyTakeover, takeover{Group: group}) }

@@ -5,25 +5,24 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-const (
-	// keyWitness is the prefix of the keys in the status topic whose value is the witness of another topic.
-	keyWitness = "status-witness-"
-	// ownerSeparator follows the topic in such a key if it is a connector's own. No topic has a colon in its name.
-	ownerSeparator = ":connector-"
-)
+// ownerSeparator follows the topic in the key of a witness if the topic is a connector's own. No topic has a colon in
+// its name.
+const ownerSeparator = ":connector-"
 
 // KeepWitness reports the records that the topic has lost while no worker ran, for which it keeps a witness in the
 // status topic. stop must be called before that is closed.
 func (l *log) KeepWitness(in *Statuses) (stop func()) {
-	return l.follower.KeepWitness(witnessStore{statuses: in, key: keyWitness + l.topic})
+	return l.follower.KeepWitness(witnessStore{statuses: in, key: connecttopic.KeyWitness + l.topic})
 }
 
 // CheckAndKeepWitness is KeepWitness for the time in which a source runs, which may be short. A connector's own topic
 // has a witness for each connector, because equal names may mean topics of different clusters.
 func (o *Offsets) CheckAndKeepWitness(ctx context.Context, in *Statuses, connector string) (stop func()) {
-	key := keyWitness + o.topic
+	key := connecttopic.KeyWitness + o.topic
 	if o.parent != nil {
 		key += ownerSeparator + connector
 	}

@@ -1,0 +1,27 @@
+package sites_test
+
+import (
+	"testing"
+
+	"ottla.dev/ottla/internal/test/suite"
+	"ottla.dev/ottla/internal/test/testbed"
+)
+
+// MirrorMaker's source has the property topics, as a sink does. But it must store its offsets before a switch-over.
+func TestASwitchOverWaitsForAMirrorMakerSource(t *testing.T) {
+	suite.Slow(t)
+	shared := t.TempDir()
+	remote := startSite(t, shared)
+	remote.run("topic", "create", "orders")
+	source := startSite(t, shared)
+	source.AwaitListener(t, source.at.Connect)
+	source.rest(source.at.Connect).Put("from-remote", map[string]string{
+		"connector.class": "MirrorSourceConnector", "topics": "orders", "replication.factor": "1",
+		"source.cluster.alias": "remote", "source.cluster.bootstrap.servers": remote.Addr,
+		"key.converter": "ByteArrayConverter", "value.converter": "ByteArrayConverter",
+		"offset-syncs.topic.replication.factor": "1",
+	})
+	standby := startSite(t, shared)
+	standby.run("standby", "create", name, "--source", source.Addr, "--execute")
+	mentions(t, testbed.Run(t, standby.command("standby", "promote", name)), "source connectors", "from-remote")
+}
