@@ -102,9 +102,20 @@ func TestShareConsumersCrossTheGapOfARestore(t *testing.T) {
 // backUpAndRestore replaces the broker's disk with a new backup of it.
 func (b *broker) backUpAndRestore(t *testing.T, store string) {
 	t.Helper()
+	b.backUp(t)
+	b.restoreFrom(t, store)
+}
+
+func (b *broker) backUp(t *testing.T) {
+	t.Helper()
 	if _, err := backupop.Run(t.Context(), newClient(t, b.Addr), nil); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// restoreFrom replaces the broker's disk with its last backup.
+func (b *broker) restoreFrom(t *testing.T, store string) {
+	t.Helper()
 	b.stop(t)
 	if err := os.RemoveAll(b.Data); err != nil {
 		t.Fatal(err)

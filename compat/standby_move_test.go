@@ -210,6 +210,7 @@ func awaitTransactionsOf(t *testing.T, b *broker, topic string) {
 type wordCounter struct {
 	app      *streamsApp
 	stateDir string
+	settings []string
 	sent     map[string]int
 	total    int
 }
@@ -223,7 +224,8 @@ func newWordCounter(t *testing.T, b *broker) *wordCounter {
 
 func (w *wordCounter) start(t *testing.T, b *broker) {
 	t.Helper()
-	w.app = newStreamsApp(t, b, "counter", "state.dir="+w.stateDir, "num.stream.threads=1")
+	settings := append([]string{"state.dir=" + w.stateDir, "num.stream.threads=1"}, w.settings...)
+	w.app = newStreamsApp(t, b, "counter", settings...)
 	w.app.start(t)
 }
 

@@ -19,6 +19,8 @@ import org.apache.kafka.streams.state.KeyValueStore;
  *
  * ADDR APPLICATION FROM TO FOLDER [NAME=VALUE…]  runs until it is told to end; says what state it is in, and
  *                                                the cause by which it cannot go on
+ *
+ * The setting global.table=TOPIC adds a global store of that topic.
  */
 public class Streams {
     public static void main(String[] args) throws InterruptedException {
@@ -45,6 +47,10 @@ public class Streams {
             .toStream()
             .mapValues(count -> String.valueOf(count))
             .to(args[3], Produced.with(Serdes.String(), Serdes.String()));
+
+        if (config.remove("global.table") instanceof String topic) {
+            builder.globalTable(topic, Consumed.with(Serdes.String(), Serdes.String()), Materialized.as("global"));
+        }
 
         CountDownLatch ended = new CountDownLatch(1);
         try (KafkaStreams streams = new KafkaStreams(builder.build(), config)) {

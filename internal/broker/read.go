@@ -31,6 +31,9 @@ type Read struct {
 	// CachedOnly means that the read must start no download from the object store.
 	CachedOnly bool
 
+	// ForStore means that Kafka Streams reads the records into a state store; see gaps_store.go.
+	ForStore bool
+
 	// At is the consumer's rack. It is nil if the consumer sent none or replica selection is
 	// disabled.
 	At *Place
@@ -87,7 +90,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 			return s
 		}
 	}
-	if follows && p.mustRebuild(&r, start) {
+	if follows && p.mustRebuild(&r, start) || r.ForStore && p.isStoreAhead(&r, start) {
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 		return s
 	}
@@ -117,10 +120,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.Err = ErrNotLeader
 		return s
 	}
-	p.readBelow(&r, beforeGap, follows, &s)
-	if beforeGap < limit { // compaction may have removed the last records before the gap
-		p.readAgainIfEmpty(&r, limit, &s)
-	}
+	p.readBatches(&r, beforeGap, limit, follows, &s)
 	if s.Err != nil && !errors.Is(s.Err, ErrMovedToTier) {
 		return s
 	}
@@ -132,9 +132,15 @@ func (p *Partition) Read(r Read) (s Slice) {
 	return s
 }
 
-// readAgainIfEmpty repeats a consumer's read that has found nothing, with a higher limit.
-func (p *Partition) readAgainIfEmpty(r *Read, limit model.Offset, s *Slice) {
-	if s.Chunk.Len() == 0 && s.Err == nil && s.Pending == nil {
+// readBatches reads the batches below a limit, and stops before the next gap if there are any before it.
+func (p *Partition) readBatches(r *Read, beforeGap, limit model.Offset, follows bool, s *Slice) {
+	if r.ForStore {
+		p.readForStore(r, limit, s)
+		return
+	}
+	p.readBelow(r, beforeGap, follows, s)
+	// Compaction may have removed the last records before the gap.
+	if beforeGap < limit && s.Chunk.Len() == 0 && s.Err == nil && s.Pending == nil {
 		s.Chunk.Close()
 		p.readBelow(r, limit, false, s)
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
@@ -24,6 +25,7 @@ type fetchRequest struct {
 	maxBytes     int32
 	committed    bool
 	anywhere     bool // a follower may serve the request
+	forStore     bool // see broker.Read
 	sessionID    int32
 	sessionEpoch int32
 	parts        []fetchPart
@@ -74,6 +76,14 @@ func (q *fetchRequest) setReader(r *broker.Read) {
 	r.Impaired = q.impaired
 	r.Committed = q.committed
 	r.Anywhere = q.anywhere
+	r.ForStore = q.forStore
+}
+
+// readsForStore reports whether a client is a consumer with which Kafka Streams fills its state stores. Streams appends
+// these suffixes to any client.id. The topic's name would not do: a global store reads any topic, and other readers of a
+// changelog must be able to start inside a gap.
+func readsForStore(clientID string) bool {
+	return strings.HasSuffix(clientID, "-restore-consumer") || strings.HasSuffix(clientID, "-global-consumer")
 }
 
 // parse decodes a Fetch request (versions 4 to 18) in place.
@@ -126,6 +136,7 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		q.rack = r.Text()
 	}
 	r.Tags(func(tag uint32, body *codec.Reader) { q.parseTag(tag, body, version) })
+	q.forStore = q.replica < 0 && f.r != nil && f.r.ClientID != nil && readsForStore(*f.r.ClientID)
 	for i := range q.parts {
 		q.setReader(&q.parts[i].read)
 	}
