@@ -29,6 +29,13 @@ type consumed struct {
 	Headers   headerList      `json:"headers,omitempty"`
 }
 
+// savedRecord is a record in the file of a standby's --save. KeepPartition tells produce to return it to its partition,
+// whereas produce partitions the output of consume by key.
+type savedRecord struct {
+	consumed
+	KeepPartition bool `json:"keep_partition"`
+}
+
 type consumedHeader struct {
 	Key   string `json:"key"`
 	Value datum  `json:"value"`
@@ -66,6 +73,7 @@ type recordPrinter struct {
 	printed    int64
 	missing    [][]string // fields of the layout that no record has had
 	hint       bool       // suggest --value-as registry at the first value that has its header
+	saves      bool       // print each record as a savedRecord
 }
 
 func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, error) {
@@ -169,8 +177,12 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 		if len(p.missing) > 0 {
 			p.missing = output.Missing(p.missing, reflect.ValueOf(item))
 		}
+		printed := reflect.ValueOf(item)
+		if p.saves {
+			printed = reflect.ValueOf(savedRecord{consumed: item, KeepPartition: true})
+		}
 		var err error
-		if p.line, err = p.form.Append(p.line, reflect.ValueOf(item)); err != nil {
+		if p.line, err = p.form.Append(p.line, printed); err != nil {
 			return err
 		}
 	}

@@ -28,6 +28,9 @@ const produceLong = `Reads records from standard input and writes them to a topi
   csv       a header, then rows that become JSON objects
   records   the output of "ottla consume -o json" or "kcat -J", with keys, headers and times
 
+The key chooses a record's partition. But a record that "ottla standby" has saved, which has
+"keep_partition":true, returns to its partition in its own topic, unless you pass --key or --partition.
+
 --key and --value build keys and values from the input's fields: {customer.id} for json,
 {Order ID} for a csv column, {line} for lines. In a layout that is JSON, a field between
 quotes is escaped. A backslash before a brace makes it literal.
@@ -58,6 +61,8 @@ type produceFlags struct {
 	compression, acks string
 	headers           []string
 	partition         int32
+
+	highestPartition int32 // that a record has been addressed to
 }
 
 func newProduce(h Host) *cobra.Command {
@@ -174,6 +179,8 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	}
 	if f.partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	} else if f.input == "records" {
+		opts = append(opts, kgo.RecordPartitioner(savedPartitioner{}))
 	}
 	return opts, nil
 }
@@ -211,9 +218,7 @@ func produce(ctx context.Context, h Host, c *cluster, topic string, f produceFla
 			break
 		}
 		r.Headers = append(r.Headers, fixed...)
-		if f.partition >= 0 {
-			r.Partition = f.partition
-		}
+		f.address(r, topic)
 		p.send(r)
 		p.reportCreated(ctx, h, topic)
 	}
@@ -267,12 +272,12 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 			err,
 		)
 	}
-	if f.partition < 0 {
+	if f.highestPartition == 0 {
 		return admin.TopicError(topic, err)
 	}
 	topics, lerr := kadm.NewClient(p.client).ListTopics(ctx, topic)
-	if n := len(topics[topic].Partitions); lerr == nil && n > 0 && int(f.partition) >= n {
-		return admin.NoPartitionError(topic, f.partition, n)
+	if n := len(topics[topic].Partitions); lerr == nil && n > 0 && int(f.highestPartition) >= n {
+		return admin.NoPartitionError(topic, f.highestPartition, n)
 	}
 	return admin.TopicError(topic, err)
 }

@@ -20,6 +20,10 @@ type envelope struct {
 	Timestamp, TS       json.RawMessage
 	Key, Value, Payload json.RawMessage
 	Headers             json.RawMessage
+
+	// Topic and Partition count only with KeepPartition; see savedRecord.
+	Topic, Partition json.RawMessage
+	KeepPartition    bool `json:"keep_partition"`
 }
 
 // records returns an input that parses each JSON value as an envelope.
@@ -56,6 +60,13 @@ func (e *envelope) record() (r *kgo.Record, err error) {
 		return nil, errors.New(`the record has a key but no "value" or "payload"; a tombstone needs "value": null`)
 	}
 	r = new(kgo.Record)
+	if e.KeepPartition {
+		r.Partition = anyPartition // stays if the field is null
+		err := errors.Join(json.Unmarshal(e.Topic, &r.Topic), json.Unmarshal(e.Partition, &r.Partition))
+		if err != nil || r.Partition < 0 {
+			return nil, errors.New(`"keep_partition" needs the name of a "topic" and the number of a "partition"`)
+		}
+	}
 	if r.Timestamp, err = recordTime(e.Timestamp); err != nil {
 		return nil, fmt.Errorf("invalid timestamp: %w", err)
 	}

@@ -42,7 +42,7 @@ func (s *savedRecords) open() (err error) {
 	}
 	s.digest = sha256.New()
 	out := bufio.NewWriter(io.MultiWriter(s.partial, s.digest))
-	s.printer = &recordPrinter{consumeFlags: flags, out: out, errs: io.Discard}
+	s.printer = &recordPrinter{consumeFlags: flags, out: out, errs: io.Discard, saves: true}
 	return nil
 }
 
@@ -71,7 +71,7 @@ func (s *savedRecords) Commit() error {
 	case s.count == 0: // the file is that of an earlier failback
 		return nil
 	case !bytes.Equal(existing, s.digest.Sum(nil)):
-		err = fmt.Errorf("%s exists and has other contents; nothing has been removed from the source, so run the "+
+		err = fmt.Errorf("%s exists and has other contents; nothing has been removed, so run the "+
 			"command again with another file", s.path)
 	}
 	if err == nil {

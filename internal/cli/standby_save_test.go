@@ -28,7 +28,7 @@ func TestProduceReadsSavedRecordsBackUnchanged(t *testing.T) {
 	want := []*kgo.Record{
 		{Key: []byte{0xff, 0}, Value: []byte(`{"hex":"00"}`), Timestamp: at},
 		{Key: []byte{}, Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h"}, {Key: "h", Value: []byte{0x80}}}},
-		{Value: []byte("two\nlines "), Timestamp: time.UnixMilli(-1)},
+		{Topic: "orders", Partition: 2, Value: []byte("two\nlines "), Timestamp: time.UnixMilli(-1)},
 	}
 	path := filepath.Join(t.TempDir(), "saved.json")
 	if err := saveAll(path, want...); err != nil {
