@@ -170,6 +170,12 @@ func (c *Client) verifyNoGaps(ctx context.Context, s *survey, old, p migrate.Par
 	}
 }
 
+// wasPurged reports whether a read has failed because the topic's application has deleted the records. Kafka Streams
+// does that every few seconds in a repartition topic, so also during a verification.
+func wasPurged(p migrate.PartitionState, err error) bool {
+	return migrate.IsPurged(p.Topic) && errors.Is(err, fetch.ErrBeforeStart)
+}
+
 func (c *Client) verifySample(
 	ctx context.Context, s *survey, p migrate.PartitionState, sample *migrate.Sample, v *Verification,
 ) {
@@ -177,6 +183,7 @@ func (c *Client) verifySample(
 		return
 	}
 	switch sum, err := c.checksum(ctx, s, p, s.detail(p).Leader, *sample); {
+	case wasPurged(p, err):
 	case err != nil:
 		v.add(migrate.NotCompared, "offsets %d to %d of %s: %v", sample.From, sample.To-1, p.Name(), err)
 	case sum != sample.Checksum:
@@ -195,7 +202,10 @@ func (c *Client) verifyReplicas(ctx context.Context, s *survey, p migrate.Partit
 	var want string
 	if sample != nil {
 		var err error
-		if want, err = c.checksum(ctx, s, p, detail.Leader, *sample); err != nil {
+		switch want, err = c.checksum(ctx, s, p, detail.Leader, *sample); {
+		case wasPurged(p, err):
+			sample = nil
+		case err != nil:
 			v.add(migrate.NotCompared, "the replicas of %s: %v", p.Name(), err)
 			return
 		}
@@ -209,6 +219,7 @@ func (c *Client) verifyReplicas(ctx context.Context, s *survey, p migrate.Partit
 			continue
 		}
 		switch sum, err := c.checksum(ctx, s, p, id, *sample); {
+		case wasPurged(p, err):
 		case err != nil:
 			v.add(migrate.NotCompared, "the replica of %s on broker %d: %v", p.Name(), id, err)
 		case sum != want:
@@ -240,7 +251,13 @@ func (c *Client) checksum(
 		return "", fetch.ErrBeforeStart
 	}
 	sum := sha256.New()
-	for b, err := range c.replica(s, p, broker).batches(ctx, sample.From, sample.To, sampleBytes) {
+	log := c.replica(s, p, broker)
+	for b, err := range log.batches(ctx, sample.From, sample.To, sampleBytes) {
+		if outOfRange(err) { // the response need not have the log's start, which may have moved since the survey
+			if start, err := log.start(ctx); err == nil && start > sample.From {
+				return "", fetch.ErrBeforeStart
+			}
+		}
 		if err != nil {
 			return "", err
 		}

@@ -27,7 +27,7 @@ func (p PartitionState) Shortened(start int64) bool { return p.Start < min(start
 func (p PartitionState) CompareStart(start int64, r Retention, now time.Time) []Finding {
 	// A broker deletes a segment for its size only if the rest still reaches the limit.
 	full := r.Bytes >= 0 && r.Size >= r.Bytes
-	if !p.Shortened(start) || full || isPurged(p.Topic) {
+	if !p.Shortened(start) || full || IsPurged(p.Topic) {
 		return nil
 	}
 	missing := fmt.Sprintf("offsets %d to %d of %s are missing", p.Start, min(start, p.End)-1, p.Name())
@@ -41,7 +41,12 @@ func (p PartitionState) CompareStart(start int64, r Retention, now time.Time) []
 	return nil
 }
 
-// isPurged reports whether the share coordinator or Kafka Streams deletes a topic's records once it has used them.
-func isPurged(topic string) bool {
-	return topic == "__share_group_state" || strings.HasSuffix(topic, "-repartition")
+// IsPurged reports whether the share coordinator or Kafka Streams deletes a topic's records once it has used them.
+func IsPurged(topic string) bool {
+	// The subscription topics are the repartition topics of a foreign-key join.
+	suffixes := []string{"-repartition", "-subscription-registration-topic", "-subscription-response-topic"}
+	// Streams numbers the topics of a join that has no name, as in APP-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-0000000014-topic.
+	isOfUnnamedJoin := strings.Contains(topic, "-KTABLE-FK-JOIN-SUBSCRIPTION-") && strings.HasSuffix(topic, "-topic")
+	return topic == "__share_group_state" || isOfUnnamedJoin ||
+		slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(topic, suffix) })
 }
