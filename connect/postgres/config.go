@@ -172,7 +172,8 @@ func replicationProperties() connect.ConfigDef {
 			Default: "no_validation",
 			Values:  []string{"no_validation", "trust_offset", "trust_slot", "trust_greater_lsn"},
 			Doc: "If the slot is missing or ahead of the stored offset, " +
-				"`trust_slot` and `trust_greater_lsn` continue from the slot with a warning. The other values fail the task.",
+				"`trust_slot` and `trust_greater_lsn` continue from the slot with a warning. " +
+				"The other values fail the task, but `no_validation` allows a new snapshot after a failover or a restore of the cluster.",
 		},
 		{
 			Name:    "status.update.interval.ms",

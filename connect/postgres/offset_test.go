@@ -145,3 +145,22 @@ func TestServerSettingsHaveFixes(t *testing.T) {
 		}
 	}
 }
+
+func TestARewindExplainsOnlyAnIdleSlotThatIsAhead(t *testing.T) {
+	o := &offset{kind: kindCommit, lsn: 50, commit: 50}
+	for slot, want := range map[slotState]string{
+		{exists: true, confirmed: 50}:                      "resume",
+		{exists: true, confirmed: 51}:                      "snapshot",
+		{exists: true, confirmed: 51, activePID: 7}:        "fail",
+		{exists: true, confirmed: 51, invalid: true}:       "fail",
+		{exists: true, confirmed: 51, diverged: "another"}: "fail",
+		{}: "fail",
+	} {
+		slot.rewound = true
+		slot.end = 99
+		p, err := settingsWith(t).plan(o, slot)
+		if (err != nil) != (want == "fail") || p.resume != (want == "resume") || p.snapshot != (want == "snapshot") {
+			t.Errorf("%+v: got %+v, %v; want %s", slot, p, err, want)
+		}
+	}
+}

@@ -22,6 +22,7 @@ type slotState struct {
 	restart, confirmed lsn
 	end                lsn    // of the server's WAL
 	diverged           string // why the server's history does not contain the offset, if so
+	rewound            bool   // see cdc.Repairs.FollowsRewind
 }
 
 const currentLSN = `(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END)`
@@ -71,13 +72,20 @@ func (s slotState) gap(name string, o *offset) string {
 		)
 	case s.confirmed > max(o.commit, o.lsn):
 		return fmt.Sprintf(
-			"replication slot %s is at %v, ahead of the stored offset at %v, so it was recreated, advanced or read by another client",
+			"replication slot %s is at %v, ahead of the stored offset at %v, so it was recreated, advanced or read by another client, "+
+				"or a failover or a restore has moved the offset back",
 			name,
 			s.confirmed,
 			o.commit,
 		)
 	}
 	return ""
+}
+
+// isAheadAfterRewind reports whether a failover or a restore of the Kafka cluster explains a gap. The connector in the
+// lost cluster has confirmed changes that this cluster never got, and the server does not send them again.
+func (s slotState) isAheadAfterRewind(o *offset) bool {
+	return s.rewound && s.diverged == "" && !s.invalid && s.confirmed > max(o.commit, o.lsn)
 }
 
 // plan is how a task starts.
@@ -88,6 +96,7 @@ type plan struct {
 	postponable          bool // the stream may continue instead, and the snapshot follow later
 	dropSlot, createSlot bool
 	warning              string
+	notice               string // why a snapshot is taken that needs no operator
 }
 
 // plan decides how to start. o is nil if no offset is stored.
@@ -110,6 +119,15 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 		full := s.mode == "always" || o.inFullSnapshot() && s.snapshots()
 		added := !full && o.snapshot != nil && o.snapshot.added
 		return plan{resume: true, snapshot: full || added, added: added}, nil
+	case slot.isAheadAfterRewind(o) && slot.activePID != 0:
+		// The other connector would move the slot beyond a new snapshot too. The worker starts the task again.
+		return plan{}, fmt.Errorf("replication slot %s is still in use by server process %d after a failover or a "+
+			"restore; the connector takes a new snapshot once the connector in the former cluster has stopped",
+			s.slot, slot.activePID)
+	case slot.isAheadAfterRewind(o):
+		// The snapshot gives each topic flawGap, so a repair follows and writes the lost deletes.
+		fresh.notice = fmt.Sprintf("a failover or a restore has moved the offset back to %v, "+
+			"but replication slot %s is at %v", o.commit, s.slot, slot.confirmed)
 	case s.mode == "always" || s.mode == "when_needed":
 		fresh.warning = gap +
 			"; a new snapshot replaces the missing changes, but it cannot report rows that were deleted"

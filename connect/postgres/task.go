@@ -27,6 +27,7 @@ type task struct {
 	position   offset        // after everything that has been emitted
 	lastCommit lsn           // for source.sequence
 	stored     atomic.Uint64 // the slot may advance to here
+	rewound    bool          // see cdc.Repairs.FollowsRewind
 
 	unsettled   *server // a review's catalog, until the stream has caught up with it
 	fromStandby bool    // the server's timeline can change without a new connection
@@ -82,6 +83,9 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err := t.emitter.Repairs.Restore(t.position.repairs, found); err != nil {
 		return err
 	}
+	if t.rewound, err = t.emitter.Repairs.FollowsRewind(ctx, t.partition); err != nil {
+		return err
+	}
 	if dismissed {
 		t.advance(t.position)
 	}
@@ -118,6 +122,7 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	var stored *offset
 	t.gauges = slot.gauges()
 	t.position, slot.diverged = history.follow(t.position)
+	slot.rewound = t.rewound
 	if hasOffset {
 		stored = &t.position
 	}
@@ -127,6 +132,9 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	}
 	if p.warning != "" {
 		t.warn(p.warning)
+	}
+	if p.notice != "" {
+		t.env.Log.Warn("taking a new snapshot to replace lost changes", "reason", p.notice)
 	}
 	if p.resume {
 		t.stored.Store(uint64(max(t.position.commit, slot.confirmed)))

@@ -5,13 +5,14 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 // The properties that decide what a source does if a topic would differ from its table.
 const (
 	convertingProperty = "event.converting.failure.handling.mode"
 	// DivergenceProperty applies to every Fault but ChangedValues.
-	DivergenceProperty = "ottla.divergence.handling.mode"
+	DivergenceProperty = repair.DivergenceProperty
 )
 
 // Fault is a way in which a topic differs from its table. The values are stored in offsets.

@@ -17,7 +17,7 @@ import (
 
 const (
 	// MaxRowsProperty limits the size of a table that is repaired without a request.
-	MaxRowsProperty = "ottla.repair.max.rows"
+	MaxRowsProperty = repair.MaxRowsProperty
 	// maxJobs bounds the tables under repair, because they are part of each offset.
 	maxJobs = 2000
 	// maxDetail bounds the characters of the reason why one is stuck.
@@ -260,6 +260,16 @@ func (r *Repairs) Stored() string {
 
 // Automatic reports whether a warning leads to a repair.
 func (r *Repairs) Automatic() bool { return r.automatic }
+
+// FollowsRewind reports whether a failover or a restore of the cluster has moved the stored offset back, and the source
+// may replace the lost changes with a snapshot. The source must call it before it stores another offset.
+func (r *Repairs) FollowsRewind(ctx context.Context, partition connect.SourcePartition) (bool, error) {
+	obstacle := repair.RewindObstacle(r.emitter.settings.cfg.Original())
+	if r.worker == nil || !r.automatic || r.hasOutbox || obstacle != "" {
+		return false, nil
+	}
+	return r.worker.Rewound(ctx, string(partition))
+}
 
 // repairsUnasked is Automatic for a fault that may be customary.
 func (r *Repairs) repairsUnasked(customary bool) bool {

@@ -6,7 +6,7 @@
 // worker finds those keys in the topic, and writes their deletes (the [Sweep]).
 //
 // The source decides and stores the progress in its offset; see connect/internal/cdc. The worker has the topic, the
-// transforms and the converters; see internal/worker/task. The package has only types.
+// transforms and the converters; see internal/worker/task.
 package repair
 
 import (
@@ -37,6 +37,9 @@ type Worker[R any] interface {
 	Route(deleteEvent R, tombstone bool) Route
 	// HasOutbox reports whether any table can have a Route with Outbox. It applies no transform.
 	HasOutbox() bool
+	// Rewound reports whether the stored offset of a source partition is from before a failover or a restore of the
+	// cluster. The source may then have read further than that offset.
+	Rewound(ctx context.Context, partition string) (bool, error)
 	// Mark waits for the acknowledgements of all earlier records, and returns the ends of a topic.
 	Mark(ctx context.Context, topic string) (Mark, error)
 	// EmitRow is Emit for a row of a reading. It returns the row's topic, or "" if it has no record.

@@ -254,6 +254,11 @@ func (s *source) Report(tables []connectstatus.Table, requests []connectstatus.R
 
 func (s *source) HasOutbox() bool { return slices.ContainsFunc(s.pipeline.steps, step.isOutbox) }
 
+// Rewound implements repair.Worker.
+func (s *source) Rewound(ctx context.Context, partition string) (bool, error) {
+	return s.Offsets.Rewound(ctx, s.Env.Connector, []byte(partition))
+}
+
 func (s step) isOutbox() bool {
 	_, is := s.transform.(repair.Outbox)
 	return is
