@@ -22,7 +22,8 @@ type outlook struct {
 	Expiring   []restore.Expiry    `json:"expiring,omitempty"`
 	Connectors []restore.Connector `json:"connectors,omitempty"`
 
-	hasCatalog bool
+	hasCatalog    bool
+	hasChangelogs bool // of Kafka Streams
 }
 
 func (c *restoreCommand) outlookOf(ctx context.Context, p *restore.Plan) (o outlook, err error) {
@@ -30,6 +31,10 @@ func (c *restoreCommand) outlookOf(ctx context.Context, p *restore.Plan) (o outl
 		warning(c.Err, "the plan may not name all connectors: %v", err)
 	}
 	_, o.hasCatalog = p.New.Topic(model.IcebergTopic)
+	for t := range p.New.Topics() {
+		isOfView := strings.HasPrefix(t.Name, "_ottla_sql-")
+		o.hasChangelogs = o.hasChangelogs || strings.HasSuffix(t.Name, "-changelog") && !isOfView
+	}
 	o.Expiring, err = p.Expiries(ctx)
 	return o, err
 }
@@ -73,6 +78,10 @@ func (o outlook) printOtherSystems(w io.Writer) {
 	if len(sources) > 0 {
 		printFact(w, "Sources", strings.Join(sources, ", "),
 			"they continue at their positions in the point, which their systems must still have")
+	}
+	if o.hasChangelogs {
+		printFact(w, "Streams", "the state directories of Kafka Streams applications may be ahead of the topics",
+			"delete them, or see in docs/users/standby.md#applications which applications rebuild their state")
 	}
 	if o.hasCatalog {
 		printFact(w, "Iceberg", "the point has the catalog but not the tables' files, so the warehouse must be at its "+

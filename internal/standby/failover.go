@@ -44,6 +44,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		p.noteApart(ctx, &plan, f.last, f.mirrors())
 		p.noteLeftOut(ctx, &plan, f.last)
 		plan.Warnings = append(plan.Warnings, p.warnings()...)
+		plan.Warnings = append(plan.Warnings, p.applicationWarnings(ctx, f.last, f.mirrors())...)
 		if err == nil {
 			err = p.review(ctx, f, &plan, &order)
 		}
