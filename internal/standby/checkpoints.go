@@ -84,11 +84,11 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	if err := w.claimOffsets(ctx, following); err != nil {
 		return err
 	}
-	denied := w.observed().denied
-	if reason := whyNoCheckpoints(following, denied); reason != "" || len(following) == 0 {
+	unavailable := w.observed().unavailable
+	if reason := whyNoCheckpoints(following, unavailable); reason != "" || len(following) == 0 {
 		return errorOf(reason)
 	}
-	topics, leftOut := splitLeftOut(following, denied)
+	topics, leftOut := splitLeftOut(following, unavailable)
 	groups, err := w.def.Groups.Selector()
 	if err != nil {
 		return err

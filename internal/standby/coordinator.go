@@ -70,8 +70,10 @@ type observations struct {
 	source   error     // why the last survey has failed
 	// skipped has the reasons why selected topics are not copied, by name.
 	skipped map[string]string
-	// denied has the reasons why the login cannot read the topics of some mirrors.
-	denied map[model.UUID]string
+	// unavailable has the reasons why the standby cannot read the topics of some mirrors.
+	unavailable map[model.UUID]string
+	// offlineSince has, for the mirrors of which the source has a partition without a leader, when that was first seen.
+	offlineSince map[model.UUID]time.Time
 	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
 	doubts map[model.UUID]time.Time
 	// later has what the source has done with the promoted topics since their handovers.

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -15,21 +16,34 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// A topic whose copy has stopped, or that the login may not read, would hold back all checkpoints until an operator
+// A topic whose copy has stopped, or that the standby cannot read, would hold back all checkpoints until an operator
 // acts. This file decides which topics the checkpoints leave out instead, and what a failover reports about them.
 
-// findDenied notes the mirrors whose topics the source no longer lets the login describe or read. A denial is no Stop,
-// because the copy goes on by itself when the right is back.
-func (w *work) findDenied(ctx context.Context, source sourceMetadata, topics []topic) (changed bool) {
+const (
+	// offlineDelay is how long checkpoints wait for a partition that has no leader in the source. A broker's restart
+	// should not cost the instant, but a topic with one replica can be offline for days.
+	offlineDelay  = 30 * time.Second
+	sourceOffline = "a partition of it has no leader in the source"
+)
+
+// findUnavailable notes the mirrors whose topics are offline in the source, or that the login may no longer describe or
+// read. Neither is a Stop, because the copy goes on by itself when the leader or the right is back.
+func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topics []topic) (changed bool) {
 	seen := w.observed()
 	hasProblem := func(p partition) bool { return seen.polled.reports[p.id].Problem != "" }
-	denied := map[model.UUID]string{}
+	unavailable := map[model.UUID]string{}
+	offlineSince := map[model.UUID]time.Time{}
 	var suspects []topic
 	for _, t := range where(topics, func(t topic) bool { return t.isMirror() && !t.isStopped() }) {
 		switch {
 		case errclass.Denied(source.topics[t.name].err):
-			denied[t.id] = describeDenied
-		case seen.denied[t.id] != "" || slices.ContainsFunc(t.partitions, hasProblem):
+			unavailable[t.id] = describeDenied
+		case source.topics[t.name].isOffline():
+			offlineSince[t.id] = cmp.Or(seen.offlineSince[t.id], time.Now())
+			if time.Since(offlineSince[t.id]) >= offlineDelay || seen.unavailable[t.id] != "" {
+				unavailable[t.id] = sourceOffline
+			}
+		case seen.unavailable[t.id] != "" || slices.ContainsFunc(t.partitions, hasProblem):
 			suspects = append(suspects, t)
 		}
 	}
@@ -39,28 +53,31 @@ func (w *work) findDenied(ctx context.Context, source sourceMetadata, topics []t
 	theirs := mapTopics(suspects, func(t topic) sourceTopic { return source.topics[t.name] })
 	denials, err := unreadable(probing, w.source, theirs)
 	for _, t := range suspects {
-		if denials[t.name] != nil || err != nil && seen.denied[t.id] != "" {
-			denied[t.id] = readDenied
+		if denials[t.name] != nil {
+			unavailable[t.id] = readDenied
+		} else if reason := seen.unavailable[t.id]; reason != "" && err != nil {
+			unavailable[t.id] = reason
 		}
 	}
 	w.observe(func(o *observations) {
-		changed = !maps.Equal(o.denied, denied)
-		o.denied = denied
+		changed = !maps.Equal(o.unavailable, unavailable)
+		o.unavailable = unavailable
+		o.offlineSince = offlineSince
 	})
 	return changed
 }
 
 // splitLeftOut returns the mirrors that the next checkpoint reads, and why it leaves out the others.
 func splitLeftOut(
-	topics []topic, denied map[model.UUID]string,
+	topics []topic, unavailable map[model.UUID]string,
 ) (read []topic, leftOut map[model.UUID]checkpoint.LeftOut) {
 	leftOut = map[model.UUID]checkpoint.LeftOut{}
 	for _, t := range topics {
 		switch {
 		case t.isStopped():
 			leftOut[t.id] = checkpoint.LeftOut{Name: t.name, Reason: firstStop([]topic{t})}
-		case denied[t.id] != "":
-			leftOut[t.id] = checkpoint.LeftOut{Name: t.name, Reason: denied[t.id]}
+		case unavailable[t.id] != "":
+			leftOut[t.id] = checkpoint.LeftOut{Name: t.name, Reason: unavailable[t.id]}
 		default:
 			read = append(read, t)
 		}
@@ -69,11 +86,11 @@ func splitLeftOut(
 }
 
 // whyNoCheckpoints returns why the mirrors that follow the source get no checkpoint at all, or "".
-func whyNoCheckpoints(topics []topic, denied map[model.UUID]string) string {
+func whyNoCheckpoints(topics []topic, unavailable map[model.UUID]string) string {
 	if stop := firstStop(where(topics, topic.isLeft)); stop != "" {
 		return stop
 	}
-	read, leftOut := splitLeftOut(topics, denied)
+	read, leftOut := splitLeftOut(topics, unavailable)
 	if len(read) > 0 || len(topics) == 0 {
 		return ""
 	}

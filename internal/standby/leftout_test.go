@@ -284,3 +284,24 @@ func TestDeniedGroupKeepsItsOffsetsAndIsNamed(t *testing.T) {
 		equal(t, "the deleted group", committed(p.B, "both", "payments"), -1)
 	})
 }
+
+func TestTopicThatIsOfflineInTheSourceIsLeftOutUntilItIsBack(t *testing.T) {
+	withPair(t, 1, memcluster.Props{"ottla.rebalance.enable": "false"}, func(t *testing.T, p *standbytest.Pair) {
+		createClicksAndPayments(p.A)
+		p.B.Follow(name, p.A)
+		broker := p.A.Add(2, memcluster.Broker)
+		broker.Host = "a2"
+		p.A.Start(broker)
+		var move kadm.AlterPartitionAssignmentsReq
+		move.Assign("clicks", 0, []int32{2})
+		_, err := p.A.Admin().AlterPartitionAssignments(p.A.Context(), move)
+		must(t, err)
+		pass(10 * time.Second)
+		p.A.Stop(broker)
+		pass(40 * time.Second)
+
+		equal(t, "reason", paymentsGoOn(t, p).Checkpoint.NotInstant, "it leaves out clicks")
+		p.A.Start(broker)
+		equal(t, "instant", awaitState(p.B, condition.Working, "").Checkpoint.Instant, true)
+	})
+}

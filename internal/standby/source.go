@@ -204,6 +204,10 @@ func (t sourceTopic) replaces(copied topic) bool {
 	return t.err == nil && (otherID || len(t.leaders) < copied.numCopied())
 }
 
+func (t sourceTopic) isOffline() bool {
+	return slices.ContainsFunc(t.leaders, func(l fetch.Leader) bool { return l.ID == fetch.NoLeader })
+}
+
 // unreadable fetches each topic once, and returns the errors of those that the client may not read. No other request
 // shows that right reliably.
 func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (map[string]error, error) {

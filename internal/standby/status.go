@@ -261,7 +261,7 @@ func (s situation) age() time.Duration {
 
 // obstacle returns what the next checkpoint waits for.
 func (s situation) obstacle() string {
-	stop := whyNoCheckpoints(where(s.topics, topic.isFollowing), s.denied)
+	stop := whyNoCheckpoints(where(s.topics, topic.isFollowing), s.unavailable)
 	return cmp.Or(stop, s.storeProblem, textOf(s.source), s.heldBy, "the source has not responded yet")
 }
 
@@ -430,8 +430,11 @@ func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []findin
 	for i, t := range s.topics {
 		switch {
 		case t.isStopped(): // see copyFindings and deletedWarnings
-		case t.isMirror() && s.denied[t.id] != "":
-			degraded(fmt.Sprintf("topic %s is not copied: %s", t.name, s.denied[t.id]),
+		case t.isMirror() && s.unavailable[t.id] == sourceOffline:
+			degraded(fmt.Sprintf("checkpoints leave out topic %s: %s", t.name, sourceOffline),
+				"start the source's broker that has the partition")
+		case t.isMirror() && s.unavailable[t.id] != "":
+			degraded(fmt.Sprintf("topic %s is not copied: %s", t.name, s.unavailable[t.id]),
 				"grant the right to the standby's login; if the topic was deleted with its ACLs, exclude it")
 		case topics[i].Problem != "":
 			degraded(

@@ -71,9 +71,9 @@ func (w *work) followTopics(ctx context.Context, source sourceMetadata, topics [
 	if err != nil {
 		return err
 	}
-	deniedChanged := w.findDenied(ctx, source, topics)
+	availabilityChanged := w.findUnavailable(ctx, source, topics)
 	stopped, err := w.stopLost(ctx, source, topics)
-	if deniedChanged || stopped {
+	if availabilityChanged || stopped {
 		defer w.startOver() // a checkpoint may be waiting for the topic; this can end ctx, so it comes last
 	}
 	return errors.Join(err, w.addTopics(ctx, source))
