@@ -20,6 +20,8 @@ func (w *world) check(v view, leftAfter time.Time) {
 		case visible[e] || e.leftBehind || w.isRemoved(v, e):
 		case !leftAfter.IsZero() && e.site == w.standby && (e.committed().IsZero() || !e.committed().Before(leftAfter)):
 			e.leftBehind = true
+		case !leftAfter.IsZero() && e.site == w.standby && w.leftOut[e.Topic].After(leftAfter):
+			e.leftBehind = true // the failback must still save it
 		case e.committed().IsZero():
 		case w.mayBeLost(e) || w.isUnproved(e):
 			w.count(recordsOfUncleans)
@@ -161,7 +163,7 @@ func (w *world) checkOutputs(v view) {
 		delete(outputs, e.id)
 		isConsumed := r.Offset < v.offsets[e.partition]
 		switch {
-		case isConsumed && count == 0:
+		case isConsumed && count == 0 && !e.sent.Before(w.leftOut[output]):
 			w.violation("M8: %v has been skipped; the group is at %d", e, v.offsets[e.partition])
 		case isConsumed && count == 1:
 			w.count(checkedInputs)

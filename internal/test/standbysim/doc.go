@@ -29,7 +29,8 @@
 //	M12 Both clusters come to have the last settings, and all records that their retention keeps. The standby's own
 //	    settings stay in its cluster.
 //
-// An unclean election excuses the records that it may have removed, and their transactions.
+// An unclean election excuses the records that it may have removed, and their transactions. A topic that the plan of a
+// failover names as left out may lack earlier records too, which the failback must save.
 //
 // On the seeded runtime (package bubble), a seed determines a run completely.
 package standbysim

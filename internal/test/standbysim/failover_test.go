@@ -45,6 +45,9 @@ func (w *world) failOver() {
 	default:
 		w.count(instantFailovers)
 	}
+	for _, topic := range plan.LeftOut {
+		w.leftOut[topic] = time.Now()
+	}
 	w.readBeyondCopy(probes)
 	leftAfter := w.report.start
 	if plan.Checkpoint.After(leftAfter) {

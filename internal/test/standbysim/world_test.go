@@ -55,6 +55,8 @@ type world struct {
 	load            *load // nil while no application runs
 	// inStep is set while the operator takes a step.
 	inStep bool
+	// leftOut has, for the topics that the plan of a failover has named as left out, the time of the last such failover.
+	leftOut map[string]time.Time
 	// overrides has the standby's own topic configs.
 	overrides          map[string]string
 	onlyCleanElections bool
@@ -114,6 +116,7 @@ func tiering() memcluster.Props {
 func newWorld(r *report) *world {
 	w := &world{report: r, ledger: newLedger(r), rng: rand.New(rand.NewPCG(r.seed, 0))}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
+	w.leftOut = map[string]time.Time{}
 	nodes := pick(w, 1, 3)
 	w.replicas = min(nodes, pick(w, 2, 2, 3))
 	w.distance = pick(w, time.Millisecond, 25*time.Millisecond)
