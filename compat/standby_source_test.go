@@ -64,7 +64,7 @@ func TestStandbyOfSecuredKafka(t *testing.T) {
 	m.mustFindAChangedBatch(t)
 	m.awaitSame(t, "acl list --principal User:anna", "compacted")
 	m.standby.awaitOutput(t, 0, "config describe topic codec-lz4", "retention.bytes\t123456789\t")
-	m.mustStopAtARecreatedTopic(t)
+	m.mustKeepARecreatedTopic(t, true)
 }
 
 // A standby copies a cluster with ZooKeeper and old message formats, with and without topic IDs, and takes over from it.
@@ -83,7 +83,7 @@ func TestStandbyOfKafkaWithZooKeeper(t *testing.T) {
 			m.mustFollow(t, topics)
 			m.standby.awaitOutput(t, 0, "config describe topic compacted", "cleanup.policy\tcompact\t")
 			m.mustFindAChangedBatch(t)
-			m.mustStopAtARecreatedTopic(t)
+			m.mustKeepARecreatedTopic(t, protocol == "2.8")
 
 			m.standby.command(t, 0, "standby promote kafka --execute")
 			for _, b := range []*broker{source, m.standby} {
@@ -345,8 +345,8 @@ func changeValue(t *testing.T, segment []byte, text string) int64 {
 	return 0
 }
 
-// mustStopAtARecreatedTopic replaces a topic with a longer one, while the standby cannot see that it is missing.
-func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
+// mustKeepARecreatedTopic replaces a topic with a longer one, while the standby cannot see that it is missing.
+func (m mirroredPair) mustKeepARecreatedTopic(t *testing.T, hasTopicIDs bool) {
 	t.Helper()
 	const topic = "recreated"
 	const stall = 3 * time.Second // after a shorter one, the copy of a source before Kafka 3.1 is not compared again
@@ -364,8 +364,15 @@ func (m mirroredPair) mustStopAtARecreatedTopic(t *testing.T) {
 	produceWords(t, m.source, topic, "a second and longer life")
 	wait.Until(t, "the pause to count as a stall", func() bool { return time.Since(paused) > stall })
 	m.standby.Resume()
-	m.standby.awaitOutput(t, problemCode, "standby status kafka", topic+":0\tstopped")
-	if kept := readPartition(t, m.standby, topic); len(kept) != 2 || string(kept[0].Value) != "first" {
+	earlier := topic
+	if hasTopicIDs {
+		earlier = "earlier"
+		m.standby.awaitOutput(t, 0, "standby status kafka", "the source has created "+topic+" again")
+		m.standby.command(t, 0, "topic undelete "+topic+" --as "+earlier)
+	} else { // the new topic looks like a log that has lost records
+		m.standby.awaitOutput(t, problemCode, "standby status kafka", topic+":0\tstopped")
+	}
+	if kept := readPartition(t, m.standby, earlier); len(kept) != 2 || string(kept[0].Value) != "first" {
 		t.Errorf("the mirror has %v", showRecords(kept...))
 	}
 	m.standby.command(t, 0, "standby resync kafka --execute")
