@@ -38,6 +38,10 @@ type Connector struct {
 	// Describe, if set, lists the tables that a source of change events would capture. It is called
 	// only for a valid configuration, and must not change the other system.
 	Describe func(ctx context.Context, env Env) ([]CapturedTable, error)
+	// CreateTables, if set, creates the tables that a sink would create at the first change event of each
+	// captured table, so that a table without rows is copied too. It leaves existing tables as they are. The result
+	// is parallel to tables: why the sink could not keep that table equal to its source, with the remedy, or nil.
+	CreateTables func(ctx context.Context, env Env, tables []CapturedTable) ([]error, error)
 
 	// Tasks, if set, divides the work. It returns at most maxTasks maps, one per task, with the
 	// properties that the task gets in addition to the connector's. They are stored in the config

@@ -9,4 +9,12 @@ type CapturedTable struct {
 	Empty    bool
 	// KeepHistory is why compaction would lose values of its rows, with the remedy, or "".
 	KeepHistory string
+
+	// Database, Schema and Table are the members db, schema and table (or collection) of the events' source.
+	Database, Schema, Table string
+	// Rows is the database's estimate, or 0 if it has none.
+	Rows int64
+	// Skipped is why the connector leaves the table out although its filters select it, with the remedy, or "".
+	// Such a table may have no Key and no Row.
+	Skipped string
 }

@@ -12,3 +12,13 @@ type TableSink interface {
 	// after a topic has lost records or has been created again, and for fetches whose offsets have gaps.
 	NeedsAllRows(ctx context.Context, topic string) (bool, error)
 }
+
+// A TopicError is an error of a sink that concerns only the destination of one topic, such as a table that the sink's
+// user may not write. A worker may then go on with the sink's other topics.
+type TopicError struct {
+	Topic string // as in Origin
+	Err   error
+}
+
+func (e TopicError) Error() string { return e.Err.Error() }
+func (e TopicError) Unwrap() error { return e.Err }

@@ -60,7 +60,10 @@ func (h describingHost) SourceOffsets(ctx context.Context) (offsets []json.RawMe
 }
 
 func newCapturedTable(t connect.CapturedTable) (out CapturedTable, err error) {
-	out = CapturedTable{Name: t.Name, Topic: t.Topic, Empty: t.Empty, KeepHistory: t.KeepHistory}
+	out = CapturedTable{
+		Name: t.Name, Topic: t.Topic, Empty: t.Empty, KeepHistory: t.KeepHistory,
+		Database: t.Database, Schema: t.Schema, Table: t.Table, Rows: t.Rows, Skipped: t.Skipped,
+	}
 	if t.Key != nil {
 		out.Key, err = convert.AppendJSONSchema(nil, t.Key)
 	}

@@ -10,22 +10,25 @@ const (
 	TableBlocked   = "blocked"   // its repair cannot start, and is tried again
 	TableFailed    = "failed"    // its repair has ended without success
 	TableSuspended = "suspended" // its changes are not captured
+	TableSkipped   = "skipped"   // the filters select it, but it cannot be captured until the remedy is applied
+	TableHeld      = "held"      // a sink cannot write a record of its topic, and goes on with the other topics
 )
 
-// Table is a captured table whose topic is being repaired, or cannot be.
+// Table is a table of a connector that is not in order: its topic is being repaired, or it is not being copied. For a
+// sink, the name is that of the topic.
 type Table struct {
 	Table  string `json:"table"`
 	State  string `json:"state"`
-	Detail string `json:"detail,omitempty"` // why it is blocked, failed or suspended
+	Detail string `json:"detail,omitempty"` // why it is stuck or skipped
 	Rows   int64  `json:"rows,omitempty"`   // that were read
 	Total  int64  `json:"total,omitempty"`  // an estimate
 	// Requested is set until the reading that a user has requested has ended.
 	Requested bool `json:"requested,omitempty"`
 }
 
-// Stuck reports whether the table needs an operator.
+// Stuck reports whether the table has a copy that stays out of date until an operator acts.
 func (t Table) Stuck() bool {
-	return t.State == TableBlocked || t.State == TableFailed || t.State == TableSuspended
+	return t.State == TableBlocked || t.State == TableFailed || t.State == TableSuspended || t.State == TableHeld
 }
 
 // String describes the table's state for people.
@@ -41,6 +44,10 @@ func (t Table) String() string {
 		return "removing the keys that " + t.Table + " no longer has"
 	case t.State == TableSuspended:
 		return t.Table + " is suspended: " + t.Detail
+	case t.State == TableSkipped:
+		return t.Table + " is not captured: " + t.Detail
+	case t.State == TableHeld:
+		return "the records of " + t.Table + " wait: " + t.Detail
 	}
 	return "cannot repair the topic of " + t.Table + ": " + t.Detail
 }

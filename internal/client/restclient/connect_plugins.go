@@ -52,6 +52,11 @@ type CapturedTable struct {
 	Row         json.RawMessage `json:"row,omitempty"`
 	Empty       bool            `json:"empty"`
 	KeepHistory string          `json:"keep_history,omitempty"`
+	Database    string          `json:"database,omitempty"`
+	Schema      string          `json:"schema,omitempty"`
+	Table       string          `json:"table,omitempty"`
+	Rows        int64           `json:"rows,omitempty"`    // an estimate
+	Skipped     string          `json:"skipped,omitempty"` // why the table is not captured, with the remedy
 }
 
 // Validation is a worker's verdict on a config.
