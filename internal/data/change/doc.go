@@ -18,6 +18,8 @@
 //		event, err := change.ReadEnvelope(values, &f)
 //	}
 //
+// [Writers] decides what an event may do to a target that several source tables share.
+//
 // A [Placeholder] recognizes the large values that an update has left unchanged. Reading a valid event allocates
 // nothing. The cases on which all readers must agree are in internal/test/changetest.
 package change
