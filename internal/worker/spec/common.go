@@ -17,6 +17,12 @@ const MaxTasks = 1024
 // PartialProperty lets a connect.TableSink start on a topic that lacks rows.
 const PartialProperty = "ottla.allow.partial.table"
 
+// ExcludeProperty lists the topics that a sink's topics.regex does not select.
+const ExcludeProperty = "ottla.topics.exclude"
+
+// CopyOfProperty names the source connector whose tables a sink copies. Only commands read it.
+const CopyOfProperty = "ottla.copy.of"
+
 // Common returns the properties that the worker defines for every source or sink.
 func Common(sink bool) connect.ConfigDef {
 	const (
@@ -136,6 +142,17 @@ func Common(sink bool) connect.ConfigDef {
 				Name:  "topics.regex",
 				Group: common,
 				Doc:   "A regular expression for the topics to consume, instead of topics.",
+			},
+			{
+				Name:  ExcludeProperty,
+				Type:  connect.PropertyList,
+				Group: common,
+				Doc:   "The names of topics that topics.regex must not select. Specific to Ottla.",
+			},
+			{
+				Name:  CopyOfProperty,
+				Group: common,
+				Doc:   "The source connector whose tables the sink copies. Only commands read it. Specific to Ottla.",
 			},
 			{
 				Name:    PartialProperty,

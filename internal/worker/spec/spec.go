@@ -24,6 +24,7 @@ type Spec struct {
 	Key, Value, Header Instance[connect.Converter]
 	Steps              []Step
 	TopicsRegex        *regexp.Regexp  // of a sink; nil if it lists its topics
+	excluded           []string        // the value of ExcludeProperty
 	creation           []creationGroup // in the order of precedence; the last is the group "default"
 
 	// Def defines every property that applies to this config, with its full name.
@@ -54,6 +55,14 @@ type Step struct {
 
 // IsSink reports whether the connector is a sink.
 func (s *Spec) IsSink() bool { return s.Connector.Sink != nil }
+
+// Selects reports whether a sink consumes a topic.
+func (s *Spec) Selects(topic string) bool {
+	if s.TopicsRegex == nil {
+		return slices.Contains(s.Common.List("topics"), topic)
+	}
+	return s.TopicsRegex.MatchString(topic) && !slices.Contains(s.excluded, topic)
+}
 
 // Fail adds a problem.
 func (s *Spec) Fail(property, format string, args ...any) {
@@ -211,6 +220,10 @@ func (s *Spec) parseTopics() {
 	topics := s.Common.List("topics")
 	expr := s.Common.String("topics.regex")
 	deadLetters := s.Common.String("errors.deadletterqueue.topic.name")
+	s.excluded = s.Common.List(ExcludeProperty)
+	if len(s.excluded) > 0 && expr == "" {
+		s.Warn(ExcludeProperty, "has no effect without topics.regex")
+	}
 	var err error
 	switch {
 	case (len(topics) == 0) == (expr == ""): // neither or both
@@ -222,7 +235,7 @@ func (s *Spec) parseTopics() {
 	case expr != "":
 		if s.TopicsRegex, err = java.Pattern(expr); err != nil {
 			s.Fail("topics.regex", "%v", err)
-		} else if deadLetters != "" && s.TopicsRegex.MatchString(deadLetters) {
+		} else if deadLetters != "" && s.Selects(deadLetters) {
 			s.Fail("topics.regex", "must not match the dead-letter topic %s", deadLetters)
 		}
 	}

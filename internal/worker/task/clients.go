@@ -2,6 +2,7 @@ package task
 
 import (
 	"math"
+	"regexp"
 	"slices"
 	"time"
 
@@ -189,6 +190,9 @@ func consumerOptions(c Config) []kgo.Opt {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.Spec.TopicsRegex != nil {
+		for _, topic := range c.Spec.Common.List(spec.ExcludeProperty) {
+			opts = append(opts, kgo.ConsumeExcludeTopics("^"+regexp.QuoteMeta(topic)+"$"))
+		}
 		return append(opts, kgo.ConsumeRegex(), kgo.ConsumeTopics(c.Spec.TopicsRegex.String()))
 	}
 	if cfg.Bool("allow.auto.create.topics") {

@@ -273,7 +273,7 @@ func (r *rester) topicIDs(ctx context.Context) (map[string][16]byte, error) {
 		if t.Topic == nil {
 			return nil, errMetadataChanged
 		}
-		subscribed := pattern == nil || (!t.IsInternal && pattern.MatchString(*t.Topic))
+		subscribed := pattern == nil || (!t.IsInternal && r.cfg.Spec.Selects(*t.Topic))
 		if !subscribed {
 			continue
 		}

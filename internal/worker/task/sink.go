@@ -182,6 +182,9 @@ func (s *sink) openSink(ctx context.Context) (err error) {
 		s.lag.pending = true
 		s.CommitInterval = min(s.CommitInterval, committingInterval)
 	}
+	if _, ok := s.sink.(connect.TableSink); ok { // a verification and the progress of a copy wait for its offsets
+		s.CommitInterval = min(s.CommitInterval, committingInterval)
+	}
 	s.Started()
 	return nil
 }

@@ -146,12 +146,12 @@ func (v *verifier) read(
 
 func (v *verifier) describeSink(ctx context.Context, hooks *connect.Verification) error {
 	hooks.Topics = v.Spec.Common.List("topics")
-	if pattern := v.Spec.TopicsRegex; pattern != nil {
+	if v.Spec.TopicsRegex != nil {
 		all, err := v.admin.ListTopics(ctx)
 		if err != nil {
 			return fmt.Errorf("cannot list the topics: %w", err)
 		}
-		hooks.Topics = slices.DeleteFunc(all.Names(), func(name string) bool { return !pattern.MatchString(name) })
+		hooks.Topics = slices.DeleteFunc(all.Names(), func(name string) bool { return !v.Spec.Selects(name) })
 	}
 	hooks.AwaitCommit = func(ctx context.Context) (map[connect.TopicPartition]int64, int64, error) {
 		return v.awaitCommit(ctx, hooks.Topics)
