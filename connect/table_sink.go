@@ -22,3 +22,13 @@ type TopicError struct {
 
 func (e TopicError) Error() string { return e.Err.Error() }
 func (e TopicError) Unwrap() error { return e.Err }
+
+// An IsolatingSink is a TableSink that stays usable after Put has failed with a TopicError, or with the error of
+// SinkTask.Reject. The worker then holds back the records of that topic and retries them, and goes on with the other
+// topics. It passes the other records of the failed Put again, except the first PartialError.Written, which even a
+// BufferedSink may report.
+type IsolatingSink interface {
+	TableSink
+	// IsolatesTopics reports whether the sink's configuration allows that.
+	IsolatesTopics() bool
+}

@@ -20,6 +20,8 @@ type Verification struct {
 	AwaitCommit func(ctx context.Context) (committed map[TopicPartition]int64, behind int64, err error)
 	// RoutedTopics returns the topics that a sink's records have after its transforms. It may have to read them all.
 	RoutedTopics func(ctx context.Context) ([]string, error)
+	// RouteTopic returns the topic that a sink's transforms give to an empty record of a topic.
+	RouteTopic func(topic string) string
 	// OtherWriters returns the other connectors of the worker's group that write each table, even if they are stopped.
 	// A repair would delete or overwrite their rows. It is nil in a call of [Connector.Writes].
 	OtherWriters func(ctx context.Context, tables []TableRef) (map[TableRef][]string, error)

@@ -24,6 +24,38 @@ type Table struct {
 	Total  int64  `json:"total,omitempty"`  // an estimate
 	// Requested is set until the reading that a user has requested has ended.
 	Requested bool `json:"requested,omitempty"`
+	// Record is where a held topic waits. It is zero if skipping a record would not help.
+	Record Record `json:"record,omitzero"`
+}
+
+// Record is the position of a record.
+type Record struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+}
+
+func (r Record) String() string {
+	return fmt.Sprintf("%s-%d at offset %d", r.Topic, r.Partition, r.Offset)
+}
+
+// Skip is the response to a request to skip records, and what the request passes to the tasks.
+type Skip struct {
+	Records []Record `json:"records"`
+	// All includes the later records that cannot be written, up to the current ends of the same topics.
+	All bool `json:"all"`
+}
+
+// Held returns the topics that the tasks of a sink hold.
+func (s Status) Held() (held []Table) {
+	for _, task := range s.Tasks {
+		for _, t := range task.Details.Tables {
+			if t.State == TableHeld {
+				held = append(held, t)
+			}
+		}
+	}
+	return held
 }
 
 // Stuck reports whether the table has a copy that stays out of date until an operator acts.

@@ -50,6 +50,7 @@ func (l *Log) Verification() *connect.Verification {
 	}
 	v.AwaitCommit = func(context.Context) (map[connect.TopicPartition]int64, int64, error) { return committed, 0, nil }
 	v.RoutedTopics = func(context.Context) ([]string, error) { return v.Topics, nil }
+	v.RouteTopic = func(topic string) string { return topic }
 	v.OtherWriters = func(context.Context, []connect.TableRef) (map[connect.TableRef][]string, error) {
 		return map[connect.TableRef][]string{}, nil
 	}
