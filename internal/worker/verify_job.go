@@ -68,7 +68,7 @@ func (j *verifyJob) runSink(ctx context.Context, c store.Connector) {
 		j.finish(ctx, nil, err)
 		return
 	}
-	options := task.VerifyOptions{IsRunning: j.isSinkRunning, OtherWriters: j.otherWriters}
+	options := task.VerifyOptions{IsRunning: j.isSinkRunning, Held: j.held, OtherWriters: j.otherWriters}
 	j.execute(ctx, p, options, func() error {
 		if now, _ := w.configs.Get(c.Name); !maps.Equal(now.Config, c.Config) {
 			return errors.New("the connector's config has changed")
@@ -84,6 +84,11 @@ func (j *verifyJob) isSinkRunning() bool {
 	}
 	state := j.w.status(c).Total().State
 	return state != store.Failed && state != store.Paused
+}
+
+func (j *verifyJob) held() []connectstatus.Table {
+	c, _ := j.w.configs.Get(j.connector)
+	return j.w.status(c).Held()
 }
 
 // execute runs the job to its end. check returns an error if it should stop.
@@ -138,12 +143,28 @@ func (j *verifyJob) compare(
 	}
 	last := first
 	if hasRepaired(first) {
-		options.Repair = false
-		if last, err = task.Verify(ctx, cfg, options); err != nil {
+		if last, err = compareRepaired(ctx, cfg, options, first); err != nil {
 			return nil, fmt.Errorf("cannot compare again after the repair: %w", err)
 		}
 	}
 	return verifiedTables(first, last, p.IsSink() && !j.isSinkRunning()), nil
+}
+
+// compareRepaired compares again after a repair. A sink's repair cannot insert a child row before it has inserted the
+// parent into another table, so it is repeated while it reduces the differences.
+func compareRepaired(
+	ctx context.Context, cfg task.Config, options task.VerifyOptions, before []connect.Comparison,
+) ([]connect.Comparison, error) {
+	const maxRounds = 10
+	options.Repair = cfg.Spec.IsSink()
+	for round := 1; ; round++ {
+		after, err := task.Verify(ctx, cfg, options)
+		if err != nil || !options.Repair || !hasRepaired(after) {
+			return after, err
+		}
+		options.Repair = differences(after) < differences(before) && round < maxRounds
+		before = after
+	}
 }
 
 // watch publishes the progress until ctx ends, or returns why the job must stop.

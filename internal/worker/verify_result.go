@@ -22,6 +22,13 @@ func hasRepaired(comparisons []connect.Comparison) bool {
 	return slices.ContainsFunc(comparisons, func(c connect.Comparison) bool { return c.Repaired })
 }
 
+func differences(comparisons []connect.Comparison) (n int64) {
+	for _, c := range comparisons {
+		n += countsOf(c).Differences()
+	}
+	return n
+}
+
 func countsOf(c connect.Comparison) connectstatus.KeyCounts {
 	return connectstatus.KeyCounts{
 		Equal:     c.Equal,
@@ -105,6 +112,17 @@ func stateOf(t connectstatus.VerifiedTable) string {
 	return connectstatus.VerifyEqual
 }
 
+// maxTextLength shares half of a result among its limits and its advice, so that a result with many still lists all
+// of its tables.
+func maxTextLength(tables []connectstatus.VerifiedTable) int {
+	const shortest = 100
+	texts := 1
+	for _, t := range tables {
+		texts += len(t.Limits) + len(t.Advice)
+	}
+	return min(maxDetail, max(shortest, maxResultBytes/2/texts))
+}
+
 // summarize sets the state, the counts and the tables of a verification. There is at least one table.
 func summarize(v *connectstatus.Verification, tables []connectstatus.VerifiedTable, redact func(string) string) {
 	worstFirst := []string{connectstatus.VerifyDiffers, connectstatus.VerifyLimited, connectstatus.VerifyEqual}
@@ -113,6 +131,7 @@ func summarize(v *connectstatus.Verification, tables []connectstatus.VerifiedTab
 		return cmp.Or(byState, cmp.Compare(a.Name(), b.Name()))
 	})
 	v.State = tables[0].State
+	textLength := maxTextLength(tables)
 	keys := 0
 	size := 0
 	for _, t := range tables {
@@ -122,7 +141,7 @@ func summarize(v *connectstatus.Verification, tables []connectstatus.VerifiedTab
 		keys += len(t.Keys)
 		for _, texts := range [][]string{t.Limits, t.Advice} {
 			for i := range texts {
-				texts[i] = fmt.Sprintf("%.*s", maxDetail, redact(texts[i]))
+				texts[i] = fmt.Sprintf("%.*s", textLength, redact(texts[i]))
 			}
 		}
 		encoded, _ := json.Marshal(t) // strings and integers always encode

@@ -164,6 +164,8 @@ type Swept struct {
 type Source interface {
 	// Resolve returns the captured tables that have these names, or all if there are none.
 	Resolve(ctx context.Context, names []string) ([]Table, error)
+	// Absent returns the other tables that the source should capture, by name, each with the reason why it does not.
+	Absent(captured []Table) map[string]string
 	// Visit queues a reading.
 	Visit(v *Visit)
 }

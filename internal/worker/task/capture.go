@@ -79,20 +79,6 @@ func (c *Capture) call(ctx context.Context, f func(ctx context.Context, s repair
 	}
 }
 
-// Tables returns the captured tables that have these names, or all if there are none.
-func (c *Capture) Tables(ctx context.Context, names []string) ([]repair.Table, error) {
-	var tables []repair.Table
-	err := c.call(ctx, func(ctx context.Context, s repair.Source, done func(error)) {
-		var err error
-		tables, err = s.Resolve(ctx, names)
-		done(err)
-	})
-	if err != nil {
-		return nil, err
-	}
-	return tables, nil
-}
-
 // Read reads a table in chunks that agree with the stream. It returns when the stream has passed the last one, and
 // all earlier records are committed. It calls no function of o afterwards.
 func (c *Capture) Read(ctx context.Context, o ReadOptions) error {

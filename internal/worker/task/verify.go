@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -34,6 +35,8 @@ type VerifyOptions struct {
 	Capture *Capture
 	// IsRunning reports whether the tasks of a sink may still commit.
 	IsRunning func() bool
+	// Held returns the topics that the tasks of a sink hold.
+	Held func() []connectstatus.Table
 	// OtherWriters is that of connect.Verification, for a sink.
 	OtherWriters func(context.Context, []connect.TableRef) (map[connect.TableRef][]string, error)
 }
@@ -45,12 +48,20 @@ type verifier struct {
 	pipeline *pipeline
 	client   *kgo.Client
 	admin    *kadm.Client
+	absent   map[string]string // see Capture.listTables
 }
 
 // Verify calls the Verify function of a connector. cfg needs Spec, Env, Consumer, Meter and CommitInterval.
 func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []connect.Comparison, err error) {
-	err = withVerification(ctx, cfg, options, func(hooks *connect.Verification) (err error) {
+	err = withVerification(ctx, cfg, options, func(v *verifier, hooks *connect.Verification) (err error) {
 		results, err = cfg.Spec.Connector.Verify(ctx, cfg.Env, hooks)
+		switch {
+		case err != nil:
+		case cfg.Spec.IsSink():
+			results, err = v.withAllTopics(ctx, hooks.Topics, results)
+		default:
+			results = v.withAbsentTables(results)
+		}
 		return err
 	})
 	return results, err
@@ -58,8 +69,11 @@ func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []c
 
 // Writes calls the Writes function of a sink. cfg is as for Verify.
 func Writes(ctx context.Context, cfg Config, tables []connect.TableRef) (written []connect.TableRef, err error) {
-	options := VerifyOptions{IsRunning: func() bool { return false }}
-	err = withVerification(ctx, cfg, options, func(hooks *connect.Verification) (err error) {
+	options := VerifyOptions{
+		IsRunning: func() bool { return false },
+		Held:      func() []connectstatus.Table { return nil },
+	}
+	err = withVerification(ctx, cfg, options, func(_ *verifier, hooks *connect.Verification) (err error) {
 		written, err = cfg.Spec.Connector.Writes(ctx, cfg.Env, hooks, tables)
 		return err
 	})
@@ -67,7 +81,7 @@ func Writes(ctx context.Context, cfg Config, tables []connect.TableRef) (written
 }
 
 func withVerification(
-	ctx context.Context, cfg Config, options VerifyOptions, call func(*connect.Verification) error,
+	ctx context.Context, cfg Config, options VerifyOptions, call func(*verifier, *connect.Verification) error,
 ) (err error) {
 	v := &verifier{Config: cfg, options: options}
 	if v.pipeline, err = newPipeline(cfg); err != nil {
@@ -88,7 +102,7 @@ func withVerification(
 	if err != nil {
 		return err
 	}
-	return Protect(func() error { return call(hooks) })
+	return Protect(func() error { return call(v, hooks) })
 }
 
 // partitions ends each range at the high watermark, because a sink may have written the records of an open transaction.
@@ -157,8 +171,13 @@ func (v *verifier) describeSink(ctx context.Context, hooks *connect.Verification
 		return v.awaitCommit(ctx, hooks.Topics)
 	}
 	hooks.RoutedTopics = func(ctx context.Context) ([]string, error) { return v.routedTopics(ctx, hooks.Topics) }
+	hooks.RouteTopic = v.routeTopic
 	hooks.OtherWriters = v.options.OtherWriters
 	return nil
+}
+
+func (v *verifier) routeTopic(topic string) string {
+	return v.pipeline.sample(connect.Record{Topic: topic}).Topic
 }
 
 func (v *verifier) routedTopics(ctx context.Context, topics []string) ([]string, error) {
@@ -168,7 +187,7 @@ func (v *verifier) routedTopics(ctx context.Context, topics []string) ([]string,
 	routed := map[string]bool{}
 	// A topic may have lost all records that the sink has written, so an empty record stands for those.
 	for _, topic := range topics {
-		routed[v.pipeline.sample(connect.Record{Topic: topic}).Topic] = true
+		routed[v.routeTopic(topic)] = true
 	}
 	// A transform may also route by the content of a record.
 	ranges, err := v.partitions(ctx, topics...)
@@ -236,11 +255,13 @@ func (v *verifier) committed(
 	for _, r := range ranges {
 		stored, _ := offsets.Lookup(r.Topic, r.Partition)
 		committed[r.TopicPartition] = max(stored.At, 0)
+	}
+	for _, r := range v.withoutHeld(ranges) { // waiting for a held topic would be in vain
 		gaps, err := fetch.PartitionGaps(ctx, v.client, r.Topic, r.Partition, r.End)
 		if err != nil {
 			return nil, 0, err
 		}
-		if from := max(stored.At, r.Start); from < r.End {
+		if from := max(committed[r.TopicPartition], r.Start); from < r.End {
 			behind += gaps.Count(from, r.End)
 		}
 	}

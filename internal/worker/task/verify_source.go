@@ -14,10 +14,11 @@ import (
 // describeSource lets a verification read tables through the source's task.
 func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verification) error {
 	v.pipeline.steps = nil // the records of a source have had its transforms
-	tables, err := v.options.Capture.Tables(ctx, nil)
+	tables, absent, err := v.options.Capture.listTables(ctx)
 	if err != nil {
 		return err
 	}
+	v.absent = absent
 	byName := map[string]repair.Table{}
 	for _, table := range tables {
 		hooks.Tables = append(hooks.Tables, table.String())

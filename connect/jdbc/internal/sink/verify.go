@@ -76,6 +76,11 @@ type tableCopy struct {
 	columns  []*database.Column
 	scanned  int // how many of columns were read from the table
 	bindings map[bindingID]*binding
+
+	otherTopics []string // that belong to the table, although history may have no change from them
+	counted     bool     // no record had shown a key, so the rows were only counted
+	rows        int64    // the count
+	failure     error    // why the table cannot be compared
 }
 
 // A recordLayout is where the records of one shape have their key and their other fields.
@@ -95,10 +100,15 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 	if err := v.run.CatchUp(ctx, v.worker.Topics, v.adder(ctx)); err != nil {
 		return nil, err
 	}
+	if err := v.addEmptyTopics(ctx); err != nil {
+		return nil, err
+	}
 	scanned := slices.Clone(v.copies)
 	for _, c := range scanned {
 		if err := v.scan(ctx, c); err != nil {
-			return nil, fmt.Errorf("cannot read table %v: %w", c.id, err)
+			if err := v.giveUp(ctx, c, fmt.Errorf("cannot read table %v: %w", c.id, err)); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if err := v.run.Finish(ctx, v.worker.Topics, v.adder(ctx)); err != nil {
@@ -106,9 +116,18 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 	}
 	for _, c := range scanned {
 		result, err := v.compare(ctx, c)
-		if err != nil {
-			return nil, fmt.Errorf("table %v: %w", c.id, err)
+		if errors.As(err, new(unknownWriters)) {
+			return nil, err
 		}
+		if err != nil {
+			if err := v.giveUp(ctx, c, err); err != nil {
+				return nil, err
+			}
+		}
+		if c.failure != nil {
+			result.Limits = append(result.Limits, c.failure.Error())
+		}
+		result.Topics = c.topics()
 		if behind > 0 {
 			result.Limits = append(result.Limits, fmt.Sprintf("the sink makes no progress, and has yet to write %s",
 				human.Count(behind, "record", "records")))
@@ -184,6 +203,11 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 		return err
 	}
 
+	if l.copy.failure != nil {
+		l.copy.addTopic(r.Origin.Topic)
+		return nil
+	}
+
 	c, _ := verify.Parse(r) // for its time and its source; the sink has its own rules for the rest
 	c.Op = operationOf(e)
 	c.Recent = r.Origin.Offset >= v.committed[r.Origin.TopicPartition]
@@ -253,9 +277,9 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 }
 
 func (v *verification) copyOf(ctx context.Context, format, topic string) (*tableCopy, error) {
-	id, err := v.tableID(format, topic)
-	if err != nil {
-		return nil, err
+	id, invalid := v.tableID(format, topic)
+	if invalid != nil {
+		id.Name = topic
 	}
 	if i := slices.IndexFunc(v.copies, func(c *tableCopy) bool { return c.id == id }); i >= 0 {
 		return v.copies[i], nil
@@ -266,12 +290,17 @@ func (v *verification) copyOf(ctx context.Context, format, topic string) (*table
 		topic:    topic,
 		history:  v.run.NewHistory(v.placeholder),
 		comparer: v.run.NewComparer(),
+		failure:  invalid,
 		bindings: map[bindingID]*binding{},
 	}
-	if c.table, err = v.conn.Describe(ctx, id); err != nil {
-		return nil, fmt.Errorf("cannot describe table %v: %w", id, err)
-	}
 	v.copies = append(v.copies, c)
+	if invalid != nil {
+		return c, nil
+	}
+	var err error
+	if c.table, err = v.conn.Describe(ctx, id); err != nil {
+		return c, v.giveUp(ctx, c, fmt.Errorf("cannot describe table %v: %w", id, err))
+	}
 	return c, nil
 }
 
@@ -288,6 +317,9 @@ func (v *verification) keyColumns(c *tableCopy) (columns []*database.Column) {
 
 // scan adds the rows of a table to its comparer.
 func (v *verification) scan(ctx context.Context, c *tableCopy) error {
+	if c.keys == nil {
+		return v.countRows(ctx, c)
+	}
 	keys := v.keyColumns(c)
 	if keys == nil || c.mixed {
 		return nil
@@ -331,12 +363,14 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 }
 
 func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Comparison, error) {
-	result := connect.Comparison{Table: c.id.String(), Topics: c.history.Topics}
+	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
 	switch {
+	case c.failure != nil:
+		return result, nil
+	case c.counted:
+		return v.compareCounted(c), nil
 	case c.mixed:
 		result.Limits = []string{"its records do not all have the same key fields"}
-	case c.keys == nil:
-		result.Limits = []string{"no record shows its key"}
 	case c.table != nil && v.keyColumns(c) == nil:
 		result.Limits = []string{fmt.Sprintf("it does not have the key columns %q", c.keys)}
 	}
@@ -344,7 +378,7 @@ func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Compa
 		return result, nil
 	}
 
-	c.comparer.Partial = v.run.ExpiredTopics(c.history.Topics)
+	c.comparer.Partial = v.run.ExpiredTopics(result.Topics)
 	batch := &versionBatch{verification: v, copy: c}
 	err := c.history.Versions(ctx, "summing up the records of "+result.Table, func(version *verify.Version) error {
 		return batch.add(ctx, version)

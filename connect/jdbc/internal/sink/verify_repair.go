@@ -89,7 +89,7 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 	}
 	result.Repaired = true
 	if r.rejected > 0 {
-		result.Advice = append(result.Advice, fmt.Sprintf("the repair could not write %s: %v",
+		result.Advice = append(result.Advice, fmt.Sprintf("the repair could not write %s at its first attempt: %v",
 			human.Count(r.rejected, "row", "rows"), r.cause))
 	}
 	if result.Extra > 0 && v.keepsDeleted() {

@@ -14,15 +14,21 @@ import (
 // This file keeps a repair from a table that several connectors write. A row does not show who has written it, so the
 // rows of the others would count as extra, and be deleted.
 
+// unknownWriters is an error that prevents the repair of every table.
+type unknownWriters struct{ error }
+
 func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
 	if v.otherWriters == nil {
 		if err := v.findOtherWriters(ctx); err != nil {
-			return err
+			return unknownWriters{err}
 		}
 	}
 	others := v.otherWriters[c]
 	if len(others) == 0 {
-		return v.repair(ctx, c, result)
+		if err := v.repair(ctx, c, result); err != nil { // advice, unlike a limit, outlasts the next comparison
+			result.Advice = append(result.Advice, fmt.Sprintf("the repair has failed: %v", err))
+		}
+		return ctx.Err()
 	}
 	result.Advice = append(result.Advice, fmt.Sprintf(
 		"the table was not repaired, because connector %s also writes it, "+

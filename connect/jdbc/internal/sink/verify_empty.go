@@ -1,0 +1,112 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// This file accounts for the tables that cannot be compared by key: no record shows a row, or the database fails.
+
+// addEmptyTopics adds the tables of the topics that have had no row, such as the topic of an empty table.
+func (v *verification) addEmptyTopics(ctx context.Context) error {
+	hasTable := map[string]bool{}
+	for _, c := range v.copies {
+		for _, topic := range c.topics() {
+			hasTable[topic] = true
+		}
+	}
+	empty := slices.DeleteFunc(slices.Clone(v.worker.Topics), func(topic string) bool {
+		return hasTable[topic] || v.run.Unread(topic) != nil
+	})
+	for _, topic := range empty {
+		format, isKnown := formatForTopic(v.tableFormat, topic)
+		if !isKnown {
+			continue
+		}
+		c, err := v.copyOf(ctx, format, v.worker.RouteTopic(topic))
+		if err != nil {
+			return err
+		}
+		c.addTopic(topic)
+	}
+	return nil
+}
+
+// formatForTopic is expandSource without a record. Change capture names a topic PREFIX.SCHEMA.TABLE, or
+// PREFIX.DATABASE.TABLE where there are no schemas.
+func formatForTopic(format, topic string) (_ string, isKnown bool) {
+	if parts := strings.Split(topic, "."); len(parts) >= 3 {
+		table := parts[len(parts)-1]
+		namespace := "${source.db}"
+		if strings.Contains(format, "${source.schema}") {
+			namespace = "${source.schema}"
+		}
+		format = strings.NewReplacer(
+			namespace, parts[len(parts)-2], "${source.table}", table, "${source.collection}", table,
+		).Replace(format)
+	}
+	return format, !strings.Contains(format, "${source.")
+}
+
+// topics returns the topics that belong to the table.
+func (c *tableCopy) topics() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.history.Topics, c.otherTopics))))
+}
+
+func (c *tableCopy) addTopic(topic string) {
+	if !slices.Contains(c.otherTopics, topic) {
+		c.otherTopics = append(c.otherTopics, topic)
+	}
+}
+
+// countRows takes the place of scan for a table whose topics have no row.
+func (v *verification) countRows(ctx context.Context, c *tableCopy) error {
+	c.counted = true
+	if c.table == nil {
+		return nil
+	}
+	query := "SELECT CAST(count(*) AS " + v.pick("text", "char", "text") + ") FROM " + v.conn.QuoteTable(c.id)
+	return v.conn.Query(ctx, query, nil, func(values []any) (err error) {
+		c.rows, err = strconv.ParseInt(fmt.Sprintf("%s", values[0]), 10, 64) // text or bytes
+		return err
+	})
+}
+
+// compareCounted returns the result for a table of countRows, which is equal if it is empty or does not exist.
+func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
+	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
+	for _, topic := range result.Topics {
+		result.Limits = append(result.Limits, v.run.Unread(topic)...)
+	}
+	switch expired := v.run.ExpiredTopics(result.Topics); {
+	case expired != "":
+		result.Limits = append(result.Limits, expired)
+	case c.rows == 0:
+	case c.keys != nil, c.history.IsTruncating():
+		result.Changing = c.rows
+	default:
+		// A topic that was created again is empty too, and a repair must not empty its table.
+		result.Extra = c.rows
+		result.Advice = []string{"its topics have no rows, and a repair does not empty a table; " +
+			"if the source's table is empty, delete the rows yourself"}
+	}
+	return result
+}
+
+// giveUp ends the comparison of one table after an error, such as a missing right. It returns an error that concerns
+// the other tables too.
+func (v *verification) giveUp(ctx context.Context, c *tableCopy, cause error) (err error) {
+	if ctx.Err() != nil {
+		return cause
+	}
+	c.failure = cause
+	_ = v.Close() // the connection may be broken, or in a transaction that has failed
+	v.conn, err = v.target.Open(ctx, v.env, database.ReadOnly)
+	return err
+}
