@@ -33,7 +33,7 @@ func TestPostgres(t *testing.T) {
 		"silent": silentServer, "deferred": deferredConstraint, "speed": speed, "limits": postgresLimits,
 		"parameters": postgresParameters, "hidden": hiddenValues, "collisions": caseInsensitiveKeys,
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,
-		"blocked": blockedWidening,
+		"blocked": blockedWidening, "rights": replicaWithoutTheRight, "layouts": postgresLayouts,
 	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
@@ -71,6 +71,7 @@ func TestMariaDB(t *testing.T) {
 		"attributes": mysqlAttributes, "required": requiredColumns, "nullable": nullableColumns,
 		"similar": similarKeys, "collisions": keyCollisions, "parameters": mysqlParameters,
 		"unique": secondUniqueIndex, "reading": readingParameters, "quoted": quotedTableNames, "zero": zeroKey,
+		"loaded": snapshotInBulk, "cyclic": cyclicForeignKeys, "triggers": triggersOfACopy, "cascade": cascadingDeletes,
 	})
 }
 

@@ -26,7 +26,8 @@ func sinkTests() map[string]func(*db) {
 		"similar": similarKeys, "quoted": quotedTableNames, "strings": stringValues, "decimals": longDecimals,
 		"required": requiredColumns, "nullable": nullableColumns, "losses": inexactValues,
 		"created": createdColumns, "missing": rowsWithoutTheirLargeValue, "repeated": repeatedRecords,
-		"absent": absentFields,
+		"absent": absentFields, "loaded": snapshotInBulk, "cyclic": cyclicForeignKeys, "triggers": triggersOfACopy,
+		"cascade": cascadingDeletes, "topic": errorsOfOneTopic,
 	}
 }
 

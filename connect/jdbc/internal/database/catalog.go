@@ -44,10 +44,13 @@ type Table struct {
 	// Related is set if a change of a row can affect, or depend on, other rows through a trigger
 	// or a foreign key.
 	Related bool
+	Effects
+	// Inherited is set if other tables inherit from the table in PostgreSQL, and are not its partitions.
+	Inherited bool
 }
 
 // catalogQueries describe a table. Their results are: the columns, as in Column; the columns of the
-// unique indexes, each after the index's name; whether the table is a view, and is related. MySQL's
+// unique indexes, each after the index's name; whether the table is a view, and may be related. MySQL's
 // return a column's collation instead of Inexact, then whether 0 stands for the next number, and
 // also the length of its indexed prefix. The last result for a column is whether it is Managed.
 type catalogQueries struct{ columns, unique, traits string }
@@ -71,7 +74,8 @@ func postgresCatalog() catalogQueries {
 		`SELECT i.indexrelid, a.attname FROM pg_catalog.pg_index i CROSS JOIN unnest(i.indkey[0:i.indnkeyatts - 1]) k
 		LEFT JOIN pg_catalog.pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k
 		WHERE i.indrelid = to_regclass($1) AND (i.indisunique OR i.indisexclusion) ORDER BY 1`,
-		`SELECT (relkind = 'v')::int, (relhastriggers OR relhasrules)::int FROM pg_catalog.pg_class WHERE oid = to_regclass($1)`,
+		`SELECT (relkind = 'v')::int, (relhastriggers OR relhasrules OR relhassubclass)::int,
+			(relkind = 'r' AND relhassubclass)::int FROM pg_catalog.pg_class WHERE oid = to_regclass($1)`,
 	}
 }
 
@@ -166,6 +170,14 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 	}
 	t.View = isTrue(rows[0][0])
 	t.Related = isTrue(rows[0][1])
+	t.Inherited = c.Dialect == Postgres && isTrue(rows[0][2])
+	if !t.Related {
+		return t, nil
+	}
+	if t.Effects, err = c.effects(ctx, id); err != nil {
+		return nil, err
+	}
+	t.Related = len(t.Triggers) > 0 || t.Refers || t.Referenced
 	return t, nil
 }
 

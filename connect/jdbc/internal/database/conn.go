@@ -87,7 +87,9 @@ type session interface {
 type Conn struct {
 	session
 	Dialect
-	timeout time.Duration
+	timeout   time.Duration
+	isReplica bool
+	setsRole  bool // each transaction sets replicaRole
 }
 
 // Access is what a connection is opened for.
@@ -115,17 +117,21 @@ func (t *Target) Open(ctx context.Context, env connect.Env, access Access) (*Con
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %v: %w", t, err)
 	}
-	return &Conn{s, t.Dialect, t.timeout}, nil
+	return &Conn{session: s, Dialect: t.Dialect, timeout: t.timeout}, nil
 }
 
 // BeginWrite starts a transaction. If the client disappears without closing the connection, the
 // server ends the transaction after the timeout, so that its locks do not block the retry.
 func (c *Conn) BeginWrite(ctx context.Context) error {
-	return c.Exec(ctx, [...]string{
+	begin := [...]string{
 		Postgres: fmt.Sprintf("BEGIN; SET LOCAL idle_in_transaction_session_timeout = %d", c.timeout.Milliseconds()),
 		MySQL:    "START TRANSACTION",
 		SQLite:   "BEGIN IMMEDIATE",
-	}[c.Dialect])
+	}[c.Dialect]
+	if c.setsRole {
+		begin += "; " + replicaRole
+	}
+	return c.Exec(ctx, begin)
 }
 
 // BeginRead starts a read-only transaction. isolation is a level such as "READ COMMITTED", or

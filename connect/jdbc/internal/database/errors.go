@@ -42,6 +42,18 @@ func IsBadRow(err error) bool {
 	return errors.Is(err, ErrKeyCollision) || errors.Is(err, ErrOtherRow)
 }
 
+// ViolatesForeignKey reports whether a row refers to a missing row, or is still referred to.
+func ViolatesForeignKey(err error) bool {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code == "23503" || e.Code == "23001"
+	}
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		return slices.Contains([]uint16{1216, 1217, 1451, 1452}, e.Number)
+	}
+	e, ok := errors.AsType[*sqlite.Error](err)
+	return ok && e.Code() == 787 // CONSTRAINT_FOREIGNKEY
+}
+
 // HideValues returns a bad row's error without the database's message, which can quote the row. It
 // returns other errors unchanged.
 func HideValues(err error) error {

@@ -106,7 +106,8 @@ func authorize(action sqlite.AuthorizerActionCode, name, _, _, _ string) sqlite.
 	if action == sqlite.AuthAttach || action == sqlite.AuthCreateVTable ||
 		action == sqlite.AuthPragma &&
 			!slices.Contains(
-				[]string{"table_xinfo", "index_list", "index_info", "foreign_keys", "data_version"}, name,
+				[]string{"table_xinfo", "index_list", "index_info", "foreign_keys", "foreign_key_list", "data_version"},
+				name,
 			) {
 		return sqlite.AuthorizerDeny
 	}

@@ -34,6 +34,10 @@ type Statement struct {
 	// Unchanged is a column that an update without other columns than the key's sets to itself. Such an update
 	// only shows whether its rows exist.
 	Unchanged string
+	// Only leaves out the tables that inherit from the table in PostgreSQL.
+	Only bool
+	// Referenced marks the truncation of a table to which a foreign key refers. PostgreSQL rejects TRUNCATE for it.
+	Referenced bool
 }
 
 // Binding is a column of a statement.
@@ -131,8 +135,14 @@ func (s *Statement) postgresSQL() string {
 		names[i] = "c" + strconv.Itoa(i)
 	}
 	rows := "unnest(" + strings.Join(arrays, ", ") + ") AS u(" + strings.Join(names, ", ") + ")"
+	if s.Only && s.Op != Insert && s.Op != Upsert {
+		table = "ONLY " + table
+	}
 	switch s.Op {
 	case Truncate:
+		if s.Referenced {
+			return "DELETE FROM " + table
+		}
 		return "TRUNCATE TABLE " + table
 	case Delete:
 		return "DELETE FROM " + table + " AS t USING " + rows + " WHERE " +

@@ -1,6 +1,7 @@
 package database
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -53,7 +54,13 @@ func FormatTime(t time.Time, layout string) string {
 	if year := t.Year(); year < 1 {
 		return fmt.Sprintf("%04d%s BC", 1-year, t.Format(layout[len("2006"):]))
 	}
-	return t.Format(layout)
+	if layout != ZonedLayout || t.Location() != time.UTC {
+		return t.Format(layout)
+	}
+	// Most timestamps of a sink take this path, because the library formats RFC 3339 much faster than other layouts.
+	text := t.AppendFormat(make([]byte, 0, 64), time.RFC3339Nano)
+	text[bytes.IndexByte(text, 'T')] = ' '
+	return string(append(text[:len(text)-len("Z")], "+00:00:00"...))
 }
 
 // The layouts for FormatTime.

@@ -52,6 +52,7 @@ type settings struct {
 	timestampUnit            time.Duration
 	placeholder, postgisHome string
 	mergesKeys               bool            // keys that a table considers equal are one key
+	replica                  bool            // the tables are copies, whose triggers and foreign keys must not fire
 	acceptsInexact           bool            // a column may round or cut a value
 	hidesValues              bool            // errors do not quote records
 	stringRow                *connect.Schema // the row for a value that is a string; nil if that is an error
@@ -101,6 +102,14 @@ func commonProperties(batchSize string) connect.ConfigDef {
 			Group:   writes,
 			Doc: "Whether different keys share a row if the table considers them equal, such as `a` and `A`, " +
 				"or if MySQL finds the row through another unique index. Otherwise the second key is an error.",
+		},
+		{
+			Name:    replicaProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Group:   writes,
+			Doc: "Whether the tables are copies of other tables. The sink then turns off their foreign keys and " +
+				"triggers for its own writes, and creates a missing PostgreSQL schema with its first table.",
 		},
 		badrecord.InexactValues(writes, "Whether a value that its column would round or cut is a bad record, "+
 			"or is written, as by the Java connectors. If it is not set, a column of the sink's own type only warns."),
@@ -401,6 +410,7 @@ func commonSettings(cfg connect.Config) *settings {
 		batchSize:   max(1, int(cfg.Int("batch.size"))),
 		placeholder: cfg.String("unavailable.value.placeholder"),
 		mergesKeys:  cfg.Bool(mergeKeysProperty),
+		replica:     cfg.Bool(replicaProperty),
 		dateZone:    time.UTC,
 		postgisHome: "public",
 

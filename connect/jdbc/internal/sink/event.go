@@ -19,6 +19,7 @@ type event struct {
 	row     *connect.Struct // nil for a tombstone
 	source  *connect.Struct // of an envelope
 	created bool            // it is known not to be an update
+	read    bool            // it is a row of a snapshot
 	partial bool            // it is an update of MongoDB without the document
 }
 
@@ -40,7 +41,8 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	case !isStruct:
 		return e, false, badRecordf(
 			"the value is not a struct with a schema; use a converter that has schemas, such as Avro, " +
-				"or JsonConverter with schemas.enable=true",
+				"or JsonConverter with schemas.enable=true; " +
+				"for a materialized view, run `ottla connect capture VIEW --to URL`",
 		)
 	}
 	name := value.Schema.Name
@@ -59,6 +61,9 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 
 // marksNewKey reports whether a header shows that the row has had another key, also without its envelope.
 func marksNewKey(h connect.Header) bool { return h.Name == rowchange.OldKeyHeader }
+
+// leavesKey reports whether a delete is the first half of a change of a row's key.
+func leavesKey(r *connect.SinkRecord) bool { return headerIndex(r, rowchange.NewKeyHeader) >= 0 }
 
 // isString reports whether the value is a string that becomes one column. It has no field for a key.
 func (s *sink) isString(r *connect.SinkRecord) bool {
@@ -81,8 +86,9 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 	default:
 		after := value.Get("after")
 		origin := rowchange.Source{}
-		origin.Connector, _ = e.source.Get("connector").(string)
-		e.row, ok = after.(*connect.Struct)
+		if e.row, ok = after.(*connect.Struct); !ok {
+			origin.Connector, _ = e.source.Get("connector").(string)
+		}
 		switch {
 		case ok:
 		case !origin.HasDocuments():
@@ -94,6 +100,7 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		}
 		e.op = s.op
 		e.created = rowchange.Code(code) != rowchange.Updated
+		e.read = rowchange.Code(code) == rowchange.Snapshotted
 		return e, true, nil
 	}
 }
@@ -165,13 +172,15 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		}
 	}
 	id := shapeID{topic: r.Topic, op: e.op}
-	if strings.Contains(s.tableFormat, "${source.") {
+	h := s.histories[r.Topic]
+	if s.namesBySource() {
 		if r.Value == nil { // the delete event before the tombstone has named the table
 			return change{}, nil
 		}
-		if id.format, err = expandSource(s.tableFormat, e.source); err != nil {
-			return change{}, err
+		if h.route.err != nil {
+			return change{}, h.route.err
 		}
+		id.format = h.route.format
 	}
 	var key, row []any
 	if id.key, key, err = s.key(r, e); err != nil {
@@ -188,7 +197,11 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if err := s.checkDoubted(ctx, sh); err != nil {
 		return change{}, err
 	}
-	return s.encodeChange(r, e, sh, key, row)
+	c, err := s.encodeChange(r, e, sh, key, row)
+	if err == nil && e.op != s.op && (h.captured || e.source != nil) {
+		err = s.checkCascade(&c)
+	}
+	return c, err
 }
 
 // checkTruncate returns an error unless a truncate event may empty its table.
@@ -218,7 +231,7 @@ func (s *sink) skip(r *connect.SinkRecord, e event) error {
 
 // encodeChange returns the change that writes the values of a record's key and row.
 func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row []any) (change, error) {
-	c := change{record: r, statement: sh.statement, values: make([]any, 0, len(sh.fields))}
+	c := change{record: r, shape: sh, statement: sh.statement, values: s.allocate(len(sh.fields))}
 	var unavailable []int
 	for i := range sh.fields {
 		f := &sh.fields[i]
@@ -254,12 +267,24 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 		c.values = append(c.values, v)
 	}
 	c.key, c.movable = sh.identify(c.values[:sh.keys])
+	c.loadable = e.read && sh.load != nil && unavailable == nil
 	if unavailable != nil {
 		c.statement = s.partial(sh, unavailable, e.created)
 		c.unavailable = sh.fields[unavailable[0]].column.Name
 		c.creates = e.created
 	}
 	return c, nil
+}
+
+// allocate returns an empty slice for n values. Many rows share one allocation.
+func (s *sink) allocate(n int) []any {
+	const blockRows = 64
+	if len(s.values) < n {
+		s.values = make([]any, n*blockRows)
+	}
+	values := s.values[:0:n]
+	s.values = s.values[n:]
+	return values
 }
 
 func (s *sink) encode(f *field, v any) (_ any, err error) {
@@ -300,6 +325,19 @@ func (sh *shape) identify(key []any) (text string, movable bool) {
 	return string(b), movable
 }
 
+// openQuote returns the mark of the quote within which the start of a qualified name ends, or "".
+func openQuote(start string) string {
+	if _, isClosed := splitName(start, debeziumQuotes); isClosed {
+		return ""
+	}
+	for mark := range strings.SplitSeq(debeziumQuotes, "") {
+		if _, isClosed := splitName(start+mark, debeziumQuotes); isClosed {
+			return mark
+		}
+	}
+	return ""
+}
+
 // expandSource replaces each ${source.NAME} with that field of the source block.
 func expandSource(format string, source *connect.Struct) (string, error) {
 	var b strings.Builder
@@ -317,6 +355,9 @@ func expandSource(format string, source *connect.Struct) (string, error) {
 				"collection.name.format has ${source.%s}, but the record is not a change event with this string in its source block",
 				name,
 			)
+		}
+		if mark := openQuote(b.String()); mark != "" {
+			value = strings.ReplaceAll(value, mark, mark+mark)
 		}
 		b.WriteString(value)
 	}

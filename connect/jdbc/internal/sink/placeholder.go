@@ -17,7 +17,12 @@ func placeholderTest(schema *connect.Schema, text string) func(any) bool {
 	switch schema.Type {
 	case connect.TypeString, connect.TypeBytes, connect.TypeMap, connect.TypeArray:
 		placeholder, _ := rowchange.ParsePlaceholder(text)
-		return func(v any) bool { return rowchange.IsUnchanged(cdc.Values{}, &placeholder, v) }
+		return func(v any) bool {
+			if text, isText := v.(string); isText {
+				return placeholder.IsText(text)
+			}
+			return rowchange.IsUnchanged(cdc.Values{}, &placeholder, v)
+		}
 	default:
 		return nil
 	}
@@ -40,7 +45,7 @@ func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 	if !created {
 		op = database.Update
 	}
-	st := s.statement(op, sh.statement.Table, fields, sh.keys, op != sh.statement.Op)
+	st := s.statement(op, sh.table, fields, sh.keys, op != sh.statement.Op)
 	if st != nil && op == database.Update && len(fields) == sh.keys {
 		st.Unchanged = sh.fields[unavailable[0]].column.Name
 	}

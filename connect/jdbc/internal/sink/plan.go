@@ -11,12 +11,14 @@ import (
 // change is one row of a statement.
 type change struct {
 	record    *connect.SinkRecord
+	shape     *shape
 	statement *statement
 	values    []any
 	key       string // the key's values; empty if there is no key
 	// movable means that the change affects only the row with its key, and that no key which the
 	// database considers equal differs from it by more than case.
-	movable bool
+	movable  bool
+	loadable bool // it is a whole row of a snapshot, and its shape has a load statement
 
 	unavailable string // a column for which the record has only a placeholder
 	creates     bool   // the record is a change event of a new row

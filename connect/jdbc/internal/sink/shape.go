@@ -43,10 +43,12 @@ type shapeID struct {
 // shape binds the fields of records to the columns of a table.
 type shape struct {
 	topic     string
+	table     *database.Table
 	fields    []field // those of the key first
 	keys      int
 	keyOrder  []int      // of the key's fields by column name, which is the same for all shapes of a table
 	statement *statement // nil if there is nothing to write
+	load      *statement // for rows that are probably new; may be nil
 	// independent means that rows with different keys cannot conflict or affect each other.
 	independent bool
 	err         error // a badRecord
@@ -92,6 +94,10 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	if err != nil || table == nil {
 		return err
 	}
+	if err := s.checkReplica(ctx, table); err != nil {
+		return err
+	}
+	sh.table = table
 	var fields []field
 	for i, f := range sh.fields {
 		f.column = table.Column(s.target.Dialect, s.columnName(f))
@@ -129,7 +135,8 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	for i, f := range sh.fields {
 		sh.fields[i].checkExact = s.exactnessCheck(tableID, f, i < sh.keys)
 	}
-	sh.statement = s.statement(id.op, tableID, sh.fields, sh.keys, false)
+	sh.statement = s.statement(id.op, table, sh.fields, sh.keys, false)
+	sh.load = s.loadStatement(sh, id.op)
 	return nil
 }
 
@@ -220,8 +227,8 @@ func (s *sink) checkIndexes(table *database.Table, sh *shape, op database.Op) er
 			})
 		}
 	}
-	sh.independent = !table.View && !table.Related && len(table.Unique) == 1 && len(table.Unique[0]) == sh.keys &&
-		within(sh.fields[:sh.keys])(table.Unique[0])
+	sh.independent = !table.View && !s.isRelated(table) && len(table.Unique) == 1 &&
+		len(table.Unique[0]) == sh.keys && within(sh.fields[:sh.keys])(table.Unique[0])
 	if op != database.Upsert || table.View || slices.ContainsFunc(table.Unique, within(sh.fields)) {
 		return nil
 	}
@@ -267,12 +274,14 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 }
 
 // statement returns the one statement with these attributes, or nil for an update of no column.
-func (s *sink) statement(op database.Op, table database.TableID, fields []field, keys int, mustExist bool) *statement {
+func (s *sink) statement(op database.Op, table *database.Table, fields []field, keys int, mustExist bool) *statement {
 	if op == database.Update && len(fields) == keys && !mustExist {
 		return nil
 	}
-	st := &statement{database.Statement{Op: op, Table: table, Keys: keys}, mustExist}
-	id := append([]byte{byte(op), byte(keys)}, table.Schema+"\x00"+table.Name...)
+	st := &statement{database.Statement{Op: op, Table: table.ID, Keys: keys}, mustExist}
+	st.Only = s.replica && table.Inherited // each table that inherits has its own topic
+	st.Referenced = table.Referenced
+	id := append([]byte{byte(op), byte(keys)}, table.ID.Schema+"\x00"+table.ID.Name...)
 	for _, f := range fields {
 		st.Columns = append(st.Columns, database.Binding{Column: f.column.Name, Expr: f.expr, Exact: f.exact})
 		st.KeyPrefix = st.KeyPrefix || f.prefixed && op == database.Upsert

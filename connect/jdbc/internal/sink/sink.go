@@ -39,17 +39,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 			if err := connect.Errors(problems); err != nil {
 				return nil, err
 			}
-			s := &sink{
-				settings:    cfg,
-				env:         env,
-				task:        task,
-				losses:      badrecord.NewLosses(task),
-				documentRow: documentSchema(),
-				failed:      map[alterationID]bool{},
-				histories:   map[string]*history{},
-				unfilled:    map[unfilledColumn]time.Time{},
-				rounded:     map[roundingID]bool{},
-			}
+			s := newSink(cfg, env, task)
 			if err := s.open(ctx, database.ReadWrite); err != nil {
 				return nil, err
 			}
@@ -86,6 +76,26 @@ type sink struct {
 	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
 	unfilled  map[unfilledColumn]time.Time // when each may be checked again
 	rounded   map[roundingID]bool          // the warnings that have been reported
+
+	loadPauses map[database.TableID]loadPause
+	savepoints int      // that are open
+	converted  []change // the memory of the changes, which each attempt reuses
+	values     []any    // the unused rest of the block from which changes take their values
+}
+
+// newSink returns a sink without a connection. A sink that gets no Put needs no task.
+func newSink(cfg *settings, env connect.Env, task connect.SinkTask) *sink {
+	return &sink{
+		settings:    cfg,
+		env:         env,
+		task:        task,
+		losses:      badrecord.NewLosses(task),
+		documentRow: documentSchema(),
+		failed:      map[alterationID]bool{},
+		histories:   map[string]*history{},
+		unfilled:    map[unfilledColumn]time.Time{},
+		rounded:     map[roundingID]bool{},
+	}
 }
 
 // badRecord is the error of a record that can never be written.
@@ -94,8 +104,16 @@ type badRecord struct{ error }
 func badRecordf(format string, args ...any) error { return badRecord{fmt.Errorf(format, args...)} }
 
 func (s *sink) open(ctx context.Context, access database.Access) (err error) {
-	if s.conn, err = s.target.Open(ctx, s.env, access); err != nil || !s.checkTables {
+	if s.conn, err = s.target.Open(ctx, s.env, access); err != nil {
 		return err
+	}
+	if s.replica && access == database.ReadWrite {
+		if err := s.conn.ActAsReplica(ctx); err != nil {
+			return errors.Join(err, s.Close())
+		}
+	}
+	if !s.checkTables {
+		return nil
 	}
 	missing, err := s.missingTables(ctx)
 	if err = errors.Join(append(missing, err)...); err != nil {
@@ -117,6 +135,10 @@ func (s *sink) Close() error {
 // again, because the table may have been altered, and makes one more attempt, which isolates bad rows.
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	s.rejected = map[*connect.SinkRecord]bool{}
+	defer func() { // an idle task keeps no records
+		clear(s.converted)
+		s.values = nil
+	}()
 	mode := batched
 	failures := 0
 	for {
@@ -206,13 +228,10 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 			return err
 		}
 	}
-	switch {
-	case mode != batched:
+	if mode == batched {
+		err = s.writeAll(ctx, changes)
+	} else {
 		err = s.isolate(ctx, changes)
-	case s.reduce:
-		err = s.write(ctx, reduce(changes), true)
-	default:
-		err = s.write(ctx, changes, true)
 	}
 	if err != nil {
 		return err
@@ -236,15 +255,19 @@ func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode 
 	if !s.stale || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
 		s.catalog = newCatalog()
 	}
-	changes := make([]change, 0, len(records))
+	s.converted = slices.Grow(s.converted[:0], len(records))[:len(records)]
+	changes := s.converted[:0]
 	for _, r := range records {
 		if s.rejected[r] {
 			continue
 		}
 		c, err := s.change(ctx, r)
-		if bad, ok := errors.AsType[badRecord](err); ok && (!s.stale || mode != batched) {
+		switch bad, isBad := errors.AsType[badRecord](err); {
+		case isBad && (!s.stale || mode != batched):
 			err = s.reject(ctx, r, bad.error)
-		} else if err == nil && c.statement != nil {
+		case err != nil:
+			err = topicError(r, err)
+		case c.statement != nil:
 			changes = append(changes, c)
 		}
 		if err != nil {
@@ -260,6 +283,18 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 		return rejection{err}
 	}
 	return nil
+}
+
+// writeAll writes the changes with as few statements as it can.
+func (s *sink) writeAll(ctx context.Context, changes []change) error {
+	if s.reduce {
+		changes = reduce(changes)
+	}
+	changes, err := s.load(ctx, changes)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	return s.write(ctx, changes, true)
 }
 
 func (s *sink) write(ctx context.Context, changes []change, reorder bool) error {
@@ -298,39 +333,12 @@ func (s *sink) explain(err error) error {
 			err, s.names.keyFields, mergeKeysProperty)
 	}
 	if s.hidesValues {
-		return database.HideValues(err)
+		err = database.HideValues(err)
+	}
+	if database.ViolatesForeignKey(err) {
+		return fmt.Errorf("%w; the sink writes the tables in any order, so %s", err, beReplica)
 	}
 	return err
-}
-
-// isolate writes the changes in order, halving them until the bad rows are found.
-func (s *sink) isolate(ctx context.Context, changes []change) error {
-	if err := s.conn.Exec(ctx, "SAVEPOINT part"); err != nil {
-		return err
-	}
-	cause := s.write(ctx, changes, false)
-	if cause != nil {
-		if !concernsARow(cause) {
-			return cause
-		}
-		if err := s.conn.Exec(ctx, "ROLLBACK TO SAVEPOINT part"); err != nil {
-			return fmt.Errorf("%w, after: %s", err, cause.Error())
-		}
-	}
-	if err := s.conn.Exec(ctx, "RELEASE SAVEPOINT part"); err != nil || cause == nil {
-		return err
-	}
-	if len(changes) == 1 && errors.Is(cause, errMissingRow) {
-		s.skipMissing(changes[0])
-		return nil
-	}
-	if len(changes) == 1 {
-		return s.reject(ctx, changes[0].record, cause)
-	}
-	if err := s.isolate(ctx, changes[:len(changes)/2]); err != nil {
-		return err
-	}
-	return s.isolate(ctx, changes[len(changes)/2:])
 }
 
 // validate connects without changing anything. An outage or a missing table is only a warning,

@@ -77,11 +77,13 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 	)
 }
 
+const debeziumQuotes = "\"'`"
+
 // quoteMarks returns the characters that the Java connector removes from around a part of a name.
 func (s *sink) quoteMarks() string {
 	switch {
 	case s.debezium:
-		return "\"'`"
+		return debeziumQuotes
 	case s.target.Dialect == database.Postgres:
 		return `"`
 	}
@@ -223,6 +225,12 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 }
 
 func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) (_ *database.Table, err error) {
+	if s.replica {
+		if err := s.conn.EnsureSchema(ctx, id.Schema); err != nil {
+			return nil, fmt.Errorf("cannot create the schema of table %v: %w; create it, "+
+				"or grant the user CREATE on the database", id, err)
+		}
+	}
 	var collation string
 	if s.target.Dialect == database.MySQL {
 		if collation, err = s.conn.ExactCollation(ctx); err != nil {

@@ -21,6 +21,7 @@ import (
 
 // The kinds of the warnings that are stored with an offset.
 const (
+	lossCascade   = "cascade"
 	lossDelete    = "delete"
 	lossOldRows   = "oldrows"
 	lossUnfilled  = "unfilled"

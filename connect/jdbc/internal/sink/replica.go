@@ -1,0 +1,77 @@
+package sink
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// A target that was made from a dump has its source's foreign keys and triggers. The source has already checked the
+// keys and run the triggers, and the sink reads the topics in any order, so both must be off for the copy to be equal.
+
+const (
+	replicaProperty = "ottla.replica"
+	beReplica       = "if the tables are copies, set " + replicaProperty + "=true, which turns off their foreign keys"
+)
+
+// checkReplica returns an error with the remedy if a table is declared a copy, and has triggers or foreign keys that
+// the sink cannot turn off.
+func (s *sink) checkReplica(ctx context.Context, t *database.Table) error {
+	isPostgres := s.target.Dialect == database.Postgres
+	switch {
+	case !s.replica:
+	case isPostgres && t.View && len(t.Triggers) > 0: // without its trigger, the view would discard the rows
+		return fmt.Errorf("view %v is written by a trigger or a rule, which %s=true turns off; "+
+			"write to a table, or remove the property", t.ID, replicaProperty)
+	case isPostgres && !s.conn.IsReplica() && (len(t.Triggers) > 0 || t.Refers || t.Referenced):
+		var user string
+		err := s.conn.Query(ctx, "SELECT quote_ident(current_user)", nil, func(row []any) error {
+			user = database.Text(row[0])
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return fmt.Errorf("table %v has triggers or foreign keys, which user %s may not turn off; as a superuser, run "+
+			"`GRANT SET ON PARAMETER session_replication_role TO %[2]s`, or before PostgreSQL 15 "+
+			"`ALTER ROLE %[2]s SET session_replication_role = replica`; on a hosted database, connect as its "+
+			"administrator, such as a member of rds_superuser; or drop the triggers and foreign keys in the target",
+			t.ID, user)
+	case !isPostgres && len(t.Triggers) > 0:
+		drops := make([]string, len(t.Triggers))
+		for i, name := range t.Triggers {
+			drops[i] = "DROP TRIGGER " + s.conn.QuoteTable(database.TableID{Schema: t.ID.Schema, Name: name}) + ";"
+		}
+		return fmt.Errorf("table %v has triggers, which would change the copy and cannot be turned off; "+
+			"in the target, run: %s", t.ID, strings.Join(drops, " "))
+	}
+	return nil
+}
+
+// isRelated reports whether the sink's writes to a table can affect, or depend on, other rows through a trigger or a
+// foreign key.
+func (s *sink) isRelated(t *database.Table) bool { return t.Related && !s.conn.IsReplica() }
+
+// checkCascade reports a delete or a truncation that a foreign key of the target would extend to other rows. Their
+// topic may be ahead, so these rows can be newer than the event, and no record would write them again.
+func (s *sink) checkCascade(c *change) error {
+	t := c.shape.table
+	if !t.Cascades || s.conn.IsReplica() || s.env.Config.IsSet(replicaProperty) {
+		return nil
+	}
+	const remedy = beReplica + ", and run `ottla connect verify --repair`; to keep the action, set it to false"
+	switch {
+	case c.statement.Op == database.Truncate && s.target.Dialect == database.Postgres:
+		return badRecordf("table %v cannot be truncated, because a foreign key with an ON DELETE action refers to it; %s",
+			t.ID, beReplica)
+	case leavesKey(c.record):
+		s.losses.Report(c.record, lossCascade, fmt.Sprintf("table %v: a row was deleted to change its key, so the "+
+			"ON DELETE action of a foreign key may have removed rows that the source has; %s", t.ID, remedy))
+	default:
+		s.warn(fmt.Sprintf("table %v: a foreign key with an ON DELETE action refers to it, so a delete that is late "+
+			"or repeated can remove rows that the source has; %s", t.ID, remedy))
+	}
+	return nil
+}
