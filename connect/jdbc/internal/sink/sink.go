@@ -50,6 +50,8 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 		},
 		Verify: verifier(parse),
 		Writes: writeChecker(parse),
+
+		CreateTables: tableCreator(parse),
 		Validate: func(ctx context.Context, env connect.Env) []connect.Problem {
 			cfg, problems := parse(env.Config)
 			if connect.Errors(problems) != nil {

@@ -203,6 +203,9 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 				"cannot add column %q to table %v, because the field is in the key; add the column yourself", name, id,
 			)
 		}
+		if err := s.installExtension(ctx, f); err != nil {
+			return nil, err
+		}
 		f = s.withOldValue(table, sh, f)
 		definition, err := s.columnDefinition(f, addedColumn, "")
 		if err != nil {
@@ -238,7 +241,11 @@ func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) 
 		}
 	}
 	var parts []string
-	for i, f := range sh.fields {
+	for _, i := range s.columnOrder(sh) {
+		f := sh.fields[i]
+		if err := s.installExtension(ctx, f); err != nil {
+			return nil, err
+		}
 		role := valueColumn
 		if i < sh.keys {
 			role = keyColumn

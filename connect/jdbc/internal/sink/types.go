@@ -33,7 +33,7 @@ func (s *sink) columnType(schema *connect.Schema, isKey bool) string {
 	switch {
 	case !s.debezium:
 		return s.confluentType(schema, isKey)
-	case isKey && s.target.Dialect == database.MySQL && s.semantic(schema) == "data.VariableScaleDecimal":
+	case (isKey || s.replica) && s.target.Dialect == database.MySQL && s.semantic(schema) == "data.VariableScaleDecimal":
 		return "decimal(65,30)" // a double has only 15 digits
 	}
 	return s.debeziumType(schema, isKey)

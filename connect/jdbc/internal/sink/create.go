@@ -1,0 +1,130 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// A captured table without rows has no record from which the sink could create its copy. This file creates the copy
+// from the source's description instead.
+
+// tableCreator returns connect.Connector.CreateTables.
+func tableCreator(
+	parse func(connect.Config) (*settings, []connect.Problem),
+) func(context.Context, connect.Env, []connect.CapturedTable) ([]error, error) {
+	return func(ctx context.Context, env connect.Env, tables []connect.CapturedTable) ([]error, error) {
+		cfg, problems := parse(env.Config)
+		if err := connect.Errors(problems); err != nil {
+			return nil, err
+		}
+		s := newSink(cfg, env, nil)
+		if err := s.open(ctx, database.ReadWrite); err != nil {
+			return nil, err
+		}
+		defer s.Close()
+		s.catalog = newCatalog()
+		results := make([]error, len(tables))
+		for i, t := range tables {
+			if results[i] = s.prepareTable(ctx, t); results[i] != nil && database.IsTransient(results[i]) {
+				return nil, results[i]
+			}
+		}
+		return results, nil
+	}
+}
+
+// prepareTable checks an existing table, or creates the copy of an empty table. It leaves any other table to its first
+// record, which may have older columns than the description.
+func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error {
+	format, err := expandSource(s.tableFormat, sourceBlock(t))
+	if err != nil {
+		return err
+	}
+	id, err := s.tableID(format, t.Topic)
+	if err != nil {
+		return err
+	}
+	table, err := s.conn.Describe(ctx, id)
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot describe table %v: %w", id, err)
+	case table != nil:
+		return s.checkExisting(ctx, table)
+	case !t.Empty && s.create:
+		return nil
+	}
+	row := cmp.Or(t.Row, s.documentRow)
+	s.histories[t.Topic] = &history{current: row}
+	_, err = s.shape(ctx, shapeID{topic: t.Topic, format: format, op: s.op, key: t.Key, value: row})
+	return err
+}
+
+// sourceBlock returns the members of an event's source that name its table.
+func sourceBlock(t connect.CapturedTable) *connect.Struct {
+	schema := cdc.Struct("")
+	for _, name := range []string{"db", "schema", "table", "collection"} {
+		schema.Fields = append(schema.Fields, cdc.Required(name, connect.TypeString))
+	}
+	return &connect.Struct{Schema: schema, Values: []any{t.Database, t.Schema, t.Table, t.Table}}
+}
+
+// checkExisting returns a warning for a table with rows. A dump's row that the source has since deleted has no event.
+func (s *sink) checkExisting(ctx context.Context, table *database.Table) error {
+	if err := s.checkReplica(ctx, table); err != nil {
+		return err
+	}
+	hasRows := false
+	err := s.conn.Query(ctx, "SELECT 1 FROM "+s.conn.QuoteTable(table.ID)+" LIMIT 1", nil, func([]any) error {
+		hasRows = true
+		return nil
+	})
+	if err != nil || !hasRows {
+		return err
+	}
+	return connect.Problem{Warning: true, Message: "the target already has rows, and keeps any whose key the source " +
+		"lacks; to delete them, run `ottla connect verify " + s.env.Connector + " --repair`"}
+}
+
+// columnOrder returns the positions in sh.fields of the columns of a new table. The key comes first, as in the Java
+// connectors. A replica has the order of its source instead, so that SELECT * has the same result in both.
+func (s *sink) columnOrder(sh *shape) (order []int) {
+	for i := range sh.fields {
+		order = append(order, i)
+	}
+	if row := s.histories[sh.topic].current; s.replica && row != nil {
+		slices.SortStableFunc(order, func(a, b int) int {
+			return cmp.Compare(row.Index(sh.fields[a].name), row.Index(sh.fields[b].name))
+		})
+	}
+	return order
+}
+
+// installExtension gives a replica in PostgreSQL the extension that defines the type of a new column, such as citext.
+// An empty database has no extension, and its owner may install most of them.
+func (s *sink) installExtension(ctx context.Context, f field) error {
+	if !s.replica || s.target.Dialect != database.Postgres {
+		return nil
+	}
+	name := strings.TrimRight(s.columnType(f.schema, false), "[]")
+	name = strings.TrimPrefix(name, s.conn.Quote(s.postgisHome)+".")
+	extension, isNeeded := map[string]string{
+		"citext": "citext", "hstore": "hstore", "ltree": "ltree", "vector": "vector", "halfvec": "vector",
+		"geometry": "postgis", "geography": "postgis",
+	}[name]
+	if !isNeeded {
+		return nil
+	}
+	statement := "CREATE EXTENSION IF NOT EXISTS " + extension
+	if err := s.conn.Exec(ctx, statement); err != nil {
+		return fmt.Errorf("column %q has the type %s: %w; in the target, run as an administrator: %s;",
+			f.name, name, err, statement)
+	}
+	return nil
+}
