@@ -128,6 +128,7 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 			"DELETE": w.orForward(w.alterOffsets, "/offsets"),
 		},
 		connector + "/verify":                        w.verifyEndpoints(),
+		connector + "/tables":                        w.tableEndpoints(),
 		"/connector-plugins":                         {"GET": w.listPlugins},
 		"/connector-plugins/{class}/config":          {"GET": w.getPluginConfig},
 		"/connector-plugins/{class}/config/validate": {"PUT": w.validateConfig},
