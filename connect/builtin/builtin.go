@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/connect/postgres"
 	"ottla.dev/ottla/connect/s3"
 	"ottla.dev/ottla/connect/schemaconvert"
+	"ottla.dev/ottla/connect/sqlview"
 	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/connect/webhook"
 )
@@ -44,6 +45,7 @@ func Plugins() (all connect.Plugins) {
 		s3.Plugins(),
 		schemaconvert.Plugins(),
 		smt.Plugins(),
+		sqlview.Plugins(),
 		transform.Plugins(),
 		webhook.Plugins(),
 	} {
