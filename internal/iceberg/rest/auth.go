@@ -121,7 +121,8 @@ func (c *Client) requestToken(ctx context.Context) (token string, lifetime time.
 	if err != nil {
 		return "", 0, err
 	}
-	maps.Copy(req.Header, c.settings.headers)
+	_, settings := c.effective()
+	maps.Copy(req.Header, settings.headers)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	var response struct {
 		Token     string      `json:"access_token"`

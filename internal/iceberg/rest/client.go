@@ -50,6 +50,7 @@ type Client struct {
 type serverConfig struct {
 	base       string // the URL that the paths of namespaces and tables are relative to
 	separator  string
+	requests   requestSettings
 	properties map[string]string
 }
 
@@ -108,7 +109,12 @@ func (c *Client) config(ctx context.Context) (*serverConfig, error) {
 		return nil, fmt.Errorf("the catalog has overridden its URL with %s, which would send credentials without TLS",
 			uri)
 	}
+	requests, err := parseRequestSettings(properties)
+	if err != nil {
+		return nil, fmt.Errorf("the configuration that the catalog has returned is invalid: %w", err)
+	}
 	server := &serverConfig{
+		requests:   requests,
 		base:       strings.TrimRight(uri+"/v1/"+strings.Trim(properties["prefix"], "/"), "/"),
 		separator:  cmp.Or(properties["namespace-separator"], defaultSeparator),
 		properties: properties,
@@ -117,6 +123,16 @@ func (c *Client) config(ctx context.Context) (*serverConfig, error) {
 	defer c.mu.Unlock()
 	c.server = server
 	return server, nil
+}
+
+// effective returns the client's properties and settings, merged with the catalog's once that has returned its own.
+func (c *Client) effective() (map[string]string, requestSettings) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.server == nil {
+		return c.properties, c.settings.requestSettings
+	}
+	return c.server.properties, c.server.requests
 }
 
 // merged returns the union of maps. Later values replace earlier ones.

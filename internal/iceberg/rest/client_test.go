@@ -106,6 +106,22 @@ func TestPathsFollowTheServersPrefix(t *testing.T) {
 	}
 }
 
+func TestHeadersFollowTheServersConfiguration(t *testing.T) {
+	f := &fakeCatalog{config: `"defaults":{"header.A":"sales","header.B":"x"},"overrides":{"header.C":"theirs"}`}
+	f.handle = func(w http.ResponseWriter, r *http.Request) error {
+		if got := r.Header.Get("A") + " " + r.Header.Get("B") + " " + r.Header.Get("C"); got != "sales mine theirs" {
+			t.Errorf("the headers are %v", r.Header)
+		}
+		w.WriteHeader(http.StatusForbidden)
+		_, err := io.WriteString(w, `{"message":"not for sales"}`)
+		return err
+	}
+	_, err := f.client(t, "header.B=mine", "header.C=mine").LoadTable(t.Context(), tableID())
+	if err == nil || !strings.Contains(err.Error(), "not for [hidden]") {
+		t.Errorf("got the error %v", err)
+	}
+}
+
 func TestCommitIsRepeatedOnlyIfItHadNoEffect(t *testing.T) {
 	classes := []error{iceberg.ErrConflict, iceberg.ErrCommitUnknown, iceberg.ErrUnavailable, iceberg.ErrInvalid}
 	for _, c := range []struct {

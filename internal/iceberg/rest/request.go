@@ -79,6 +79,7 @@ func (c *Client) callWithToken(ctx context.Context, token, method, address strin
 	}
 	backoff := retry.Backoff{First: firstBackoff, Max: time.Minute}
 	renewed := false
+	_, settings := c.effective()
 	for failures := 0; ; {
 		err := c.attempt(ctx, token, method, address, payload, result)
 		failure, ok := errors.AsType[*requestError](err)
@@ -92,7 +93,7 @@ func (c *Client) callWithToken(ctx context.Context, token, method, address strin
 		}
 		failures++
 		repeatable := method == http.MethodGet || !failure.mayHaveTakenEffect()
-		if !failure.transient || !repeatable || failures > c.settings.retries {
+		if !failure.transient || !repeatable || failures > settings.retries {
 			return err
 		}
 		if retry.Sleep(ctx, max(backoff.After(failures), failure.retryAfter)) != nil {
@@ -105,7 +106,8 @@ func (c *Client) attempt(ctx context.Context, token, method, address string, pay
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.settings.timeout)
+	_, settings := c.effective()
+	ctx, cancel := context.WithTimeout(ctx, settings.timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, address, bytes.NewReader(payload))
 	if err != nil {
@@ -115,7 +117,7 @@ func (c *Client) attempt(ctx context.Context, token, method, address string, pay
 	if payload != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}
-	maps.Copy(req.Header, c.settings.headers)
+	maps.Copy(req.Header, settings.headers)
 	if err := c.authenticate(req, token, payload); err != nil {
 		return err
 	}
@@ -195,9 +197,10 @@ func (c *Client) quote(text string, req *http.Request) string {
 		value := req.Header.Get(header)
 		secrets = append(secrets, value[strings.LastIndex(value, " ")+1:])
 	}
-	for name, value := range c.properties {
+	properties, _ := c.effective()
+	for name, value := range properties {
 		if IsSecret(name) {
-			secrets = append(secrets, value)
+			secrets = append(secrets, value, c.properties[name])
 		}
 	}
 	_, clientSecret := splitCredential(c.properties["credential"])

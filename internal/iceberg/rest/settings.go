@@ -30,9 +30,15 @@ type settings struct {
 	auth     string // of the Authorization header: authNone, authBasic or authOAuth2
 	sigV4    bool
 	tokenURL string
-	headers  http.Header
-	timeout  time.Duration
-	retries  int
+	requestSettings
+}
+
+// requestSettings are the settings for which the catalog's configuration can have defaults and overrides. The user
+// alone decides which credentials are sent, and to which token endpoint.
+type requestSettings struct {
+	headers http.Header
+	timeout time.Duration
+	retries int
 }
 
 // Validate returns an error unless New accepts the properties. No error contains a secret.
@@ -62,6 +68,13 @@ func parseSettings(properties map[string]string) (s settings, err error) {
 	if err := s.parseAuth(properties); err != nil {
 		return s, err
 	}
+	if s.requestSettings, err = parseRequestSettings(properties); err != nil {
+		return s, err
+	}
+	return s, checkUnsupported(properties)
+}
+
+func parseRequestSettings(properties map[string]string) (s requestSettings, err error) {
 	s.headers, err = parseHeaders(properties)
 	if err != nil {
 		return s, err
@@ -72,10 +85,7 @@ func parseSettings(properties map[string]string) (s settings, err error) {
 	}
 	s.timeout = cmp.Or(time.Duration(timeoutMs)*time.Millisecond, defaultTimeout)
 	s.retries, err = parseCount(properties, "rest.client.max-retries", defaultRetries)
-	if err != nil {
-		return s, err
-	}
-	return s, checkUnsupported(properties)
+	return s, err
 }
 
 func checkCatalogType(properties map[string]string) error {
