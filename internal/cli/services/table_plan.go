@@ -246,6 +246,10 @@ func schemaName(p *decode.Payload) string {
 
 // isPartOf reports whether a key has members, all of which its row has too.
 func isPartOf(key, row map[string]string) bool {
+	// The key of a MongoDB document has the _id in its field id.
+	if id, hasID := key["id"]; hasID && len(key) == 1 && row["_id"] == id {
+		return true
+	}
 	for name, text := range key {
 		if row[name] != text {
 			return false

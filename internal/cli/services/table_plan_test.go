@@ -43,3 +43,15 @@ func TestSurveyOfUnwrappedEvents(t *testing.T) {
 		}
 	}
 }
+
+func TestSurveyOfUnwrappedDocuments(t *testing.T) {
+	s := surveyOf([]byte(`{"id":1}`), `{"_id":1,"id":"other"}`)
+	if s.foreignKeys || s.events {
+		t.Errorf("without a header: got foreignKeys=%t and events=%t", s.foreignKeys, s.events)
+	}
+	headers := []kgo.RecordHeader{{Key: captureHeader, Value: []byte("mongodb")}}
+	s.add(decode.New(nil, "t"), &kgo.Record{Key: []byte(`{"id":2}`), Value: []byte(`{"_id":2}`), Headers: headers})
+	if !s.events {
+		t.Error("the document of a snapshot does not count as a change event")
+	}
+}
