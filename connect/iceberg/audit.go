@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"ottla.dev/ottla/connect"
@@ -136,7 +135,7 @@ func (s *sink) countOffsets(ctx context.Context, tp connect.TopicPartition, from
 // checkEmptyTables finds a table that gets every record, and has none although the connector has read some.
 func (s *sink) checkEmptyTables(ctx context.Context, p *resumption) error {
 	madeNoRows := p.audited && len(p.receipts) == 0
-	if s.router.field != nil || madeNoRows {
+	if !s.router.broadcasts() || madeNoRows {
 		return nil
 	}
 	for _, t := range s.router.static {
@@ -214,17 +213,33 @@ func (s *sink) storedOffset(t *table, tp connect.TopicPartition) (next int64) {
 	return next
 }
 
+// tablesInLedger returns the tables that can have a receipt for a partition, ordered by name. In a sink for a whole
+// database, that is one among hundreds.
+func (s *sink) tablesInLedger(p *resumption) (tables []*table) {
+	var names []string
+	for name, t := range s.tables {
+		_, written := t.offsets.Partitions[p.key]
+		if written || len(t.losses) > 0 || slices.ContainsFunc(p.receipts, receipt{Name: t.nameHash}.hasSameName) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		tables = append(tables, s.tables[name])
+	}
+	return tables
+}
+
 func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
 	p := s.resumed[tp]
 	s.advanceTally(p)
-	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
-		t := s.tables[name]
+	for _, t := range s.tablesInLedger(p) {
 		// Until a table has stored a loss, the next task must be able to find it again.
 		if len(t.losses) > 0 && t.meta == nil && !slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
 			p.put(t.receipt())
 			p.audited = true
 		}
-		if len(t.losses) > 0 && !p.audited && s.router.field == nil {
+		if len(t.losses) > 0 && !p.audited && s.router.broadcasts() {
 			return p.Metadata
 		}
 		if len(t.losses) > 0 || t.meta == nil {

@@ -212,18 +212,6 @@ func (c *change) readDocument() error {
 	return nil
 }
 
-// A sourceName identifies a captured table or collection. Shards differ only in the server.
-type sourceName struct{ server, database, schema, table string }
-
-func (n sourceName) String() string {
-	return strings.Join([]string{n.server, n.database, n.schema, n.table}, ".")
-}
-
-// sourceTable returns the name of the table or collection of a change event.
-func (c *change) sourceTable() sourceName {
-	return sourceName{c.source.Server, c.source.Database, c.source.Schema, c.source.Table}
-}
-
 // A sourcePosition is the place of a change event in its database: the time of its transaction, and its
 // position in the log. An event that is not beyond all earlier ones is a repetition after a restart.
 type sourcePosition [2]int64

@@ -17,6 +17,11 @@ type commit struct {
 	committed  bool
 }
 
+// An attemptError is the failure of a commit that can be tried again with the same buffer.
+type attemptError struct{ error }
+
+func (e attemptError) Unwrap() error { return e.error }
+
 // commit writes the buffered records that the table lacks. After an error they are still buffered.
 func (t *table) commit(ctx context.Context) error {
 	if err := t.retype(ctx); err != nil {
@@ -27,7 +32,9 @@ func (t *table) commit(ctx context.Context) error {
 	}
 	c := commit{table: t}
 	t.liveChanged = true
-	if err := t.retry(ctx, func() error { return c.attempt(ctx) }); err != nil {
+	if err := t.retry(ctx, func() error { return c.attempt(ctx) }); err != nil && !c.committed {
+		return attemptError{err}
+	} else if err != nil {
 		return err
 	}
 	if err := t.mode.finish(ctx, c.committed); err != nil {
@@ -70,7 +77,11 @@ func (c *commit) attempt(ctx context.Context) error {
 	change.Branch = c.settings.branch
 	change.Properties = with(change.Properties, c.offsetsProperty, string(stored))
 	change.Summary = with(change.Summary, c.offsetsProperty, string(stored))
-	next, err := iceberg.Commit(ctx, c.catalog, c.meta, change)
+	var next *iceberg.Table
+	err = c.unlocked(func() (err error) {
+		next, err = iceberg.Commit(ctx, c.catalog, c.meta, change)
+		return err
+	})
 	if err != nil {
 		return err
 	}

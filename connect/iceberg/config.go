@@ -68,6 +68,12 @@ func tableProperties() connect.ConfigDef {
 	const ofTable = tablePrefix + "*."
 	return connect.ConfigDef{
 		{Name: tablesProperty, Type: connect.PropertyList, Doc: "The tables, each as `namespace.name`."},
+		{
+			Name: nameFormatProperty,
+			Doc: "In upserts, the table of each captured table, such as `lake.${source.table}`. It can also have " +
+				"`${source.db}`, `${source.schema}` and `${topic}`.",
+			Check: checkNameFormat,
+		},
 		flag(dynamicProperty, "Take the name of each record's table from the route field."),
 		{Name: routeFieldProperty, Doc: "The field of the value that selects the tables. Dots lead into structs."},
 		{

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -21,19 +20,27 @@ func (t *table) reads(topic string) bool {
 	return slices.ContainsFunc(t.sources, func(src *source) bool { return src.partition.Topic == topic })
 }
 
-// tablesOf returns the tables that have had records of a topic.
+var errNoDiscovery = errors.New("cannot find the connector's tables in the catalog")
+
+// tablesOf returns the tables that have had records of a topic, ordered by name.
 func (s *sink) tablesOf(ctx context.Context, topic string) (tables []*table, err error) {
 	if s.router.dynamic && !s.discovered {
 		if err := s.discover(ctx); err != nil {
-			return nil, fmt.Errorf("cannot find the connector's tables in the catalog: %w", err)
+			return nil, fmt.Errorf("%w: %w", errNoDiscovery, err)
 		}
 		s.discovered = true
 	}
-	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
-		if t := s.tables[name]; t.meta != nil && t.reads(topic) {
+	if err := s.openPostponed(ctx, topic); err != nil {
+		return nil, err
+	}
+	for _, t := range s.tables {
+		if t.meta != nil && t.reads(topic) {
 			tables = append(tables, t)
 		}
 	}
+	slices.SortFunc(tables, func(a, b *table) int {
+		return strings.Compare(a.settings.name.String(), b.settings.name.String())
+	})
 	return tables, nil
 }
 
@@ -45,16 +52,24 @@ type tableLister interface {
 
 // discover opens the tables to which earlier tasks have routed records.
 func (s *sink) discover(ctx context.Context) error {
-	return s.eachTable(ctx, func(name, _ string) error {
+	return s.eachTable(ctx, func(name, stored string) error {
 		_, err := s.table(ctx, name)
-		return err
+		if !s.concernsOneTable(err) {
+			return err
+		}
+		if stored == "" {
+			return nil
+		}
+		o, invalid := parseOffsets(offsetsPrefix+s.env.Connector, stored)
+		s.database.noteUnopened(name, o)
+		return invalid
 	})
 }
 
 // A tableVisitor receives the name of a table, and the text of the connector's offsets in it.
 type tableVisitor func(name, stored string) error
 
-// eachTable visits the tables of the catalog to which the connector has committed.
+// eachTable visits the tables of the catalog to which the connector has committed, or that were created for it.
 func (s *sink) eachTable(ctx context.Context, visit tableVisitor) error {
 	lister, canList := s.catalog.(tableLister)
 	if !canList {
@@ -93,7 +108,7 @@ func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []
 			continue // a table that the connector may not read is not one of its own
 		}
 		stored := loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)]
-		if stored == "" {
+		if stored == "" && s.topicCreatedFor(loaded) == "" {
 			continue
 		}
 		if err := visit(name.String(), stored); err != nil {

@@ -127,7 +127,7 @@ func (t *table) writeRows(
 	}
 	set.buffer.close()
 	// A failed upload is the cause if it has canceled the writing.
-	if err := cmp.Or(set.uploads.Wait(), err); err != nil {
+	if err := cmp.Or(t.unlocked(set.uploads.Wait), err); err != nil {
 		return nil, err
 	}
 	return set.files, nil

@@ -12,7 +12,8 @@
 // that the table lacks. The consumer group's offsets follow the commits, and only decide where
 // reading starts.
 //
-// A sink belongs to one goroutine, except that finished files are uploaded in parallel.
+// A sink belongs to one goroutine, except that finished files are uploaded in parallel, and that the tables of
+// a round of commits can wait for the catalog at the same time.
 package iceberg
 
 import (
@@ -38,6 +39,7 @@ func Plugins() connect.Plugins {
 		Config:         configDef(),
 		Validate:       validate,
 		Verify:         verifyTables,
+		CreateTables:   createTables,
 		Tasks:          tasks,
 		PluginDefaults: connect.KeepNulls(),
 		// Records of aborted transactions must not become rows.

@@ -13,16 +13,17 @@ import (
 // The kinds of reasons for which a table may differ from its topics. The table stores the first of each kind,
 // so that it outlasts the task. docs/formats/iceberg-offsets.md lists them.
 const (
-	lossDeleted   = "deleted"
-	lossDropped   = "dropped"
-	lossOffsets   = "offsets"
-	lossSkipped   = "skipped"
-	lossAhead     = "ahead"
-	lossOrder     = "order"
-	lossOldValues = "old-values"
-	lossUnfilled  = "unfilled"
-	lossEmpty     = "empty"
-	lossWidened   = "widened"
+	lossDeleted     = "deleted"
+	lossDropped     = "dropped"
+	lossOffsets     = "offsets"
+	lossSkipped     = "skipped"
+	lossAhead       = "ahead"
+	lossOrder       = "order"
+	lossOldValues   = "old-values"
+	lossUnfilled    = "unfilled"
+	lossEmpty       = "empty"
+	lossOverwritten = "overwritten"
+	lossWidened     = "widened"
 )
 
 // writer returns the connector and its branch, as the names of table properties have them.
@@ -50,7 +51,8 @@ func (t *table) markIncomplete(kind, cause string) {
 }
 
 func (t *table) markSkipped(record connect.Origin) {
-	t.markIncomplete(lossSkipped, fmt.Sprintf("errors.tolerance has skipped %s, and perhaps later records", record))
+	t.markIncomplete(lossSkipped, fmt.Sprintf(
+		"`ottla connect skip` or errors.tolerance has skipped %s, and perhaps later records", record))
 }
 
 // storeLosses must succeed before the offsets of the table or of the group pass a loss, because nothing shows

@@ -156,6 +156,11 @@ func (t *table) create(ctx context.Context, schema *connect.Schema, value any) e
 	if err != nil {
 		return fmt.Errorf("cannot create the table from this record: %w", err)
 	}
+	return t.createAs(ctx, req)
+}
+
+// createAs creates the table and its namespace, or loads the table if it exists by now.
+func (t *table) createAs(ctx context.Context, req iceberg.CreateRequest) error {
 	namespace := t.settings.name.Namespace
 	return t.retry(ctx, func() error {
 		created, err := t.catalog.CreateTable(ctx, namespace, req)
@@ -193,14 +198,19 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	if _, err := t.encodeWith(newRoot(&tableSchema, t.rules), schema, value); err != nil {
 		return iceberg.CreateRequest{}, err
 	}
+	req, err := t.requestFor(tableSchema)
+	// Only a record without a schema can lack a column of the partitioning that the next record has.
+	if err != nil && schema == nil {
+		err = misfit(err)
+	}
+	return req, err
+}
+
+// requestFor fails only if the configured partitioning does not fit the schema.
+func (t *table) requestFor(tableSchema iceberg.Schema) (iceberg.CreateRequest, error) {
 	spec, err := iceberg.ParsePartitionBy(tableSchema, t.settings.partitionBy)
 	if err != nil {
-		err = fmt.Errorf("%s: %w", partitionBySetting, err)
-		// Only a record without a schema can lack a column that the next one has.
-		if schema == nil {
-			err = misfit(err)
-		}
-		return iceberg.CreateRequest{}, err
+		return iceberg.CreateRequest{}, fmt.Errorf("%s: %w", partitionBySetting, err)
 	}
 	properties := maintain.TableDefaults()
 	properties["format-version"] = "2"

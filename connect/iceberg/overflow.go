@@ -162,6 +162,9 @@ func (s *sink) takeCensus(ctx context.Context) error {
 	}
 	census := map[string]map[string]mark{}
 	count := func(name, stored string) error {
+		if stored == "" { // the table was created before its first row
+			return nil
+		}
 		o, err := parseOffsets(offsetsPrefix+s.env.Connector, stored)
 		census[name] = o.Partitions
 		return err

@@ -264,13 +264,18 @@ func (c *column) appendString(row datafile.Row, schema *connect.Schema, value an
 	return row.AppendString(text), nil
 }
 
-// textOf returns a number or a boolean as text, and an object or an array as JSON.
+// textOf returns any value as text, and an object or an array as JSON. The first null in a field of MongoDB's documents
+// creates a string column, whatever type the later values have.
 func (c *column) textOf(schema *connect.Schema, value any) (string, error) {
 	switch v := value.(type) {
 	case bool, int8, int16, int32, int64, float32, float64:
 		return convert.ToString(v), nil
 	case connect.Decimal:
 		return v.String(), nil
+	case time.Time:
+		return v.UTC().Format(timeLayout(schema)), nil
+	case []byte:
+		return base64.StdEncoding.EncodeToString(v), nil
 	case *connect.Struct:
 		if d, ok := variableDecimal(v); ok {
 			return d.String(), nil
@@ -287,6 +292,17 @@ func (c *column) textOf(schema *connect.Schema, value any) (string, error) {
 		return "", c.mismatch(schema, value, err.Error())
 	}
 	return string(text), nil
+}
+
+// timeLayout returns the form of ISO 8601 for one of Connect's time types.
+func timeLayout(schema *connect.Schema) string {
+	switch schemaName(schema) {
+	case connect.DateName:
+		return time.DateOnly
+	case connect.TimeName:
+		return "15:04:05.999999999"
+	}
+	return time.RFC3339Nano
 }
 
 func (c *column) appendBytes(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {

@@ -30,7 +30,7 @@ func shortHash(text string) uint32 {
 
 // receipt describes the table as it was last loaded. It has only the name if the table does not exist.
 func (t *table) receipt() receipt {
-	r := receipt{Name: shortHash(t.settings.name.String())}
+	r := receipt{Name: t.nameHash}
 	if t.meta != nil {
 		r.UUID = shortHash(t.meta.Metadata.UUID)
 		r.Sequence = uint32(t.meta.Metadata.LastSequenceNumber)

@@ -11,14 +11,21 @@ import (
 
 // A router holds what selects the tables of a record.
 type router struct {
-	field   []string // the path of the route field; nil if every table gets every record
-	dynamic bool
+	field   []string // the path of the route field, or nil
+	dynamic bool     // records name their tables
 	static  []*table
 	matched []*table // reused for each record
 }
 
+func isDynamic(cfg connect.Config) bool {
+	return cfg.Bool(dynamicProperty) || cfg.String(nameFormatProperty) != ""
+}
+
+// broadcasts reports whether every table gets every record.
+func (r *router) broadcasts() bool { return r.field == nil && !r.dynamic }
+
 func newRouter(cfg connect.Config) router {
-	r := router{dynamic: cfg.Bool(dynamicProperty)}
+	r := router{dynamic: isDynamic(cfg)}
 	if field := cfg.String(routeFieldProperty); field != "" {
 		r.field = strings.Split(field, ".")
 	}

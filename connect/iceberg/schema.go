@@ -42,6 +42,7 @@ type schemaRules struct {
 	ignoreCase    bool
 	ignoreUnknown bool
 	ignoreEmpty   bool             // a field without a column may lose [] and {}
+	wideAsText    bool             // a decimal that is declared with more than 38 digits becomes a string
 	aliases       map[int][]string // other names of columns, by field ID
 }
 
@@ -54,6 +55,7 @@ func newSchemaRules(cfg connect.Config) schemaRules {
 		ignoreCase:    cfg.Bool(ignoreCaseProperty),
 		ignoreUnknown: !evolve && ignore,
 		ignoreEmpty:   ignore,
+		wideAsText:    cfg.String(nameFormatProperty) != "",
 	}
 }
 
@@ -140,6 +142,10 @@ func (r schemaRules) declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 		return t, len(t.Fields) > 0
 	case s.Type == connect.TypeBytes && s.Name == connect.DecimalName:
 		scale, _ := strconv.Atoi(s.Parameter("scale")) // the converter has checked it
+		precision, _ := strconv.Atoi(s.Parameter("connect.decimal.precision"))
+		if r.wideAsText && precision-min(scale, 0) > maxDecimalDigits {
+			return iceberg.Type{Kind: iceberg.String}, true
+		}
 		return decimalType(scale), true
 	}
 	return iceberg.Type{Kind: primitiveKind(s)}, true
@@ -319,6 +325,12 @@ func (r schemaRules) newSchema(schema *connect.Schema, value any, identifiers []
 	}
 	if r.forceOptional {
 		makeOptional(&iceberg.Type{Kind: iceberg.Struct, Fields: fields})
+	}
+	for _, name := range identifiers {
+		// An identifier must be primitive. With a schema, equal arrays or structs have the same JSON.
+		if i := r.find(fields, name); i >= 0 && schema != nil && !fields[i].Type.IsPrimitive() {
+			fields[i].Type = iceberg.Type{Kind: iceberg.String}
+		}
 	}
 	created := iceberg.Schema{Fields: fields}.WithFreshIDs()
 	for _, name := range identifiers {

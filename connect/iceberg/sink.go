@@ -31,6 +31,7 @@ type sink struct {
 	router   router
 	interval time.Duration
 	upserts  *upsertTask // nil if the sink appends
+	database *database   // nil without a name format
 
 	tables     map[string]*table // by name
 	discovered bool              // all tables of the connector are open
@@ -54,6 +55,7 @@ func newSink(
 		task:       task,
 		catalog:    catalog,
 		router:     newRouter(env.Config),
+		database:   newDatabase(env.Config),
 		interval:   env.Config.Millis(intervalProperty),
 		tables:     map[string]*table{},
 		resumed:    map[connect.TopicPartition]*resumption{},
@@ -120,10 +122,16 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	if s.upserts != nil {
 		clear(s.upserts.tablesByTopic)
 	}
-	for _, r := range records {
+	for i, r := range records {
 		err := s.put(ctx, r)
 		if err != nil && isMisfit(err) {
 			err = s.reject(ctx, r, err)
+		} else if err != nil && s.concernsOneTable(err) {
+			err = connect.TopicError{Topic: r.Origin.Topic, Err: err}
+		}
+		if err != nil && s.upserts != nil { // the worker may hold the record's topic, and go on with the others
+			s.noteRead(records[:i])
+			return connect.PartialError{Written: i, Err: err}
 		}
 		if err != nil {
 			return err
@@ -175,6 +183,7 @@ func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error
 	var misfits rejection
 	for _, t := range tables {
 		err := t.add(ctx, r)
+		t.addFailed = err != nil
 		if err == nil {
 			continue
 		}
@@ -226,8 +235,8 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 			}
 			continue
 		}
-		if err := t.tick(ctx, s.interval); err != nil {
-			return nil, fmt.Errorf("table %s: %w", name, err)
+		if err := s.tick(ctx, name); err != nil {
+			return nil, err
 		}
 		t.addPending(pending)
 	}
@@ -237,17 +246,44 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 	return pending, nil
 }
 
+// tick checks a table while it is idle. The more tables there are, the less often each is loaded.
+func (s *sink) tick(ctx context.Context, name string) error {
+	const perTable = 100 * time.Millisecond
+	t := s.tables[name]
+	if t.commitErr != nil {
+		return nil
+	}
+	err := t.tick(ctx, max(s.interval, time.Duration(len(s.tables))*perTable))
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("table %s: %w", name, err)
+	if s.isRead(t) || !s.concernsOneTable(err) {
+		return err
+	}
+	// For example, the user has removed the table's topic from the sink, and has then dropped the table.
+	s.database.noteUnopened(name, t.offsets)
+	delete(s.tables, name)
+	return t.close()
+}
+
 func (s *sink) commitDue() bool {
-	var records, bytes int64
+	var records, bytes, staged int64
 	streams := 0
-	urgent := false
+	urgent := s.database != nil && s.database.hasCopied()
 	for _, t := range s.tables {
+		if t.awaitsRetry() {
+			continue
+		}
 		urgent = urgent || t.urgent && t.buffered > 0
 		records += t.buffered
 		bytes += t.rows.size
 		streams += len(t.rows.streams)
+		if u, isUpserter := t.mode.(*upserter); isUpserter {
+			staged += u.batch.bytes
+		}
 	}
-	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams
+	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams || staged >= maxStagedBytes
 	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.currentInterval())
 	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).holds)
 }
@@ -262,38 +298,6 @@ func (s *sink) currentInterval() time.Duration {
 // Commit leaves out maintenance, because a rebalance or a stop is waiting.
 func (s *sink) Commit(ctx context.Context) error {
 	return s.commit(ctx, func(*table, context.Context) {})
-}
-
-// commit commits each table that has records, even after another has failed, and then calls after for them.
-func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
-	s.lastCommit = time.Now()
-	defer func() { s.commitTook = time.Since(s.lastCommit) }()
-	defer s.report()
-	var committed []*table
-	var failures []error
-	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
-		t := s.tables[name]
-		if t.buffered == 0 || t.holds() {
-			continue
-		}
-		err := t.commit(ctx)
-		if err == nil {
-			committed = append(committed, t)
-			continue
-		}
-		failures = append(failures, fmt.Errorf("cannot commit to table %s: %w", name, err))
-		// Each further table would wait for the same catalog, while a rebalance may wait for the task.
-		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
-			break
-		}
-	}
-	if len(failures) > 0 {
-		return errors.Join(failures...)
-	}
-	for _, t := range committed {
-		after(t, ctx)
-	}
-	return nil
 }
 
 func (s *sink) Revoke(partitions []connect.TopicPartition) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/iceberg"
 )
 
 // position is the place of a buffered record in Kafka.
@@ -79,6 +80,14 @@ func (t *table) rollbackError(src *source, kept mark) error {
 
 // add buffers a record, unless the table or the buffer has it.
 func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
+	if t.commitErr != nil {
+		return fmt.Errorf("%s%s", iceberg.WarnCommit, t.commitErr.Error()) // never the misfit of this record
+	}
+	if t.addFailed { // the record may be delivered again, after the user has altered the table for it
+		if err := t.refresh(ctx); err != nil {
+			return err
+		}
+	}
 	src, err := t.sourceOf(ctx, r)
 	if err != nil {
 		return err

@@ -19,6 +19,8 @@ const (
 	warnMaintenance = "maintenance"
 	warnRollback    = "rollback"
 	warnHistory     = "history"
+	warnSuccessor   = "successor"
+	warnCommit      = "commit"
 	warnCase        = "case"
 )
 

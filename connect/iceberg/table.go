@@ -43,12 +43,14 @@ type table struct {
 	env             connect.Env
 	catalog         iceberg.Catalog
 	settings        settings
+	nameHash        uint32 // for receipts
 	rules           schemaRules
 	autoCreate      bool
 	offsetsProperty string
 	mode            mode
 	maintainer      *maintain.Maintainer // nil if maintenance is off
 	report          func()               // publishes the status of the task
+	round           *round               // that is committing the table, or nil
 
 	meta     *iceberg.Table // nil until the table exists
 	loadedAt time.Time
@@ -68,6 +70,11 @@ type table struct {
 	buffered    int64 // records
 	liveChanged bool  // since the last prepare
 	urgent      bool  // the next commit must not wait for the interval
+	addFailed   bool  // for the last record
+	// commitErr is why the buffer of a database's table could not be committed. The table takes no further records
+	// until another attempt succeeds.
+	commitErr      error
+	commitFailedAt time.Time
 
 	maintainedAt time.Time
 	duplicates   int64
@@ -81,6 +88,7 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 		env:             env,
 		catalog:         catalog,
 		settings:        s,
+		nameHash:        shortHash(s.name.String()),
 		rules:           newSchemaRules(env.Config),
 		autoCreate:      env.Config.Bool(autoCreateProperty),
 		offsetsProperty: offsetsProperty(env.Connector, s.branch),
@@ -140,7 +148,11 @@ func (t *table) refresh(ctx context.Context) error {
 }
 
 func (t *table) loadOnce(ctx context.Context) error {
-	loaded, err := t.catalog.LoadTable(ctx, t.settings.name)
+	var loaded *iceberg.Table
+	err := t.unlocked(func() (err error) {
+		loaded, err = t.catalog.LoadTable(ctx, t.settings.name)
+		return err
+	})
 	switch {
 	case isMissing(err) && t.meta == nil:
 		t.loadedAt = time.Now()
@@ -155,7 +167,7 @@ func (t *table) loadOnce(ctx context.Context) error {
 
 // blameName makes an error of the catalog a misfit if it may be about a table name that a record has chosen.
 func (t *table) blameName(err error) error {
-	if t.meta == nil && errors.Is(err, iceberg.ErrInvalid) && t.env.Config.Bool(dynamicProperty) {
+	if t.meta == nil && errors.Is(err, iceberg.ErrInvalid) && isDynamic(t.env.Config) {
 		return misfit(err)
 	}
 	return err
@@ -245,7 +257,8 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 			t.warn(warnRetry, iceberg.WarnRetrying+err.Error())
 			t.report()
 		}
-		if backoff.Wait(ctx) != nil { // its jitter keeps tasks from conflicting again
+		// The jitter of the backoff keeps tasks from conflicting again.
+		if t.unlocked(func() error { return backoff.Wait(ctx) }) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}

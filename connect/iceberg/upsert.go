@@ -3,7 +3,6 @@ package iceberg
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"ottla.dev/ottla/connect"
 	rowchange "ottla.dev/ottla/internal/data/change"
@@ -22,7 +21,7 @@ const (
 // failSetting is the default of the properties that can accept a table that differs from its source.
 const failSetting = "fail"
 
-// maxStagedBytes is the size of a table's changes at which the task commits early.
+// maxStagedBytes is the size of the changes of all tables at which the task commits early.
 const maxStagedBytes = 256 << 20
 
 func upsertProperties() connect.ConfigDef {
@@ -90,13 +89,16 @@ type upserter struct {
 	followed *connect.Schema // of the last row, if followTypes has compared it with the table
 	prepared preparedCommit
 
-	sourceName sourceName // of the last change event
+	owners owners
+	// checkedRow and checkedKey are the schemas of the last record that followDefinition has compared with the table.
+	checkedRow, checkedKey *connect.Schema
 }
 
 func newUpserter(t *table, task *upsertTask) (*upserter, error) {
 	store := task.store
 	u := &upserter{table: t, task: task, index: store.NewIndex(), versions: newVersions(store)}
 	u.batch.entries = store.NewMap()
+	u.owners.keys = store.NewMap()
 	u.prepared.deletes = store.NewMap()
 	u.prepared.reads = store.NewMap()
 	return u, u.loadState()
@@ -119,7 +121,6 @@ func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) 
 	if c.envelope {
 		u.noteEvent(c)
 	}
-	u.table.urgent = u.table.urgent || u.batch.bytes >= maxStagedBytes
 	return nil
 }
 
@@ -158,9 +159,8 @@ func (u *upserter) noteEvent(c *change) {
 	if position := c.sourcePosition(); !c.source.InSnapshot && position.isAfter(s.Position) {
 		s.Position = position
 	}
-	if name := c.sourceTable(); name != u.sourceName {
-		u.sourceName = name
-		s.Source = s.sourceWith(name)
+	if id := c.source.TableID(); s.writersFor(id).Add(&c.source) && id != (rowchange.TableID{}) {
+		s.Source = s.sourceWith(id)
 	}
 }
 
@@ -213,6 +213,9 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		}
 	}
 
+	if err := u.claim(ctx, c, key); err != nil {
+		return err
+	}
 	if from.moved {
 		u.batch.arrive(from.oldKey)
 	}
@@ -227,7 +230,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 
 func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	key, err := u.deletedKey(ctx, c)
-	if key == nil || err != nil {
+	if key == nil || err != nil || u.batch.completesMove(c, key) {
 		return err
 	}
 	delete(u.batch.partial, string(key))
@@ -278,18 +281,21 @@ func errPartialUpdates() error {
 	)
 }
 
-// truncate deletes all rows, except those that another partition has written later.
+// truncate deletes the rows of its source, except those that another partition has written later.
 func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
-	if u.table.meta == nil {
+	if u.table.meta == nil || (u.table.isEmpty() && len(u.idColumns()) == 0) {
 		return nil
 	}
 	// Another connector may have written to the table since it was loaded.
 	if err := u.table.load(ctx); err != nil {
 		return err
 	}
-	if name := c.sourceTable(); c.envelope && u.hasOtherSources(name) {
-		return misfit(fmt.Errorf("cannot apply the truncation of %s, because the table has rows of several source "+
-			"tables; delete its rows from the table, and skip the record", name))
+	if c.envelope {
+		id := c.source.TableID()
+		_, hasForeign := u.foreignSource(id)
+		if hasForeign || u.state.writersFor(id).Truncation(id) == rowchange.OwnRows {
+			return u.truncateSource(ctx, id, v)
+		}
 	}
 	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
 		return u.truncatePartition(ctx, v)
@@ -308,6 +314,7 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 		return err
 	}
 	u.state.TruncatedAt = c.time
+	u.checkedRow = nil // the empty table can get another schema
 	u.batch.mustCommit = true
 	return nil
 }

@@ -41,6 +41,8 @@ type batch struct {
 	partial   map[string]bool
 	heldSince time.Time
 
+	overwrites map[string]overwrite // by key
+
 	buffer []byte
 }
 

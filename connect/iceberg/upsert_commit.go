@@ -80,6 +80,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	if len(change.Add) == 0 && len(change.Remove) == 0 && u.batch.mustCommit {
 		change.Operation = iceberg.OpDelete
 	}
+	u.markOverwritten(&change)
 	err = u.markUnfilled(ctx, &change)
 	return change, err
 }
@@ -312,7 +313,7 @@ func (u *upserter) writeDeletes(ctx context.Context) error {
 			return table.IO.Put(ctx, file.Path, buffer.reader(), file.SizeBytes)
 		})
 	}
-	return uploads.Wait()
+	return u.table.unlocked(uploads.Wait)
 }
 
 // writeDeleteFile writes the deletes of data files, which are in one partition and ordered by path.
@@ -360,6 +361,9 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 
 	u.index.Abandon()
 	u.table.rows.reset()
+	// Otherwise each of hundreds of tables would keep buffers of the size of its largest row.
+	u.table.row = nil
+	u.keys.row = nil
 	*p = preparedCommit{deletes: p.deletes, reads: p.reads}
 	return errors.Join(p.deletes.Clear(), p.reads.Clear(), u.batch.reset())
 }

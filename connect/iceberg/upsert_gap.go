@@ -15,7 +15,12 @@ import (
 
 const describeTimeout = 30 * time.Second
 
-func (k *upsertTask) CaughtUp(at time.Time) { k.caughtUp = at }
+func (k *upsertTask) CaughtUp(at time.Time) {
+	k.caughtUp = at
+	if d := k.sink.database; d != nil {
+		d.caughtUp = true
+	}
+}
 
 // Missing fails if a table may lack a change, because the offsets of a gap had not been read.
 func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {

@@ -321,8 +321,9 @@ func (u *upserter) areIdentifiers(row datum, names []string) bool {
 	})
 }
 
+// canIdentify includes arrays and structs, because newSchema gives such a key a column of JSON text.
 func canIdentify(t connect.Type) bool {
-	return t < connect.TypeArray && t != connect.TypeFloat32 && t != connect.TypeFloat64
+	return t != connect.TypeMap && t != connect.TypeFloat32 && t != connect.TypeFloat64
 }
 
 // lostID returns an ID column whose value in an object has not reached its encoded row, or "".

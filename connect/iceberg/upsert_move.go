@@ -135,7 +135,7 @@ func (u *upserter) leftAllTables(ctx context.Context, r *connect.SinkRecord, c *
 	case k.routeChange == routeChangeMove:
 		return true
 	case c.envelope:
-		return u.state.sourceWith(c.sourceTable()) != severalSources
+		return u.state.sourceWith(c.source.TableID()) != severalSources
 	}
 	topic, _ := k.compactionOf(ctx, r.Origin.Topic) // as in reread, an unknown topic is not compacted
 	return topic.Compacts
@@ -147,7 +147,7 @@ func (u *upserter) isOfOtherSource() bool {
 	if !c.envelope || u.task.routeChange == routeChangeMove || u.state.Source == severalSources {
 		return false
 	}
-	return u.state.sourceWith(c.sourceTable()) == severalSources
+	return u.state.sourceWith(c.source.TableID()) == severalSources
 }
 
 // checkSameRow fails unless the table's row with the ID of the current record is known to be that record's.
@@ -174,6 +174,11 @@ func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) erro
 
 // put adds the current record to its destinations, and then deletes its row from its former tables.
 func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destinations []*table) error {
+	if k.sink.database != nil && len(destinations) == 1 {
+		if err := destinations[0].mode.(*upserter).followDefinition(ctx); err != nil {
+			return err
+		}
+	}
 	m, err := k.planMove(ctx, r, destinations)
 	if err != nil {
 		return err

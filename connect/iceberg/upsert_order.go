@@ -140,6 +140,12 @@ func (u *upserter) precedesTruncation(v version) bool {
 		return false
 	}
 
+	// Only the first source of a table can have truncated all of it, which does not concern the later sources.
+	c := &u.task.change
+	if w := &u.state.Writers; c.envelope && !w.More && len(w.Tables) > 0 && w.Tables[0].TableID != c.source.TableID() {
+		return false
+	}
+
 	// If the record's own partition has reached the truncation, the record follows it by offset, whatever its time.
 	p := u.task.partition
 	if src := u.table.assigned[p.id]; src != nil && src.latest >= truncatedAt {

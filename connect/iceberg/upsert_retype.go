@@ -23,7 +23,7 @@ const retypedPrefix = "ottla.retyped."
 func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *change, row datum) (datum, error) {
 	t := u.table
 	value, isStruct := row.value.(*connect.Struct)
-	if !isStruct || t.meta == nil || !t.rules.evolve || !c.envelope || !u.isCaptured(c) {
+	if !isStruct || t.meta == nil || !t.rules.evolve || !u.isCaptured(c) {
 		return row, nil
 	}
 
@@ -31,11 +31,15 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
 	// Unlike isRepeated, this includes the last event. A change of type always comes at a later position.
 	mayBeRepeated := !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
+	_, repairing := header(r, rowchange.RepairHeader)
+	if !c.envelope {
+		// An unwrapped row has no position, and its time can be the same millisecond as that of the change.
+		mayBeRepeated = c.time == retypedAt && !repairing
+	}
 	if retypedAt > 0 && (c.time < retypedAt || mayBeRepeated) {
 		return withoutFields(value, u.retypedFields(value.Schema)), nil
 	}
 
-	_, repairing := header(r, rowchange.RepairHeader)
 	wasFollowed := value.Schema == u.followed
 	u.followed = nil
 	if !repairing || u.isRepeated(c) {
@@ -85,13 +89,15 @@ func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) 
 	return retyped
 }
 
-// needsReplacement reports whether a column cannot evolve to have the values of another primitive type.
+// needsReplacement reports whether a column cannot evolve to have the values of another type.
 func needsReplacement(column, declared iceberg.Type) bool {
 	bothAre := func(kinds ...iceberg.Kind) bool {
 		return slices.Contains(kinds, column.Kind) && slices.Contains(kinds, declared.Kind)
 	}
 	switch {
-	case !column.IsPrimitive() || !declared.IsPrimitive():
+	case bothAre(iceberg.List):
+		return needsReplacement(column.Element.Type, declared.Element.Type)
+	case column.Kind == iceberg.String && !declared.IsPrimitive(): // it takes them as JSON
 		return false
 	case bothAre(iceberg.Int, iceberg.Long), bothAre(iceberg.Float, iceberg.Double):
 		return false
@@ -108,7 +114,8 @@ func (u *upserter) replaceColumns(ctx context.Context, fields []iceberg.Field) e
 	for _, f := range fields {
 		column := &next.Fields[t.layout.rules.find(next.Fields, f.Name)]
 		lastID++
-		*column = iceberg.Field{ID: lastID, Name: column.Name, Type: f.Type}
+		*column = iceberg.Field{ID: lastID, Name: column.Name}
+		column.Type = iceberg.AssignIDs(f.Type, &lastID)
 	}
 	updated, err := iceberg.UpdateSchema(ctx, t.catalog, t.meta, next)
 	if err != nil {

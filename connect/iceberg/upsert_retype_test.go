@@ -2,6 +2,7 @@ package iceberg
 
 import (
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/connect"
 	rowchange "ottla.dev/ottla/internal/data/change"
@@ -71,4 +72,43 @@ func TestADropAndAnAdditionAreNoRenameIfTheSourceRepairsThose(t *testing.T) {
 	table.headers = []connect.Header{{Name: rowchange.AutoRepairHeader}}
 	s.write(table.event("c", int32(2), int32(20)))
 	r.wantLive("db.t", "[1 10 <nil>]", "[2 <nil> 20]")
+}
+
+func TestRepairReplacesAColumnOfUnwrappedRows(t *testing.T) {
+	id := requiredField("id", connect.TypeInt32)
+	r := newRig(t)
+	table := newCapturedTable(t, id, requiredField("v", connect.TypeBoolean))
+	row := func(values ...any) *connect.SinkRecord {
+		event := table.event("r", values...)
+		event.ValueSchema = table.row
+		event.Value = member(event.Value, "after")
+		return event
+	}
+	r.openUpserts().write(row(int32(1), true))
+	old := row(int32(2), false)
+	list := &connect.Schema{Type: connect.TypeArray, Value: &connect.Schema{Type: connect.TypeString}}
+	table.alter(id, connect.Field{Name: "v", Schema: list})
+	table.clock-- // the same millisecond
+	first := repairing(row(int32(1), []any{"yes"}))
+
+	must(t, r.openUpserts().send(old, first))
+	r.openUpserts().write(old, first, repairing(row(int32(2), []any{"no"})), row(int32(3), []any{"later"}))
+	r.wantLive("db.t", "[1 [yes]]", "[2 [no]]", "[3 [later]]")
+}
+
+// ExtractNewDocumentState declares a null as a string.
+func TestColumnOfANullTakesAnyLaterValue(t *testing.T) {
+	f := newFeed(t)
+	document := func(id string, schema *connect.Schema, value any) *connect.SinkRecord {
+		fields := []connect.Field{{Name: "v", Schema: schema.AsOptional()}}
+		row := &connect.Schema{Type: connect.TypeStruct, Fields: fields}
+		return f.next(connect.Record{Key: id, ValueSchema: row, Value: connect.NewStruct(row).Set("v", value)})
+	}
+	r := newRig(t)
+	r.openUpserts().write(
+		document("a", &connect.Schema{Type: connect.TypeString}, nil),
+		document("b", connect.TimestampSchema(), time.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC)),
+		document("c", &connect.Schema{Type: connect.TypeBytes}, []byte{0xff}),
+	)
+	r.wantLive("db.t", "[a <nil>]", "[b 2026-01-02T00:00:00Z]", "[c /w==]")
 }

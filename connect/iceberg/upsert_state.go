@@ -3,10 +3,12 @@ package iceberg
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
 
+	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -24,11 +26,12 @@ type upsertState struct {
 	KeyIsNotID bool `json:"key-is-not-id,omitempty"`
 
 	// Events is set once there has been a change event. The next fields describe those.
-	Events       bool           `json:"events,omitempty"`
-	Source       string         `json:"source,omitempty"`
-	Position     sourcePosition `json:"position,omitzero"` // the highest
-	TruncatedAt  int64          `json:"truncated-at,omitempty"`
-	WholeUpdates bool           `json:"whole-updates,omitempty"` // an update of MongoDB has had its document
+	Events       bool              `json:"events,omitempty"`
+	Source       string            `json:"source,omitempty"`
+	Writers      rowchange.Writers `json:"writers,omitzero"`
+	Position     sourcePosition    `json:"position,omitzero"` // the highest
+	TruncatedAt  int64             `json:"truncated-at,omitempty"`
+	WholeUpdates bool              `json:"whole-updates,omitempty"` // an update of MongoDB has had its document
 
 	// Fields and Dropped are the names of the current and the former fields of records with a schema.
 	Fields  []string `json:"fields,omitempty"`
@@ -49,26 +52,12 @@ type upsertState struct {
 }
 
 // sourceWith returns Source after an event of a table.
-func (s *upsertState) sourceWith(table sourceName) string {
-	name := table.String()
+func (s *upsertState) sourceWith(id rowchange.TableID) string {
+	name := strings.Join([]string{id.Server, id.Database, id.Schema, id.Table}, ".")
 	if s.Source == "" || s.Source == name {
 		return name
 	}
 	return severalSources
-}
-
-// hasOtherSources reports whether any connector has written change events of another source to the table.
-func (u *upserter) hasOtherSources(name sourceName) bool {
-	for property, text := range u.table.meta.Metadata.Properties {
-		var other upsertState
-		if !strings.HasPrefix(property, statePrefix) || json.Unmarshal([]byte(text), &other) != nil {
-			continue
-		}
-		if other.sourceWith(name) == severalSources {
-			return true
-		}
-	}
-	return u.state.sourceWith(name) == severalSources
 }
 
 func (u *upserter) stateProperty() string {
@@ -107,8 +96,8 @@ func (u *upserter) loadState() error {
 	u.storedState = text
 	u.columns = columnPlan{}
 	u.keys = tableKeys{}
-	u.sourceName = sourceName{}
-	return u.versions.reset(&u.state)
+	u.checkedRow = nil
+	return errors.Join(u.owners.reset(), u.versions.reset(&u.state))
 }
 
 // completeTimelines gives a timeline to each partition that was committed without one. It starts at the end:

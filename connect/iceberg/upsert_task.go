@@ -156,6 +156,8 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	switch {
 	case accompanies || c.op == opNone:
 		return nil, nil
+	case k.sink.database != nil:
+		return k.routeByName(ctx, r)
 	case router.field == nil:
 		return router.static, nil
 	}
@@ -171,7 +173,7 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	if err != nil || !c.tombstone || len(tables) < 2 {
 		return tables, err
 	}
-	return k.routeTombstone(tables)
+	return k.routeTombstone(tables, router.field)
 }
 
 // routeValue returns the value of the route field for a change, or nil.
@@ -194,6 +196,10 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 
 // concerns reports whether an earlier record was routed to a table that reads its topic.
 func (k *upsertTask) concerns(t *table, r *connect.SinkRecord, c *change) bool {
+	if d := k.sink.database; d != nil {
+		name, _ := d.nameOf(r, c)
+		return k.sink.tables[name] == t || c.tombstone
+	}
 	router := &k.sink.router
 	if router.field == nil {
 		return true
@@ -215,8 +221,7 @@ func (k *upsertTask) version() version {
 
 // routeTombstone returns those of its topic's tables in which a tombstone without a route may delete its key.
 // Tables of different sources can have unrelated rows with one ID.
-func (k *upsertTask) routeTombstone(tables []*table) ([]*table, error) {
-	path := k.sink.router.field
+func (k *upsertTask) routeTombstone(tables []*table, path []string) ([]*table, error) {
 	events := slices.ContainsFunc(tables, func(t *table) bool { return t.mode.(*upserter).state.Events })
 	afterDelete := (events && path[0] == "source") || path[0] == "_cdc"
 	bySource := afterDelete || slices.Contains([]string{"__table", "__schema", "__db"}, path[0]) ||

@@ -60,7 +60,26 @@ func checkConfig(cfg connect.Config) []connect.Problem {
 	return slices.Concat(checkRouting(cfg), checkTableSettings(cfg), checkFileProperties(cfg))
 }
 
+// checkNameFormatRouting finds the properties that do not go with a name format.
+func checkNameFormatRouting(cfg connect.Config) (problems []connect.Problem) {
+	conflict := func(property string, isSet bool) {
+		if isSet {
+			problems = append(problems, problem(property, errors.New("must not be set with "+nameFormatProperty)))
+		}
+	}
+	conflict(tablesProperty, len(tableNames(cfg)) > 0)
+	conflict(dynamicProperty, cfg.Bool(dynamicProperty))
+	conflict(routeFieldProperty, cfg.String(routeFieldProperty) != "")
+	if !isUpsert(cfg) {
+		problems = append(problems, problem(nameFormatProperty, errors.New("needs "+upsertProperty+"=true")))
+	}
+	return problems
+}
+
 func checkRouting(cfg connect.Config) (problems []connect.Problem) {
+	if cfg.String(nameFormatProperty) != "" {
+		return checkNameFormatRouting(cfg)
+	}
 	names := tableNames(cfg)
 	routed := cfg.String(routeFieldProperty) != ""
 	switch dynamic := cfg.Bool(dynamicProperty); {
@@ -70,6 +89,9 @@ func checkRouting(cfg connect.Config) (problems []connect.Problem) {
 		return []connect.Problem{{Property: routeFieldProperty, Message: "is required by " + dynamicProperty}}
 	case !dynamic && len(names) == 0:
 		return []connect.Problem{{Property: tablesProperty, Message: "name a table, or set " + dynamicProperty}}
+	case !routed && len(names) > 1 && isUpsert(cfg):
+		problems = append(problems, warning(tablesProperty,
+			"each of these tables gets the rows of all topics; for a table per topic, set %s instead", nameFormatProperty))
 	}
 	for _, name := range names {
 		regexProperty := tablePrefix + name + "." + routeRegexSetting
@@ -87,7 +109,7 @@ func checkRouting(cfg connect.Config) (problems []connect.Problem) {
 
 // checkTableSettings finds settings of tables that the connector does not write to.
 func checkTableSettings(cfg connect.Config) (problems []connect.Problem) {
-	if cfg.Bool(dynamicProperty) {
+	if isDynamic(cfg) {
 		return nil
 	}
 	names := tableNames(cfg)

@@ -27,6 +27,7 @@ type verification struct {
 	*sink
 	run    *verify.Run
 	copies map[*table]*tableCopy
+	failed map[string]error // by topic: why its table could not be compared
 }
 
 // A tableCopy is a table with what its topics say about it.
@@ -34,8 +35,10 @@ type tableCopy struct {
 	*upserter
 	history  *verify.History
 	comparer *verify.Comparer
-	pending  int64 // records after the table's offsets
+	topics   []string // that have records for it
+	pending  int64    // records after the table's offsets
 	limit    string
+	hasRows  bool // some record writes a row
 }
 
 func verifyTables(ctx context.Context, env connect.Env, worker *connect.Verification) ([]connect.Comparison, error) {
@@ -64,21 +67,34 @@ func verifyIn(
 		return nil, err
 	}
 	defer run.Close()
-	v := &verification{sink: opened.(*sink), run: run, copies: map[*table]*tableCopy{}}
+	v := &verification{sink: opened.(*sink), run: run, copies: map[*table]*tableCopy{}, failed: map[string]error{}}
 	return v.compareAll(ctx, worker)
 }
 
 func (v *verification) compareAll(
 	ctx context.Context, worker *connect.Verification,
 ) (results []connect.Comparison, _ error) {
+	// The copy of a database is usually verified right after it has started, when no table has a commit.
+	if v.database != nil {
+		if _, _, err := worker.AwaitCommit(ctx); err != nil {
+			return nil, err
+		}
+	}
 	// This opens the tables that records have named, so that all snapshots are older than the topics' ends.
 	if _, err := v.tablesOf(ctx, ""); err != nil {
 		return nil, err
 	}
 	err := v.run.Finish(ctx, worker.Topics, func(r *connect.SinkRecord) error {
+		if v.failed[r.Origin.Topic] != nil {
+			return nil
+		}
 		err := v.add(ctx, r)
 		if err != nil && isMisfit(err) {
 			v.run.Reject(r)
+			return nil
+		}
+		if err != nil && v.concernsOneTable(err) {
+			v.failed[r.Origin.Topic] = err
 			return nil
 		}
 		return err
@@ -87,16 +103,26 @@ func (v *verification) compareAll(
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(v.tables)) {
-		result, err := v.compare(ctx, v.copyOf(v.tables[name]), worker.Topics)
+		c := v.copyOf(v.tables[name])
+		topics := v.topicsOf(c, worker.Topics)
+		if v.database != nil && len(topics) == 0 {
+			continue // the user has removed the table from the copy
+		}
+		result, err := v.compare(ctx, c, worker.Topics)
+		result.Table = name
+		result.Topics = topics
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
 		if err != nil {
-			return nil, fmt.Errorf("table %s: %w", name, err)
+			result.Limits = []string{err.Error()}
 		}
 		if result.Missing+result.Extra+result.Different > 0 {
 			result.Advice = append(result.Advice, repairAdvice)
 		}
 		results = append(results, result)
 	}
-	return results, nil
+	return v.accountForTopics(ctx, results, worker.Topics), nil
 }
 
 func (v *verification) copyOf(t *table) *tableCopy {
@@ -152,6 +178,10 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	parsed.Row = nil
 	if parsed.Recent {
 		c.pending++
+	}
+	c.hasRows = c.hasRows || op == opUpsert || op == opPartial
+	if !slices.Contains(c.topics, r.Origin.Topic) {
+		c.topics = append(c.topics, r.Origin.Topic)
 	}
 	if c.limit != "" {
 		return nil
@@ -212,6 +242,9 @@ func (v *verification) partial(t *table, subscribed []string) (topics []string, 
 func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []string) (connect.Comparison, error) {
 	name := c.table.settings.name.String()
 	limited := connect.Comparison{Table: name, Topics: c.history.Topics, Pending: c.pending, Limits: []string{c.limit}}
+	if topics := v.topicsOf(c, subscribed); c.limit != "" && len(topics) > 0 && !c.hasRows && c.table.hasNoRows() {
+		return connect.Comparison{Limits: v.limitsOfEmpty(topics)}, nil
+	}
 	if c.limit != "" {
 		return limited, nil
 	}
@@ -232,5 +265,9 @@ func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []s
 	}
 	result, err := c.comparer.Compare(ctx, name, topics)
 	result.Pending = c.pending
+	// The history has one row for each key, as the table has, so it cannot show the rows that were lost.
+	if cause := c.overwritten(); cause != "" {
+		result.Limits = append(result.Limits, cause)
+	}
 	return result, err
 }

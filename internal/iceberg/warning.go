@@ -11,6 +11,7 @@ import (
 const (
 	WarnUnreachable = "cannot reach the catalog: "
 	WarnRetrying    = "retrying after an error of the catalog: "
+	WarnCommit      = "cannot commit: "
 	WarnMaintenance = "maintenance failed: "
 )
 
@@ -28,6 +29,6 @@ func ParseTableWarning(warning string) (table, text string, ok bool) {
 
 // IsFailureWarning reports whether the text of a warning means that commits or maintenance fail.
 func IsFailureWarning(text string) bool {
-	starts := []string{WarnUnreachable, WarnRetrying, WarnMaintenance}
+	starts := []string{WarnUnreachable, WarnRetrying, WarnCommit, WarnMaintenance}
 	return slices.ContainsFunc(starts, func(start string) bool { return strings.HasPrefix(text, start) })
 }

@@ -26,6 +26,11 @@ func Open(parent string) (*Store, error) {
 	return &Store{store}, nil
 }
 
+// Err returns the failure of the store's disk, or nil. Every read returns that, even a read of an empty map.
+func (s *Store) Err() error {
+	return s.NewMap().Scan(nil, func(_, _ []byte) error { return nil })
+}
+
 // A FileNumber identifies a data file within an index.
 type FileNumber uint64
 

@@ -1,0 +1,127 @@
+package iceberg
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"ottla.dev/ottla/internal/iceberg"
+)
+
+// parallelTables is how many tables of a database wait for the catalog or the object store at a time.
+const parallelTables = 8
+
+// A round commits the tables that have records.
+//
+// A commit takes several requests, so hundreds of tables in turn would take minutes. But the tables share the task's
+// temporary store and status. So each commit runs on its own goroutine with mu held, and releases mu only in
+// table.unlocked, while it waits for a response.
+type round struct {
+	sink      *sink
+	mu        sync.Mutex
+	committed []*table
+	failures  []error
+	stopped   bool
+}
+
+func (r *round) commit(ctx context.Context, t *table) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.stopped {
+		return
+	}
+	t.round = r
+	err := t.commit(ctx)
+	t.round = nil
+	if err == nil {
+		t.commitErr = nil
+		delete(t.warnings, warnCommit)
+		r.committed = append(r.committed, t)
+		return
+	}
+	// A table that the sink may not write keeps its buffer, and so the offsets of its topic, while the others go on.
+	// The records of a revoked partition cannot stay, because they are delivered again.
+	isRevoked := slices.ContainsFunc(t.sources, func(src *source) bool { return src.revoked })
+	if errors.As(err, new(attemptError)) && r.sink.concernsOneTable(err) && !isRevoked {
+		t.commitErr = err
+		t.commitFailedAt = time.Now()
+		t.warn(warnCommit, iceberg.WarnCommit+err.Error())
+		t.rows.reset()
+		return
+	}
+	r.failures = append(r.failures, fmt.Errorf("cannot commit to table %s: %w", t.settings.name, err))
+	// Each further table would wait for the same catalog, while a rebalance may wait for the task.
+	r.stopped = r.stopped || errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil
+}
+
+// commitInParallel passes a panic on to the caller's goroutine, where the worker recovers from it.
+func (r *round) commitInParallel(ctx context.Context, tables []*table) {
+	var group errgroup.Group
+	group.SetLimit(parallelTables)
+	for _, t := range tables {
+		group.Go(func() (err error) {
+			defer func() {
+				if cause := recover(); cause != nil {
+					err = fmt.Errorf("commit to table %s: %v\n%s", t.settings.name, cause, debug.Stack())
+				}
+			}()
+			r.commit(ctx, t)
+			return nil
+		})
+	}
+	if err := group.Wait(); err != nil {
+		panic(err)
+	}
+}
+
+// awaitsRetry reports whether it is too early to repeat a failed commit.
+func (t *table) awaitsRetry() bool {
+	const pause = 5 * time.Second
+	return t.commitErr != nil && time.Since(t.commitFailedAt) < pause
+}
+
+// unlocked lets the other tables of a round work during wait, which must change no state of the task or the table.
+func (t *table) unlocked(wait func() error) error {
+	if r := t.round; r != nil {
+		r.mu.Unlock()
+		defer r.mu.Lock()
+	}
+	return wait()
+}
+
+// commit commits each table that has records, even after another has failed, and then calls after for them.
+func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
+	s.lastCommit = time.Now()
+	defer func() { s.commitTook = time.Since(s.lastCommit) }()
+	defer s.report()
+	var due []*table
+	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
+		if t := s.tables[name]; t.buffered > 0 && !t.holds() && !t.awaitsRetry() {
+			due = append(due, t)
+		}
+	}
+
+	r := round{sink: s}
+	if s.database != nil {
+		s.database.copiedAt = time.Time{}
+		r.commitInParallel(ctx, due)
+	} else {
+		for _, t := range due {
+			r.commit(ctx, t)
+		}
+	}
+	if err := errors.Join(r.failures...); err != nil {
+		return err
+	}
+	for _, t := range r.committed {
+		after(t, ctx)
+	}
+	return nil
+}

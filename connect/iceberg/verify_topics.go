@@ -1,0 +1,55 @@
+package iceberg
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"ottla.dev/ottla/connect"
+)
+
+// This file makes a verification account for every topic of the sink, also for a topic without rows.
+
+// topicsOf returns the subscribed topics that belong to a table.
+func (v *verification) topicsOf(c *tableCopy, subscribed []string) []string {
+	createdFor := v.topicCreatedFor(c.table.meta)
+	return slices.DeleteFunc(slices.Clone(subscribed), func(topic string) bool {
+		isRouted := topic == createdFor || slices.Contains(c.topics, topic) || c.table.reads(topic)
+		return !isRouted && !v.router.broadcasts()
+	})
+}
+
+// limitsOfEmpty returns why topics in which no row was found may still have had rows.
+func (v *verification) limitsOfEmpty(topics []string) (limits []string) {
+	if expired := v.run.ExpiredTopics(topics); expired != "" {
+		limits = append(limits, expired)
+	}
+	for _, topic := range topics {
+		limits = append(limits, v.run.Unread(topic)...)
+	}
+	return limits
+}
+
+// accountForTopics adds the topics of a database that have no table, and the errors of single topics.
+func (v *verification) accountForTopics(
+	ctx context.Context, results []connect.Comparison, subscribed []string,
+) []connect.Comparison {
+	if v.database == nil {
+		return results
+	}
+	for _, topic := range subscribed {
+		hasTopic := func(c connect.Comparison) bool { return slices.Contains(c.Topics, topic) }
+		if !slices.ContainsFunc(results, hasTopic) {
+			topics := []string{topic}
+			results = append(results, connect.Comparison{Table: topic, Topics: topics, Limits: v.limitsOfEmpty(topics)})
+		}
+		err := cmp.Or(v.failed[topic], v.openPostponed(ctx, topic))
+		for i, c := range results {
+			if err != nil && hasTopic(c) {
+				// The counts would be from a part of the topic.
+				results[i] = connect.Comparison{Table: c.Table, Topics: c.Topics, Limits: []string{err.Error()}}
+			}
+		}
+	}
+	return results
+}
