@@ -52,12 +52,17 @@ func printTables(w io.Writer, items reflect.Value, wide bool) {
 		return
 	}
 	plain := slices.ContainsFunc(fields, func(f field) bool { return f.rows == "" })
+	first := 0 // of the items that have not been printed
 	for i := range items.Len() {
 		item := items.Index(i)
+		if i < items.Len()-1 && IsTerminal(w) && isOneLine(item, fields) {
+			continue
+		}
 		name := ""
 		if plain {
-			header, lines := table(items.Slice(i, i+1), wide)
-			name = lines[0][0]
+			header, lines := table(items.Slice(first, i+1), wide)
+			first = i + 1
+			name = lines[len(lines)-1][0]
 			printSection(w, fields[0].name, header, lines)
 		}
 		for _, f := range fields {
@@ -74,6 +79,15 @@ func printTables(w io.Writer, items reflect.Value, wide bool) {
 			printSection(w, f.rows, header, lines)
 		}
 	}
+}
+
+// isOneLine reports whether all nested tables of an item are uncounted and empty. Such items share their headings, so
+// that the 100 equal tables of a verification take 101 lines and not 300.
+func isOneLine(item reflect.Value, fields []field) bool {
+	return !slices.ContainsFunc(fields, func(f field) bool {
+		isUncounted := strings.HasSuffix(item.Type().Field(f.index).Tag.Get("show"), uncounted)
+		return f.rows != "" && (!isUncounted || item.Field(f.index).Len() > 0)
+	})
 }
 
 // printSection prints one of several tables. In a pipe, each row starts with the table's name.
