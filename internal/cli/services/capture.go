@@ -12,121 +12,161 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
 const captureLong = `Copies tables of PostgreSQL, MySQL or MariaDB, or collections of MongoDB, into topics, and then
 follows their changes. It creates a connector whose records have schemas and exact decimals, a
-compacted topic for each table, and a SQL table with its columns and key. It waits for the
-snapshot, and prints a query to try. The connector then keeps running.
+compacted topic for each table, and a SQL table with its columns and key. It waits for the first
+copy. The connector then keeps running.
+
+Without TABLE it takes the whole database. In TABLE, * stands for any text. Tables that are
+created later are followed too, and a table that cannot be captured is named and left out.
+
+With --to, a second connector keeps the tables in another database, or in Iceberg, and creates
+the missing ones. The name of a materialized view may then stand in place of URL.
 
 URL starts with postgres://, mysql://, mariadb://, mongodb:// or mongodb+srv://, and may have
 options such as sslmode. If it has no password, that comes from PGPASSWORD, MYSQL_PWD,
-OTTLA_DATABASE_PASSWORD or a prompt. It is stored in the connector's config, and never printed.
+OTTLA_DATABASE_PASSWORD or a prompt; for the target, OTTLA_TARGET_PASSWORD comes first. It is
+stored in the connector's config, and never printed.
 
-The worker checks the database first, and nothing is changed if it finds an error. Running the
-command again waits for the same connector, and adds the tables that it lacks.
-The exit code is 3 if the check finds errors, and 1 if the connector fails.`
+The worker checks the databases first, and nothing is changed if it finds an error. Running the
+command again waits for the same connectors, and adds the tables that they lack.
+The exit code is 3 if the check finds errors, and 1 if a connector or the copy of a table fails.`
 
 // exitInvalid is the exit code for a config with errors.
 const exitInvalid = 3
 
 // captureCommand is one run of `ottla connect capture`.
 type captureCommand struct {
-	h          cli.Host
-	connection *cli.Connection
+	copyClient
 
 	// The flags.
-	name, workerURL          string
-	set                      []string
+	name, to                 string
+	set, setTarget, remove   []string
 	onlyPrint, noWait, noSQL bool
 
-	url    databaseURL
-	names  []string          // of the tables, qualified
-	exact  []string          // those of them from which another table's name differs only in case
-	chosen map[string]string // by --set
+	url                databaseURL
+	view               string // in place of url
+	selectors, removed []selector
+	namesNoTable       bool
+	exact              []string          // the names from which another table's name differs only in case
+	chosen             map[string]string // by --set
+	sink               *copySink         // nil without --to
 
-	worker    *rest
-	admin     *kadm.Client
 	clusterID string
 	existing  map[string]string // the connector's config; nil if there is none
 	config    map[string]string
-	tables    []worker.CapturedTable // parallel to names
-	warnings  []string               // that have been printed
+	found     []worker.CapturedTable // all tables of the connector, also from earlier commands
+	tableChoice
+	warnings []string // that have been printed
 }
 
 func newCapture(h cli.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "capture URL TABLE…",
-		Short: "Copy a database's tables into topics, and follow their changes",
+		Use:   "capture URL [TABLE…]",
+		Short: "Copy a database into topics or another database, and follow its changes",
 		Long:  captureLong,
-		Args:  cli.Arguments(2, -1),
+		Args:  cli.Arguments(1, -1),
 		Example: "  ottla connect capture postgres://app@db.example.com/shop orders customers\n" +
-			"  ottla connect capture 'mysql://app@db.example.com/shop?ssl-mode=REQUIRED' orders\n" +
-			"  ottla connect capture mongodb://localhost/shop orders --print",
+			"  ottla connect capture postgres://localhost/shop --to postgres://localhost/replica\n" +
+			"  ottla connect capture 'mysql://app@db.example.com/shop?ssl-mode=REQUIRED' 'order*' --to iceberg\n" +
+			"  ottla connect capture postgres://localhost/shop --remove sessions\n" +
+			"  ottla connect capture revenue --to mysql://localhost/reports",
 	}
-	c := &captureCommand{h: h, connection: cli.ConnectionFlags(cmd)}
+	c := &captureCommand{copyClient: newCopyClient(h, cmd)}
 	flags := cmd.Flags()
+	flags.StringVar(&c.to, "to", "", "keep the tables in a `target`: a database's URL, iceberg, or iceberg:NAMESPACE")
+	flags.StringArrayVar(&c.remove, "remove", nil, "leave out a `table` or pattern from now on (may be repeated)")
 	flags.StringVar(&c.name, "name", "", "`name` of the connector, and prefix of its topics (default: the database's)")
 	flags.StringArrayVar(&c.set, "set", nil,
 		"set a property of the connector, as `key=value`, or remove it with key= (may be repeated)")
-	flags.BoolVar(&c.onlyPrint, "print", false, "only print the config of a new connector, without the password")
-	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the snapshot")
+	flags.StringArrayVar(&c.setTarget, "set-target", nil, "like --set, a `key=value` for the target's connector")
+	flags.BoolVar(&c.onlyPrint, "print", false, "only print the configs of new connectors, without passwords")
+	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the first copy")
 	flags.BoolVar(&c.noSQL, "no-sql", false, "create no SQL tables")
-	flags.StringVar(&c.workerURL, "url", "",
-		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// An unset variable in --to "$TARGET" must not look like a copy that has succeeded.
+		if flags.Changed("to") && c.to == "" {
+			return cli.UsageErrorf("--to is empty")
+		}
 		if err := c.parse(args[0], args[1:]); err != nil {
 			return cli.UsageErrorf("%v", err)
 		}
-		if len(c.url.unused) > 0 {
-			h.Warn("these options of the URL have no effect: %s", output.Escape(strings.Join(c.url.unused, ", ")))
+		c.warnOfUnusedOptions()
+		switch {
+		case c.view != "":
+			return c.with(func() error { return c.runView(cmd.Context()) })
+		case c.onlyPrint:
+			return c.printConfigs()
 		}
-		if c.onlyPrint {
-			return c.printConfig()
-		}
-		return c.connection.Explain(c.run(cmd.Context()))
+		return c.with(func() error { return c.run(cmd.Context()) })
 	}
 	return cmd
 }
 
-func (c *captureCommand) parse(address string, tables []string) (err error) {
+func (c *captureCommand) parse(source string, tables []string) error {
+	if err := c.parseTarget(); err != nil {
+		return err
+	}
+	// Any other text may be a mistyped URL with a password, which an error about a view would print.
+	if c.sink == nil || source == "" || source != replaceOthers(source, ".-") {
+		return c.parseDatabase(source, tables)
+	}
+	c.view = source
+	if len(tables)+len(c.set)+len(c.remove) > 0 || c.name != "" {
+		return errors.New("a view takes no tables, and none of --name, --remove and --set")
+	}
+	return nil
+}
+
+func (c *captureCommand) parseTarget() error {
+	if c.to == "" && c.setTarget != nil {
+		return errors.New("--set-target needs --to")
+	}
+	if c.to == "" {
+		return nil
+	}
+	chosen, err := c.parseProperties("--set-target", c.setTarget, "topics", "topics.regex", copyOfProperty)
+	if err != nil {
+		return err
+	}
+	to, err := parseTarget(c.to, os.Getenv)
+	if err == nil && to.url != nil && chosen["connection.username"] == "" && !c.onlyPrint {
+		err = to.url.checkUser()
+	}
+	if err != nil {
+		return fmt.Errorf("invalid --to: %w", err)
+	}
+	c.sink = &copySink{target: to, chosen: chosen}
+	return nil
+}
+
+func (c *captureCommand) parseDatabase(address string, tables []string) (err error) {
 	if c.url, err = parseDatabaseURL(address, os.Getenv); err != nil {
 		return err
 	}
-	for _, table := range tables {
-		name, err := c.url.qualify(table)
-		if err != nil {
-			return err
-		}
-		if !slices.Contains(c.names, name) {
-			c.names = append(c.names, name)
-		}
+	c.namesNoTable = len(tables) == 0
+	if c.namesNoTable {
+		tables = []string{c.url.allTables()}
 	}
-	c.name = cmp.Or(c.name, c.url.defaultName(c.names[0]))
+	if c.selectors, err = c.url.qualifyAll(tables); err != nil {
+		return err
+	}
+	if c.removed, err = c.url.qualifyAll(c.remove); err != nil {
+		return err
+	}
+	c.name = cmp.Or(c.name, c.url.defaultName(c.selectors[0].String()))
 	if c.name != replaceOthers(c.name, ".-") {
 		return fmt.Errorf("invalid --name %q: use letters, digits, '.', '_' and '-'", c.name)
 	}
-	c.chosen = map[string]string{}
-	for _, pair := range c.set {
-		key, value, ok := strings.Cut(pair, "=")
-		key = strings.TrimSpace(key)
-		if !ok {
-			return errors.New("invalid --set: expected key=value")
-		}
-		// Transforms can give the records other topics, keys and columns than the tables have.
-		if slices.Contains([]string{"name", "connector.class", "transforms", includeProperty(c.url.class)}, key) {
-			return fmt.Errorf("--set cannot change %s; edit the result of --print, and use `%s connect create`",
-				key, c.h.Name())
-		}
-		c.chosen[key] = strings.TrimSpace(value)
+	if c.chosen, err = c.parseProperties("--set", c.set, includeProperty(c.url.class)); err != nil {
+		return err
 	}
 	if c.chosen["database.user"] == "" && !c.onlyPrint {
 		return c.url.checkUser()
@@ -134,23 +174,50 @@ func (c *captureCommand) parse(address string, tables []string) (err error) {
 	return nil
 }
 
-// newConfig returns the config that the connector is to have. With hide, it has no password.
-func (c *captureCommand) newConfig(hide bool) map[string]string {
-	config := maps.Clone(c.existing)
-	if config == nil {
-		config = captureDefaults(c.url.class, c.name, c.clusterID)
+// parseProperties returns the values of a flag by key. The flag may not set the properties in fixed.
+func (c *captureCommand) parseProperties(flag string, pairs []string, fixed ...string) (map[string]string, error) {
+	// Transforms can give the records other topics, keys and columns than the tables have.
+	fixed = append(fixed, "name", "connector.class", "transforms")
+	chosen := map[string]string{}
+	for _, pair := range pairs {
+		key, value, ok := strings.Cut(pair, "=")
+		key = strings.TrimSpace(key)
+		if !ok {
+			return nil, fmt.Errorf("invalid %s: expected key=value", flag)
+		}
+		if slices.Contains(fixed, key) {
+			return nil, fmt.Errorf("%s cannot change %s; edit the result of --print, and use `%s connect create`",
+				flag, key, c.h.Name())
+		}
+		chosen[key] = strings.TrimSpace(value)
 	}
-	maps.Copy(config, c.url.connection(hide))
-	// An existing connector without a list already captures all tables.
-	if c.existing == nil || config[includeProperty(c.url.class)] != "" {
-		includeTables(config, c.names, c.exact)
-	}
-	return overridden(config, c.chosen)
+	return chosen, nil
 }
 
-func (c *captureCommand) printConfig() error {
-	config := c.newConfig(true)
-	for name, value := range c.chosen {
+func (c *captureCommand) warnOfUnusedOptions() {
+	unused := c.url.unused
+	if c.sink != nil && c.sink.url != nil {
+		unused = slices.Concat(unused, c.sink.url.unused)
+	}
+	if len(unused) > 0 {
+		c.h.Warn("these options of the URL have no effect: %s", output.Escape(strings.Join(unused, ", ")))
+	}
+}
+
+// printConfigs prints the config of the source, and then that of the sink.
+func (c *captureCommand) printConfigs() error {
+	c.config = c.newConfig(true)
+	if err := c.printConfig(c.config, c.chosen); err != nil || c.sink == nil {
+		return err
+	}
+	c.sink.name = c.sink.sinkNames(c.name)[0]
+	c.configureSink(true)
+	return c.printConfig(c.sink.config, c.sink.chosen)
+}
+
+// printConfig first replaces the secrets among the chosen properties of config with references.
+func (c *captureCommand) printConfig(config, chosen map[string]string) error {
+	for name, value := range chosen {
 		isSecret := spec.Secrets(nil, map[string]string{name: value}) != nil || name == mongoURLProperty
 		if isSecret && value != "" && !strings.HasPrefix(value, "${") {
 			config[name] = "${env:" + strings.ToUpper(replaceOthers(name, "")) + "}"
@@ -162,20 +229,12 @@ func (c *captureCommand) printConfig() error {
 	return encoder.Encode(struct {
 		Name   string            `json:"name"`
 		Config map[string]string `json:"config"`
-	}{c.name, config})
+	}{config["name"], config})
 }
 
 func (c *captureCommand) run(ctx context.Context) error {
-	client, err := c.connection.Client()
+	topics, err := c.plan(ctx)
 	if err != nil {
-		return err
-	}
-	defer client.Close()
-	c.admin = kadm.NewClient(client)
-	if err := c.findConnector(ctx); err != nil {
-		return err
-	}
-	if err := c.validate(ctx); err != nil {
 		return err
 	}
 	missing, err := c.checkTopics(ctx)
@@ -186,12 +245,27 @@ func (c *captureCommand) run(ctx context.Context) error {
 	if err := c.createTopics(ctx, missing); err != nil {
 		return err
 	}
-	if err := c.storeConfig(ctx); err != nil {
+	if err := c.store(ctx, c.name, c.existing, c.config, nil); err != nil {
 		return err
+	}
+	if err := c.updateOtherSinks(ctx, topics); err != nil {
+		return err
+	}
+	if c.sink != nil {
+		if err := c.storeSink(ctx); err != nil {
+			return err
+		}
+	}
+	c.printRemoved()
+	if len(c.tables) == 0 {
+		return nil
 	}
 	var sqlNames []string
 	if !c.noSQL {
 		sqlNames = c.createSQLTables(ctx)
+	}
+	if c.sink != nil {
+		return c.finishCopy(ctx)
 	}
 	if !c.noWait {
 		if err := c.awaitSnapshot(ctx); err != nil {
@@ -202,145 +276,68 @@ func (c *captureCommand) run(ctx context.Context) error {
 	return nil
 }
 
-// findConnector reads the config of the connector, if it exists, and completes the URL.
-func (c *captureCommand) findConnector(ctx context.Context) error {
-	requestCtx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
-	defer cancel()
-	cluster, err := c.admin.BrokerMetadata(requestCtx)
-	if err != nil {
-		return err
+// plan sets and checks the configs of the connectors, and changes nothing. It returns the result of topicNames.
+func (c *captureCommand) plan(ctx context.Context) (topics []string, err error) {
+	if err := c.findConnector(ctx); err != nil {
+		return nil, err
 	}
-	c.clusterID = cluster.Cluster
-	c.worker = workerPeer("--url").client(c.connection.Endpoint(c.workerURL, urlEnv))
-	c.worker.timeout = workerTimeout
-	c.existing, err = c.worker.connect().Config(ctx, c.name)
-	if restclient.IsNotFound(err) {
-		return c.askPassword(ctx)
-	}
-	if err != nil {
-		return err
-	}
-	class := c.existing["connector.class"]
-	if c.url.class == mySQLClass && class == mariaDBClass {
-		c.url.class = class
-	}
-	wanted := overridden(c.url.connection(true), c.chosen)
-	if class != c.url.class || serverOf(c.existing) != serverOf(wanted) || c.existing["transforms"] != "" {
-		return fmt.Errorf("connector %s already exists, with another class or database, or with transforms; "+
-			"choose another name with --name", c.name)
-	}
-	if worker.LacksSecrets(c.existing) {
-		return c.askPassword(ctx)
-	}
-	if stored, err := parseDatabaseURL(c.existing[mongoURLProperty], os.Getenv); err == nil {
-		c.url.user = cmp.Or(c.url.user, stored.user)
-		c.url.password = cmp.Or(c.url.password, stored.password)
-	}
-	return nil
-}
-
-func (c *captureCommand) askPassword(ctx context.Context) (err error) {
-	isGiven := c.url.password+c.chosen["database.password"]+c.chosen[mongoURLProperty] != ""
-	if !isGiven && c.url.user != "" {
-		c.url.password, err = c.h.ReadPassword(ctx, "Password of "+output.Escape(c.url.user)+": ")
-	}
-	return err
-}
-
-// validate has the worker check the config and the database, and sets c.config and c.tables.
-func (c *captureCommand) validate(ctx context.Context) error {
-	c.config = c.newConfig(false)
-	problems, found, err := c.worker.validateWith(ctx, connectorFile{Name: c.name, Config: c.config}, true)
-	if err != nil {
-		return err
-	}
-	// Providers and frameworks write mysql:// for MariaDB too.
-	namesMariaDB := func(p problemRow) bool { return strings.Contains(p.Message, "connector.class="+mariaDBClass) }
-	if c.url.class == mySQLClass && c.existing == nil && slices.ContainsFunc(problems, namesMariaDB) {
-		c.url.class = mariaDBClass
-		return c.validate(ctx)
-	}
-	if ambiguous := ambiguousNames(c.names, found); c.exact == nil && ambiguous != nil {
-		c.exact = ambiguous
-		return c.validate(ctx)
-	}
-	var faults []string
-	for _, p := range problems {
-		if p.Level == "error" {
-			faults = append(faults, p.Property+": "+p.Message)
+	if c.sink != nil {
+		if err := c.findSink(ctx); err != nil {
+			return nil, err
 		}
 	}
-	if len(faults) == 0 && found == nil {
-		return fmt.Errorf("the worker cannot describe tables; upgrade it, or give the result of --print to "+
-			"`%s connect create`", c.h.Name())
+	// `capture URL --remove a` must not add all other tables to a connector that captures a and b.
+	createsNothing := c.existing != nil && (c.sink == nil || c.sink.existing != nil)
+	if c.namesNoTable && len(c.removed) > 0 && createsNothing {
+		c.selectors = nil
 	}
+	if err := c.validate(ctx); err != nil {
+		return nil, err
+	}
+	if topics, err = c.topicNames(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.checkRemoved(ctx, topics); err != nil || c.sink == nil {
+		return topics, err
+	}
+	if err := c.checkTargetIsNotSource(ctx); err != nil {
+		return nil, err
+	}
+	c.configureSink(false)
+	c.excludeRemoved(c.sink.config, topics)
+	return topics, c.validateSink(ctx)
+}
+
+// invalid returns the error for the faults that a check has found, or nil if there are none.
+func invalid(faults []string) error {
 	if len(faults) == 0 {
-		c.tables, faults = chooseTables(c.names, found)
+		return nil
 	}
-	if len(faults) > 0 {
-		return cli.ExitError(exitInvalid, errors.New(escapeLines(strings.Join(faults, "\n")+"\nNothing was changed")))
-	}
-	for _, p := range problems {
-		c.warnings = append(c.warnings, p.Message)
-		c.h.Warn("%s", escapeLines(p.Message))
-	}
-	return nil
+	return cli.ExitError(exitInvalid, errors.New(escapeLines(strings.Join(faults, "\n")+"\nNothing was changed")))
 }
 
-// ambiguousNames returns the names that match several tables unless case matters.
-func ambiguousNames(names []string, found []worker.CapturedTable) (ambiguous []string) {
-	for _, name := range names {
-		matches := slices.DeleteFunc(slices.Clone(found), func(t worker.CapturedTable) bool {
-			return !strings.EqualFold(t.Name, name)
-		})
-		if len(matches) > 1 {
-			ambiguous = append(ambiguous, name)
-		}
-	}
-	return ambiguous
+// warnOnce prints a warning, which the status of a connector then does not repeat.
+func (c *captureCommand) warnOnce(text string) {
+	c.warnings = append(c.warnings, text)
+	c.h.Warn("%s", escapeLines(text))
 }
 
-// chooseTables returns the tables with these names, or why some cannot be captured.
-func chooseTables(names []string, found []worker.CapturedTable) (tables []worker.CapturedTable, faults []string) {
-	for _, name := range names {
-		i := slices.IndexFunc(found, func(t worker.CapturedTable) bool { return t.Name == name })
-		if i < 0 {
-			i = slices.IndexFunc(found, func(t worker.CapturedTable) bool { return strings.EqualFold(t.Name, name) })
-		}
-		if i < 0 {
-			faults = append(faults, name+" does not exist, is a view, or is hidden from the user")
-			continue
-		}
-		t := found[i]
-		if t.Key == nil {
-			faults = append(faults, fmt.Sprintf("%s has no primary key, so an update or a delete would not identify "+
-				"its row; add one, or name unique columns with --set %s",
-				t.Name, human.ShellWord("message.key.columns="+t.Name+":COLUMN")))
-		}
-		for _, other := range found {
-			if other.Topic == t.Topic && other.Name != t.Name {
-				faults = append(faults, fmt.Sprintf("%s and %s would share the topic %s; capture one of them with "+
-					"another --name", t.Name, other.Name, t.Topic))
-			}
-		}
-		tables = append(tables, t)
-	}
-	return tables, faults
-}
-
-func (c *captureCommand) storeConfig(ctx context.Context) (err error) {
+// store creates or updates a connector. beforeStart may be nil, and is called only for a new connector.
+func (c *captureCommand) store(
+	ctx context.Context, name string, existing, config map[string]string, beforeStart func() error,
+) (err error) {
 	outcome := "connector %s already exists\n"
 	switch {
-	case c.existing == nil:
-		// The topics are empty, so old offsets would leave out the snapshot.
-		err = c.worker.createAfresh(ctx, c.name, c.config)
+	case existing == nil:
+		// The offsets of a deleted connector with this name would leave out the first copy.
+		err = c.worker.createPrepared(ctx, name, config, beforeStart)
 		outcome = "created connector %s\n"
-	case !maps.Equal(c.existing, c.config):
-		err = c.worker.connect().PutConfig(ctx, c.name, c.config)
+	case !maps.Equal(existing, config):
+		err = c.worker.connect().PutConfig(ctx, name, config)
 		outcome = "updated connector %s\n"
 	}
 	if err == nil {
-		fmt.Fprintf(c.h.Out, outcome, c.name)
+		fmt.Fprintf(c.h.Out, outcome, output.Escape(name))
 	}
 	return err
 }

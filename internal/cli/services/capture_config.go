@@ -2,12 +2,9 @@ package services
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,25 +13,6 @@ const (
 	mongoURLProperty    = "mongodb.connection.string"
 	topicCreationPrefix = "topic.creation.default."
 )
-
-// qualify returns the name of a table as the connector's filters match it.
-func (u *databaseURL) qualify(table string) (string, error) {
-	isQualified := strings.Contains(regexp.MustCompile("\"[^\"]*\"|`[^`]*`").ReplaceAllString(table, ""), ".")
-	table = strings.NewReplacer(`"`, "", "`", "").Replace(table)
-	namespace := u.database
-	if u.class == postgresClass {
-		namespace = u.schema
-	}
-	switch {
-	case table == "" || strings.Contains(table, "://"): // a second URL must not be printed
-		return "", errors.New("expected one URL, followed by the names of tables")
-	case isQualified:
-		return table, nil
-	case namespace == "":
-		return "", fmt.Errorf("the URL names no database; add one, or write DATABASE.%s", table)
-	}
-	return namespace + "." + table, nil
-}
 
 // replaceOthers returns a name with _ in place of each character other than ASCII letters, digits and the allowed ones.
 func replaceOthers(name, allowed string) string {
@@ -76,6 +54,10 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 		topicCreationPrefix + "retention.ms":    "-1",
 		topicCreationPrefix + "retention.bytes": "-1",
 	}
+	if class != mongoClass {
+		config["snapshot.max.threads"] = "4"
+		config["ottla.exact.values"] = "true"
+	}
 	hash := crc32.ChecksumIEEE([]byte(clusterID + "/" + name))
 	switch class {
 	case postgresClass:
@@ -88,6 +70,7 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 		config["ottla.toast.stops.compaction"] = "true"
 		config["decimal.handling.mode"] = "precise"
 		config["interval.handling.mode"] = "string"
+		config["ottla.unknown.datatypes.as.text"] = "true"
 		config["datatype.propagate.source.type"] = ".+[.]BPCHAR"
 	case mySQLClass, mariaDBClass:
 		const firstID = 1 << 30 // above those that people choose
@@ -100,30 +83,19 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 	return config
 }
 
-// includeProperty returns the property that lists the tables.
-func includeProperty(class string) string {
-	if class == mongoClass {
-		return "collection.include.list"
+// typePropagation returns the property with which the events name the types of some columns, so that a JDBC sink
+// creates varchar(45) and jsonb instead of text and json. Each such column makes every record longer, so the list
+// lacks the types that the sink can tell anyway.
+func typePropagation(class string) map[string]string {
+	const property = "datatype.propagate.source.type"
+	switch class {
+	case postgresClass:
+		return map[string]string{property: ".+[.]_?(BPCHAR|VARCHAR|JSONB|HSTORE|CITEXT|INET|CIDR|MACADDR8?|.+RANGE|" +
+			"BIT|VARBIT|BOX|LSEG|PATH|POLYGON)"}
+	case mySQLClass, mariaDBClass:
+		return map[string]string{property: ".+[.](CHAR|VARCHAR|BIGINT UNSIGNED)"}
 	}
-	return "table.include.list"
-}
-
-// includeTables adds tables to the filter of a config. A filter ignores case, except for the names in exact.
-func includeTables(config map[string]string, tables, exact []string) {
-	property := includeProperty(config["connector.class"])
-	for _, table := range tables {
-		pattern := strings.ReplaceAll(regexp.QuoteMeta(table), ",", `\x2c`)
-		exactPattern := "(?-i:" + pattern + ")"
-		listed := slices.ContainsFunc(strings.Split(config[property], ","), func(other string) bool {
-			return strings.EqualFold(other, pattern) || strings.EqualFold(other, table) || other == exactPattern
-		})
-		if slices.Contains(exact, table) {
-			pattern = exactPattern
-		}
-		if !listed {
-			config[property] = strings.TrimPrefix(config[property]+","+pattern, ",")
-		}
-	}
+	return nil
 }
 
 // serverOf returns what identifies the database that a config captures. It has no secret.

@@ -10,13 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -28,6 +26,8 @@ func (c *captureCommand) session() *session.Session {
 // without them, and the user need not be an administrator of SQL.
 func (c *captureCommand) createSQLTables(ctx context.Context) (names []string) {
 	s := c.session()
+	s.KeepClient = true
+	defer s.Close()
 	entries, err := s.Entries(ctx)
 	var taken []string
 	if err == nil {
@@ -40,6 +40,8 @@ func (c *captureCommand) createSQLTables(ctx context.Context) (names []string) {
 	for _, e := range entries {
 		taken = append(taken, e.Name)
 	}
+	created := c.newCreationLog("SQL table", len(c.tables))
+	defer created.close()
 	for _, t := range c.tables {
 		readsTopic := func(e catalog.Entry) bool {
 			return e.Kind == catalog.Table && e.Table.Topic == t.Topic && e.Table.Format == sql.FormatDebezium
@@ -54,7 +56,7 @@ func (c *captureCommand) createSQLTables(ctx context.Context) (names []string) {
 			c.h.Warn("cannot run %s: %s", statement, escapeLines(err.Error()))
 			continue
 		}
-		fmt.Fprintln(c.h.Out, "created SQL table", name)
+		created.add(name)
 		taken = append(taken, name)
 		names = append(names, name)
 	}
@@ -110,25 +112,4 @@ func schemasOf(t worker.CapturedTable, others decode.Registry) decode.Registry {
 		p, err := decode.New(nil, t.Topic).Value(example)
 		return &decode.Codec{Format: p.Format, Schema: p.Schema}, err
 	}
-}
-
-func (c *captureCommand) printResult(ctx context.Context, sqlNames []string) {
-	if len(sqlNames) > 0 && !c.session().HasRunner(ctx) {
-		c.h.Warn("SQL is not enabled on the cluster: `%s sql` reads the tables, but materialized views and PostgreSQL "+
-			"clients need ottla.sql.enable=true on a node, or `%[1]s sql serve`", c.h.Name())
-	}
-	state := "has copied %s, and follows their changes"
-	if c.noWait {
-		state = "is copying %s; see `" + c.h.Name() + " connect status " + c.name + "`"
-	}
-	var names []string
-	for _, t := range c.tables {
-		names = append(names, output.Escape(t.Name))
-	}
-	fmt.Fprintf(c.h.Out, "connector %s "+state+"\n", c.name, "the rows of "+strings.Join(names, ", "))
-	try := "consume " + c.tables[0].Topic + " --end"
-	if len(sqlNames) > 0 {
-		try = "sql " + human.ShellWord("SELECT * FROM "+syntax.Quote(sqlNames[0])+" LIMIT 10")
-	}
-	fmt.Fprintf(c.h.Out, "\nTry:\n  %s %s\n", c.h.Name(), output.Escape(try))
 }

@@ -13,16 +13,23 @@ import (
 	"ottla.dev/ottla/internal/worker"
 )
 
-// endOffsets returns the sum of the end offsets of each table's topic, if that exists.
 func (c *captureCommand) endOffsets(ctx context.Context) (map[string]int64, error) {
+	return c.endOffsetsOf(ctx, c.tables)
+}
+
+// endOffsetsOf returns the sum of the end offsets of each table's topic, if that exists.
+func (c *copyClient) endOffsetsOf(ctx context.Context, tables []worker.CapturedTable) (map[string]int64, error) {
+	ends := map[string]int64{}
+	if len(tables) == 0 { // a request without topics would list all
+		return ends, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 	defer cancel()
 	var topics []string
-	for _, t := range c.tables {
+	for _, t := range tables {
 		topics = append(topics, t.Topic)
 	}
 	listed, err := c.admin.ListEndOffsets(ctx, topics...)
-	ends := map[string]int64{}
 	for topic, partitions := range listed {
 		for _, end := range partitions {
 			if !errors.Is(end.Err, kerr.UnknownTopicOrPartition) {
@@ -80,6 +87,8 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 	// The worker has validated both numbers.
 	partitions, _ := strconv.ParseInt(take(settings, "partitions"), 10, 32)
 	replicas, _ := strconv.ParseInt(take(settings, "replication.factor"), 10, 16)
+	created := c.newCreationLog("topic", len(tables))
+	defer created.close()
 	for _, t := range tables {
 		configs := map[string]*string{}
 		for name, value := range settings {
@@ -96,7 +105,7 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 		if err != nil {
 			return fmt.Errorf("cannot create topic %s: %w", t.Topic, admin.WithMessage(err, resp.ErrMessage))
 		}
-		fmt.Fprintln(c.h.Out, "created topic", t.Topic)
+		created.add(t.Topic)
 	}
 	return nil
 }

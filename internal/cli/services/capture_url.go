@@ -34,7 +34,7 @@ type databaseURL struct {
 	user, password string
 	host, port     string // for MongoDB, host has all hosts with their ports
 	database       string
-	// schema is that of a table of PostgreSQL whose name has none.
+	// schema is that of a table of PostgreSQL whose name has none. It is "" unless the URL names one.
 	schema string
 	// properties are those of the connector that the options stand for. MySQL's names apply to MariaDB too.
 	properties map[string]string
@@ -128,7 +128,7 @@ func (u *databaseURL) applyPostgres(options map[string]string, getenv func(strin
 	u.host = cmp.Or(take(options, "host"), u.host, getenv("PGHOST"), "localhost")
 	u.port = cmp.Or(take(options, "port"), u.port, getenv("PGPORT"), "5432")
 	u.database = cmp.Or(take(options, "dbname"), u.database, getenv("PGDATABASE"), u.user)
-	u.schema, _, _ = strings.Cut(cmp.Or(take(options, "schema", "currentschema"), "public"), ",") // a search path
+	u.schema, _, _ = strings.Cut(take(options, "schema", "currentschema"), ",") // a search path
 	if strings.HasPrefix(u.host, "/") {
 		return errors.New("the connector cannot use a Unix socket; name a host in the URL")
 	}

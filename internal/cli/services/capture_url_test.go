@@ -68,8 +68,11 @@ func TestThePasswordOfAURLIsNeverShown(t *testing.T) {
 
 func TestTableNamesAreQualified(t *testing.T) {
 	u, _ := parseDatabaseURL("jdbc:postgresql://h/d?currentSchema=app,public", func(string) string { return "" })
-	for table, want := range map[string]string{"t": "app.t", "s.t": "s.t", `"a.b"`: "app.a.b", `"s"."a.b"`: "s.a.b"} {
-		if got, err := u.qualify(table); got != want || err != nil {
+	for table, want := range map[string]string{
+		"t": "app.t", "s.t": "s.t", `"a.b"`: "app.a.b", `"s"."a.b"`: "s.a.b", `"say ""hi"""`: `app.say "hi"`,
+		"`a``b`": "app.a`b", "\"a`b\"": "app.a`b", `5"`: `app.5"`, "größe*": "app.größe*",
+	} {
+		if got, err := u.qualify(table); got.String() != want || err != nil {
 			t.Errorf("%s: got %s, %v, want %s", table, got, err, want)
 		}
 	}
@@ -82,7 +85,7 @@ func TestPrintHidesTheSecretsOfSet(t *testing.T) {
 	if err := c.parse("postgres://u@h/d", []string{"t"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.printConfig(); err != nil || strings.Contains(out.String(), "xyz") {
+	if err := c.printConfigs(); err != nil || strings.Contains(out.String(), "xyz") {
 		t.Errorf("got %s, %v", &out, err)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -25,14 +24,19 @@ type snapshotWait struct {
 	*captureCommand
 	progress  *progress
 	started   time.Time
-	streaming time.Time // since when the connector has read no table; zero while it does
-	stuck     bool      // one of the tables needs an operator
-	copied    bool      // at the last poll
+	streaming time.Time     // since when the connector has read no table; zero while it does
+	stuck     []string      // the tables that need an operator
+	copied    bool          // at the last poll
+	status    worker.Status // at the last poll
+}
+
+func (c *captureCommand) newSnapshotWait() *snapshotWait {
+	line := &progress{w: c.h.Err, terminal: output.IsTerminal(c.h.Err), now: time.Now}
+	return &snapshotWait{captureCommand: c, progress: line, started: time.Now()}
 }
 
 func (c *captureCommand) awaitSnapshot(ctx context.Context) error {
-	w := &snapshotWait{captureCommand: c, started: time.Now()}
-	w.progress = &progress{w: c.h.Err, terminal: output.IsTerminal(c.h.Err), now: time.Now}
+	w := c.newSnapshotWait()
 	defer w.progress.clear()
 	for {
 		done, err := w.poll(ctx)
@@ -66,14 +70,19 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 	if err := w.checkRunning(status, settling); err != nil {
 		return false, err
 	}
-	w.show(status)
+	w.status = status
+	if w.sink == nil { // or else the line is about the whole copy
+		w.show(status)
+	}
 
 	if !onlyStreams(status) {
 		w.streaming = time.Time{}
 	} else if w.streaming.IsZero() {
 		w.streaming = time.Now()
 	}
-	lacking := slices.IndexFunc(w.tables, func(t worker.CapturedTable) bool { return !t.Empty && ends[t.Topic] == 0 })
+	lacking := slices.IndexFunc(w.tables, func(t worker.CapturedTable) bool {
+		return !t.Empty && ends[t.Topic] == 0 && !slices.Contains(w.stuck, t.Name)
+	})
 	if skipsRows := slices.Contains([]string{"no_data", "never"}, w.config["snapshot.mode"]); skipsRows {
 		lacking = -1
 	}
@@ -83,7 +92,7 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 			output.Escape(t.Name), t.Topic, w.h.Name(), w.name, output.Escape(human.ShellWord(t.Name)))
 	}
 	// The last rows may still be on their way to the topic, unless this was already so at the poll before.
-	copied := lacking < 0 && !w.streaming.IsZero() && !w.stuck
+	copied := lacking < 0 && !w.streaming.IsZero() && (len(w.stuck) == 0 || !settling)
 	done = copied && w.copied
 	w.copied = copied
 	return done, nil
@@ -92,15 +101,13 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 // checkRunning returns an error if the connector will not finish the snapshot by itself. While it is settling, the status
 // may be that of an earlier config.
 func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
-	w.stuck = false
-	failure := failureOf(status)
-	switch state := status.Connector.State; {
-	case failure != nil && (w.existing == nil || !settling):
+	w.stuck = nil
+	if failure := failureOf(status); failure != nil && (w.existing == nil || !settling) {
 		return errors.New(escapeLines(failure.Error()) + "\nThe topics are incomplete. The connector tries again by " +
 			"itself; to change it, repeat this command with --set")
-	case state == "PAUSED" || (state == "STOPPED" && !settling):
-		return fmt.Errorf("connector %s is %s; continue with `%s connect resume %[1]s`",
-			w.name, strings.ToLower(state), w.h.Name())
+	}
+	if err := w.checkNotPaused(status, settling); err != nil {
+		return err
 	}
 	for _, task := range status.Tasks {
 		for _, t := range task.Details.Tables {
@@ -108,11 +115,19 @@ func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
 			if !t.Stuck() || !slices.ContainsFunc(w.tables, hasName) {
 				continue
 			}
-			if !settling {
+			if !settling && w.sink == nil { // finishCopy reports the table after the others have reached the target
 				return errors.New(escapeLines(t.String()))
 			}
-			w.stuck = true
+			w.stuck = append(w.stuck, t.Table)
 		}
+	}
+	return nil
+}
+
+func (w *snapshotWait) checkNotPaused(status worker.Status, settling bool) error {
+	if state := status.Connector.State; state == "PAUSED" || (state == "STOPPED" && !settling) {
+		return fmt.Errorf("connector %s is %s; continue with `%s connect resume %[1]s`",
+			status.Name, strings.ToLower(state), w.h.Name())
 	}
 	return nil
 }
@@ -132,11 +147,9 @@ func (w *snapshotWait) show(status worker.Status) {
 
 // onlyStreams reports whether the task of a connector follows the database's log, or has finished, and reads no table.
 func onlyStreams(status worker.Status) bool {
-	if len(status.Tasks) == 0 || status.Tasks[0].State.State != "RUNNING" {
+	if !follows(status) {
 		return false
 	}
 	details := status.Tasks[0].Details
-	isStreaming := strings.HasPrefix(details.Activity, "streaming")
-	isRead := func(t connectstatus.Table) bool { return !t.Stuck() }
-	return details.Finished || (isStreaming && !slices.ContainsFunc(details.Tables, isRead))
+	return details.Finished || !slices.ContainsFunc(details.Tables, isBeingRead)
 }

@@ -68,6 +68,12 @@ func (c *rest) create(ctx context.Context, h cli.Host, file connectorFile, repla
 
 // createAfresh creates a connector without the offsets that a deleted one of the same name has left.
 func (c *rest) createAfresh(ctx context.Context, name string, config map[string]string) error {
+	return c.createPrepared(ctx, name, config, nil)
+}
+
+// createPrepared is createAfresh with a step before the connector starts, which may be nil. If the step fails, the
+// connector is deleted again.
+func (c *rest) createPrepared(ctx context.Context, name string, config map[string]string, prepare func() error) error {
 	client := c.connect()
 	if err := client.Create(ctx, name, config, "STOPPED"); err != nil {
 		return err
@@ -77,6 +83,9 @@ func (c *rest) createAfresh(ctx context.Context, name string, config map[string]
 	stored, err := client.Offsets(ctx, name)
 	if err == nil && len(stored) > 0 {
 		_, err = client.ResetOffsets(ctx, name)
+	}
+	if err == nil && prepare != nil {
+		err = prepare()
 	}
 	if err == nil {
 		_, err = client.Act(ctx, name, restclient.Resume())

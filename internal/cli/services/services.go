@@ -41,7 +41,7 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
 		newOffsets(h), newMove(h), newSnapshot(h), newVerify(h),
 	)
-	connectors.AddCommand(newCapture(h))
+	connectors.AddCommand(newCapture(h), newProgress(h))
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(s.newMirror(h))
 	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})

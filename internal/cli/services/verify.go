@@ -19,6 +19,7 @@ import (
 
 const verifyLong = `Compares a copy of a table with its original while both are being written: the tables of a change
 capture connector with their topics, or the topics of a JDBC or Iceberg sink with its tables.
+For a database or view that capture sends to targets, it compares every step of the way.
 It prints the counts for each table, and up to 100 of the keys that are missing from the copy,
 extra, or different. Keys that change meanwhile and cannot be settled are counted as changing.
 
@@ -53,6 +54,8 @@ type verifyRow struct {
 	Limits    []string       `json:"limits" show:"-"`
 	Advice    []string       `json:"advice" show:"-"`
 	Keys      []verifyKeyRow `json:"keys" show:"rows=key,uncounted"`
+	// Connector is set only if a source is verified together with its sinks.
+	Connector string `json:"connector,omitempty" show:"if-set"`
 }
 
 type verifyKeyRow struct {
@@ -106,42 +109,53 @@ func newVerify(h cli.Host) *cobra.Command {
 		if err := format.Check(reflect.TypeFor[verifyRow]()); err != nil {
 			return err
 		}
-		if *cancel {
-			return c.connect().CancelVerification(cmd.Context(), args[0])
-		}
-		result, err := c.verify(cmd.Context(), h, args[0], *repair)
-		if err == nil {
-			err = format.Print(h.Out, verifyRows(result))
+		steps, err := c.verifySteps(cmd.Context(), args[0])
+		if err != nil && *cancel {
+			return err
 		}
 		if err != nil { // a usage error keeps its own code
 			return cli.ExitError(exitUnverified, err)
 		}
-		return verdict(h, args[0], result)
+		if *cancel {
+			return c.cancelSteps(cmd.Context(), steps)
+		}
+		c.runSteps(cmd.Context(), h, steps, *repair)
+		if len(steps) == 1 && steps[0].err != nil {
+			return cli.ExitError(exitUnverified, steps[0].err)
+		}
+		if err := format.Print(h.Out, rowsOfSteps(steps)); err != nil {
+			return cli.ExitError(exitUnverified, err)
+		}
+		return verdictOfSteps(h, steps)
 	}
 	return cmd
 }
 
-// verify starts a verification and returns its result. An interrupt cancels it.
-func (c *rest) verify(ctx context.Context, h cli.Host, name string, repair bool) (*connectstatus.Verification, error) {
-	started, err := c.connect().StartVerification(ctx, name, repair)
+// startStep starts the verification of a step's connector.
+func (c *rest) startStep(ctx context.Context, step *verifyStep, repair bool) {
+	started, err := c.connect().StartVerification(ctx, step.connector, repair)
 	// The message for a missing connector names it.
-	lacksRoute := restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404")
-	var result *connectstatus.Verification
-	if err == nil {
-		result, err = c.awaitVerification(ctx, h, name, started.ID)
+	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
+		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.base)
 	}
-	switch {
-	case err != nil && ctx.Err() != nil:
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
-		defer cancel()
-		if err := c.connect().CancelVerification(ctx, name); err != nil {
-			return nil, fmt.Errorf("interrupted; the verification may still be running: %w", err)
-		}
-		return nil, errors.New("interrupted; the verification was canceled")
-	case lacksRoute:
-		return nil, fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.base)
+	step.id = started.ID
+	step.err = err
+}
+
+// finishStep waits for the result of a step that startStep has started. An interrupt cancels the verification.
+func (c *rest) finishStep(ctx context.Context, h cli.Host, step *verifyStep) {
+	if step.err == nil {
+		step.result, step.err = c.awaitVerification(ctx, h, step.connector, step.id)
 	}
-	return result, err
+	if step.err == nil || ctx.Err() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+	defer cancel()
+	step.err = errors.New("interrupted; the verification was canceled")
+	if err := c.connect().CancelVerification(ctx, step.connector); err != nil {
+		step.err = fmt.Errorf("interrupted; the verification may still be running: %w", err)
+	}
 }
 
 func (c *rest) awaitVerification(
@@ -178,7 +192,7 @@ func (c *rest) awaitVerification(
 	}
 }
 
-// verdict prints what the rows do not show, and returns the error for the exit code.
+// verdict prints what the rows do not show, and returns an error unless the copy is equal.
 func verdict(h cli.Host, name string, v *connectstatus.Verification) error {
 	for _, t := range v.Tables {
 		for _, limit := range t.Limits {
@@ -197,8 +211,7 @@ func verdict(h cli.Host, name string, v *connectstatus.Verification) error {
 		fmt.Fprintf(h.Err, "The copy of connector %s is equal: %s.\n", name, v.Summary())
 		return nil
 	case connectstatus.VerifyDiffers:
-		return cli.ExitError(exitDiffers, fmt.Errorf("the copy of connector %s differs: %s", name, v.Summary()))
+		return fmt.Errorf("the copy of connector %s differs: %s", name, v.Summary())
 	}
-	return cli.ExitError(exitUnverified,
-		fmt.Errorf("the copy of connector %s could not be compared completely: %s", name, v.Summary()))
+	return fmt.Errorf("the copy of connector %s could not be compared completely: %s", name, v.Summary())
 }

@@ -110,6 +110,7 @@ func otherCommands() map[string]string {
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
 			app create, connect capture, restore end-rehearsal, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
+		"it needs a database":   `connect progress`,
 		"it needs Apache Kafka": `migrate`,
 		"it needs a second cluster": `standby create, standby delete, standby failback, standby failover,
 			standby discard, standby promote, standby resync, standby verify`,

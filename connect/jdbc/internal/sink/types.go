@@ -30,10 +30,11 @@ const mysqlMark = " COMMENT '" + database.ManagedMark + "'"
 
 // columnType returns the type of a new column, or "" if there is none.
 func (s *sink) columnType(schema *connect.Schema, isKey bool) string {
+	needsAllDigits := isKey || s.replica
 	switch {
 	case !s.debezium:
 		return s.confluentType(schema, isKey)
-	case (isKey || s.replica) && s.target.Dialect == database.MySQL && s.semantic(schema) == "data.VariableScaleDecimal":
+	case needsAllDigits && s.target.Dialect == database.MySQL && s.semantic(schema) == "data.VariableScaleDecimal":
 		return "decimal(65,30)" // a double has only 15 digits
 	}
 	return s.debeziumType(schema, isKey)

@@ -1,0 +1,174 @@
+package services
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/worker"
+)
+
+const progressLong = `Shows how far each table of a captured database has come: the records in its topic, and how many
+of them each target still lacks. NAME is the source connector or the view.
+
+A table is copying while the source reads existing rows, behind while the target lacks records of
+the topic, and otherwise current. Any other state comes with its cause, and the exit code is then 3.`
+
+// exitNotInOrder is the exit code if a table is not being copied.
+const exitNotInOrder = 3
+
+func newProgress(h cli.Host) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "progress NAME",
+		Short:   "Show how far each table of a captured database has been copied",
+		Long:    progressLong,
+		Args:    cli.Arguments(1, 1),
+		Example: "  ottla connect progress shop\n  ottla connect progress shop -o json",
+	}
+	c := newCopyClient(h, cmd)
+	format := cli.OutputFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return c.with(func() error {
+			state, err := c.readCopy(cmd.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			rows := state.rows()
+			if err := format.Print(h.Out, rows); err != nil {
+				return err
+			}
+			if slices.ContainsFunc(rows, func(r progressRow) bool { return !r.isInOrder() }) {
+				return cli.ExitError(exitNotInOrder, errors.New(summarize(rows)))
+			}
+			fmt.Fprintln(h.Err, summarize(rows))
+			return nil
+		})
+	}
+	return cmd
+}
+
+// A copyClient reaches both the cluster and its worker, for the commands capture and progress.
+type copyClient struct {
+	h          cli.Host
+	connection *cli.Connection
+	workerURL  *string // the flag
+
+	worker *rest
+	admin  *kadm.Client
+}
+
+func newCopyClient(h cli.Host, cmd *cobra.Command) copyClient {
+	workerURL := cmd.Flags().String("url", "",
+		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")")
+	return copyClient{h: h, connection: cli.ConnectionFlags(cmd), workerURL: workerURL}
+}
+
+// with sets c.admin and c.worker for the time of a call.
+func (c *copyClient) with(run func() error) error {
+	client, err := c.connection.Client()
+	if err != nil {
+		return c.connection.Explain(err)
+	}
+	defer client.Close()
+	c.admin = kadm.NewClient(client)
+	c.worker = workerPeer("--url").client(c.connection.Endpoint(*c.workerURL, urlEnv))
+	c.worker.timeout = workerTimeout
+	return c.connection.Explain(run())
+}
+
+// readCopy returns the state of the copy of a source connector or a view, and prints its connectors' warnings.
+func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState, _ error) {
+	sinks, err := c.worker.sinksOf(ctx, name)
+	if err != nil {
+		return state, err
+	}
+	if topic, isView := viewTopic(sinks); isView {
+		state.tables = []worker.CapturedTable{{Name: name, Topic: topic}}
+	} else if state, err = c.readSource(ctx, name); err != nil {
+		return state, err
+	}
+	if state.ends, err = c.endOffsetsOf(ctx, state.tables); err != nil {
+		return state, err
+	}
+	for _, sinkName := range slices.Sorted(maps.Keys(sinks)) {
+		sink, err := c.worker.readSink(ctx, sinkName, sinks[sinkName])
+		if err != nil {
+			return state, err
+		}
+		c.warnOf(sink.status)
+		state.sinks = append(state.sinks, sink)
+	}
+	return state, nil
+}
+
+// viewTopic returns the topic of the view that some sinks copy. It reports false if they copy a database.
+func viewTopic(sinks map[string]map[string]string) (topic string, isView bool) {
+	for _, config := range sinks {
+		if config[viewRowProperty] == "" {
+			return "", false
+		}
+		topic = config["topics"]
+	}
+	return topic, topic != ""
+}
+
+func (c *copyClient) readSource(ctx context.Context, name string) (copyState, error) {
+	status, err := c.worker.connect().Status(ctx, name)
+	if err != nil {
+		return copyState{}, err
+	}
+	c.warnOf(status)
+	tables, err := c.worker.connect().Tables(ctx, name)
+	if restclient.Status(err) == http.StatusBadGateway { // the database is out of reach, so no table is being copied
+		err = cli.ExitError(exitNotInOrder, err)
+	}
+	return copyState{source: &status, tables: tables}, err
+}
+
+func (c *copyClient) warnOf(status worker.Status) {
+	for _, warning := range status.Total().Warnings {
+		c.h.Warn("%s", escapeLines("connector "+status.Name+": "+warning))
+	}
+}
+
+func (c *rest) readSink(ctx context.Context, name string, config map[string]string) (sinkState, error) {
+	sink := sinkState{reads: subscriptionOf(config), committed: map[string]int64{}}
+	offsets, err := c.sinkOffsets(ctx, name)
+	if err != nil {
+		return sink, err
+	}
+	for _, o := range offsets {
+		sink.committed[o.Topic] += o.Next
+	}
+	sink.status, err = c.connect().Status(ctx, name)
+	return sink, err
+}
+
+// A sinkOffset is the committed offset of a sink for one partition.
+type sinkOffset struct {
+	Topic     string `json:"kafka_topic"`
+	Partition int32  `json:"kafka_partition"`
+	Next      int64  `json:"kafka_offset"`
+}
+
+func (c *rest) sinkOffsets(ctx context.Context, name string) ([]sinkOffset, error) {
+	stored, err := c.connect().Offsets(ctx, name)
+	offsets := make([]sinkOffset, len(stored))
+	for i, o := range stored {
+		err := errors.Join(json.Unmarshal(o.Partition, &offsets[i]), json.Unmarshal(o.Offset, &offsets[i]))
+		if err != nil {
+			return nil, fmt.Errorf("invalid offset of connector %s: %w", output.Escape(name), err)
+		}
+	}
+	return offsets, err
+}
