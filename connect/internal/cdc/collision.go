@@ -156,7 +156,7 @@ func (e *Emitter) loseTopic(id TableID, rejection error) error {
 
 // displace suspends a table that has no topic of its own. No change to its columns resumes it.
 func (r *Repairs) displace(id TableID, cause error) error {
-	if err := r.stopTable(id, cause); err != nil {
+	if err := r.stopTable(id, cause); err != nil || r.Skipped(id) {
 		return err
 	}
 	r.jobs[id].Displaced = true
@@ -170,8 +170,7 @@ func (r *Repairs) isDisplaced(id TableID) bool { return r.Suspended(id) && r.job
 func (r *Repairs) forgetDisplaced(captured []TableID) {
 	for _, j := range slices.Clone(r.state.Jobs) {
 		if j.Displaced && !slices.Contains(captured, j.id()) {
-			r.remove(j)
-			r.emitter.Warnings.truncated(j.id())
+			r.forget(j.id())
 		}
 	}
 }

@@ -14,18 +14,27 @@ type offsetHost interface {
 	SourceOffsets(ctx context.Context) ([]json.RawMessage, error)
 }
 
+// StoredOffsets returns the connector's offsets during Describe. There are none if it does not exist yet.
+func StoredOffsets(ctx context.Context, env connect.Env) ([]json.RawMessage, error) {
+	host, ok := env.Host.(offsetHost)
+	if !ok {
+		return nil, nil
+	}
+	offsets, err := host.SourceOffsets(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the connector's offsets: %w", err)
+	}
+	return offsets, nil
+}
+
 // AssignTopics gives described tables the topics that the connector's task would give them, which may have a suffix.
 // ids is parallel to tables.
 func (s *Settings) AssignTopics(
 	ctx context.Context, env connect.Env, ids []TableID, tables []connect.CapturedTable,
 ) error {
-	var offsets []json.RawMessage
-	var err error
-	if host, ok := env.Host.(offsetHost); ok {
-		offsets, err = host.SourceOffsets(ctx)
-	}
+	offsets, err := StoredOffsets(ctx, env)
 	if err != nil {
-		return fmt.Errorf("cannot read the connector's offsets: %w", err)
+		return err
 	}
 	var stored struct {
 		Repairs string `json:"ottla_repairs"`

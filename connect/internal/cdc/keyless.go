@@ -46,7 +46,7 @@ func (e *Emitter) EmitTruncate(
 	if err := e.claimTopic(id); err != nil {
 		return err
 	}
-	if e.Repairs.Suspended(id) {
+	if e.Repairs.Suspended(id) || e.Repairs.Skipped(id) {
 		e.task.Advance(position())
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 // The properties that decide what a source does if a topic would differ from its table.
 const (
 	convertingProperty = "event.converting.failure.handling.mode"
+	exactProperty      = "ottla.exact.values"
 	// DivergenceProperty applies to every Fault but ChangedValues.
 	DivergenceProperty = repair.DivergenceProperty
 )
@@ -97,6 +98,27 @@ func (r *Repairs) IsStrict(f Fault) bool {
 	return r.state.Strict && !r.emitter.settings.cfg.IsSet(property)
 }
 
+// stopsTableAt is IsStrict for a fault whose record could be written. Debezium writes an interval of a month as an
+// approximation and NaN as null, so a config that was written for it must go on at such values.
+func (r *Repairs) stopsTableAt(f Fault) bool {
+	cfg := r.emitter.settings.cfg
+	switch {
+	case f != ChangedValues, cfg.IsSet(convertingProperty):
+		return r.IsStrict(f)
+	case cfg.String(exactProperty) != "":
+		return cfg.Bool(exactProperty)
+	}
+	return r.IsStrict(f) && !r.state.Converts
+}
+
+// isFromCaptureCommand recognizes the configs that `ottla connect capture` wrote before it set exactProperty. They
+// must keep their values exact also if their offsets are reset, or if they are applied from a file.
+func isFromCaptureCommand(cfg connect.Config) bool {
+	original := cfg.Original()
+	return original["snapshot.mode"] == "when_needed" && original["producer.override.compression.type"] == "zstd" &&
+		original["topic.creation.default.retention.bytes"] == "-1" && original["decimal.handling.mode"] == "precise"
+}
+
 // Accept applies the policy to a fault that no repair would cure, before its record is written. It adds the warning and
 // returns nil if the source may go on. Otherwise it returns the cause, as an error from Stop or as a TableError.
 func (w *Warnings) Accept(warning Warning, cause error) error {
@@ -104,7 +126,7 @@ func (w *Warnings) Accept(warning Warning, cause error) error {
 	case w.sparesOutbox(warning):
 	case reactionTo(warning.Fault, w.cfg) == reactFail:
 		return warning.Fault.Stop(cause)
-	case w.repairs.IsStrict(warning.Fault):
+	case w.repairs.stopsTableAt(warning.Fault):
 		return TableError{Err: warning.Fault.withRemedy(cause)}
 	default:
 		warning.Incurable = warning.Fault != ChangedValues // which is incurable by its kind
@@ -149,7 +171,13 @@ func policyProperties() connect.ConfigDef {
 			Values:  []string{"fail", "warn", "skip"},
 			Doc: "Whether a value that its type in the records cannot hold is an error of its row, or becomes null or " +
 				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about " +
-				"values. Unless this is set, a new connector suspends the table instead.",
+				"values.",
+		},
+		{
+			Name:   exactProperty,
+			Values: []string{"true", "false"},
+			Doc: "Whether such a value suspends its table instead, unless `" + convertingProperty + "` is set. " +
+				"`ottla connect capture` sets it. A connector that has started with that behavior keeps it by default.",
 		},
 		{
 			Name:    DivergenceProperty,

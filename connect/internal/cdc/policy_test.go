@@ -109,16 +109,25 @@ func (w *fakeWorker) expectSuspended(t *testing.T, causes ...string) {
 // earlierRelease is the state of a connector that had its first start in a release with automatic repairs.
 const earlierRelease = `{"new":true}`
 
-func TestOnlyANewConnectorWithoutAModeStopsAtAValue(t *testing.T) {
+func TestOnlyAConnectorWithExactValuesStopsAtAValue(t *testing.T) {
 	for _, c := range []struct {
 		offset     string
 		properties []string
 		want       string
 	}{
-		{want: "suspends"},
-		{properties: []string{repair.ModeProperty, "manual"}, want: "suspends"},
-		{properties: []string{DivergenceProperty, "warn"}, want: "suspends"},
-		{properties: []string{"snapshot.mode", "initial_only"}, want: "fails"},
+		{want: "warns"},
+		{properties: []string{"snapshot.mode", "initial_only"}, want: "warns"},
+		{properties: []string{exactProperty, "true"}, want: "suspends"},
+		{properties: []string{exactProperty, "true", repair.ModeProperty, "manual"}, want: "suspends"},
+		{properties: []string{exactProperty, "true", DivergenceProperty, "warn"}, want: "suspends"},
+		{properties: []string{exactProperty, "true", "snapshot.mode", "initial_only"}, want: "fails"},
+		{properties: []string{exactProperty, "true", convertingProperty, "warn"}, want: "warns"},
+		{offset: `{"new":true,"strict":true}`, want: "suspends"},
+		{offset: `{"new":true,"strict":true}`, properties: []string{exactProperty, "false"}, want: "warns"},
+		{want: "suspends", properties: []string{ // as the capture command of the last release wrote them
+			"snapshot.mode", "when_needed", "producer.override.compression.type", "zstd",
+			"topic.creation.default.retention.bytes", "-1", "decimal.handling.mode", "precise",
+		}},
 		{properties: []string{convertingProperty, "fail"}, want: "fails"},
 		{properties: []string{convertingProperty, "warn"}, want: "warns"},
 		{properties: []string{convertingProperty, "skip"}, want: "is silent"},

@@ -19,7 +19,7 @@ import (
 func Properties() connect.ConfigDef {
 	return slices.Concat(
 		Group("Topics and records", slices.Concat(recordProperties(), policyProperties(), repairProperties())),
-		Group("Tables and columns", filterProperties()),
+		Group("Tables and columns", slices.Concat(filterProperties(), selectionProperties())),
 		Group("Types", typeProperties()),
 		Group("Not supported", unsupportedProperties()),
 		IgnoredIntegers(

@@ -75,6 +75,8 @@ func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 	s := r.emitter.settings
 	limit := s.cfg.Int(MaxRowsProperty)
 	switch {
+	case r.Skipped(id):
+		return "it is not captured: " + r.skippedStatus(id).Detail
 	case facts.Obstacle != "":
 		return facts.Obstacle
 	case s.SelectOverride(id) != "":

@@ -34,9 +34,10 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 		if err != nil {
 			return err
 		}
+		known = slices.DeleteFunc(known, r.Skipped)
 		// A dropped table loses all its keys, so only a request that names it covers it.
 		if len(request.Tables) > 0 {
-			known = r.withTroubled(known)
+			known = r.withTroubled(append(known, r.SkippedTables()...))
 		}
 		earlier := r.state.Requests[max(0, len(r.state.Requests)-maxRequests+1):]
 		r.state.Requests = append(slices.Clone(earlier), r.accept(request, known))
@@ -74,6 +75,9 @@ func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.
 		if tables = slices.DeleteFunc(tables, r.IsOutbox); len(tables) == 0 {
 			err = errors.New("the connector captures only outbox tables; to repeat the messages in one, name it")
 		}
+	}
+	if i := slices.IndexFunc(tables, r.Skipped); i >= 0 {
+		err = errors.New(r.skippedStatus(tables[i]).String())
 	}
 	added := slices.DeleteFunc(slices.Clone(tables), func(id TableID) bool { return r.jobs[id] != nil })
 	if err == nil && len(r.jobs)+len(added) > maxJobs {
@@ -232,6 +236,9 @@ func (r *Repairs) report() {
 	var tables []connectstatus.Table
 	for _, j := range r.state.Jobs {
 		tables = append(tables, j.status())
+	}
+	for _, id := range r.SkippedTables() {
+		tables = append(tables, r.skippedStatus(id))
 	}
 	r.worker.Report(tables, r.answered)
 }

@@ -144,8 +144,11 @@ type repairState struct {
 	// New is set if the connector's first start found no offset.
 	New bool `json:"new,omitempty"`
 	// Strict is New for the releases that have IsStrict.
-	Strict bool   `json:"strict,omitempty"`
-	Jobs   []*job `json:"tables,omitempty"`
+	Strict bool `json:"strict,omitempty"`
+	// Converts exempts values from Strict; see stopsTableAt.
+	Converts bool           `json:"converts,omitempty"`
+	Jobs     []*job         `json:"tables,omitempty"`
+	Skipped  []skippedTable `json:"skipped,omitempty"`
 	// Owners are the tables that have a topic which other names give too, and Suffixed those that came later.
 	Owners   []storedTable `json:"owners,omitempty"`
 	Suffixed []storedTable `json:"suffixed,omitempty"`
@@ -169,6 +172,7 @@ type Repairs struct {
 
 	state     repairState
 	jobs      map[TableID]*job
+	skipped   map[TableID]string // the reasons for state.Skipped
 	stored    string
 	outdated  bool // stored is
 	unsaved   bool // no position has the state yet
@@ -196,6 +200,7 @@ func newRepairs(e *Emitter, env connect.Env) *Repairs {
 		log:       env.Log,
 		now:       time.Now,
 		jobs:      map[TableID]*job{},
+		skipped:   map[TableID]string{},
 		paces:     map[TableID]pace{},
 		routes:    map[TableID]repair.Route{},
 	}
@@ -216,6 +221,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 	if !hadOffset && r.worker != nil {
 		r.state.New = true
 		r.state.Strict = true
+		r.state.Converts = !isFromCaptureCommand(cfg)
 	}
 	mode := cfg.String(repair.ModeProperty)
 	ignores := reactionTo(StaleRows, cfg) == reactIgnore
@@ -235,6 +241,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 			r.queue(j) // the configuration may have changed
 		}
 	}
+	r.restoreSelection()
 	for _, w := range r.emitter.Warnings.list {
 		if id := w.id(); w.curable() && r.jobs[id] == nil {
 			r.noteFault(Warning{Table: id, Fault: w.Fault})
@@ -382,7 +389,7 @@ func (r *Repairs) Suspend(id TableID, cause error) error {
 	if r.emitter.settings.FailsAt(StaleRows) {
 		return StaleRows.Stop(cause)
 	}
-	if r.Suspended(id) {
+	if r.Suspended(id) || r.Skipped(id) {
 		return nil
 	}
 	j := r.jobs[id]

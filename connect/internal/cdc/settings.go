@@ -14,6 +14,8 @@ type Settings struct {
 	Prefix         string
 	Tables         Filter
 	SnapshotTables Filter
+	Removed        Patterns // ExcludeProperty, which Tables applies too
+	SkipsUnfit     bool     // SkipProperty
 
 	cfg                               connect.Config
 	delimiter                         string
@@ -43,6 +45,12 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	}
 	var problems, more []connect.Problem
 	s.Tables, problems = NewFilter(cfg, "table")
+	s.Removed = checked(cfg.String(ExcludeProperty))
+	s.Tables.Exclude = append(s.Tables.Exclude, s.Removed...)
+	s.SkipsUnfit = cfg.Bool(SkipProperty)
+	if s.SkipsUnfit {
+		s.Tables.Exclude = append(s.Tables.Exclude, checked(sinkTables)...)
+	}
 	s.columns, more = NewFilter(cfg, "column")
 	problems = append(problems, more...)
 	var err error

@@ -74,10 +74,12 @@ type Warnings struct {
 	repairs *Repairs
 	// unlisted are the tables whose warnings were only logged in this run, because the list was full.
 	unlisted map[TableID]bool
+	// hidesRows has the tables of SetHidesRows.
+	hidesRows map[TableID]bool
 }
 
 func newWarnings(s *Settings, log *slog.Logger) *Warnings {
-	return &Warnings{cfg: s.cfg, log: log, unlisted: map[TableID]bool{}}
+	return &Warnings{cfg: s.cfg, log: log, unlisted: map[TableID]bool{}, hidesRows: map[TableID]bool{}}
 }
 
 // Restore takes over the warnings of an offset. If the configuration dismisses some, it reports that,
@@ -104,7 +106,7 @@ func (w *Warnings) Messages() (messages []string) {
 		messages = append(messages, fmt.Sprintf("%s%s. This warning ends with %s, or one start with %s=%s",
 			s.Message, obstacle, end, property, silent))
 	}
-	return append(messages, w.repairs.unlisted(w.list)...)
+	return slices.Concat(messages, w.repairs.unlisted(w.list), w.repairs.outdatedTopics())
 }
 
 // Tolerate applies the policy to a fault. It returns false if the configuration asks the task to fail,
@@ -120,7 +122,7 @@ func (w *Warnings) Tolerate(warning Warning) bool {
 // Add records a fault at which the task goes on, unless the configuration ignores it. If the fault is curable and
 // repairs are automatic, it also schedules one.
 func (w *Warnings) Add(warning Warning) {
-	if !w.sparesOutbox(warning) {
+	if !w.sparesOutbox(warning) && !w.repairs.Skipped(warning.Table) {
 		w.record(warning, warning.stored().curable() && w.repairs.noteFault(warning))
 	}
 }
@@ -177,10 +179,20 @@ func (w *Warnings) record(warning Warning, hasJob bool) {
 	}
 }
 
+// SetHidesRows notes whether the database may hide rows of a table from queries, as with row-level security. A
+// snapshot of such a table ends no warning.
+func (w *Warnings) SetHidesRows(id TableID, hides bool) {
+	if hides {
+		w.hidesRows[id] = true
+	} else {
+		delete(w.hidesRows, id)
+	}
+}
+
 // BeginRead notes that a snapshot starts to read all rows of a table, from the first.
 func (w *Warnings) BeginRead(id TableID) {
 	for i, s := range w.list {
-		if s.concerns(id) && s.Fault != StaleRows && !s.Rereading {
+		if s.concerns(id) && s.Fault != StaleRows && !s.Rereading && !w.hidesRows[id] {
 			w.list[i].Rereading = true
 			w.encode()
 		}
