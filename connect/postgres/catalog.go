@@ -23,14 +23,20 @@ type catalog struct {
 	env         connect.Env
 	initialized bool // database.initial.statements run on the connection
 	conn        *pgx.Conn
-	version     int // as server_version_num
+	borrowed    bool // conn is in a transaction of the caller, so no other can replace it
+	version     int  // as server_version_num
 	standby     bool
-	builtin     map[uint32]*dataType
+	cachedTypes map[uint32]*dataType
+	// cachesAllTypes is set if the catalog is used only for a moment, in which no type is expected to change.
+	cachesAllTypes bool
 }
 
 // with calls f with the connection. If the server closed it while it was idle, it does so again
 // with a new one.
 func (c *catalog) with(ctx context.Context, f func(*pgx.Conn) error) (err error) {
+	if c.borrowed {
+		return f(c.conn)
+	}
 	if c.conn != nil && !c.conn.IsClosed() {
 		if err := f(c.conn); err == nil || !c.conn.IsClosed() {
 			return err
@@ -71,9 +77,9 @@ type dataType struct {
 	element *dataType // of an array
 }
 
-// dataType reads a type. Only built-in ones are cached, because others can change.
+// dataType reads a type. A task caches only built-in ones, because others can change.
 func (c *catalog) dataType(ctx context.Context, oid uint32) (*dataType, error) {
-	if t, ok := c.builtin[oid]; ok {
+	if t, ok := c.cachedTypes[oid]; ok {
 		return t, nil
 	}
 	t := &dataType{builtin: oid < firstUserOID}
@@ -93,11 +99,11 @@ func (c *catalog) dataType(ctx context.Context, oid uint32) (*dataType, error) {
 	case element != 0:
 		t.element, err = c.dataType(ctx, element)
 	}
-	if t.builtin && err == nil {
-		if c.builtin == nil {
-			c.builtin = map[uint32]*dataType{}
+	if (t.builtin || c.cachesAllTypes) && err == nil {
+		if c.cachedTypes == nil {
+			c.cachedTypes = map[uint32]*dataType{}
 		}
-		c.builtin[oid] = t
+		c.cachedTypes[oid] = t
 	}
 	return t, err
 }
@@ -116,7 +122,9 @@ type tableInfo struct {
 	identified  bool   // its replica identity allows updates and deletes to be published
 	usableKey   bool   // its primary key can be its replica identity
 	readable    bool
-	owned       bool // the role has the rights of its owner
+	allReadable bool   // the role may read every column
+	owner       string // empty for a superuser
+	owned       bool   // the role has the rights of its owner
 	rowSecurity bool
 	rows        int64 // an estimate
 
@@ -124,9 +132,10 @@ type tableInfo struct {
 	alteredXID  uint32 // the transaction that last wrote its row of pg_class
 	attachedXID uint32 // the one that made it a partition
 
-	createdAsPartition bool   // it was never attached, so it never had rows outside its parent
-	generated          string // the values of attgenerated that its columns have
-	identityGenerated  string // those that the columns of its replica identity have
+	identityColumns    []string // of the index that is its replica identity
+	createdAsPartition bool     // it was never attached, so it never had rows outside its parent
+	generated          string   // the values of attgenerated that its columns have
+	identityGenerated  string   // those that the columns of its replica identity have
 }
 
 // Only a valid index that is not deferrable is a replica identity.
@@ -145,7 +154,9 @@ const tablesQuery = `SELECT c.oid, nspname, relname, relkind = 'p', relkind = 'r
 			WHERE attrelid = c.oid AND s.attnum = -1 AND a.attnum > 0 AND a.attinhcount > 0 AND a.xmin = s.xmin AND a.cmin = s.cmin),
 		coalesce(g.kinds, ''), coalesce(g.identity, ''),
 		relfilenode, c.xmin::text::int8, coalesce((SELECT max(h.xmin::text::int8) FROM pg_inherits h WHERE inhrelid = c.oid), 0),
-		pg_has_role(relowner, 'USAGE')
+		pg_has_role(relowner, 'USAGE'), coalesce(has_table_privilege(c.oid, 'SELECT'), false),
+		coalesce((SELECT rolname FROM pg_roles WHERE oid = relowner AND NOT rolsuper), ''),
+		array(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attnum = ANY (i.indkey[0:i.indnkeyatts - 1]))
 	FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
 		LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indimmediate AND i.indisvalid
 			AND (relreplident = 'd' AND i.indisprimary OR relreplident = 'i' AND i.indisreplident),
@@ -175,7 +186,7 @@ func queryTables(ctx context.Context, conn *pgx.Conn, conditions string, args ..
 		&t.oid, &t.id.Namespace, &t.id.Name, &t.partitioned, &t.inherited, &t.unlogged, &t.identity, &t.identified,
 		&t.readable, &t.rowSecurity, &t.rows, &t.partition, &t.parents, &t.index,
 		&t.usableKey, &t.createdAsPartition, &t.generated, &t.identityGenerated,
-		&t.file, &t.alteredXID, &t.attachedXID, &t.owned,
+		&t.file, &t.alteredXID, &t.attachedXID, &t.owned, &t.allReadable, &t.owner, &t.identityColumns,
 	}, func() error {
 		tables = append(tables, t)
 		t = tableInfo{}

@@ -247,6 +247,12 @@ func recordProperties() connect.ConfigDef {
 			Doc:     "Whether columns of unknown types are the bytes of their text. Otherwise they are left out, with a warning.",
 		},
 		{
+			Name:    unknownsAsTextProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc:     "Whether such columns, and arrays that would be left out, are strings with PostgreSQL's text instead.",
+		},
+		{
 			Name:    "unavailable.value.placeholder",
 			Aliases: []string{"toasted.value.placeholder"},
 			Default: "__debezium_unavailable_value",
@@ -325,6 +331,9 @@ type settings struct {
 	identities        []identityRule
 	types             typeMapper
 	stopsCompaction   bool
+
+	// isTracked reports whether the connector's ledger has a topic for a table.
+	isTracked func(oid uint32) bool
 }
 
 // identityRule is an entry of replica.identity.autoset.values.
@@ -343,6 +352,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		slot:        cfg.String("slot.name"),
 		publication: cfg.String("publication.name"),
 		mode:        cfg.String("snapshot.mode"),
+		isTracked:   newLedger().tracks,
 	}
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")

@@ -48,20 +48,8 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	c.User = cfg.String("database.user")
 	c.Password = cfg.String("database.password")
 	c.Database = cfg.String("database.dbname")
-	// The decoders rely on these formats, in the snapshot and in the stream.
-	c.RuntimeParams = map[string]string{
-		"application_name":                    "Ottla " + env.Connector,
-		"client_encoding":                     "UTF8",
-		"DateStyle":                           "ISO",
-		"TimeZone":                            "UTC",
-		"IntervalStyle":                       "postgres",
-		"extra_float_digits":                  "3",
-		"bytea_output":                        "hex",
-		"standard_conforming_strings":         "on",
-		"jit":                                 "off", // compiling a query of the catalog takes longer than running it
-		"statement_timeout":                   "0",
-		"idle_in_transaction_session_timeout": "0",
-	}
+	// A pooler rejects most other parameters, so configureSession sets them.
+	c.RuntimeParams = map[string]string{"application_name": "Ottla " + env.Connector, "client_encoding": "UTF8"}
 	applyDriverProperties(&c.Config, cfg)
 	mode := sslMode(cfg)
 	if mode == "disable" {
@@ -148,6 +136,10 @@ func open(ctx context.Context, env connect.Env) (*pgx.Conn, error) {
 		return nil, connectError(err)
 	}
 	conn.PgConn().Frontend().SetMaxBodyLen(maxMessageBytes)
+	if err := startSession(ctx, conn.PgConn(), &config.Config, env.Config); err != nil {
+		closeConn(ctx, conn)
+		return nil, err
+	}
 	return conn, nil
 }
 
@@ -186,6 +178,9 @@ func connectError(err error) error {
 	for _, next := range causes[1:] {
 		cause = fmt.Errorf("%w; %w", cause, next)
 	}
+	if strings.Contains(cause.Error(), "unsupported startup parameter") { // PgBouncer's text; its code is a general one
+		cause = fmt.Errorf("%w; %s", cause, poolerRemedy)
+	}
 	c := failed.Config
 	return fmt.Errorf("cannot connect to database %s at %s as %s: %w",
 		c.Database, net.JoinHostPort(c.Host, strconv.Itoa(int(c.Port))), c.User, cause)
@@ -219,6 +214,10 @@ func openReplication(ctx context.Context, env connect.Env, timeout string) (*pgc
 		return nil, connectError(err)
 	}
 	conn.Frontend().SetMaxBodyLen(maxMessageBytes)
+	if err := startSession(ctx, conn, &config.Config, env.Config); err != nil {
+		closeConn(ctx, conn)
+		return nil, err
+	}
 	return conn, nil
 }
 
@@ -242,6 +241,8 @@ const (
 	insufficientPrivilege  = "42501"
 	objectInUse            = "55006"
 	lockNotAvailable       = "55P03"
+	undefinedTable         = "42P01"
+	syntaxError            = "42601"
 	undefinedFile          = "58P01"
 	notInPrerequisiteState = "55000"
 	invalidColumnReference = "42P10"

@@ -2,8 +2,10 @@ package postgres
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -11,86 +13,139 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// omitsValuesQuery reports whether a table, or one of its partitions, has values that updates do not send.
-const omitsValuesQuery = `SELECT EXISTS (SELECT FROM pg_class
-	WHERE (oid = $1::oid OR oid IN (SELECT relid::oid FROM pg_partition_tree($1::oid::regclass)))
+// contentsQuery reports whether a table is empty, and whether it or one of its partitions has values that updates do
+// not send. Its arguments are the table's OID and name.
+const contentsQuery = `SELECT %[1]d::oid, NOT EXISTS (SELECT FROM %[2]s), EXISTS (SELECT FROM pg_class
+	WHERE oid = ANY (array(SELECT relid::oid FROM pg_partition_tree(%[1]d::oid::regclass)) || %[1]d::oid)
 		AND relreplident <> 'f' AND reltoastrelid <> 0 AND pg_relation_size(reltoastrelid) > 0)`
 
+// tablesPerQuery is how many tables share a round trip. A query locks each with its indexes, and locks are limited.
+const tablesPerQuery = 25
+
+// contents is the result of contentsQuery.
+type contents struct{ empty, omitsValues bool }
+
 // describeCaptured is connect.Connector.Describe.
-func describeCaptured(ctx context.Context, env connect.Env) (all []connect.CapturedTable, _ error) {
+func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedTable, error) {
 	s, problems := newSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
 		return nil, err
 	}
-	c := &catalog{env: env}
+	offsets, err := cdc.StoredOffsets(ctx, env)
+	if err != nil {
+		return nil, err
+	}
+	var stored offset
+	for _, text := range offsets {
+		if err := json.Unmarshal(text, &stored); err != nil {
+			return nil, fmt.Errorf("invalid offset: %w", err)
+		}
+	}
+	s.isTracked = stored.ledger.tracks
+	c := &catalog{env: env, cachesAllTypes: true}
 	defer c.close(ctx)
-	var tables []tableInfo
-	err := c.with(ctx, func(conn *pgx.Conn) (err error) {
-		tables, err = listTables(ctx, conn, s)
-		return err
+	all, err := c.describeTables(ctx, s)
+	if sqlState(err) == undefinedTable { // one was dropped meanwhile
+		return c.describeTables(ctx, s)
+	}
+	return all, err
+}
+
+func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connect.CapturedTable, _ error) {
+	var srv server
+	if err := c.with(ctx, func(conn *pgx.Conn) error { return srv.readNow(ctx, conn, s) }); err != nil {
+		return nil, err
+	}
+	r := newReview(s, srv)
+	p := r.planned()
+	tables := slices.DeleteFunc(slices.Clone(srv.tables), func(t tableInfo) bool {
+		return !s.captures(t.id) || r.isUnderCapturedRoot(p, t)
 	})
+	found, err := c.readContents(ctx, s, tables)
 	if err != nil {
 		return nil, err
 	}
 	var ids []cdc.TableID
 	for _, info := range tables {
-		if !s.captures(info.id) {
-			continue
-		}
-		described, err := c.describeOne(ctx, s, info)
+		t, err := c.schemasOf(ctx, s, info.id, srv.definitions[info.oid])
 		if err != nil {
 			return nil, fmt.Errorf("table %s: %w", info.id, err)
 		}
-		all = append(all, described)
+		d := s.outline(info)
+		d.Row = t.Value
+		d.Empty = found[info.oid].empty
+		if r.uniqueKey(info) != nil {
+			d.Key = t.Key
+		}
+		if info.partitioned { // only a manual ANALYZE gives a root an estimate
+			d.Rows = 0
+			for _, leaf := range p.descendants[info.oid] {
+				d.Rows += leaf.rows
+			}
+		}
+		if found[info.oid].omitsValues {
+			d.KeepHistory = "an update leaves out its unchanged large (TOAST) values; to have them sent, run: " +
+				p.fullIdentitySQL(info)
+		}
+		all = append(all, d)
 		ids = append(ids, info.id)
 	}
-	return all, s.AssignTopics(ctx, env, ids, all)
+	for _, o := range srv.omitted {
+		if o.reason != "" {
+			d := s.outline(o.tableInfo)
+			d.Skipped = o.reason
+			all = append(all, d)
+		}
+	}
+	return all, s.AssignTopics(ctx, c.env, ids, all[:len(ids)])
 }
 
-func (c *catalog) describeOne(ctx context.Context, s *settings, info tableInfo) (d connect.CapturedTable, _ error) {
-	var definitions map[uint32]relation
-	var omitsValues bool
-	err := c.with(ctx, func(conn *pgx.Conn) (err error) {
-		if definitions, err = describeAll(ctx, conn, []uint32{info.oid}, false); err != nil {
-			return err
-		}
-		from := quoteTable(info.id)
-		if info.inherited { // the rows of its descendants have their own topics
-			from = "ONLY " + from
-		}
-		if err := conn.QueryRow(ctx, "SELECT NOT EXISTS (SELECT FROM "+from+")").Scan(&d.Empty); err != nil {
-			return err
-		}
-		return conn.QueryRow(ctx, omitsValuesQuery, info.oid).Scan(&omitsValues)
-	})
-	if err != nil {
-		return d, err
+// outline returns the part of a description that a skipped table has too.
+func (s *settings) outline(info tableInfo) connect.CapturedTable {
+	return connect.CapturedTable{
+		Name:     info.id.String(),
+		Topic:    s.Topic(info.id.Namespace, info.id.Name),
+		Database: s.cfg.String("database.dbname"),
+		Schema:   info.id.Namespace,
+		Table:    info.id.Name,
+		Rows:     info.rows,
 	}
-	rel := definitions[info.oid]
+}
+
+func (c *catalog) readContents(ctx context.Context, s *settings, tables []tableInfo) (map[uint32]contents, error) {
+	var queries []string
+	for _, t := range tables {
+		if t.readable || !s.SkipsUnfit { // a table that has lost its grant since its snapshot is still captured
+			queries = append(queries, fmt.Sprintf(contentsQuery, t.oid, publishedName(t)))
+		}
+	}
+	found := map[uint32]contents{}
+	for batch := range slices.Chunk(queries, tablesPerQuery) {
+		err := c.with(ctx, func(conn *pgx.Conn) error {
+			var oid uint32
+			var row contents
+			rows, _ := conn.Query(ctx, strings.Join(batch, " UNION ALL ")) // ForEachRow returns the error
+			_, err := pgx.ForEachRow(rows, []any{&oid, &row.empty, &row.omitsValues}, func() error {
+				found[oid] = row
+				return nil
+			})
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("cannot read the captured tables: %w", err)
+		}
+	}
+	return found, nil
+}
+
+func (c *catalog) schemasOf(ctx context.Context, s *settings, id cdc.TableID, rel relation) (*cdc.Table, error) {
 	columns := make([]cdc.Column, len(rel.columns))
 	for i, a := range rel.columns {
 		typ, err := c.dataType(ctx, a.typ)
 		if err != nil {
-			return d, err
+			return nil, err
 		}
 		columns[i], _ = s.types.column(a, typ, false)
 	}
-	t, err := s.NewTable(info.id, columns, rel.key, sourceSchema())
-	if err != nil {
-		return d, err
-	}
-	d.Name = info.id.String()
-	d.Topic = t.Topic
-	d.Row = t.Value
-	isNullable := func(column int) bool { return !rel.columns[column].notNull }
-	keyMayBeNull := rel.sparse && s.KeyOverride(info.id, rel.columnNames()) == nil &&
-		slices.ContainsFunc(t.KeyColumns, isNullable)
-	if !keyMayBeNull {
-		d.Key = t.Key
-	}
-	if omitsValues {
-		d.KeepHistory = fmt.Sprintf("an update leaves out its unchanged large (TOAST) values; to have them sent, run: "+
-			"ALTER TABLE %s REPLICA IDENTITY FULL;", quoteTable(info.id))
-	}
-	return d, nil
+	return s.NewTable(id, columns, rel.key, sourceSchema())
 }

@@ -132,11 +132,8 @@ func applyDriverProperties(c *pgconn.Config, cfg connect.Config) {
 	case "secondary", "slave":
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsStandby
 	}
-	// The server applies the other parameters after these options, so they cannot change the formats.
+	// configureSession follows these options, so they cannot change the formats.
 	if options := cfg.String("database.options"); options != "" {
 		c.RuntimeParams["options"] = options
-	}
-	if path := cfg.String("database.currentSchema"); path != "" {
-		c.RuntimeParams["search_path"] = path
 	}
 }

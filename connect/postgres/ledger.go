@@ -141,6 +141,9 @@ func (l *ledger) equal(other *ledger) bool {
 		slices.Equal(l.Others, other.Others) && slices.Equal(l.Roots, other.Roots) && l.Horizon == other.Horizon
 }
 
+// tracks reports whether a table feeds a topic. l may be nil.
+func (l *ledger) tracks(oid uint32) bool { return l != nil && l.names[oid] != "" }
+
 // key returns the last known key of a table, or nil.
 func (l *ledger) key(oid uint32) *tableKey {
 	name, ok := l.names[oid]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 
@@ -107,6 +108,7 @@ func (r *review) addTableSQL(p *publication, t tableInfo) string {
 	if !complete {
 		return remedies
 	}
+	remedies = strings.TrimSpace(remedies + " " + r.rootRemedy(p, t))
 	return when(remedies != "", remedies+" ") + "ALTER PUBLICATION " + quote(r.publication) + " ADD TABLE " +
 		publishedName(t) + ";"
 }

@@ -12,7 +12,7 @@ func (s *settings) managesTables(srv *server) bool {
 
 // wanted reports whether a table belongs in the publication.
 func (r *review) wanted(t tableInfo) bool {
-	return r.captures(t.id) && !t.unlogged && !r.unlistedRoots[t.oid]
+	return r.captures(t.id) && !t.unlogged && !r.unlistedRoots[t.oid] && !r.unlistedPartitions[t.oid]
 }
 
 // publishedName returns how a publication's statement names a table without those that inherit from it.
@@ -43,10 +43,15 @@ func (r *review) publish() *publication {
 	if srv.paired && !srv.viaRoot {
 		r.unlistRoots()
 	}
+	if r.SkipsUnfit {
+		r.unlistPartitions()
+	}
+	r.withdrawOmitted()
 	switch {
 	case !srv.publication:
 		return r.createPublication()
-	case !r.managesTables(srv) || srv.standby || !slices.ContainsFunc(srv.tables, r.wanted):
+	case r.SkipsUnfit && r.altersPublication(): // also if the last table was removed
+	case r.SkipsUnfit, !r.managesTables(srv), srv.standby, !slices.ContainsFunc(srv.tables, r.wanted):
 		return srv.published()
 	}
 	return r.alterPublication()
@@ -73,12 +78,15 @@ func (r *review) alterPublication() *publication {
 	}
 	if list := r.tableList(removed); list != "" {
 		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")
+	}
+	isUnrequested := func(t tableInfo) bool { return removed(t) && !r.Removed.Match(t.id.String()) }
+	if names := r.tableNames(isUnrequested); names != "" {
 		r.warn(
 			"publication.name",
 			"with publication.autocreate.mode=filtered, a start removes %s from publication %s, "+
 				"so a connector that shares it would miss their changes; "+
 				"give each connector its own publication.name",
-			r.tableNames(removed),
+			names,
 			quote(r.publication),
 		)
 	}
@@ -112,7 +120,9 @@ func (r *review) createPublication() *publication {
 			"owner's role, or set %s=all_tables, with which UPDATE and DELETE fail on new tables that have no key",
 			r.user, foreign, name, autocreateProperty)
 	}
-	all := mode == "all_tables" && !paired && (!manual || !filtered)
+	// A publication for all tables would also have the omitted tables, and make their UPDATE and DELETE fail.
+	omits := r.SkipsUnfit || srv.omitted != nil
+	all := mode == "all_tables" && !paired && (!manual || !filtered && !omits)
 
 	create := "CREATE PUBLICATION " + name
 	member := r.wanted
@@ -142,6 +152,9 @@ func (r *review) createPublication() *publication {
 			"publication %s does not exist, and role %s may not create it; %srun as a superuser: %s", name, r.user,
 			caution, create,
 		)
+	case all && omits:
+		r.fail(autocreateProperty, "a publication for all tables cannot leave tables out; set %s=filtered",
+			autocreateProperty)
 	case all && others != "":
 		r.fail(
 			"publication.autocreate.mode",
@@ -159,6 +172,9 @@ func (r *review) createPublication() *publication {
 	message := "creating publication " + name + " would make UPDATE and DELETE fail on tables that have no usable " +
 		"replica identity; exclude them, add a primary key that is not deferrable, or run"
 	r.perTable(false, "publication.name", message, func(t tableInfo) string {
+		if remedies, _ := r.remedies(p, t); t.partitioned && remedies != "" && p.covers(t) {
+			return r.rootRemedy(p, t)
+		}
 		statement, _ := r.remedy(t)
 		return when(r.breaks(p, t) && (r.captures(t.id) || !all), statement)
 	})

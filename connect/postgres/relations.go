@@ -75,11 +75,22 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		s.position.ledger = s.position.ledger.with(seen)
 		return nil, s.checkDropped(ctx, sent)
 	}
+	omitted := sighting{name: seen.name, oid: oid}
+	if s.awaitsReview(sent) {
+		s.position.ledger = s.position.ledger.with(omitted)
+		return nil, nil
+	}
 	evidence, err := s.gatherEvidence(ctx, sent)
 	if err != nil {
 		return nil, err
 	}
 	rel := s.complete(sent, evidence)
+	// The table has lost its key since the last review, and a compacted topic would reject its rows.
+	if s.SkipsUnfit && len(s.recordKey(rel.id, rel).Names) == 0 && !s.isSignalTable(rel.id) {
+		s.position.ledger = s.position.ledger.with(omitted)
+		s.reviewSoon()
+		return nil, nil
+	}
 	if err := s.checkKey(rel); err != nil {
 		return nil, err
 	}
@@ -201,9 +212,11 @@ func (s *stream) settle(ctx context.Context, reached lsn) {
 	} else {
 		s.position.checksums = s.position.checksums.within(next)
 		s.advance(s.position)
-		// A table's next change gets the key that the ledger has now.
+		// A table's next change gets the key that the ledger has now, and is dropped only if it is still skipped.
 		for oid, t := range s.tables {
-			if key := next.key(oid); t != nil && key != nil && !key.equal(s.recordKey(t.ID, t.relation)) {
+			key := next.key(oid)
+			hasOtherKey := t != nil && key != nil && !key.equal(s.recordKey(t.ID, t.relation))
+			if hasOtherKey || s.SkipsUnfit && old.tracks(oid) != next.tracks(oid) {
 				delete(s.tables, oid)
 			}
 		}

@@ -27,6 +27,7 @@ func (t *task) suspect(warning cdc.Warning) {
 // reconcile follows the settlement of the ledger with a catalog. It records the shapes of the tables, and turns what
 // differs from them into warnings. earlier is the ledger before that settlement.
 func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
+	t.noteSkipped(srv)
 	old := t.position.ledger
 	next := old.clone()
 	moveHorizon := old.Horizon == 0 || uint32(srv.oldestXID)-old.Horizon > maxHorizonLag
@@ -60,6 +61,7 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 		}
 		moveHorizon = moveHorizon ||
 			slices.ContainsFunc(current.columns, func(a attribute) bool { return a.changedSince(old.Horizon) })
+		t.noteHiddenRows(topic, info)
 		next.Topics[name] = t.handOver(topic, info, current)
 	}
 	if moveHorizon {
@@ -67,6 +69,18 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 	}
 	t.position.ledger = next
 	t.reconciledXID = uint32(srv.oldestXID)
+}
+
+// noteHiddenRows marks a topic as incomplete if a snapshot is about to read its table under row-level security. The
+// warning of validation ends with BYPASSRLS, although the rows are still missing then. This warning is stored, and its
+// repair starts once the role sees all rows.
+func (t *task) noteHiddenRows(topic topicState, info tableInfo) {
+	t.emitter.Warnings.SetHidesRows(info.id, info.rowSecurity)
+	isUnread := t.position.inFullSnapshot() || topic.Unread != "" || len(topic.UnreadParts) > 0
+	if info.rowSecurity && isUnread && t.mirrors(info.id) && t.SelectOverride(info.id) == "" {
+		message := fmt.Sprintf("the topic of %s may lack rows that row-level security hid from its snapshot", info.id)
+		t.suspect(cdc.Warning{Fault: cdc.MissingRows, Table: info.id, Message: message})
+	}
 }
 
 // sampledRows is how many rows of a table show whether it was rewritten. A rewrite puts its rows first.

@@ -261,7 +261,9 @@ func TestSmokeWrongRecordsAreRepairedOrNotWritten(t *testing.T) {
 		CREATE TABLE coded (id int PRIMARY KEY, code int NOT NULL); INSERT INTO coded VALUES (1, 0), (2, 7);
 		CREATE TABLE "заказы" (id int PRIMARY KEY); INSERT INTO "заказы" VALUES (1);
 		CREATE TABLE "товары" (id int PRIMARY KEY); INSERT INTO "товары" VALUES (2)`,
-		map[string]string{"message.key.columns": "public.coded:code", "errors.tolerance": "all"})
+		map[string]string{
+			"message.key.columns": "public.coded:code", "errors.tolerance": "all", "ottla.exact.values": "true",
+		})
 	r.exec("INSERT INTO late VALUES (1, 'NaN')", "DELETE FROM coded WHERE id = 2", "UPDATE moved SET id = id + 10")
 	for _, want := range []string{
 		"public.early is suspended: cannot convert row 1 of the snapshot of public.early: column span",

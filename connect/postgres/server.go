@@ -22,15 +22,19 @@ type server struct {
 	slot                slotState
 	tables              []tableInfo
 	definitions         map[uint32]relation // of the captured tables, without defaults
+	omitted             []omittedTable      // not in tables; see omitTables
+	unknownKeyTypes     map[uint32]bool
+	hosting             hosting
 
-	publication    bool // it exists
-	publicationOID uint32
-	allTables      bool               // it is FOR ALL TABLES
-	viaRoot        bool               // it has publish_via_partition_root
-	sendsStored    bool               // it has publish_generated_columns
-	operations     string             // those of c, u, d and t that it sends
-	listed         map[uint32]listing // by the tables that it names
-	schemas        map[string]uint32  // the OIDs of its entries for whole schemas
+	publication     bool // it exists
+	publicationOID  uint32
+	ownsPublication bool
+	allTables       bool               // it is FOR ALL TABLES
+	viaRoot         bool               // it has publish_via_partition_root
+	sendsStored     bool               // it has publish_generated_columns
+	operations      string             // those of c, u, d and t that it sends
+	listed          map[uint32]listing // by the tables that it names
+	schemas         map[string]uint32  // the OIDs of its entries for whole schemas
 
 	paired       bool // the connector created it with an insert publication, and so adds its tables
 	sendsInserts bool // the stream also subscribes to that one
@@ -77,19 +81,23 @@ const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in
 		` + oldestXID + `, coalesce(p.oid, 0), coalesce(puballtables, false),
 		coalesce(to_json(p)->>'pubviaroot' = 'true', false), coalesce(to_json(p)->>'pubgencols' = 's', false),
 		concat(CASE WHEN pubinsert THEN 'c' END, CASE WHEN pubupdate THEN 'u' END, CASE WHEN pubdelete THEN 'd' END,
-			CASE WHEN pubtruncate THEN 't' END)
+			CASE WHEN pubtruncate THEN 't' END), coalesce(pg_has_role(pubowner, 'USAGE'), false),
+		array(SELECT rolname::text FROM pg_roles WHERE rolname = ANY ($2::text[]))
 	FROM pg_roles LEFT JOIN pg_publication p ON pubname = $1 WHERE rolname = current_user`
 
 // read reads the set-up as the connection's transaction sees it.
 func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error {
-	err := conn.QueryRow(ctx, serverQuery, s.publication).Scan(
+	var roles []string
+	err := conn.QueryRow(ctx, serverQuery, s.publication, hostingRoles()).Scan(
 		&srv.version, &srv.standby, &srv.walLevel, &srv.replicates, &srv.creates, &srv.superuser,
 		&srv.slots, &srv.maxSlots, &srv.maxSenders, &srv.oldestXID,
 		&srv.publicationOID, &srv.allTables, &srv.viaRoot, &srv.sendsStored, &srv.operations,
+		&srv.ownsPublication, &roles,
 	)
 	if err != nil || srv.version < oldestVersion {
 		return err
 	}
+	srv.hosting = hostingOf(roles)
 	srv.publication = srv.publicationOID != 0
 	if err := srv.readEntries(ctx, conn); err != nil {
 		return err
@@ -106,8 +114,10 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 			captured = append(captured, t.oid)
 		}
 	}
-	srv.definitions, err = describeAll(ctx, conn, captured, false)
-	return err
+	if srv.definitions, err = describeAll(ctx, conn, captured, false); err != nil {
+		return err
+	}
+	return srv.omitTables(ctx, conn, s)
 }
 
 // readEntries reads the publication's tables and schemas. The view pg_publication_tables would not

@@ -99,6 +99,12 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 			l.note(seen)
 		}
 	}
+	for _, t := range s.server.omitted {
+		others = append(others, t.oid)
+		if l.tracks(t.oid) {
+			l.note(sighting{name: t.id.String(), oid: t.oid})
+		}
+	}
 	slices.Sort(others)
 	slices.Sort(roots)
 	l.Others = others

@@ -28,6 +28,7 @@ type column struct {
 	decode      decoder // nil if no record has the column
 	required    bool
 	missing     any             // stands for a required value that an old key lacks
+	fallback    any             // the default in its schema, if it has one
 	unavailable any             // stands for a TOASTed value that was not sent
 	labels      map[string]bool // of an enum
 
@@ -71,6 +72,9 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 			return nil, err
 		}
 		described[i], result.columns[i] = t.types.column(a, typ, rel.streamed)
+		if schema := described[i].Schema; schema != nil {
+			result.columns[i].fallback = schema.Default
+		}
 		if described[i].Schema == nil && t.IncludesColumn(rel.id, a.name) {
 			conditions = append(conditions, fmt.Sprintf(
 				"column %s.%s is left out, because its type %s is not supported; "+
@@ -221,6 +225,10 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	case notFinite && required && decoded != nil: // the elements of an array can be null, although it cannot
 		value = decoded
 		replacement = "null elements"
+	case required && t.columns[column].fallback != nil && !slices.Contains(t.KeyColumns, column):
+		// Debezium leaves the field unset, and Connect then writes its default. Without one, its task fails.
+		value = t.columns[column].fallback
+		replacement = "the column's default"
 	case required, !notFinite && slices.Contains(t.KeyColumns, column):
 		return nil, cause
 	}

@@ -59,6 +59,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		holds:        map[cdc.TableID]lsn{},
 		shaped:       map[uint32]time.Time{},
 	}
+	s.isTracked = func(oid uint32) bool { return t.position.ledger.tracks(oid) }
 	t.messageTopic = newMessageTopic(s, t.sourceSchema)
 	defer t.close(ctx)
 	defer func() {
@@ -223,6 +224,9 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	t.noteReview(r, 0)
 	if r.settings == nil {
 		return connect.Errors(r.problems)
+	}
+	if !t.streams() { // otherwise the skipped tables change together with the ledger
+		t.noteSkipped(&r.server)
 	}
 	return t.emitter.ClaimTopics(t.settlement(&r.server).feeding())
 }

@@ -15,6 +15,8 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
+const unknownsAsTextProperty = "ottla.unknown.datatypes.as.text"
+
 // decoder converts PostgreSQL's text of a value. It does not retain the text, and its errors do not
 // contain it.
 type decoder func(text []byte) (any, error)
@@ -33,6 +35,7 @@ type codec struct {
 type typeMapper struct {
 	decimals, binaries, times         string
 	hstoreMap, intervalText, unknowns bool
+	unknownsAsText                    bool
 	keepsMonths                       bool // the user has not chosen to approximate them
 	moneyScale                        int
 	placeholder, placeholderUUID      string
@@ -48,7 +51,8 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		hstoreMap:       cfg.String("hstore.handling.mode") == "map",
 		intervalText:    cfg.String("interval.handling.mode") == "string",
 		keepsMonths:     !cfg.IsSet("interval.handling.mode"),
-		unknowns:        cfg.Bool("include.unknown.datatypes"),
+		unknowns:        cfg.Bool("include.unknown.datatypes") && !cfg.Bool(unknownsAsTextProperty),
+		unknownsAsText:  cfg.Bool(unknownsAsTextProperty),
 		moneyScale:      int(cfg.Int("money.fraction.digits")),
 		placeholder:     placeholder.Text,
 		placeholderUUID: placeholder.UUID,
@@ -81,6 +85,9 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	}
 	d.Length, d.Scale = size(typ, typmod, streamed)
 	c := m.codec(typ, typmod)
+	if c.schema == nil && m.unknownsAsText { // an array stays one text, which PostgreSQL accepts for its type
+		c = m.text(plain(connect.TypeString))
+	}
 	if c.schema == nil {
 		return d, column{}
 	}

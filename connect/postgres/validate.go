@@ -27,7 +27,11 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	}
 	c := &catalog{env: env}
 	defer c.close(ctx)
-	return append(inspect(ctx, s, c, false).problems, tlsWarnings(env.Config)...)
+	problems = inspect(ctx, s, c, false).problems
+	if connect.Errors(problems) == nil && s.streams() && isProxied(c.conn.PgConn()) {
+		problems = append(problems, checkReplicationPasses(ctx, env)...)
+	}
+	return append(problems, tlsWarnings(env.Config)...)
 }
 
 // inspect reads the server's set-up. The result has the statements that a task must run before it
@@ -43,7 +47,8 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 	}
 	c.version = srv.version
 	c.standby = srv.standby
-	r := &review{settings: s, server: srv, running: running, user: quote(s.cfg.String("database.user"))}
+	r := newReview(s, srv)
+	r.running = running
 	if c.wasWritable == nil {
 		c.wasWritable = map[uint32]bool{}
 	}
@@ -86,9 +91,14 @@ type review struct {
 	affected []tableInfo // the tables whose writes setup could make fail
 	problems []connect.Problem
 
-	unlistedRoots     map[uint32]bool // the partitioned tables whose partitions are listed in their place
-	underCapturedRoot map[uint32]bool // see findCapturedPartitions
-	wasWritable       map[uint32]bool // the catalog's, which the review extends
+	unlistedRoots      map[uint32]bool // the partitioned tables whose partitions are listed in their place
+	unlistedPartitions map[uint32]bool // see unlistPartitions
+	underCapturedRoot  map[uint32]bool // see findCapturedPartitions
+	wasWritable        map[uint32]bool // the catalog's, which the review extends
+}
+
+func newReview(s *settings, srv server) *review {
+	return &review{settings: s, server: srv, user: quote(s.cfg.String("database.user"))}
 }
 
 func (r *review) fail(property, format string, args ...any) {
@@ -158,25 +168,22 @@ func (r *review) run() {
 		)
 		return
 	}
-	if !slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return r.captures(t.id) }) {
+	isCaptured := func(t tableInfo) bool { return r.captures(t.id) }
+	if !r.SkipsUnfit && !slices.ContainsFunc(r.server.tables, isCaptured) {
 		r.problems = append(r.problems, connect.Problem{
 			Property: "table.include.list",
 			Warning:  true,
 			Message:  "no table is captured; the table filters match whole names with their schema, such as public.orders",
 		})
 	}
-	if r.snapshots() {
+	if r.snapshots() && !r.SkipsUnfit {
 		// Once the slot exists, the snapshot may be complete, and then the connector needs no such right.
 		r.perTable(
 			r.server.slot.exists,
 			"database.user",
 			"permission denied for tables that a snapshot reads; run",
 			func(t tableInfo) string {
-				return when(
-					r.inSnapshot(t.id) && !t.readable,
-					fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s; GRANT SELECT ON %s TO %[2]s;",
-						quote(t.id.Namespace), r.user, quoteTable(t.id)),
-				)
+				return when(r.inSnapshot(t.id) && !t.readable, r.grantSelectSQL(t))
 			},
 		)
 		if slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return r.inSnapshot(t.id) && t.rowSecurity }) {
@@ -220,11 +227,8 @@ func (r *review) replication() {
 	srv := &r.server
 	slot := r.server.slot
 	if srv.walLevel != "logical" {
-		r.fail(
-			"database.hostname",
-			"wal_level is %s, but must be logical; run this and restart the server: ALTER SYSTEM SET wal_level = logical;",
-			srv.walLevel,
-		)
+		r.fail("database.hostname", "wal_level is %s, but must be logical; %s",
+			srv.walLevel, srv.hosting.enableLogical())
 	}
 	if srv.standby && srv.version < 160000 {
 		r.fail(
@@ -233,23 +237,16 @@ func (r *review) replication() {
 		)
 	}
 	if srv.maxSenders == 0 {
-		r.fail(
-			"database.hostname",
-			"max_wal_senders is 0; run this and restart the server: ALTER SYSTEM SET max_wal_senders = 10;",
-		)
+		r.fail("database.hostname", "max_wal_senders is 0; %s", srv.hosting.set("max_wal_senders", 10))
 	}
 	if !srv.replicates {
-		r.fail("database.user", "role %s lacks the REPLICATION attribute; run: ALTER ROLE %[1]s REPLICATION;", r.user)
+		r.fail("database.user", "role %s lacks the REPLICATION attribute; %s",
+			r.user, srv.hosting.allowReplication(r.user))
 	}
 	switch {
 	case !slot.exists && srv.slots >= srv.maxSlots:
-		r.fail(
-			"slot.name",
-			"all %d replication slots are in use; drop one, or run this and restart the server: "+
-				"ALTER SYSTEM SET max_replication_slots = %d;",
-			srv.maxSlots,
-			srv.maxSlots+10,
-		)
+		r.fail("slot.name", "all %d replication slots are in use; drop one, or %s",
+			srv.maxSlots, srv.hosting.set("max_replication_slots", srv.maxSlots+10))
 	case !slot.exists:
 	case slot.database != r.cfg.String("database.dbname"):
 		r.fail(

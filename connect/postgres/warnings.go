@@ -21,6 +21,9 @@ const (
 	reviewInterval = 30 * time.Second
 	// reviewShare is the ratio of the time between reviews to the time that one takes.
 	reviewShare = 100
+	// wholeDatabaseFactor is how many times as often a task may review if it skips unfit tables. Its user expects a
+	// new table within seconds, also in a database with a thousand.
+	wholeDatabaseFactor = 5
 )
 
 // warnings are what a task's status shows besides the lasting ones, which are in cdc.Warnings.
@@ -83,7 +86,7 @@ func (t *task) setConditions(oid uint32, messages []string) {
 }
 
 // reviewAgain brings the conditions up to date and publishes new tables, if that is due. It takes at
-// most a hundredth of the task's time, however large the catalog is.
+// most a fixed share of the task's time, however large the catalog is.
 func (t *task) reviewAgain(ctx context.Context) error {
 	start := time.Now()
 	if start.Before(t.warnings.nextReview) {
@@ -91,12 +94,16 @@ func (t *task) reviewAgain(ctx context.Context) error {
 	}
 	r := inspect(ctx, t.settings, &t.catalog, true)
 	took := time.Since(start)
+	if t.SkipsUnfit {
+		took /= wholeDatabaseFactor
+	}
 	if r.settings != nil && r.server.sendsInserts != t.withInserts {
 		return errInsertsChanged
 	}
 	// A missing publication is not created again, because the slot could not be read with it.
 	if r.setup != nil && r.server.publication && connect.Errors(r.problems) == nil {
-		if err := t.setUp(ctx, r); err != nil {
+		// A table that was dropped since the inspection is no obstacle for the next review.
+		if err := t.setUp(ctx, r); err != nil && sqlState(err) != undefinedTable {
 			r.warn(
 				"publication.name",
 				"new tables are not published yet, so their rows are missing, and tables that have lost "+
@@ -138,7 +145,7 @@ func (t *task) noteReview(r *review, took time.Duration) {
 		}
 	}
 	interval := reviewInterval
-	if len(t.warnings.conditions) > 0 || t.findsTables {
+	if len(t.warnings.conditions) > 0 || t.findsTables || t.SkipsUnfit {
 		interval = reportInterval / 2 // so with the next report
 	}
 	t.warnings.earliestReview = time.Now().Add(reviewShare * took)

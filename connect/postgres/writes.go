@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"ottla.dev/ottla/connect/internal/cdc"
 )
 
 // This file keeps the connector from making the application's writes fail. PostgreSQL accepts any
@@ -175,6 +177,12 @@ func (r *review) identity(p *publication) {
 		}
 	}
 	r.setup = append(first, r.setup...)
+	r.perTable(true, "publication.name", "the stream lacks the keys of rows that are deleted from partitioned "+
+		"tables; add a primary key, or run", func(t tableInfo) string {
+		remedies, _ := r.remedies(p, t)
+		isReported := remedies != "" && !r.server.publication // by createPublication
+		return when(p.covers(t) && !isReported && !r.Skips(cdc.Delete), r.rootRemedy(p, t))
+	})
 	if !r.server.publication { // createPublication has reported them
 		return
 	}
