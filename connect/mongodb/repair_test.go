@@ -178,6 +178,18 @@ func includedCollectionIsRepaired(d *database) {
 	m.expectEqual("b")
 	m.configure(properties{"collection.include.list": "included.a,included.b"})
 	m.expectEqual("a")
+
+	d.insert("c", "{_id: 1}")
+	m.configure(properties{"collection.include.list": "included.*", "ottla.table.exclude.list": "included.a"})
+	m.expectEqual("c")
+	d.delete("a", 2)
+	d.insert("c", "{_id: 2}")
+	m.expectEqual("c")
+	if m.topics["a"]["2"] == "" {
+		d.Error("the removed collection is still captured")
+	}
+	m.configure(properties{"collection.include.list": "included.*", "ottla.table.exclude.list": ""})
+	m.expectEqual("a")
 }
 
 func manualRepair(d *database) {

@@ -20,6 +20,7 @@ type storedFilters struct {
 	ExcludedDatabases string `json:"excluded_databases,omitempty"`
 	Tables            string `json:"tables,omitempty"`
 	ExcludedTables    string `json:"excluded_tables,omitempty"`
+	RemovedTables     string `json:"removed_tables,omitempty"`
 }
 
 func (s *settings) filters() storedFilters {
@@ -28,6 +29,7 @@ func (s *settings) filters() storedFilters {
 		ExcludedDatabases: s.cfg.String("database.exclude.list"),
 		Tables:            s.cfg.String("table.include.list"),
 		ExcludedTables:    s.cfg.String("table.exclude.list"),
+		RemovedTables:     s.cfg.String(cdc.ExcludeProperty),
 	}
 }
 
@@ -39,6 +41,8 @@ func (f storedFilters) selector() func(cdc.TableID) bool {
 	databases.Exclude, _ = cdc.ParsePatterns(f.ExcludedDatabases)
 	tables.Include, _ = cdc.ParsePatterns(f.Tables)
 	tables.Exclude, _ = cdc.ParsePatterns(f.ExcludedTables)
+	removed, _ := cdc.ParsePatterns(f.RemovedTables)
+	tables.Exclude = append(tables.Exclude, removed...)
 	return func(id cdc.TableID) bool { return databases.Match(id.Namespace) && tables.Match(id.String()) }
 }
 

@@ -42,7 +42,7 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 		s.parents[number] = p
 	}
 	m, known := s.mappings[id]
-	if s.foreign || s.emitter.Repairs.Suspended(id) {
+	if s.foreign || s.emitter.Repairs.Suspended(id) || s.emitter.Repairs.Skipped(id) {
 		s.catalog.MarkWritten(id)
 		m = nil
 	} else if !known || m != nil && !bytes.Equal(m.raw, b.data) {
@@ -66,7 +66,7 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 // newMapping returns nil for a table whose rows are skipped.
 func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *mapping, err error) {
 	s.catalog.MarkWritten(id)
-	if !s.captures(id) {
+	if !s.captures(id) || s.skipIfUnfit(id, false) {
 		return nil, nil
 	}
 	definition := s.catalog.Table(id)

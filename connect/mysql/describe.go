@@ -35,17 +35,40 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 	var ids []cdc.TableID
 	for _, listed := range tables {
 		described, err := s.describeOne(c, definitions, listed.id)
-		if err != nil {
+		switch {
+		case isMissing(err): // dropped meanwhile
+			continue
+		case s.SkipsUnfit && isDenied(err):
+			described.Skipped = unreadable(listed.id, c.account())
+		case s.SkipsUnfit && isTableError(err):
+			described.Skipped = err.Error()
+		case err != nil:
 			return nil, fmt.Errorf("table %s: %w", listed.id, err)
 		}
+		described.Rows = listed.rows
 		if v["binlog_row_image"] == "NOBLOB" {
 			described.KeepHistory = "an update leaves out unchanged BLOB and TEXT values; " +
 				"to have them sent, set binlog_row_image=FULL"
 		}
-		all = append(all, described)
+		all = append(all, s.withNames(described, listed.id))
 		ids = append(ids, listed.id)
 	}
-	return all, s.AssignTopics(ctx, env, ids, all)
+	if err := s.AssignTopics(ctx, env, ids, all); err != nil || !s.SkipsUnfit {
+		return all, err
+	}
+	versioned, err := s.versionedTables(c)
+	for _, id := range versioned {
+		all = append(all, s.withNames(connect.CapturedTable{Skipped: "it " + versioningProblem(id)}, id))
+	}
+	return all, err
+}
+
+func (s *settings) withNames(d connect.CapturedTable, id cdc.TableID) connect.CapturedTable {
+	d.Name = id.String()
+	d.Topic = s.Topic(id.Namespace, id.Name)
+	d.Database = id.Namespace
+	d.Table = id.Name
+	return d
 }
 
 func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID) (d connect.CapturedTable, _ error) {
@@ -55,17 +78,20 @@ func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID
 	}
 	create.Printed = true
 	if _, failure := definitions.Apply(create); failure != nil {
-		return d, failure.Cause
+		return d, cdc.TableError{Err: fmt.Errorf("cannot read its definition: %w", failure.Cause)}
 	}
 	definition := definitions.Table(id)
 	if definition == nil {
 		return d, fmt.Errorf("unexpected definition %.100q", create.SQL)
+	}
+	if d.Skipped = s.unfitness(id, definition); d.Skipped != "" {
+		return d, nil
 	}
 	t, err := s.describeTable(definition, sourceSchema(s.connectorName()))
 	if err != nil {
 		return d, err
 	}
 	first, err := c.query("SELECT 1 FROM " + ddl.QuoteTable(id) + " LIMIT 1")
-	d = connect.CapturedTable{Name: id.String(), Topic: t.Topic, Key: t.Key, Row: t.Value, Empty: len(first) == 0}
+	d = connect.CapturedTable{Key: t.Key, Row: t.Value, Empty: len(first) == 0}
 	return d, err
 }

@@ -66,7 +66,7 @@ func TestStoredFiltersOfVersion1(t *testing.T) {
 	testbed.Produce(t, bootstrap, &kgo.Record{Topic: testHistory, Key: []byte(key)})
 	r := restorer{catalog: ddl.NewCatalog(0, "utf8mb4"), server: "p"}
 	must(historyAt(t, bootstrap).read(t.Context(), &r))
-	if want := (storedFilters{"a", "b", "c", "d"}); r.filters != want {
+	if want := (storedFilters{"a", "b", "c", "d", ""}); r.filters != want {
 		t.Errorf("got the filters %+v, want %+v", r.filters, want)
 	}
 }

@@ -203,19 +203,36 @@ func (in *inspection) checkMariaDB(v variables) {
 		in.fail("database.hostname", "binlog_storage_engine is %s, and only a binary log in plain files is "+
 			"supported; remove the option and restart the server", engine)
 	}
-	rows, err := in.conn.query("SELECT table_schema, table_name, table_type FROM information_schema.tables")
+	if in.SkipsUnfit {
+		return
+	}
+	versioned, err := in.versionedTables(in.conn)
 	if err != nil {
 		in.fail("database.hostname", "%v", err)
 	}
-	limit := len(in.problems) + maxTableProblems
+	for _, id := range versioned[:min(len(versioned), maxTableProblems)] {
+		in.warn("table.include.list", "%s %s", id, versioningProblem(id))
+	}
+}
+
+// versionedTables returns the selected tables that are system-versioned. listTables does not have them.
+func (s *settings) versionedTables(c *conn) (ids []cdc.TableID, _ error) {
+	if !s.mariaDB {
+		return nil, nil
+	}
+	rows, err := c.query("SELECT table_schema, table_name, table_type FROM information_schema.tables")
 	for _, row := range rows {
-		id := cdc.TableID{Namespace: row[0], Name: row[1]}
-		if isSystemVersioned(row[2]) && in.captures(id) && len(in.problems) < limit {
-			in.warn("table.include.list", "%s is system-versioned, which is not supported, because the binary log "+
-				"has its deletes as updates; exclude it, or to delete its history, run: "+
-				"ALTER TABLE %s DROP SYSTEM VERSIONING;", id, ddl.QuoteTable(id))
+		if id := (cdc.TableID{Namespace: row[0], Name: row[1]}); isSystemVersioned(row[2]) && s.captures(id) {
+			ids = append(ids, id)
 		}
 	}
+	return ids, err
+}
+
+// versioningProblem returns what a message says after the name of such a table.
+func versioningProblem(id cdc.TableID) string {
+	return "is system-versioned, which is not supported, because the binary log has its deletes as updates; " +
+		"exclude it, or to delete its history, run: ALTER TABLE " + ddl.QuoteTable(id) + " DROP SYSTEM VERSIONING;"
 }
 
 // hasGrant reports whether the account or its role has one of these privileges, or that is not known.

@@ -71,7 +71,9 @@ func (s *settings) failsAtUnknownRows() bool {
 func (s *stream) requestMissingDefinitions(ctx context.Context) error {
 	ids, err := s.capturedTables(ctx)
 	for _, id := range ids {
-		if s.catalog.Table(id) == nil && err == nil {
+		// The first call follows the start, at which the cause of a suspension may have ended.
+		isStopped := s.emitter.Repairs.Skipped(id) || !s.nextReview.IsZero() && s.emitter.Repairs.Suspended(id)
+		if s.catalog.Table(id) == nil && !isStopped && err == nil {
 			_, err = s.requestDefinition(ctx, id, notInHistory)
 		}
 	}
@@ -189,6 +191,7 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 		return cdc.TableError{Err: fmt.Errorf("the server's definition of %s does not fit its rows: %s", id, a.cause)}
 	}
 	s.adopted[id] = definition
+	s.skipIfUnfit(id, false)
 	s.refreshForeignKeys(id)
 	if a.skipped || s.snapshots(id) {
 		s.emitter.Warnings.Add(a.warning(id))

@@ -72,6 +72,9 @@ func isTableError(err error) bool {
 // suspend stops capturing a table, if the error is that table's. Otherwise it returns the error.
 func (t *task) suspend(id cdc.TableID, cause error) error {
 	switch {
+	case t.SkipsUnfit && isDenied(cause):
+		t.emitter.Repairs.Skip(id, unreadable(id, t.account), false)
+		return nil
 	case !isTableError(cause), t.mode == "initial_only": // nothing could resume the table
 		return cause
 	case t.FailsAt(cdc.MissingRows):
@@ -149,6 +152,9 @@ func (d repairSource) Position() connect.Position { return d.moveTo(d.position) 
 
 // followRepairs lets the repairs proceed, and requests the table that they need read.
 func (s *stream) followRepairs(ctx context.Context) error {
+	if err := s.reviewTables(ctx); err != nil {
+		return err
+	}
 	if err := s.emitter.Repairs.Poll(ctx, repairSource{s}); err != nil {
 		return err
 	}

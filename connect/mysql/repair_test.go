@@ -378,8 +378,9 @@ func repairsWhatStatementsReach(p *pipeline) {
 	}
 }
 
-// A new connector replaces no value until its configuration asks for that.
+// A connector with exact values replaces none until its configuration asks for that.
 func suspendsAtInexactValues(p *pipeline) {
+	p.config["ottla.exact.values"] = "true"
 	p.create("good")
 	p.exec("SET sql_mode = 'ALLOW_INVALID_DATES'",
 		"CREATE TABLE a_zero (id int PRIMARY KEY, day date); INSERT INTO a_zero VALUES (1, '0000-00-00')",

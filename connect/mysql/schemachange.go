@@ -27,7 +27,7 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	switch class := statement.Class(); {
 	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) &&
 		!strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
-	case class == ddl.Data && !isRDSUpkeep(statement):
+	case class == ddl.Data && !isRDSUpkeep(statement) && !s.writesOnlyBuiltin(statement):
 		err = s.dataStatement(ctx, statement)
 	case class == ddl.Definition && s.resumesIn(e.end):
 		// After snapshot.mode=recovery, the catalog has the statement that precedes Debezium's offset.
@@ -114,6 +114,7 @@ func (s *stream) noteChanges(changes []ddl.Change) {
 			s.chunks.invalidate()
 		}
 		s.noteForeignKeys(c)
+		s.unskipDropped(c)
 	}
 }
 
@@ -133,6 +134,14 @@ func (s *stream) skipAfterFailure(ctx context.Context, failure *ddl.Error) error
 // failsAtStatement reports whether the configuration asks the task to fail at a statement that it cannot apply.
 func (s *settings) failsAtStatement() bool {
 	return s.setsFail(unparseableProperty) || s.FailsAt(cdc.StaleRows)
+}
+
+// writesOnlyBuiltin reports whether a statement writes only to the server's own databases, as the heartbeat that
+// Cloud SQL keeps in mysql.heartbeat does. No table there is captured.
+func (s *stream) writesOnlyBuiltin(statement ddl.Statement) bool {
+	names := s.catalog.WrittenNames(statement)
+	isUsers := func(id cdc.TableID) bool { return !s.isBuiltin(id.Namespace) }
+	return len(names) > 0 && !slices.ContainsFunc(names, isUsers)
 }
 
 // isRDSUpkeep reports whether a statement changes one of the tables mysql.rds_*. Amazon RDS logs its
@@ -159,6 +168,7 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 	changes, failure := t.catalog.Apply(statement)
 	switch {
 	case failure == nil:
+		t.skipChanged(changes)
 		if c := changes[0]; c.Like.Name != "" && t.captures(c.ID) && t.cfg.Bool("resolve.create.table.like.schema") {
 			return t.resolveLike(ctx, c)
 		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && !t.captures(c.ID) { // Debezium does not follow the indexes of other tables

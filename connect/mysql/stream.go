@@ -29,6 +29,7 @@ type stream struct {
 	micros     int64    // the time of the current change
 	started    bool     // the server has named the first file
 	reported   time.Time
+	nextReview time.Time // see reviewTables
 	chunks     chunkReader
 	cascades   cascades
 	awaited    map[cdc.TableID]*awaitedDefinition

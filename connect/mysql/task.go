@@ -28,6 +28,7 @@ type task struct {
 
 	conn       *conn // for queries; see session
 	variables  variables
+	account    string // as GRANT names it
 	history    *history
 	dictionary dictionary
 	catalog    *ddl.Catalog
@@ -124,6 +125,7 @@ func (t *task) prepare(ctx context.Context) error {
 		return connect.Errors(problems)
 	}
 	connect.Connected(t.worker)
+	t.account = c.account()
 	for _, p := range problems {
 		t.warn(p.Message)
 	}

@@ -65,10 +65,7 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 	case !v.isMariaDB() && s.mariaDB:
 		in.fail("database.hostname", "the server is MySQL (%s); set connector.class=%s", v["version"], mySQLClass)
 	case v["log_bin"] != "ON":
-		in.fail(
-			"database.hostname",
-			"the binary log is disabled; remove skip-log-bin from the server's options, set log-bin and server-id, and restart it",
-		)
+		in.fail("database.hostname", "the binary log is disabled; %s", v.hosting().enableLog)
 	default:
 		if s.mode != "initial_only" {
 			in.checkVariables(v)
@@ -84,16 +81,7 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 }
 
 func (in *inspection) checkVariables(v variables) {
-	set := func(name, value string) string {
-		if in.mariaDB || strings.HasPrefix(v["version"], "5.") {
-			return fmt.Sprintf(
-				"run: SET GLOBAL %s = '%s'; set it in the server's options too, and reconnect the applications",
-				name,
-				value,
-			)
-		}
-		return fmt.Sprintf("run: SET PERSIST %s = '%s'; then reconnect the applications", name, value)
-	}
+	set := v.howToSet
 	if format := cmp.Or(v["binlog_format"], "ROW"); format != "ROW" {
 		in.fail(
 			"database.hostname",
@@ -189,7 +177,7 @@ func (in *inspection) checkTables() {
 	}
 	in.problems = append(in.problems, cdc.CheckGuardrail(in.cfg, len(tables))...)
 	invisible := "or the user cannot see it; for that, run: GRANT SELECT ON database.table TO " + in.account + ";"
-	if len(tables) == 0 {
+	if len(tables) == 0 && !in.SkipsUnfit {
 		in.warn(
 			"table.include.list",
 			"no table matches the filters, whose names have the form DATABASE.TABLE, %s",
@@ -198,7 +186,8 @@ func (in *inspection) checkTables() {
 		return
 	}
 	for i, pattern := range in.Tables.Include {
-		if !slices.ContainsFunc(tables, func(t listedTable) bool { return pattern.MatchString(t.id.String()) }) {
+		matches := func(t listedTable) bool { return pattern.MatchString(t.id.String()) }
+		if !in.SkipsUnfit && in.Removed == nil && !slices.ContainsFunc(tables, matches) {
 			in.warn(
 				"table.include.list", "expression %d matches no table in the captured databases, %s", i+1, invisible,
 			)
@@ -233,8 +222,8 @@ func isComma(r rune) bool { return r == ',' }
 
 // checkReadable reports only warnings, because a task that has completed its snapshot reads no table.
 func (in *inspection) checkReadable(t listedTable) {
-	err := in.conn.exec("SHOW CREATE TABLE "+ddl.QuoteTable(t.id), "SELECT 1 FROM "+ddl.QuoteTable(t.id)+" LIMIT 0")
-	if isDenied(err) {
+	name := ddl.QuoteTable(t.id)
+	if !in.SkipsUnfit && isDenied(in.conn.exec("SHOW CREATE TABLE "+name, "SELECT 1 FROM "+name+" LIMIT 0")) {
 		in.warn(
 			"database.user",
 			"missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;",

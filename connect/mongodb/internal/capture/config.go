@@ -142,7 +142,7 @@ func (s *settings) skipsOversized() bool {
 }
 
 func (s *settings) captures(name reader.Namespace) bool {
-	return s.databases.Match(name.Database) && s.collections.Match(name.String())
+	return s.databases.Match(name.Database) && s.collections.Match(name.String()) && !s.Removed.Match(name.String())
 }
 
 func (s *settings) isSignal(name reader.Namespace) bool {

@@ -22,14 +22,29 @@ func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable
 	defer c.Close()
 	r := &reader.Reader{Options: s.readerOptions(c), Env: env, Client: c}
 	var ids []cdc.TableID
-	err = r.EachCollection(ctx, func(name reader.Namespace, empty bool) {
-		topic := s.Topic(name.Database, name.Collection)
-		key := cdc.Struct(s.SchemaName(topic+".Key"), cdc.Required("id", connect.TypeString))
-		all = append(all, connect.CapturedTable{Name: name.String(), Topic: topic, Key: key, Empty: empty})
+	add := func(name reader.Namespace, d connect.CapturedTable) {
+		d.Name = name.String()
+		d.Topic = s.Topic(name.Database, name.Collection)
+		d.Key = cdc.Struct(s.SchemaName(d.Topic+".Key"), cdc.Required("id", connect.TypeString))
+		d.Database = name.Database
+		d.Table = name.Collection
+		all = append(all, d)
 		ids = append(ids, name.Table())
+	}
+	err = r.EachCollection(ctx, func(name reader.Namespace, empty bool) {
+		add(name, connect.CapturedTable{Empty: empty, Rows: r.Count(ctx, name)})
 	})
 	if err != nil {
 		return nil, err
+	}
+	collections, err := r.Collections(ctx, s.scope)
+	if err != nil {
+		return nil, err
+	}
+	for _, collection := range collections {
+		if reason := s.unfitness(collection); reason != "" {
+			add(collection.Namespace, connect.CapturedTable{Skipped: reason})
+		}
 	}
 	return all, s.AssignTopics(ctx, env, ids, all)
 }

@@ -225,6 +225,9 @@ func (e *emitter) keyed(c *collection, id bson.RawValue) connect.Record {
 }
 
 func (e *emitter) emit(ctx context.Context, c *collection, content change, at reader.Position) error {
+	if e.out.Repairs.Skipped(c.Table()) { // only its drop, or an ordinary collection of its name, has events
+		e.out.Repairs.Unskip(c.Table())
+	}
 	r := e.keyed(c, content.id)
 	before, beforeErr := e.image(c, content.before)
 	after, afterErr := e.image(c, content.after)

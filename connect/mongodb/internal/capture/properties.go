@@ -38,6 +38,7 @@ func sharedProperties() (def connect.ConfigDef) {
 		"topic.prefix", "topic.delimiter", "topic.heartbeat.prefix", "topic.heartbeat.name", "heartbeat.interval.ms",
 		"tombstones.on.delete", "skipped.operations", "extended.headers.enabled", "schema.name.adjustment.mode",
 		"snapshot.include.collection.list", cdc.DivergenceProperty, "ottla.repair.mode", "ottla.repair.max.rows",
+		cdc.ExcludeProperty, cdc.SkipProperty,
 	} {
 		p, _ := all.Lookup(name)
 		switch name {

@@ -74,11 +74,17 @@ func (e *emitter) repairs(name reader.Namespace) bool {
 
 // found is called at the start with the captured collections. It finds those whose changes the topic has missed.
 func (e *emitter) found(collections []reader.Collection) error {
+	for _, id := range e.out.Repairs.SkippedTables() {
+		e.out.Repairs.Unskip(id)
+	}
 	exists := map[reader.Namespace]bool{}
 	var ids []cdc.TableID
 	for _, c := range collections {
 		exists[c.Namespace] = true
 		ids = append(ids, c.Table())
+		if reason := e.settings.unfitness(c); reason != "" {
+			e.out.Repairs.Skip(c.Table(), reason, false)
+		}
 		e.noteMissedChanges(c.Namespace)
 	}
 	if e.lostPosition {
@@ -132,7 +138,7 @@ func (e *emitter) noteMissedChanges(name reader.Namespace) {
 
 // query leaves the collections that a repair will read out of a snapshot.
 func (e *emitter) query(name reader.Namespace, renamed bool) *reader.Query {
-	if !renamed && (e.leftToRepair[name] || e.settings.isSignal(name)) {
+	if !renamed && (e.leftToRepair[name] || e.settings.isSignal(name) || e.out.Repairs.Skipped(name.Table())) {
 		return nil
 	}
 	return e.settings.query(name, renamed)

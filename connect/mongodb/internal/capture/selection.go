@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
@@ -21,6 +22,10 @@ func selectionOf(cfg connect.Config) string {
 	} {
 		values[name] = cfg.String(name)
 	}
+	// An empty member would make the selection differ from that in existing offsets.
+	if removed := cfg.String(cdc.ExcludeProperty); removed != "" {
+		values[cdc.ExcludeProperty] = removed
+	}
 	text, _ := json.Marshal(values) // strings always encode
 	return string(text)
 }
@@ -32,6 +37,7 @@ func (s *settings) withSelection(selection string) (*settings, error) {
 		return nil, fmt.Errorf("invalid selection in the offset: %w", err)
 	}
 	properties := s.cfg.Original()
+	delete(properties, cdc.ExcludeProperty)
 	maps.Copy(properties, values)
 	cfg, problems := Properties().Parse(properties)
 	earlier, more := parseSettings(cfg)
@@ -60,4 +66,12 @@ func (s *settings) planAdded(stored offset, from *reader.Position) (err error) {
 // isComplete reports whether the snapshot may leave out a collection, because it was captured before.
 func (s *settings) isComplete(name reader.Namespace) bool {
 	return s.complete != nil && s.complete.scope.Contains(name) && s.complete.captures(name)
+}
+
+// unfitness returns why a collection is skipped, with the remedy, or "".
+func (s *settings) unfitness(c reader.Collection) string {
+	if !s.SkipsUnfit || !c.TimeSeries {
+		return ""
+	}
+	return "MongoDB does not report the changes of a time series collection; keep its documents in an ordinary one"
 }
