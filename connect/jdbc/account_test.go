@@ -93,3 +93,38 @@ func verifyAccountsForEveryTable(t *testing.T, pg *testbed.Postgres) {
 	c.wantStates("capture", false,
 		"public.absent limited, public.clients limited, public.orders equal, public.refunds equal")
 }
+
+func onlyTheTableOfABadRecordWaits(t *testing.T, pg *testbed.Postgres) {
+	c := startCopy(t, pg, "held", `CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE other (id int PRIMARY KEY);
+		CREATE TABLE child (id int PRIMARY KEY REFERENCES parent)`, "child", "other", "parent")
+	awaitHeld := func(n int) {
+		t.Helper()
+		wait.For(t, "the topics are held", func() error {
+			if status := c.Status("copy"); len(status.Held()) != n {
+				return fmt.Errorf("got %+v", status)
+			}
+			return nil
+		})
+	}
+	c.to.exec("ALTER TABLE parent ADD CONSTRAINT odd CHECK (id % 2 = 1)")
+	c.from.exec("INSERT INTO parent SELECT generate_series(1, 5); INSERT INTO child SELECT generate_series(1, 5)")
+	awaitHeld(2)
+	c.from.exec("INSERT INTO other VALUES (1)")
+	c.await("SELECT * FROM parent, child, other", "1|1|1")
+	c.wantStates("copy", false, "child limited, parent limited, other equal")
+
+	c.Do("POST", "/connectors/copy/skip", map[string]any{"topic": "p.public.parent", "all": true}, nil)
+	c.Do("POST", "/connectors/copy/skip", map[string]any{"all": true}, nil)
+	c.await("SELECT * FROM child ORDER BY id", "1 3 5")
+
+	// A repair writes the rows that it can, also if it comes to a child before its parent.
+	c.to.exec("ALTER TABLE parent DROP CONSTRAINT odd, ADD CONSTRAINT odd CHECK (id NOT IN (2, 6))")
+	c.wantStates("copy", true, "child different, parent different, other equal")
+	c.to.want("SELECT * FROM child ORDER BY id", "1 3 4 5")
+
+	c.from.exec("INSERT INTO parent VALUES (6)")
+	awaitHeld(1)
+	c.to.exec("ALTER TABLE parent DROP CONSTRAINT odd")
+	awaitHeld(0)
+	c.wantStates("copy", true, "child equal, other equal, parent equal")
+}

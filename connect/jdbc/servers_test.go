@@ -43,6 +43,7 @@ func TestPostgres(t *testing.T) {
 		d.wantError(connect.Errors(c.Validate(t.Context(), env)), "password authentication failed")
 	})
 	t.Run("capture", func(t *testing.T) { replicate(t, pg) })
+	t.Run("held", func(t *testing.T) { onlyTheTableOfABadRecordWaits(t, pg) })
 	t.Run("account", func(t *testing.T) { verifyAccountsForEveryTable(t, pg) })
 	outage(s.open(t, "outage"))
 }

@@ -127,6 +127,7 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 			"PATCH":  w.orForward(w.alterOffsets, "/offsets"),
 			"DELETE": w.orForward(w.alterOffsets, "/offsets"),
 		},
+		connector + "/skip":                          {"POST": w.either(w.postSkip, rejectJavaSkip)},
 		connector + "/verify":                        w.verifyEndpoints(),
 		connector + "/tables":                        w.tableEndpoints(),
 		"/connector-plugins":                         {"GET": w.listPlugins},

@@ -51,6 +51,23 @@ func rejectJavaSnapshot(r request) (int, any, error) {
 
 // sendRequest passes a request to the task of the connector that the path names, and returns its response.
 func (w *Worker) sendRequest(r request, sent store.TaskRequest) (connectstatus.Request, error) {
+	id, withdraw, err := w.storeRequest(r, sent, w.checkTakesRequests)
+	if err != nil {
+		return connectstatus.Request{}, err
+	}
+	defer withdraw()
+	response, err := w.awaitResponse(r, id)
+	if response.Error != "" {
+		err = reject(http.StatusBadRequest, "%s", response.Error)
+	}
+	return response, err
+}
+
+// storeRequest writes a request to the config topic, unless check fails. The caller must withdraw it: a task must not
+// act on it after its offsets have been reset, or after its sender has seen an error.
+func (w *Worker) storeRequest(
+	r request, sent store.TaskRequest, check func(store.Connector) error,
+) (id string, withdraw func(), _ error) {
 	sent.ID = rand.Text()
 	sent.Expires = time.Now().Add(requestLifetime).UnixMilli()
 	others := func(c store.Connector) []store.TaskRequest {
@@ -61,28 +78,21 @@ func (w *Worker) sendRequest(r request, sent store.TaskRequest) (connectstatus.R
 			return reject(http.StatusConflict, "connector %s has too many waiting requests; try again later", c.Name)
 		}
 		b.PutRequests(c.Name, append(others(c), sent))
-		return w.checkTakesRequests(c)
+		return check(c)
 	})
-	if err != nil {
-		return connectstatus.Request{}, err
-	}
-
-	response, err := w.awaitResponse(r, sent.ID)
-	// A task must not act on it after its offsets have been reset, or after its sender has seen an error.
-	withdrawal := w.update(context.WithoutCancel(r.Context()), func(_ context.Context, b *store.Batch) error {
-		if c, exists := w.configs.Get(r.PathValue("name")); exists {
-			b.PutRequests(c.Name, others(c))
+	withdraw = func() {
+		name := r.PathValue("name")
+		err := w.update(context.WithoutCancel(r.Context()), func(_ context.Context, b *store.Batch) error {
+			if c, exists := w.configs.Get(name); exists {
+				b.PutRequests(c.Name, others(c))
+			}
+			return nil
+		})
+		if err != nil {
+			w.log.Warn("cannot remove a request from the config topic", "connector", name, "error", err)
 		}
-		return nil
-	})
-	if withdrawal != nil {
-		w.log.Warn("cannot remove a request from the config topic",
-			"connector", r.PathValue("name"), "error", withdrawal)
 	}
-	if response.Error != "" {
-		err = reject(http.StatusBadRequest, "%s", response.Error)
-	}
-	return response, err
+	return sent.ID, withdraw, err
 }
 
 // waitingRequests returns a copy of a connector's requests, without those that have expired.

@@ -39,8 +39,10 @@ type runner struct {
 	done   chan struct{}
 	// stopErr is set, before done is closed, if the stop has left work uncommitted.
 	stopErr error
-	// requests returns those that wait for the task. Only its attempts use it.
+	// requests returns those that wait for the task. Only its attempts and backOff use it.
 	requests func() []store.TaskRequest
+	// lastSkip is the expiry of the latest request that has ended a back-off, so that none ends a second.
+	lastSkip int64
 	// onRequest handles those that the source does not. It is nil outside a group.
 	onRequest func(context.Context, *prepared, *task.Capture, store.TaskRequest)
 
@@ -132,7 +134,7 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 		wait := backoff.Next()
 		r.log().Error("failed; restarting after a back-off", "error", err, "wait", wait)
 		r.fail(err, time.Now().Add(wait))
-		if retry.Sleep(ctx, wait) != nil {
+		if r.backOff(ctx, wait) != nil {
 			return
 		}
 	}
@@ -215,6 +217,9 @@ func (r *runner) status() store.State {
 	d.Tables = slices.Clone(d.Tables)
 	for i := range d.Tables {
 		d.Tables[i].Detail = fmt.Sprintf("%.*s", maxDetail, r.redact(d.Tables[i].Detail))
+	}
+	if isInTrace := r.state == store.Failed && len(d.Tables) == 1; !isInTrace {
+		d.Warnings = append(heldWarnings(d.Tables), d.Warnings...)
 	}
 	return store.State{
 		State:    r.state,

@@ -9,8 +9,11 @@ import (
 // SnapshotRequest is the kind of a request to read tables again.
 const SnapshotRequest = "snapshot"
 
-// TaskRequest is a request to the task of a connector that captures tables. It is in the config topic until the
-// task's status has a response with its ID, or its sender has given up.
+// SkipRequest is the kind of a request to the tasks of a sink, whose options are a connectstatus.Skip.
+const SkipRequest = "skip"
+
+// TaskRequest is a request to the tasks of a connector. It is in the config topic until its sender has seen the
+// result or has given up. A source responds in its status, with the request's ID.
 type TaskRequest struct {
 	ID      string          `json:"id"`
 	Kind    string          `json:"kind"`

@@ -152,7 +152,7 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 			for _, f := range topic.Partitions {
 				tp := connect.TopicPartition{Topic: topic.Topic, Partition: f.Partition}
 				p := a.partitions[tp]
-				if len(f.Records) == 0 || p == nil {
+				if len(f.Records) == 0 || p == nil || a.task.holds.isIncomplete(tp.Topic) {
 					continue
 				}
 				first := f.Records[0].Offset
@@ -163,7 +163,7 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 				if err := a.check(ctx, tp, topic.TopicID, min(f.LogStartOffset, first)); err != nil {
 					return err
 				}
-				if a.tombstones != nil {
+				if a.tombstones != nil && !a.task.holds.isIncomplete(tp.Topic) {
 					if err := a.tombstones.check(ctx, tp, f); err != nil {
 						return err
 					}
@@ -181,6 +181,7 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 // rewind follows the consumer back to the offset to, after a truncation has removed records before the offset from. An
 // AuditingSink finds those in its destination.
 func (a *audit) rewind(tp connect.TopicPartition, from, to int64) {
+	a.task.holds.discard(tp, to)
 	p := a.partitions[tp]
 	if p == nil || a.losses == nil {
 		return
@@ -193,7 +194,7 @@ func (a *audit) rewind(tp connect.TopicPartition, from, to int64) {
 	p.next = to
 	p.expected = noOffset
 	if progress := a.task.partitions[tp]; progress != nil {
-		progress.next = to
+		progress.next = min(progress.next, to) // a held topic may be further back
 		progress.safe = min(progress.safe, to)
 		progress.nextEpoch = nil
 		progress.safeEpoch = nil
@@ -222,7 +223,7 @@ func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [1
 	if hasPosition {
 		gap := connect.Gap{TopicPartition: tp, From: p.next, To: logStart, Deleted: true}
 		if err := a.task.reportMissing(ctx, gap, a.auditor.Deleted); err != nil {
-			return err
+			return a.task.holds.holdIncomplete(err)
 		}
 	}
 	// With none, the task must fail again. With latest, a new connector must not go back to the start.

@@ -63,7 +63,7 @@ func (a *audit) awaitsResume(tp connect.TopicPartition) bool {
 func (a *audit) checkListed(ctx context.Context, listed logStarts, isEmpty bool) error {
 	for tp, p := range a.partitions {
 		start, found := listed.offsets.Lookup(tp.Topic, tp.Partition)
-		if !found || start.Err != nil || !listed.topics.Has(tp.Topic) {
+		if !found || start.Err != nil || !listed.topics.Has(tp.Topic) || a.task.holds.isIncomplete(tp.Topic) {
 			continue
 		}
 		// Only an empty poll shows that the consumer holds no records which it fetched before their deletion.

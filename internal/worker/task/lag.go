@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,6 +24,8 @@ type lag struct {
 	meter *Meter
 	// pending includes the records that the sink has received and not yet written.
 	pending bool
+	// holding is set while a topic is held. No fetch may show the end of such a topic.
+	holding atomic.Bool
 
 	mu      sync.Mutex
 	spans   map[connect.TopicPartition]span
@@ -44,6 +47,9 @@ func (l *lag) update(partitions map[connect.TopicPartition]*partition, gaps gap.
 		s := span{next: p.next, end: p.end, gaps: gaps.Of(tp.Topic, tp.Partition)}
 		if l.pending {
 			s.next = p.safe
+		}
+		if l.holding.Load() {
+			s.end = max(s.end, l.spans[tp].end)
 		}
 		spans[tp] = s
 	}
@@ -71,7 +77,7 @@ func (l *lag) watch(ctx context.Context, admin *kadm.Client, rester *rester) {
 		for tp := range l.spans {
 			topics[tp.Topic] = true
 		}
-		blocked := time.Since(l.updated) >= lagInterval
+		blocked := time.Since(l.updated) >= lagInterval || l.holding.Load()
 		l.mu.Unlock()
 		if !blocked || len(topics) == 0 {
 			continue

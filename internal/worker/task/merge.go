@@ -109,13 +109,16 @@ func (m *merge) process(ctx context.Context, fetches kgo.Fetches) (err error) {
 		var b mergedBatch
 		more, err = m.take(ctx, &b)
 		if len(b.fetched) > 0 || err != nil {
-			err = m.task.write(ctx, b.fetched, b.converted, err)
+			more = more || err != nil // a hold may take the bad record
+			err = m.task.holds.write(ctx, b.fetched, b.converted, err)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	m.reportCaughtUp()
+	if len(m.task.holds.topics) == 0 {
+		m.reportCaughtUp()
+	}
 	for _, q := range m.queues {
 		m.setPaused(q, m.bytes > maxQueuedBytes && q.bytes > maxQueuedBytes/int64(len(m.queues)))
 	}
@@ -184,7 +187,7 @@ type mergedBatch struct {
 }
 
 // take moves the records that are due into a batch, and reports whether it stopped only because the
-// batch is full. An error is that of the record after the batch.
+// batch is full. An error is that of the record after the batch, or of its last record if a hold can take that.
 func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error) {
 	var heads queueHeap
 	limit := horizon{unlimited: true}
@@ -198,6 +201,9 @@ func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error)
 		return q.head != nil, nil
 	}
 	for _, q := range m.queues {
+		if m.task.holds.isFull(q.Topic) { // the other topics do not wait for it
+			continue
+		}
 		hasHead, err := advance(q)
 		if err != nil {
 			return false, err
@@ -231,6 +237,9 @@ func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error)
 func (m *merge) convertHead(ctx context.Context, q *queue, b *mergedBatch) error {
 	for q.head == nil && len(q.records) > 0 {
 		converted, _, err := m.task.convert(ctx, q.records[:1])
+		if m.task.holds.rejectedBy(err) != nil {
+			m.pop(q, b)
+		}
 		if err != nil {
 			return err
 		}

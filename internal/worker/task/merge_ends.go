@@ -68,6 +68,9 @@ func (m *merge) followEnds(ctx context.Context) error {
 	}
 	for tp := range m.latest.ends {
 		q := m.queue(tp)
+		if m.task.holds.isFull(tp.Topic) { // it is not being fetched
+			continue
+		}
 		if err := m.skipEmptyOffsets(ctx, q); err != nil {
 			return err
 		}

@@ -48,6 +48,7 @@ type sink struct {
 	rester       *rester
 	merge        *merge // nil unless the sink has a Merger; guarded by mu
 	audit        *audit
+	holds        *holds
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
@@ -126,6 +127,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return err
 	}
 
+	s.holds = newHolds(s)
 	s.merge = newMerge(s)
 	s.audit = newAudit(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
@@ -225,6 +227,9 @@ func (s *sink) pollContext(ctx context.Context) (context.Context, context.Cancel
 	if s.merge != nil && s.merge.records > 0 {
 		return context.WithTimeout(ctx, shortest) // the records may become due without a fetch
 	}
+	if len(s.holds.topics) > 0 {
+		return context.WithTimeout(ctx, max(shortest, s.holds.untilRetry(time.Second)))
+	}
 	if rest := s.rester.current(); rest != nil && !s.hasTimedWork() {
 		return context.WithCancel(rest)
 	}
@@ -248,7 +253,8 @@ func (s *sink) restIfIdle(ctx context.Context, fetches kgo.Fetches) {
 	defer s.mu.Unlock()
 	failed := slices.ContainsFunc(fetches.Errors(), func(f kgo.FetchError) bool { return !isEndOfPoll(f.Err) })
 	// A rest may have no polls, so the task must have been reported as healthy before it.
-	if failed || !s.reportedIdle || !s.isIdle(time.Now()) {
+	isHolding := len(s.holds.topics)+len(s.holds.inherited) > 0
+	if failed || isHolding || !s.reportedIdle || !s.isIdle(time.Now()) {
 		s.rester.wake()
 		return
 	}
@@ -298,6 +304,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	if err := s.audit.process(ctx, fetches); err != nil {
 		return err
 	}
+	s.holds.dropIncomplete(fetches)
 	now := time.Now()
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if len(f.Records) == 0 {
@@ -344,10 +351,13 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		for ; n < len(records) && bytes < maxPutBytes; n++ {
 			bytes += size(records[n])
 		}
-		if err := s.deliver(ctx, records[:n]); err != nil {
+		if err := s.holds.deliver(ctx, records[:n]); err != nil {
 			return err
 		}
 		records = records[n:]
+	}
+	if err := s.holds.follow(ctx); err != nil {
+		return err
 	}
 	return s.fetchError(fetches)
 }

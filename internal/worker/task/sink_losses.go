@@ -213,14 +213,17 @@ func (l *losses) checkUndecided(ctx context.Context, fetches kgo.Fetches) error 
 		fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 			hasRecords = hasRecords || (f.Topic == topic && len(f.Records) > 0)
 		})
-		if !hasRecords {
+		if !hasRecords || l.task.holds.isIncomplete(topic) {
 			continue
 		}
 		switch err := l.checkTable(ctx, topic); {
 		case err == nil:
 			l.decide(partitions)
 		case !errors.Is(err, changetopic.ErrNoValues):
-			return fmt.Errorf("records of topic %s were deleted before the sink had read them: %w", topic, err)
+			err = fmt.Errorf("records of topic %s were deleted before the sink had read them: %w", topic, err)
+			if err := l.task.holds.holdIncomplete(err); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

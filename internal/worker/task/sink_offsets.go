@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -162,11 +163,14 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 			delete(s.partitions, tp)
 			delete(s.starts, tp)
 			delete(s.gaps, topic)
+			s.holds.discard(tp, 0)
 			if s.merge != nil {
 				s.merge.forget(tp)
 			}
 		}
 	}
+	assigned := positions(s.starts).topics()
+	maps.DeleteFunc(s.unchecked, func(topic string, _ startCheck) bool { return !slices.Contains(assigned, topic) })
 	s.audit.revoke(all)
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {
 		if err := Protect(func() error {

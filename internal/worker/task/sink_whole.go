@@ -55,14 +55,16 @@ func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
 		Group:  ConsumerGroup(s.Env.Connector, s.Consumer.Config),
 	}
 	for _, topic := range slices.Sorted(maps.Keys(s.unchecked)) {
-		if s.unchecked[topic] != checkDue {
+		if s.unchecked[topic] != checkDue || s.holds.isIncomplete(topic) {
 			continue
 		}
 		switch err := s.checkStart(ctx, topic, reader); {
 		case errors.Is(err, changetopic.ErrNoValues):
 			s.unchecked[topic] = checkWaiting
 		case err != nil:
-			return err
+			if err := s.holds.holdIncomplete(err); err != nil {
+				return err
+			}
 		default:
 			delete(s.unchecked, topic)
 		}

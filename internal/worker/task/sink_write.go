@@ -67,13 +67,6 @@ func (s *sink) decode(
 	return out, nil
 }
 
-// deliver writes a batch. The records before a bad one are still written, so that the task
-// restarts at the bad record.
-func (s *sink) deliver(ctx context.Context, batch []*kgo.Record) error {
-	records, n, bad := s.convert(ctx, batch) // n includes control, filtered and skipped records
-	return s.write(ctx, batch[:n], records, bad)
-}
-
 // write passes the converted records of a batch to the sink, and advances past the batch. bad is the
 // error of the record that follows it, or nil.
 func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connect.SinkRecord, bad error) error {
@@ -97,9 +90,9 @@ func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connec
 			}
 		}
 		if failure := (*RecordError)(nil); errors.As(err, &failure) {
-			return err
+			return putError{err}
 		} else if err != nil {
-			return fmt.Errorf("cannot write %d records starting with %s: %w", count, first, err)
+			return putError{fmt.Errorf("cannot write %d records starting with %s: %w", count, first, err)}
 		}
 		s.countWritten(count, bytes, skipped)
 	}

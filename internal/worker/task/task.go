@@ -60,7 +60,7 @@ type Config struct {
 	// Healthy reports that the task has done work.
 	Healthy func()
 
-	// Requests returns those that wait for a source that captures tables, and Responded reports that the status has
+	// Requests returns the requests that wait for the task, and Responded reports that the status has
 	// a new response.
 	Requests  func() []store.TaskRequest
 	Responded func()
@@ -75,10 +75,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if err != nil {
 		return err
 	}
-	if cfg.Spec.IsSink() {
-		return runSink(ctx, cfg, p)
+	if !cfg.Spec.IsSink() {
+		return runSource(ctx, cfg, p)
 	}
-	return runSource(ctx, cfg, p)
+	for {
+		if err := runSink(ctx, cfg, p); !errors.Is(err, errReopen) {
+			return err
+		}
+	}
 }
 
 // Linger returns a context that ends d after ctx does.
@@ -134,7 +138,8 @@ type RecordError struct {
 	Class    string
 	Err      error
 
-	key, value any // of a source's record, for the log if the connector passes the error on to Reject
+	key, value any         // of a source's record, for the log if the connector passes the error on to Reject
+	fetched    *kgo.Record // of a sink
 }
 
 func (e *RecordError) Error() string {

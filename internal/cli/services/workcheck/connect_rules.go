@@ -166,6 +166,9 @@ func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, no
 			return f.with(condition.Failed, strings.Join(suspended, "; "),
 				"remove the cause, then run `ottla connect snapshot "+name+" TABLE`")
 		}
+		if held := heldTopics(d); held != "" {
+			return f.with(condition.Failed, held, "remove the cause; `ottla connect status "+name+"` has the details")
+		}
 		if warnings := warningsOf(d, now); len(warnings) > 0 {
 			return f.with(condition.Degraded, strings.Join(warnings, "; "), "see `ottla connect status "+name+"`")
 		}
@@ -187,6 +190,20 @@ func suspendedTables(d connectstatus.Details) (descriptions []string) {
 		}
 	}
 	return descriptions
+}
+
+// heldTopics describes the first topic that a sink does not write, and counts the others. It returns "" for none.
+func heldTopics(d connectstatus.Details) string {
+	held := slices.DeleteFunc(slices.Clone(d.Tables), func(t connectstatus.Table) bool {
+		return t.State != connectstatus.TableHeld
+	})
+	switch len(held) {
+	case 0:
+		return ""
+	case 1:
+		return held[0].String()
+	}
+	return fmt.Sprintf("%d topics are held; %v", len(held), held[0])
 }
 
 // warningsOf returns what needs attention in a running connector or task.

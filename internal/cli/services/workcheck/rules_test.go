@@ -104,6 +104,14 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 			},
 			[]string{connectorWorks, "task out-0 failed table s.b is suspended: too large .*ottla connect snapshot out .*"},
 		},
+		"a topic is held": {
+			func(s *sinkScene) {
+				s.task.Details.Tables = []connectstatus.Table{
+					{Table: "b", State: connectstatus.TableHeld, Detail: "too long"},
+				}
+			},
+			[]string{connectorWorks, "task out-0 failed the records of b wait: too long .*"},
+		},
 		"a dead worker has left RUNNING": {
 			func(s *sinkScene) { s.workers = workers{} },
 			[]string{"connector out failed no Connect worker .* ottla.connect.enable=true .*"},

@@ -1,0 +1,4 @@
+package iceberg
+
+// IsolatesTopics implements connect.IsolatingSink.
+func (s *sink) IsolatesTopics() bool { return s.upserts != nil }

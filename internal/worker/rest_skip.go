@@ -1,0 +1,133 @@
+package worker
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// This file serves POST /connectors/NAME/skip. The tasks get the request as they get a request for a snapshot, and the
+// offsets of their group show that they have passed the records.
+
+const skipPoll = 200 * time.Millisecond
+
+// SkipRequest is the body of POST /connectors/NAME/skip, which is optional.
+type SkipRequest struct {
+	Topic string `json:"topic"` // may be empty if only one topic is held
+	All   bool   `json:"all"`   // as in connectstatus.Skip
+}
+
+func rejectJavaSkip(r request) (int, any, error) {
+	return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which cannot skip a record; "+
+		"set errors.tolerance=all, or move it with `ottla connect move`", r.PathValue("name"))
+}
+
+func (w *Worker) postSkip(r request) (int, any, error) {
+	var body SkipRequest
+	if r.ContentLength != 0 {
+		if err := r.decode(&body); err != nil {
+			return 0, nil, err
+		}
+	}
+	skip := connectstatus.Skip{All: body.All}
+	err := w.withConnector(r, func(c store.Connector, p *prepared) (err error) {
+		switch {
+		case !p.IsSink():
+			return reject(http.StatusBadRequest, "connector %s is not a sink; to resume a suspended table, "+
+				"run `ottla connect snapshot`", c.Name)
+		case c.Target != store.Started:
+			return reject(http.StatusConflict, "connector %s is paused or stopped; resume it first", c.Name)
+		}
+		if err := w.statuses.Sync(r.Context()); err != nil {
+			return err
+		}
+		if skip.Records, err = recordsToSkip(w.status(c), body.Topic); err != nil {
+			return err
+		}
+		// A sender that may not read the offsets must fail before any record is skipped.
+		if _, err := w.readOffsets(r.Context(), p); err != nil {
+			return err
+		}
+		options, _ := json.Marshal(skip) // strings and numbers always encode
+		sent := store.TaskRequest{Kind: store.SkipRequest, Options: options}
+		_, withdraw, err := w.storeRequest(r, sent, func(store.Connector) error { return nil })
+		if err != nil {
+			return err
+		}
+		defer withdraw()
+		return w.withGroup(p, func(admin *kadm.Client, group string) error {
+			return w.awaitSkipped(r, admin, group, skip.Records)
+		})
+	})
+	return http.StatusOK, skip, err
+}
+
+// recordsToSkip returns the records at which the tasks hold a topic. Without a name, it must be the only held topic:
+// the records of another may only be waiting for their parents.
+func recordsToSkip(status Status, topic string) (records []connectstatus.Record, _ error) {
+	held := status.Held()
+	var topics []string
+	for _, t := range held {
+		topics = append(topics, t.Table)
+	}
+	topics = slices.Compact(slices.Sorted(slices.Values(topics)))
+	switch {
+	case len(topics) == 0 && status.Total().State == store.Failed:
+		return nil, reject(http.StatusConflict, "connector %s holds no record, which only JDBC and Iceberg sinks with "+
+			"upserts and without errors.tolerance do. It has failed: %s", status.Name, status.Total().Detail)
+	case len(topics) == 0:
+		return nil, reject(http.StatusConflict, "connector %s holds no record, so there is none to skip", status.Name)
+	case topic == "" && len(topics) == 1:
+		topic = topics[0]
+	case !slices.Contains(topics, topic):
+		return nil, reject(http.StatusConflict, "name a topic that connector %s holds: %q", status.Name, topics)
+	}
+	for _, t := range held {
+		switch {
+		case t.Table != topic:
+		case t.Record == connectstatus.Record{}:
+			return nil, reject(http.StatusConflict, "skipping a record would not help; %v", t)
+		default:
+			records = append(records, t.Record)
+		}
+	}
+	return records, nil
+}
+
+// awaitSkipped waits until the group has passed the records, and the status no longer lists them.
+func (w *Worker) awaitSkipped(r request, admin *kadm.Client, group string, records []connectstatus.Record) error {
+	deadline := time.Now().Add(responseTimeout)
+	for {
+		c, err := w.connector(r)
+		if err != nil {
+			return err
+		}
+		committed, err := admin.FetchOffsets(r.Context(), group)
+		if ignoreMissingGroup(err) != nil {
+			return err
+		}
+		status := w.status(c)
+		waiting := slices.IndexFunc(records, func(record connectstatus.Record) bool {
+			offset, _ := committed.Lookup(record.Topic, record.Partition)
+			hasRecord := func(t connectstatus.Table) bool { return t.Record == record }
+			return slices.ContainsFunc(status.Held(), hasRecord) || offset.At <= record.Offset
+		})
+		if waiting < 0 {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return reject(http.StatusConflict, "timeout waiting for connector %s to get past record %v; it is %s: %s",
+				c.Name, records[waiting], status.Total().State, status.Total().Detail)
+		}
+		if err := retry.Sleep(r.Context(), skipPoll); err != nil {
+			return err
+		}
+	}
+}

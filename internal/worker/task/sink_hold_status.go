@@ -1,0 +1,105 @@
+package task
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file reports held topics.
+
+const (
+	// showHoldAfter keeps the moment for which a child row waits for its parent out of the status and the alerts.
+	showHoldAfter = 3 * time.Second
+	// The causes of all holds share maxCausesLength, so that the status fits into a record.
+	maxCauseLength  = 600
+	maxCausesLength = 100_000
+)
+
+// publish puts the held topics into the status.
+func (h *holds) publish() {
+	if len(h.inherited) > 0 && time.Now().After(h.inheritedUntil) {
+		h.inherited = nil
+	}
+	tables := slices.Clone(h.inherited)
+	for _, topic := range slices.Sorted(maps.Keys(h.topics)) {
+		t := h.topics[topic]
+		if !t.shown && time.Since(t.since) >= showHoldAfter {
+			t.shown = true
+			h.task.Env.Log.Error("holding a topic; the other topics continue", "topic", topic, "error", t.cause)
+		}
+		if t.shown {
+			tables = append(tables, h.describe(topic))
+		}
+	}
+	h.task.lag.holding.Store(len(h.topics) > 0)
+	m := h.task.Meter
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tables = tables
+}
+
+func (h *holds) describe(topic string) connectstatus.Table {
+	t := h.topics[topic]
+	length := min(maxCauseLength, maxCausesLength/len(h.topics))
+	return connectstatus.Table{
+		Table:  topic,
+		State:  connectstatus.TableHeld,
+		Detail: fmt.Sprintf("%.*s. %s", length, h.task.Redact(t.cause.Error()), h.remedy(topic)),
+		Record: t.record(),
+	}
+}
+
+func (t *hold) record() connectstatus.Record {
+	if t.rejected == nil {
+		return connectstatus.Record{}
+	}
+	return connectstatus.Record{Topic: t.rejected.Topic, Partition: t.rejected.Partition, Offset: t.rejected.Offset}
+}
+
+func (h *holds) remedy(topic string) string {
+	const retries = "The sink continues by itself once the cause is removed"
+	takesRequests := h.task.OnRequest != nil // `ottla connect run` does not
+	if h.topics[topic].rejected == nil || !takesRequests {
+		return retries
+	}
+	return fmt.Sprintf("%s; to go on without the record, run `ottla connect skip %s %s`",
+		retries, human.ShellWord(h.task.Env.Connector), human.ShellWord(topic))
+}
+
+// failIfAllHeld returns an error if the task holds every topic of the connector. Among several topics, a new hold does
+// not count, because the retry of another topic may end it.
+func (h *holds) failIfAllHeld() error {
+	if len(h.topics) == 0 {
+		return nil
+	}
+	for _, topic := range h.task.fetch.client.GetConsumeTopics() {
+		t := h.topics[topic]
+		isStuck := t != nil && (t.shown || len(h.topics) == 1)
+		if !isStuck && h.task.Spec.Selects(topic) {
+			return nil
+		}
+	}
+	first := slices.Sorted(maps.Keys(h.topics))[0]
+	h.topics[first].shown = true
+	return fmt.Errorf("%w. %s", h.topics[first].cause, h.remedy(first))
+}
+
+// dropInherited reports whether the previous attempt has held a topic, and forgets that.
+func (h *holds) dropInherited(topic string) bool {
+	before := len(h.inherited)
+	h.inherited = slices.DeleteFunc(h.inherited, func(t connectstatus.Table) bool { return t.Table == topic })
+	return len(h.inherited) < before
+}
+
+func (h *holds) noteWritten(batch []*kgo.Record) {
+	for i := 0; i < len(batch) && len(h.inherited) > 0; i++ {
+		h.dropInherited(batch[i].Topic)
+	}
+}

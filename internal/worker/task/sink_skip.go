@@ -1,0 +1,123 @@
+package task
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/worker/store"
+)
+
+// This file is the task's side of `ottla connect skip`. A request names the positions of held records, so a task that
+// gets it twice, or after a rebalance, skips no other record.
+
+// lossSkipped is the kind of the lasting warning about such a record.
+const lossSkipped = "skip-command"
+
+// skips has the records that the task may skip, and has skipped.
+type skips struct {
+	allowed map[connect.TopicPartition]span
+
+	mu sync.Mutex // a sink may call Reject from several goroutines
+	// done keeps a Put that is repeated for a hold from counting a record or writing its dead letter again.
+	done map[connect.Origin]bool
+}
+
+func (k *skips) allows(at connect.Origin) bool {
+	offsets := k.allowed[at.TopicPartition]
+	return offsets.next <= at.Offset && at.Offset < offsets.end
+}
+
+// isRepeated notes that a record is skipped, and reports whether it has been skipped before.
+func (k *skips) isRepeated(at connect.Origin) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	repeated := k.done[at]
+	k.done[at] = true
+	return repeated
+}
+
+func (k *skips) forgetPassed(partitions map[connect.TopicPartition]*partition) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.done, func(at connect.Origin, _ bool) bool {
+		p := partitions[at.TopicPartition]
+		return p == nil || at.Offset < p.next
+	})
+}
+
+// excuses reports whether the task goes on after a bad record without applying errors.tolerance: a user has skipped the
+// record, or the task has already applied errors.tolerance to it.
+func (h *holds) excuses(ctx context.Context, at connect.Origin, failure *RecordError) bool {
+	s := h.task
+	switch {
+	case !h.enabled, isRetriable(failure), ctx.Err() != nil:
+		return false
+	case s.pipeline.tolerant:
+		return h.skips.isRepeated(at)
+	case !h.skips.allows(at):
+		return false
+	case h.skips.isRepeated(at):
+		return true
+	}
+	s.Meter.skipped.Add(1)
+	s.Meter.SetError(failure.Error())
+	s.ReportLoss(at.TopicPartition, lossSkipped, fmt.Sprintf("record %v was skipped on request (%.200s), so the "+
+		"target may lack its change. Once the cause is removed, run `ottla connect verify %s --repair`",
+		at, s.Redact(failure.Err.Error()), human.ShellWord(s.Env.Connector)))
+	return true
+}
+
+// skipRequested gets past the held records that the waiting requests name.
+func (h *holds) skipRequested(ctx context.Context) error {
+	hasSkipped := false
+	for _, request := range h.task.Requests() {
+		var skip connectstatus.Skip
+		if request.Kind != store.SkipRequest || json.Unmarshal(request.Options, &skip) != nil {
+			continue
+		}
+		for _, record := range skip.Records {
+			t := h.topics[record.Topic]
+			if t == nil || t.record() != record {
+				continue
+			}
+			if err := h.allow(ctx, origin(t.rejected), skip.All); err != nil {
+				return err
+			}
+			if err := h.retry(ctx, record.Topic); err != nil {
+				return err
+			}
+			hasSkipped = true
+		}
+	}
+	if hasSkipped { // the sender waits for the group's offsets
+		h.task.commitBuffered()
+		_ = h.task.commit() // after a failure, the next commit sends the same offsets
+	}
+	return nil
+}
+
+// allow lets the task skip a record, or all bad records that its topic has now.
+func (h *holds) allow(ctx context.Context, at connect.Origin, all bool) error {
+	if !all {
+		h.skips.allowed[at.TopicPartition] = span{next: at.Offset, end: at.Offset + 1}
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	ends, err := offsetsOf(kadm.NewClient(h.task.client()).ListEndOffsets(ctx, at.Topic))
+	if err != nil {
+		return fmt.Errorf("cannot list the offsets of topic %s to skip its bad records: %w", at.Topic, err)
+	}
+	for tp, end := range ends {
+		h.skips.allowed[tp] = span{end: end}
+	}
+	return nil
+}
