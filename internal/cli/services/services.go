@@ -29,7 +29,7 @@ configs, worker properties and the REST interface are those of Kafka Connect.
   ottla connect status
 
 The commands other than run and worker are clients of a worker's REST interface. Except for
-capture, move, snapshot and verify, they also work with Kafka Connect.`
+capture, move, progress, skip, snapshot and verify, they also work with Kafka Connect.`
 
 func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors := cli.Group(&cobra.Command{
@@ -39,7 +39,7 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 	})
 	connectors.AddCommand(
 		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
-		newOffsets(h), newMove(h), newSnapshot(h), newVerify(h),
+		newOffsets(h), newMove(h), newSnapshot(h), newSkip(h), newVerify(h),
 	)
 	connectors.AddCommand(newCapture(h), newProgress(h))
 	connectors.AddCommand(newActions(h)...)

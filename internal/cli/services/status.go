@@ -142,7 +142,8 @@ const statusLong = `Shows the state of connectors and their tasks, with the caus
 reports each task's records, lag, time of the last record, and current activity. Without NAME, all
 connectors are shown. -o json includes the whole trace of a failure.
 
-The exit code is 3 if a connector or task has failed, or is on a Java cluster that is unreachable.`
+The exit code is 3 if a connector or task has failed, cannot write one of its topics, or is on a
+Java cluster that is unreachable.`
 
 func newStatus(h cli.Host) *cobra.Command {
 	cmd := &cobra.Command{
@@ -174,6 +175,12 @@ func newStatus(h cli.Host) *cobra.Command {
 				err = cli.ExitError(3, fmt.Errorf("%s has failed", output.Escape(r.unit())))
 			} else if r.State == connectstatus.Unreachable && err == nil {
 				err = cli.ExitError(3, fmt.Errorf("%s is unreachable", output.Escape(r.unit())))
+			}
+		}
+		for _, s := range all {
+			if held := s.Held(); len(held) > 0 && err == nil {
+				err = cli.ExitError(exitNotInOrder, fmt.Errorf("connector %s cannot write topic %s",
+					output.Escape(s.Name), output.Escape(held[0].Table)))
 			}
 		}
 		return err

@@ -3,7 +3,6 @@ package services
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -295,19 +294,11 @@ func (c *tableCommand) checkSameDestination(ctx context.Context, changes map[str
 
 // offsets returns the offsets that the connector has committed for the topic, by partition.
 func (c *tableCommand) offsets(ctx context.Context) (map[int32]int64, error) {
-	stored, err := c.worker.connect().Offsets(ctx, c.connector)
+	stored, err := c.worker.sinkOffsets(ctx, c.connector)
 	offsets := map[int32]int64{}
 	for _, o := range stored {
-		var position struct {
-			Topic     string `json:"kafka_topic"`
-			Partition int32  `json:"kafka_partition"`
-			Next      int64  `json:"kafka_offset"`
-		}
-		if err := errors.Join(json.Unmarshal(o.Partition, &position), json.Unmarshal(o.Offset, &position)); err != nil {
-			return nil, fmt.Errorf("invalid offset of connector %s: %w", output.Escape(c.connector), err)
-		}
-		if position.Topic == c.topic {
-			offsets[position.Partition] = position.Next
+		if o.Topic == c.topic {
+			offsets[o.Partition] = o.Next
 		}
 	}
 	return offsets, err

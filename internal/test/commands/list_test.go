@@ -108,7 +108,7 @@ func otherCommands() map[string]string {
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
-			app create, connect capture, restore end-rehearsal, kafka-console-producer`,
+			app create, connect capture, connect skip, restore end-rehearsal, kafka-console-producer`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs a database":   `connect progress`,
 		"it needs Apache Kafka": `migrate`,
