@@ -5,7 +5,7 @@
 PATH=$PATH:/usr/sbin
 
 # What the tests of real systems need from the machine. They install the rest into the cache directory.
-readonly systems=(kcat javac mvn node npm venv krb5kdc ip pg_ctlcluster mariadb-install-db chromium)
+readonly systems=(kcat javac mvn node npm venv krb5kdc ip pg_ctlcluster pgbouncer mariadb-install-db chromium)
 
 # What a build of librdkafka needs.
 # shellcheck disable=SC2034 # the steps use it
