@@ -160,7 +160,8 @@ func (r *review) checkIdentity(d *defects, p *publication, t tableInfo) {
 	switch family := p.family(t); {
 	case remedies == "" && !slices.ContainsFunc(family, lacksKey):
 	case !slices.ContainsFunc(family, fullBreaksWrites) && p.fullIdentitySQL(t) != "":
-		d.add(cause, p.fullIdentitySQL(t))
+		caution := when(t.partitioned, " (without a primary key, each later partition needs this remedy too)")
+		d.add(cause+caution, p.fullIdentitySQL(t))
 	case remedies != "" && complete:
 		d.add(cause, remedies)
 	default:
