@@ -31,13 +31,13 @@ func newCopyRig(t *testing.T, statements ...string) copyRig {
 
 // query returns a script that prints the rows of a query on one line, such as "[1|a 2|b]".
 func (c copyRig) query(database, query string) string {
-	return `rows=$(psql -XqAt '` + c.pg.URL(database) + `' -c ` + human.ShellWord(query) +
-		`) && echo "[${rows//$'\n'/ }]"`
+	psql := "psql -XqAt -R ' ' '" + c.pg.URL(database) + "' -c " + human.ShellWord(query)
+	return "rows=$(" + psql + `) && echo "[$rows]"`
 }
 
 // copied returns a script that succeeds if a query has the same rows in both databases.
 func (c copyRig) copied(query string) string {
-	return `want=$(` + c.query("shop", query) + `) && diff <(echo "$want") <(` + c.query("replica", query) + `)`
+	return c.query("shop", query) + " && want=$rows && " + c.query("replica", query) + ` && [ "$rows" = "$want" ]`
 }
 
 func TestCopyAWholeDatabase(t *testing.T) {

@@ -139,11 +139,13 @@ func summarize(rows []progressRow) string {
 	var states []string
 	var written, expected int64
 	counts := map[string]int{}
+	tables := map[string]bool{}
 	for _, row := range rows {
 		if counts[row.State] == 0 {
 			states = append(states, row.State)
 		}
 		counts[row.State]++
+		tables[row.Table] = true
 		written += row.Records - row.Lag
 		expected += row.Records
 		if row.State == stateCopying { // the database's estimate stands for the records that are yet to come
@@ -153,7 +155,11 @@ func summarize(rows []progressRow) string {
 	for i, state := range states {
 		states[i] = fmt.Sprint(counts[state], " ", state)
 	}
-	text := strings.TrimSuffix(human.Count(len(rows), "table", "tables")+": "+strings.Join(states, ", "), ": ")
+	text := human.Count(len(tables), "table", "tables")
+	if len(rows) > len(tables) { // there are several targets
+		text = fmt.Sprint(len(rows), " copies of ", text)
+	}
+	text = strings.TrimSuffix(text+": "+strings.Join(states, ", "), ": ")
 	if written < expected {
 		const percent = 100
 		text += fmt.Sprintf("; about %d%% written", percent*written/expected)
