@@ -102,6 +102,10 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 		requestCtx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 		resp, err := c.admin.CreateTopic(requestCtx, int32(partitions), int16(replicas), configs, t.Topic)
 		cancel()
+		// A running connector may have been faster, or the client has repeated the request after a restart.
+		if errors.Is(err, kerr.TopicAlreadyExists) {
+			continue
+		}
 		if err != nil {
 			return fmt.Errorf("cannot create topic %s: %w", t.Topic, admin.WithMessage(err, resp.ErrMessage))
 		}
