@@ -151,7 +151,8 @@ func errorsOfOneTopic(d *db) {
 func replicaWithoutTheRight(d *db) {
 	d.exec("CREATE USER loader PASSWORD '"+testbed.Password+"'",
 		"CREATE TABLE plain (id bigint PRIMARY KEY, name text)",
-		"CREATE TABLE tree (id bigint PRIMARY KEY, parent bigint REFERENCES tree)", "GRANT ALL ON plain, tree TO loader")
+		"CREATE TABLE tree (id bigint PRIMARY KEY, parent bigint REFERENCES tree)",
+		"GRANT ALL ON plain, tree TO loader")
 	d.url = strings.Replace(d.url, "user="+testbed.PostgresUser, "user=loader", 1)
 	row := newTopic("tree", field("id", connect.TypeInt64), field("parent", connect.TypeInt64)).event("r", 1, 2)
 	for _, remedy := range []string{
@@ -211,4 +212,26 @@ func BenchmarkSnapshot(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed())/float64(written), "ns/row")
 	b.ReportMetric(float64(cpuTime()-start)/float64(written), "cpu-ns/row")
+}
+
+// The source has dropped a column, widened two, made one optional and added a label.
+func alteredSourceOfADump(d *db) {
+	d.exec(
+		d.pick("CREATE TYPE mood AS ENUM ('ok'); ", "", "") + "CREATE TABLE t (id int PRIMARY KEY, name varchar(2), " +
+			"n bigint NOT NULL, m " + d.pick("mood", "enum('ok')", "") + ", zip varchar(2), dropped int NOT NULL)",
+	)
+	mood := semantic(connect.TypeString, "data.Enum", connect.Parameter{Name: "allowed", Value: "ok,sad"})
+	row := newTopic(
+		"t", field("id", connect.TypeInt64), field("name", connect.TypeString), field("n", connect.TypeInt64),
+		named("m", mood), field("zip", connect.TypeString),
+	).event("c", 3_000_000_000, "long", nil, "sad", "ab")
+	w := d.sink(debeziumSink, replica(), asCopy())
+	for range 3 {
+		if _, remedy, found := strings.Cut(fmt.Sprint(w.try(row)), "run: "); found &&
+			!strings.Contains(remedy, "zip") {
+			d.exec(remedy)
+		}
+	}
+	w.put(row)
+	d.want("SELECT * FROM t", "3000000000|long|NULL|sad|ab|NULL")
 }

@@ -1,6 +1,7 @@
 package jdbc
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
 	"maps"
@@ -172,9 +173,11 @@ func (d *db) env(connector int, all ...props) (connect.Connector, connect.Env) {
 type writer struct {
 	*db
 	connecttest.SinkTask
-	sink connect.Sink
-	host *connecttest.Host
-	next int64
+	sink     connect.Sink
+	host     *connecttest.Host
+	next     int64
+	log      []*connect.SinkRecord // what try has delivered
+	logStart int64
 
 	connector connect.Connector
 	taskEnv   connect.Env
@@ -198,7 +201,7 @@ func (d *db) openTask(c connect.Connector, env connect.Env) *writer {
 	env.Host = host
 	w := &writer{db: d, host: host, connector: c, taskEnv: env}
 	var err error
-	if w.sink, err = c.Sink(d.Context(), env, &w.SinkTask); err != nil {
+	if w.sink, err = c.Sink(d.Context(), env, w); err != nil {
 		d.Fatal(err)
 	}
 	d.Cleanup(func() { _ = w.sink.Close() })
@@ -206,8 +209,33 @@ func (d *db) openTask(c connect.Connector, env connect.Env) *writer {
 }
 
 func (w *writer) try(records ...connect.Record) error {
+	batch := connecttest.SinkRecords(w.next, records...)
 	w.next += int64(len(records))
-	return w.sink.Put(w.Context(), connecttest.SinkRecords(w.next-int64(len(records)), records...))
+	w.log = append(w.log, batch...)
+	return w.sink.Put(w.Context(), batch)
+}
+
+// Reread implements connect.Rereader.
+func (w *writer) Reread(
+	_ context.Context, partition connect.TopicPartition, from, to int64, each func(*connect.SinkRecord) error,
+) (int64, error) {
+	for _, r := range w.log {
+		if at := r.Origin; at.TopicPartition == partition && max(from, w.logStart) <= at.Offset && at.Offset < to {
+			if err := each(r); err != nil {
+				return 0, err
+			}
+		}
+	}
+	return w.logStart, nil
+}
+
+// crash replaces the task with another that reads the same topics.
+func (w *writer) crash() *writer {
+	_ = w.sink.Close()
+	next := w.restart()
+	next.log = w.log
+	next.next = w.next
+	return next
 }
 
 func (w *writer) put(records ...connect.Record) {

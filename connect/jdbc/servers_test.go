@@ -18,6 +18,7 @@ import (
 
 func TestSQLite(t *testing.T) {
 	sqliteServer().run(t, sinkTests())
+	sqliteServer().run(t, convergenceTests())
 	sqliteServer().run(t, verifyTests())
 	sqliteServer().run(t, sourceTests())
 	sqliteServer().run(t, map[string]func(*db){"collisions": caseInsensitiveKeys})
@@ -26,6 +27,7 @@ func TestSQLite(t *testing.T) {
 func TestPostgres(t *testing.T) {
 	pg := testbed.StartPostgres(t)
 	s := postgresServer(pg)
+	s.run(t, convergenceTests())
 	s.run(t, sinkTests())
 	s.run(t, verifyTests())
 	s.run(t, sourceTests())
@@ -34,6 +36,8 @@ func TestPostgres(t *testing.T) {
 		"parameters": postgresParameters, "hidden": hiddenValues, "collisions": caseInsensitiveKeys,
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,
 		"blocked": blockedWidening, "rights": replicaWithoutTheRight, "layouts": postgresLayouts,
+		"identity": identityColumns, "exclusion": otherConstraints, "stateless": withoutTheStateTable,
+		"altered": alteredSourceOfADump,
 	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
@@ -50,6 +54,7 @@ func TestPostgres(t *testing.T) {
 
 func TestMySQL(t *testing.T) {
 	s := mysqlServer(testbed.StartMySQL(t))
+	s.run(t, convergenceTests())
 	s.run(t, sinkTests())
 	s.run(t, verifyTests())
 	s.run(t, sourceTests())
@@ -58,7 +63,7 @@ func TestMySQL(t *testing.T) {
 		"other": otherDatabase, "clock": sessionClock, "parameters": mysqlParameters, "hidden": hiddenValues,
 		"collisions": keyCollisions, "numbers": longNumericKeys, "unique": secondUniqueIndex, "key": publicKey,
 		"zero": zeroKey, "rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask,
-		"foreign": foreignColumns, "attributes": mysqlAttributes,
+		"foreign": foreignColumns, "attributes": mysqlAttributes, "altered": alteredSourceOfADump,
 	})
 	outage(s.open(t, "outage"))
 }
@@ -66,6 +71,7 @@ func TestMySQL(t *testing.T) {
 // MariaDB has other collations than MySQL.
 func TestMariaDB(t *testing.T) {
 	s := mysqlServer(testbed.StartMariaDB(t))
+	s.run(t, convergenceTests())
 	s.run(t, verifyTests())
 	s.run(t, map[string]func(*db){
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,

@@ -10,16 +10,17 @@ import (
 // import only those before a "<". A package without an entry has the place of its parent directory.
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
-	"internal/kafka":    "model < config feature condition connecttopic < batch record < quota txnlog < wire",
-	"internal/storage":  "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status samples < trash history gap backupop balance integrity mirror < lag standbyop controller < quorum < link",
-	"internal/coord":    ". group/assign < group txn share chain < sharegroup streamsgroup",
-	"internal/broker":   "delivery telemetry replication audit < . < queue undelete readonly cut forward < api",
-	"internal/tier":     "segment < point < restore remote < . backup",
-	"internal/standby":  "copier instant settings < checkpoint < .",
-	"internal/data":     "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
-	"internal/engine":   "topology < . task < driver runtime",
-	"internal/cli":      "output kafkatool < . < services sqlcmd streamscmd",
+	"internal/kafka":   "model < config feature condition connecttopic < batch record < quota txnlog < wire",
+	"internal/storage": "scan < format < producer < . < check dump",
+	"internal/metadata": "image operation migrate status samples < trash history gap backupop balance integrity " +
+		"mirror < lag standbyop controller < quorum < link",
+	"internal/coord":   ". group/assign < group txn share chain < sharegroup streamsgroup",
+	"internal/broker":  "delivery telemetry replication audit < . < queue undelete readonly cut forward < api",
+	"internal/tier":    "segment < point < restore remote < . backup",
+	"internal/standby": "copier instant settings < checkpoint < .",
+	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
+	"internal/engine":  "topology < . task < driver runtime",
+	"internal/cli":     "output kafkatool < . < services sqlcmd streamscmd",
 }
 
 // groups returns the directories in the tables of ARCHITECTURE.md, whose order is that of the imports.

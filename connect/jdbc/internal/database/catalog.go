@@ -30,6 +30,8 @@ type Column struct {
 	// Managed is set if the column has ManagedMark, and nothing that a change of its type would remove,
 	// such as a domain.
 	Managed bool
+	// Identity is set for PostgreSQL's GENERATED ALWAYS AS IDENTITY, which an insert can set, but an update cannot.
+	Identity bool
 
 	NotNull, HasDefault, AutoIncrement, Generated bool
 }
@@ -65,7 +67,7 @@ func postgresCatalog() catalogQueries {
 			(t.typname = 'citext' OR a.attcollation <> 0 AND EXISTS (
 				SELECT FROM pg_catalog.pg_collation o WHERE NOT o.collisdeterministic AND (o.oid = a.attcollation OR EXISTS (
 					SELECT FROM pg_catalog.pg_index i WHERE i.indrelid = a.attrelid AND o.oid = ANY (i.indcollation)))))::int,
-			format_type(t.oid, greatest(a.atttypmod, declared.typtypmod)),
+			format_type(t.oid, greatest(a.atttypmod, declared.typtypmod)), (a.attidentity = 'a')::int,
 			(col_description(a.attrelid, a.attnum) = '` + ManagedMark + `' AND
 				a.atttypid = t.oid AND a.attcollation = t.typcollation)::int
 		FROM c JOIN pg_catalog.pg_type t ON t.oid = c.typ AND t.typtype <> 'd'
@@ -144,6 +146,7 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 		}
 		if c.Dialect == Postgres {
 			column.SizedType = r[8]
+			column.Identity = isTrue(r[9])
 		}
 		if c.Dialect == MySQL {
 			column.SizedType = column.FullType
@@ -196,14 +199,17 @@ func (t *Table) Column(d Dialect, name string) *Column {
 	return &t.Columns[i]
 }
 
+// StateTable is the name of the table in which the sink keeps its state.
+const StateTable = "ottla_sink_state"
+
 // Listed is an entry in the list of tables.
 type Listed struct {
 	TableID
 	Type string // as in JDBC: TABLE, PARTITIONED TABLE, VIEW, MATERIALIZED VIEW or FOREIGN TABLE
 }
 
-// Tables lists the tables and views, except the system's, in the order of their names. For MySQL
-// it includes those of all databases.
+// Tables lists the tables and views, except the system's and StateTable, in the order of their names.
+// For MySQL it includes those of all databases.
 func (c *Conn) Tables(ctx context.Context) ([]Listed, error) {
 	rows, err := texts(ctx, c, [...]string{
 		Postgres: `SELECT n.nspname, c.relname,
@@ -218,5 +224,5 @@ func (c *Conn) Tables(ctx context.Context) ([]Listed, error) {
 	for i, r := range rows {
 		tables[i] = Listed{TableID{r[0], r[1]}, r[2]}
 	}
-	return tables, err
+	return slices.DeleteFunc(tables, func(t Listed) bool { return t.Name == StateTable }), err
 }

@@ -96,10 +96,7 @@ func (s *driverSession) writeCheckedSQLite(ctx context.Context, b Batch) (matche
 	}
 	query := b.valuesSQL(SQLite, 1) + " RETURNING " + strings.Join(differences, " OR ")
 	for _, row := range b.Rows {
-		args := slices.Clone(row)
-		if b.Op == Update { // SET precedes WHERE
-			args = slices.Concat(row[b.Keys:], row[:b.Keys])
-		}
+		args := slices.Clone(b.parameters(row))
 		for _, i := range compared {
 			args = append(args, row[i])
 		}

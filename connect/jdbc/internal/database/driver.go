@@ -219,11 +219,7 @@ func (s *driverSession) write(ctx context.Context, statement *Statement, rows []
 	}
 	s.args = s.args[:0]
 	for _, row := range rows {
-		if statement.Op == Update { // SET precedes WHERE
-			s.args = appendArgs(appendArgs(s.args, row[statement.Keys:]), row[:statement.Keys])
-		} else {
-			s.args = appendArgs(s.args, row)
-		}
+		s.args = appendArgs(s.args, statement.parameters(row))
 	}
 	result, err := stmt.(driver.StmtExecContext).ExecContext(ctx, s.args)
 	clear(s.args)

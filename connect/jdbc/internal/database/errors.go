@@ -39,7 +39,22 @@ func IsBadRow(err error) bool {
 	if e, ok := errors.AsType[*sqlite.Error](err); ok {
 		return slices.Contains([]int{18, 19, 20}, e.Code()&0xff) // TOOBIG, CONSTRAINT, MISMATCH
 	}
-	return errors.Is(err, ErrKeyCollision) || errors.Is(err, ErrOtherRow)
+	return errors.Is(err, ErrKeyCollision) || errors.Is(err, ErrOtherRow) || errors.Is(err, ErrIdentity)
+}
+
+// IsConflict reports whether a row was rejected only because of a stored row, as by a unique index or an exclusion
+// constraint.
+func IsConflict(err error) bool {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code == "23505" || e.Code == "23P01"
+	}
+	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
+		return e.Number == 1062 || e.Number == 1586
+	}
+	if e, ok := errors.AsType[*sqlite.Error](err); ok {
+		return e.Code() == 2067 || e.Code() == 1555 // CONSTRAINT_UNIQUE, CONSTRAINT_PRIMARYKEY
+	}
+	return errors.Is(err, ErrOtherRow) || errors.Is(err, ErrIdentity)
 }
 
 // ViolatesForeignKey reports whether a row refers to a missing row, or is still referred to.
@@ -52,6 +67,12 @@ func ViolatesForeignKey(err error) bool {
 	}
 	e, ok := errors.AsType[*sqlite.Error](err)
 	return ok && e.Code() == 787 // CONSTRAINT_FOREIGNKEY
+}
+
+// LacksLabel reports whether PostgreSQL has rejected a value because it is no label of an enum type.
+func LacksLabel(err error, enum, label string) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && e.Routine == "enum_in" && strings.Contains(e.Message, " "+enum) && strings.Contains(e.Message, label)
 }
 
 // HideValues returns a bad row's error without the database's message, which can quote the row. It

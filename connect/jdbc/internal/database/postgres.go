@@ -186,18 +186,26 @@ func (s *postgresSession) Write(ctx context.Context, batches []Batch) ([]int64, 
 			buffer = appendTextArray(buffer, b.Rows, i)
 			params[i] = buffer[start:]
 		}
+		if check := b.identityCheck(); check != "" {
+			pipeline.ExecParams(check, params, nil, []int16{pgtype.BinaryFormatCode}, nil)
+		}
 		pipeline.ExecParams(b.postgresSQL(), params, nil, []int16{pgtype.BinaryFormatCode}, nil)
 	}
 	results, err := s.conn.ExecBatch(ctx, &pipeline).ReadAll()
 	if err != nil {
 		return nil, err
 	}
-	matched := make([]int64, len(results))
-	for i, r := range results {
+	matched := make([]int64, 0, len(results))
+	for _, r := range results {
+		if isCheck := r.CommandTag.Select(); isCheck && len(r.Rows) > 0 {
+			return nil, ErrIdentity
+		} else if isCheck {
+			continue
+		}
 		if slices.ContainsFunc(r.Rows, func(row [][]byte) bool { return string(row[0]) == "t" }) {
 			return nil, ErrKeyCollision // see postgresCollisions
 		}
-		matched[i] = r.CommandTag.RowsAffected()
+		matched = append(matched, r.CommandTag.RowsAffected())
 	}
 	return matched, nil
 }

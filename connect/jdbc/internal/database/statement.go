@@ -49,6 +49,10 @@ type Binding struct {
 	// Exact is set for a key column whose collation is inexact. It is the SQL for the text
 	// that the column stores. Write returns ErrKeyCollision if the key matches a row with other text.
 	Exact string
+	// Generated marks a key column that the database computes. Its value only finds the row.
+	Generated bool
+	// Identity is as in Column. Write returns ErrIdentity if the stored row has another value.
+	Identity bool
 }
 
 // Batch is a statement with its rows. Each row has a value for each column. Two rows of an upsert
@@ -74,8 +78,8 @@ func (s *Statement) each(d Dialect, first, end int, format, separator string) st
 
 // updateAssignments returns what an update does to a row.
 func (s *Statement) updateAssignments(d Dialect) string {
-	if s.Keys < len(s.Columns) {
-		return s.each(d, s.Keys, len(s.Columns), "%[1]s = %[2]s", ", ")
+	if assignments := s.eachUpdated(d, "%[1]s = %[2]s"); assignments != "" {
+		return assignments
 	}
 	column := d.Quote(s.Unchanged)
 	if d == Postgres {
@@ -92,10 +96,11 @@ func (s *Statement) onConflict(d Dialect) string {
 		return " ON DUPLICATE KEY UPDATE " + s.mysqlAssignments()
 	}
 	clause := " ON CONFLICT (" + s.each(d, 0, s.Keys, "%[1]s", ", ") + ") DO "
+	assignments := s.eachUpdated(d, "%[1]s = EXCLUDED.%[1]s")
 	// Only a row that is updated is returned for the check of its key.
 	switch inexact := s.firstInexactKey(); {
-	case s.Keys < len(s.Columns):
-		return clause + "UPDATE SET " + s.each(d, s.Keys, len(s.Columns), "%[1]s = EXCLUDED.%[1]s", ", ")
+	case assignments != "":
+		return clause + "UPDATE SET " + assignments
 	case inexact < 0:
 		return clause + "NOTHING"
 	case d == Postgres:
@@ -123,10 +128,16 @@ func (s *Statement) mysqlAssignments() string {
 	return s.each(MySQL, 0, n, assign, ", ")
 }
 
-// postgresSQL returns the statement with one array parameter per column.
-func (s *Statement) postgresSQL() string {
-	const d = Postgres
-	table := d.QuoteTable(s.Table)
+// rowsOf returns the table as a statement names it to read, update or delete rows.
+func (s *Statement) rowsOf(d Dialect) string {
+	if s.Only {
+		return "ONLY " + d.QuoteTable(s.Table)
+	}
+	return d.QuoteTable(s.Table)
+}
+
+// postgresRows returns the parameters of postgresSQL as the table u.
+func (s *Statement) postgresRows() string {
 	n := len(s.Columns)
 	arrays := make([]string, n)
 	names := make([]string, n)
@@ -134,10 +145,14 @@ func (s *Statement) postgresSQL() string {
 		arrays[i] = "$" + strconv.Itoa(i+1) + "::text[]"
 		names[i] = "c" + strconv.Itoa(i)
 	}
-	rows := "unnest(" + strings.Join(arrays, ", ") + ") AS u(" + strings.Join(names, ", ") + ")"
-	if s.Only && s.Op != Insert && s.Op != Upsert {
-		table = "ONLY " + table
-	}
+	return "unnest(" + strings.Join(arrays, ", ") + ") AS u(" + strings.Join(names, ", ") + ")"
+}
+
+// postgresSQL returns the statement with one array parameter per column.
+func (s *Statement) postgresSQL() string {
+	const d = Postgres
+	table := s.rowsOf(d)
+	rows := s.postgresRows()
 	switch s.Op {
 	case Truncate:
 		if s.Referenced {
@@ -151,14 +166,14 @@ func (s *Statement) postgresSQL() string {
 		return "UPDATE " + table + " AS t SET " + s.updateAssignments(d) + " FROM " + rows +
 			" WHERE " + s.each(d, 0, s.Keys, "t.%[1]s = %[2]s", " AND ") + s.postgresCollisions(rows)
 	}
-	return "INSERT INTO " + table + " AS t (" + s.each(d, 0, n, "%[1]s", ", ") + ") OVERRIDING SYSTEM VALUE SELECT " +
-		s.each(d, 0, n, "%[2]s", ", ") + " FROM " + rows + s.onConflict(d) + s.postgresCollisions(rows)
+	return "INSERT INTO " + d.QuoteTable(s.Table) + " AS t (" + s.eachInserted(d, "%[1]s") + ") " +
+		"OVERRIDING SYSTEM VALUE SELECT " + s.eachInserted(d, "%[2]s") + " FROM " + rows +
+		s.onConflict(d) + s.postgresCollisions(rows)
 }
 
 // valuesSQL returns the statement with one parameter per value. An update has one row.
 func (s *Statement) valuesSQL(d Dialect, rows int) string {
 	table := d.QuoteTable(s.Table)
-	n := len(s.Columns)
 	repeat := func(text, separator string) string { return strings.Repeat(text+separator, rows-1) + text }
 	where := s.each(d, 0, s.Keys, "%[1]s = %[2]s", " AND ")
 	switch {
@@ -172,8 +187,8 @@ func (s *Statement) valuesSQL(d Dialect, rows int) string {
 	case s.Op == Update:
 		return "UPDATE " + table + " SET " + s.updateAssignments(d) + " WHERE " + where
 	}
-	return "INSERT INTO " + table + " (" + s.each(d, 0, n, "%[1]s", ", ") + ") VALUES " +
-		repeat("("+s.each(d, 0, n, "%[2]s", ", ")+")", ", ") + s.onConflict(d)
+	return "INSERT INTO " + table + " (" + s.eachInserted(d, "%[1]s") + ") VALUES " +
+		repeat("("+s.eachInserted(d, "%[2]s")+")", ", ") + s.onConflict(d)
 }
 
 // Literal returns a bound value as a constant, for DDL, which cannot have parameters. The result

@@ -172,15 +172,15 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		}
 	}
 	id := shapeID{topic: r.Topic, op: e.op}
-	h := s.histories[r.Topic]
+	from := s.routeOf(r, e)
 	if s.namesBySource() {
 		if r.Value == nil { // the delete event before the tombstone has named the table
 			return change{}, nil
 		}
-		if h.route.err != nil {
-			return change{}, h.route.err
+		if from.err != nil {
+			return change{}, from.err
 		}
-		id.format = h.route.format
+		id.format = from.format
 	}
 	var key, row []any
 	if id.key, key, err = s.key(r, e); err != nil {
@@ -198,7 +198,11 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		return change{}, err
 	}
 	c, err := s.encodeChange(r, e, sh, key, row)
-	if err == nil && e.op != s.op && (h.captured || e.source != nil) {
+	c.route = from
+	if s.op == database.Upsert {
+		c.move = moveID(r, e, from)
+	}
+	if err == nil && e.op != s.op && from.hasSource() {
 		err = s.checkCascade(&c)
 	}
 	return c, err
@@ -242,6 +246,12 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 			unavailable = append(unavailable, i)
 			continue
 		}
+		if f.shortcut != nil {
+			if v := f.shortcut(from[f.index]); v != nil {
+				c.values = append(c.values, v)
+				continue
+			}
+		}
 		v, err := s.encode(f, from[f.index])
 		if err != nil {
 			return change{}, err
@@ -267,11 +277,11 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 		c.values = append(c.values, v)
 	}
 	c.key, c.movable = sh.identify(c.values[:sh.keys])
+	c.creates = e.created
+	c.read = e.read
 	c.loadable = e.read && sh.load != nil && unavailable == nil
 	if unavailable != nil {
-		c.statement = s.partial(sh, unavailable, e.created)
-		c.unavailable = sh.fields[unavailable[0]].column.Name
-		c.creates = e.created
+		s.leaveOut(&c, unavailable)
 	}
 	return c, nil
 }

@@ -20,7 +20,6 @@ import (
 // A history is what the records of a topic have shown about the columns of a captured table.
 type history struct {
 	captured          bool
-	route             *route          // of the last record with a value
 	previous, current *connect.Schema // of the rows; previous is nil until the columns change
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
 	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
@@ -35,9 +34,6 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 	if h == nil {
 		h = &history{doubted: map[string]bool{}}
 		s.histories[r.Topic] = h
-	}
-	if r.Value != nil && !h.route.fits(e.source) {
-		h.route = s.newRoute(e.source)
 	}
 	// A repair deletes a row with the schema of its last record, which may be old.
 	hasColumns := e.row != nil && e.op != database.Delete

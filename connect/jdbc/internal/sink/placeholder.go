@@ -32,6 +32,21 @@ func placeholderTest(schema *connect.Schema, text string) func(any) bool {
 // row, it makes the sink isolate the change.
 var errMissingRow = errors.New("a row to update does not exist")
 
+// leaveOut makes a change write its row without the fields for which its record has a placeholder.
+func (s *sink) leaveOut(c *change, unavailable []int) {
+	hasNewKey := slices.ContainsFunc(c.record.Headers, marksNewKey)
+	inserts := c.creates
+	for _, i := range unavailable {
+		column := c.shape.fields[i].column
+		c.unavailable = append(c.unavailable, column.Name)
+		// Unless fillMoved knows the value, the insert would fail for good, and block the snapshot that has the value.
+		if hasNewKey && column.NotNull && !column.HasDefault {
+			inserts = false
+		}
+	}
+	c.statement = s.partial(c.shape, unavailable, inserts)
+}
+
 // partial returns the statement for a row without its unavailable fields. Unless the event creates the row, an upsert
 // becomes an update, because it would add a missing row with nulls.
 func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
@@ -46,7 +61,7 @@ func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 		op = database.Update
 	}
 	st := s.statement(op, sh.table, fields, sh.keys, op != sh.statement.Op)
-	if st != nil && op == database.Update && len(fields) == sh.keys {
+	if st != nil && op == database.Update {
 		st.Unchanged = sh.fields[unavailable[0]].column.Name
 	}
 	return st
@@ -62,17 +77,21 @@ func (s *sink) skipMissing(c change) {
 
 // noteCommitted starts and ends the warnings about rows that lack a change.
 func (s *sink) noteCommitted(changes []change) {
-	for _, c := range changes {
-		switch {
+	for i := range changes {
+		switch c := &changes[i]; {
 		case s.rejected[c.record]:
 		case c.statement.Op == database.Truncate:
 			s.losses.Truncate(c.record)
-		case c.unavailable == "":
+		case c.unavailable == nil:
 			s.losses.Refresh(c.record)
+		case c.creates && c.statement.mustExist:
+			s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: a row whose key has changed may be "+
+				"missing, because the sink does not know its value of column %q; set REPLICA IDENTITY FULL on the "+
+				"source table, and %s", c.statement.Table, c.unavailable[0], readAgain))
 		case c.creates:
 			s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: a new row lacks the value of column %q, "+
 				"because its key has changed; set REPLICA IDENTITY FULL on the source table, and %s",
-				c.statement.Table, c.unavailable, readAgain))
+				c.statement.Table, c.unavailable[0], readAgain))
 		}
 	}
 }

@@ -20,8 +20,12 @@ type change struct {
 	movable  bool
 	loadable bool // it is a whole row of a snapshot, and its shape has a load statement
 
-	unavailable string // a column for which the record has only a placeholder
-	creates     bool   // the record is a change event of a new row
+	route       *route   // nil for a tombstone that is the task's first record of its topic
+	unavailable []string // the columns for which the record has only a placeholder
+	move        string   // see moveID
+	creates     bool     // the record is a change event of a new row
+	read        bool     // the record is from a snapshot
+	truncates   bool     // the change is one of the deletes that replace a truncation
 }
 
 // statement is a database.Statement of which equal ones have one address.

@@ -64,8 +64,11 @@ func (s *sink) checkCascade(c *change) error {
 	const remedy = beReplica + ", and run `ottla connect verify --repair`; to keep the action, set it to false"
 	switch {
 	case c.statement.Op == database.Truncate && s.target.Dialect == database.Postgres:
-		return badRecordf("table %v cannot be truncated, because a foreign key with an ON DELETE action refers to it; %s",
-			t.ID, beReplica)
+		return badRecordf(
+			"table %v cannot be truncated, because a foreign key with an ON DELETE action refers to it; %s",
+			t.ID,
+			beReplica,
+		)
 	case leavesKey(c.record):
 		s.losses.Report(c.record, lossCascade, fmt.Sprintf("table %v: a row was deleted to change its key, so the "+
 			"ON DELETE action of a foreign key may have removed rows that the source has; %s", t.ID, remedy))

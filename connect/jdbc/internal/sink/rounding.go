@@ -246,8 +246,13 @@ func lastSize(sizedType string) (size int, ok bool) {
 // fractionDigits counts the digits after the first point, without trailing zeros.
 func fractionDigits(text string) int {
 	_, rest, _ := strings.Cut(text, ".")
-	fraction := rest[:len(rest)-len(strings.TrimLeft(rest, "0123456789"))]
-	return len(strings.TrimRight(fraction, "0"))
+	count := 0
+	for i := 0; i < len(rest) && '0' <= rest[i] && rest[i] <= '9'; i++ {
+		if rest[i] != '0' {
+			count = i + 1
+		}
+	}
+	return count
 }
 
 // exactNumber returns the number that an encoded value has in decimal notation, or nil.
@@ -299,7 +304,10 @@ func isShortNumber(v any) bool {
 
 func roundsToDate() func(any) bool {
 	afterMidnight := regexp.MustCompile(`^\d+-\d+-\d+[ T][0:.]*[1-9]`)
-	return func(v any) bool { return afterMidnight.MatchString(database.Text(v)) }
+	return func(v any) bool {
+		text := database.Text(v)
+		return len(text) > len(time.DateOnly) && afterMidnight.MatchString(text)
+	}
 }
 
 // hasDate reports whether a time of day starts with a date. That of a Time in Kafka Connect is the epoch.

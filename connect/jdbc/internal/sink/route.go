@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/cdc"
+	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
 // A route is what the sink derives from the names in the source block of a change event. Consecutive events of a topic
@@ -14,10 +16,38 @@ type route struct {
 	names  []int           // the fields of block on which the route depends
 	format string          // as in shapeID
 	err    error           // why there is no format
+
+	source rowchange.Source // of the first event
+	owner  string           // the source's table as in ownerText; empty unless the records are from change capture
 }
 
-func (s *sink) newRoute(block *connect.Struct) *route {
+// routeOf returns the route of a record. A tombstone has the route of the record before it, if there was one.
+func (s *sink) routeOf(record *connect.SinkRecord, e event) *route {
+	r := s.routes[record.Origin.Topic]
+	if record.Value == nil || r.fits(e.source) {
+		return r
+	}
+	if s.routes == nil {
+		s.routes = map[string]*route{}
+	}
+	r = s.newRoute(record, e)
+	s.routes[record.Origin.Topic] = r
+	return r
+}
+
+func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
+	block := e.source
 	r := &route{block: block}
+	switch {
+	case block != nil:
+		fields := rowchange.Scan(cdc.Values{}, cdc.Values{}.Items(record.Value))
+		envelope, _ := rowchange.ReadEnvelope(cdc.Values{}, &fields) // it has the source even with an error
+		r.source = envelope.Source
+		r.owner = ownerText(r.source.TableID())
+	case e.row != nil && record.KeySchema != nil && rowchange.IsRowSchema(record.KeySchema.Name, e.row.Schema.Name):
+		r.source.Table = record.Origin.Topic // an unwrapped row does not name its table
+		r.owner = ownerText(r.source.TableID())
+	}
 	if s.namesBySource() {
 		r.format, r.err = expandSource(s.tableFormat, block)
 	}
@@ -35,12 +65,14 @@ func (s *sink) newRoute(block *connect.Struct) *route {
 
 func (s *sink) namesBySource() bool { return strings.Contains(s.tableFormat, "${source.") }
 
+func (r *route) hasSource() bool { return r != nil && r.owner != "" }
+
 // fits reports whether an event with this source block has the route, which may be nil.
 func (r *route) fits(block *connect.Struct) bool {
 	switch {
 	case r == nil:
 		return false
-	case r.block == nil || block == nil:
+	case r.block == block || r.block == nil || block == nil:
 		return r.block == block
 	case r.block.Schema != block.Schema:
 		return false

@@ -19,6 +19,7 @@ type catalog struct {
 	tables     map[database.TableID]*database.Table
 	shapes     map[shapeID]*shape
 	statements map[string]*statement
+	state      stateAccess
 	absent     bool // a shape skips deletes because their table does not exist yet
 	stale      bool // it was loaded before this attempt
 }
@@ -44,6 +45,7 @@ type shapeID struct {
 type shape struct {
 	topic     string
 	table     *database.Table
+	target    string  // the qualified name of table, by which stateTable knows it
 	fields    []field // those of the key first
 	keys      int
 	keyOrder  []int      // of the key's fields by column name, which is the same for all shapes of a table
@@ -61,6 +63,7 @@ type field struct {
 	schema *connect.Schema
 	column *database.Column
 	codec
+	shortcut      func(any) any  // may be nil
 	checkExact    exactnessCheck // may be nil
 	isPlaceholder func(any) bool // nil if it cannot be one
 	isRounded     func(any) bool // nil unless it is in the key, and its column can round
@@ -97,7 +100,17 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	if err := s.checkReplica(ctx, table); err != nil {
 		return err
 	}
+	qualified, err := s.conn.Qualify(ctx, tableID)
+	if err != nil {
+		return err
+	}
 	sh.table = table
+	sh.target = qualified.String()
+	return s.bindColumns(id, sh)
+}
+
+func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
+	table := sh.table
 	var fields []field
 	for i, f := range sh.fields {
 		f.column = table.Column(s.target.Dialect, s.columnName(f))
@@ -107,7 +120,7 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 				fields[j].name,
 				f.name,
 				f.column.Name,
-				tableID,
+				table.ID,
 			)
 		}
 		if f.column.Generated && i >= sh.keys {
@@ -133,7 +146,11 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	}
 	s.guardKeys(table, sh, id.op)
 	for i, f := range sh.fields {
-		sh.fields[i].checkExact = s.exactnessCheck(tableID, f, i < sh.keys)
+		sh.fields[i].checkExact = s.exactnessCheck(table.ID, f, i < sh.keys)
+		// A key must have the same text in all records.
+		if i >= sh.keys || (isInteger(f.column.Type) && !f.losesZero) {
+			sh.fields[i].shortcut = s.shortcut(&f)
+		}
 	}
 	sh.statement = s.statement(id.op, table, sh.fields, sh.keys, false)
 	sh.load = s.loadStatement(sh, id.op)
@@ -283,11 +300,18 @@ func (s *sink) statement(op database.Op, table *database.Table, fields []field, 
 	st.Referenced = table.Referenced
 	id := append([]byte{byte(op), byte(keys)}, table.ID.Schema+"\x00"+table.ID.Name...)
 	for _, f := range fields {
-		st.Columns = append(st.Columns, database.Binding{Column: f.column.Name, Expr: f.expr, Exact: f.exact})
+		st.Columns = append(st.Columns, database.Binding{
+			Column:    f.column.Name,
+			Expr:      f.expr,
+			Exact:     f.exact,
+			Generated: f.column.Generated,
+			Identity:  f.column.Identity,
+		})
 		st.KeyPrefix = st.KeyPrefix || f.prefixed && op == database.Upsert
 		st.OtherIndex = st.OtherIndex || f.bypassed && op == database.Upsert
 		id = fmt.Appendf(id, "\x00%s\x00%s\x00%s", f.column.Name, f.expr, f.exact)
 	}
+	id = fmt.Append(id, st.KeyPrefix, st.OtherIndex)
 	if known := s.statements[string(id)]; known != nil {
 		return known
 	}

@@ -1,7 +1,10 @@
 // Package sink writes records to database tables, for both Confluent's and Debezium's JDBC sink.
 // Each Put is one transaction. A record becomes a change through the shape of its schemas, which
 // binds fields to the columns of a table; plan then groups the changes into statements of many
-// rows. A sink has one connection, and is used by one goroutine.
+// rows. A sink has one connection, and is used by one goroutine at a time.
+//
+// If that fails, or a change needs what the sink has stored in its own table (state.go), isolate writes the changes in
+// their order instead, and treats each troublesome change by itself.
 package sink
 
 import (
@@ -46,7 +49,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 			if err := s.loadWarnings(ctx); err != nil {
 				return nil, errors.Join(err, s.Close())
 			}
-			return s, nil
+			return newRetryingSink(ctx, s), nil
 		},
 		Verify: verifier(parse),
 		Writes: writeChecker(parse),
@@ -78,6 +81,12 @@ type sink struct {
 	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
 	unfilled  map[unfilledColumn]time.Time // when each may be checked again
 	rounded   map[roundingID]bool          // the warnings that have been reported
+
+	routes   map[string]*route   // of the last record with a value, by the topic in Kafka
+	sources  map[string]*sources // by target, as last read
+	waiting  waitingRows
+	pruned   time.Time // by pruneMoved
+	forgiven time.Time // when failed was last emptied
 
 	loadPauses map[database.TableID]loadPause
 	savepoints int      // that are open
@@ -159,6 +168,10 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case final:
+			if time.Since(s.forgiven) > catalogLifetime { // the worker retries the record, which may need a wider column
+				s.forgiven = time.Now()
+				clear(s.failed)
+			}
 			return err
 		case transient && reused: // the server may have closed an idle connection
 		case transient && failures < s.retries:
@@ -187,7 +200,9 @@ func (s *sink) reset(ctx context.Context, cause error) {
 	}
 }
 
-func concernsARow(err error) bool { return database.IsBadRow(err) || errors.Is(err, errMissingRow) }
+func concernsARow(err error) bool {
+	return database.IsBadRow(err) || errors.Is(err, errMissingRow) || errors.Is(err, errNeedsOrder)
+}
 
 // mode is how an attempt writes.
 type mode int8
@@ -222,20 +237,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	if err != nil || len(changes) == 0 {
 		return err
 	}
-	if err := s.conn.BeginWrite(ctx); err != nil {
-		return err
-	}
-	if mode == isolatingDeferred {
-		if err := s.conn.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE"); err != nil {
-			return err
-		}
-	}
-	if mode == batched {
-		err = s.writeAll(ctx, changes)
-	} else {
-		err = s.isolate(ctx, changes)
-	}
-	if err != nil {
+	if changes, err = s.transact(ctx, changes, mode); err != nil {
 		return err
 	}
 	if err := s.conn.Exec(ctx, "COMMIT"); err != nil {
@@ -244,16 +246,67 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	s.noteCommitted(changes)
 	s.checkUnfilled(ctx)
 	// An error must not repeat the committed records. The next attempt stores what is left.
-	if s.syncWarnings(ctx, records) != nil {
+	if s.syncWarnings(ctx, records) != nil || s.pruneMoved(ctx) != nil {
 		_ = s.Close()
 	}
+	if s.waiting.pending && (s.isRepair() || !time.Now().Before(s.waiting.due)) {
+		s.retryWaiting(ctx)
+	}
 	return nil
+}
+
+// transact begins a transaction and writes the changes. It returns the changes that it has applied or rejected.
+func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]change, error) {
+	var writing map[string][]*change
+	if s.op == database.Upsert || s.truncates {
+		writing = firstOfEachSource(changes)
+		// A sink that is not meant to create tables creates its own only if it could otherwise lose rows or be stuck.
+		create := (len(writing) > 0 || s.replica) && (s.create || s.replica || s.truncates || mode != batched)
+		if err := s.openState(ctx, create); err != nil {
+			return nil, err
+		}
+	}
+	dropWholeMoves(changes)
+	if err := s.begin(ctx, mode == isolatingDeferred); err != nil {
+		return nil, err
+	}
+	anyShared, err := s.lockSources(ctx, writing)
+	if err == nil {
+		err = s.loadWaiting(ctx, changes)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case anyShared:
+		return s.applyShared(ctx, changes, mode)
+	}
+	return changes, s.apply(ctx, changes, mode)
+}
+
+// begin starts a transaction. With immediate, PostgreSQL checks deferred constraints after each statement.
+func (s *sink) begin(ctx context.Context, immediate bool) error {
+	if err := s.conn.BeginWrite(ctx); err != nil || !immediate {
+		return err
+	}
+	return s.conn.Exec(ctx, "SET CONSTRAINTS ALL IMMEDIATE")
+}
+
+func (s *sink) apply(ctx context.Context, changes []change, mode mode) error {
+	switch {
+	case len(changes) == 0:
+		return nil
+	case mode != batched:
+		return s.isolate(ctx, changes)
+	case s.needsState(changes):
+		return errNeedsOrder
+	}
+	return s.writeAll(ctx, changes)
 }
 
 // changes converts the records, and creates the tables and columns that they need. In the first
 // attempt a bad record fails the attempt, because the cause may be an outdated catalog.
 func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode mode) ([]change, error) {
-	s.stale = s.shapes != nil
+	s.stale = len(s.tables)+len(s.shapes) > 0
 	if !s.stale || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
 		s.catalog = newCatalog()
 	}

@@ -27,6 +27,7 @@ const (
 	lossUnfilled  = "unfilled"
 	lossPatch     = "patch"
 	lossRounded   = "rounded"
+	lossShared    = "shared"
 	lossUnchanged = "unchanged"
 )
 
@@ -68,6 +69,14 @@ func (s *sink) warn(message string) {
 	}
 }
 
+// endWarning removes a condition from the task's status.
+func (s *sink) endWarning(message string) {
+	if i := slices.Index(s.warnings.conditions, message); i >= 0 {
+		s.warnings.conditions = slices.Delete(s.warnings.conditions, i, i+1)
+		s.report("")
+	}
+}
+
 // warnOfLoss is warn for a loss that syncWarnings stores.
 func (s *sink) warnOfLoss(kind, message string) {
 	if !s.warnings.has(message) {
@@ -78,7 +87,7 @@ func (s *sink) warnOfLoss(kind, message string) {
 }
 
 func (s *sink) report(activity string) {
-	all := slices.Clone(s.warnings.conditions)
+	all := slices.Concat(s.waiting.warnings, s.warnings.conditions)
 	for _, l := range s.warnings.pending {
 		all = append(all, l.message)
 	}
@@ -141,12 +150,16 @@ func (s *sink) storeWarning(ctx context.Context, message string) error {
 		values[i] = s.conn.Literal(v)
 	}
 	err = s.conn.Exec(ctx, fmt.Sprintf("INSERT INTO %s (id, connector, message) VALUES (%s) %s",
-		s.conn.QuoteTable(id), strings.Join(values, ", "),
-		s.pick("ON CONFLICT DO NOTHING", "ON DUPLICATE KEY UPDATE id = id", "ON CONFLICT DO NOTHING")))
+		s.conn.QuoteTable(id), strings.Join(values, ", "), s.unlessDuplicate()))
 	if err != nil {
 		return cmp.Or(createErr, err)
 	}
 	return nil
+}
+
+// unlessDuplicate returns the clause with which an insert into one of the sink's own tables keeps an existing row.
+func (s *sink) unlessDuplicate() string {
+	return s.pick("ON CONFLICT DO NOTHING", "ON DUPLICATE KEY UPDATE id = id", "ON CONFLICT DO NOTHING")
 }
 
 func (s *sink) warningID(message string) string {

@@ -1,0 +1,158 @@
+package sink
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+	rowchange "ottla.dev/ottla/internal/data/change"
+)
+
+// The table "docs" of two databases can go to one target, even through two connectors. This file records the sources
+// of each target, so that owners.go can keep them apart as soon as there is a second.
+//
+// Each transaction locks the entries of its targets: shared while a target has one known source, and otherwise
+// exclusively. A new source therefore sees all rows that were written without an owner.
+
+// sources is the content of an entry of kindSources.
+type sources struct {
+	rowchange.Writers
+	// Preloaded means that the table had rows before its first known source.
+	Preloaded bool `json:"preloaded,omitempty"`
+}
+
+// hasOnly reports whether the changes are all from the target's single source.
+func (t *sources) hasOnly(changes []*change) bool {
+	return t != nil && len(t.Tables) > 0 &&
+		!slices.ContainsFunc(changes, func(c *change) bool { return t.HasOthers(c.route.source.TableID()) })
+}
+
+// isShared reports whether the table of a change has other sources too.
+func (s *sink) isShared(c *change) bool {
+	t := s.sources[c.shape.target]
+	return t != nil && c.route.hasSource() && t.HasOthers(c.route.source.TableID())
+}
+
+// firstOfEachSource returns one change of each source, by the scope of its target.
+func firstOfEachSource(changes []change) map[string][]*change {
+	first := map[string][]*change{}
+	seen := map[[2]string]bool{}
+	for i := range changes {
+		c := &changes[i]
+		if !c.route.hasSource() || (i > 0 && c.route == changes[i-1].route && c.shape == changes[i-1].shape) {
+			continue
+		}
+		if pair := [2]string{c.shape.target, c.route.owner}; !seen[pair] {
+			seen[pair] = true
+			scope := digest(c.shape.target)
+			first[scope] = append(first[scope], c)
+		}
+	}
+	return first
+}
+
+// lockSources brings s.sources up to date for the result of firstOfEachSource, and reports whether a target is shared.
+func (s *sink) lockSources(ctx context.Context, writing map[string][]*change) (anyShared bool, _ error) {
+	if s.sources == nil {
+		s.sources = map[string]*sources{}
+	}
+	isSettled := func(scope string) bool { return s.sources[writing[scope][0].shape.target].hasOnly(writing[scope]) }
+	scopes := slices.Sorted(maps.Keys(writing))
+	settled := slices.DeleteFunc(slices.Clone(scopes), func(scope string) bool { return !isSettled(scope) })
+	if err := s.readSources(ctx, writing, settled, s.pick(" FOR SHARE", " LOCK IN SHARE MODE", "")); err != nil {
+		return false, err
+	}
+	// All locks precede the first plain read, which in MySQL decides what the transaction sees.
+	scopes = slices.DeleteFunc(scopes, isSettled)
+	if err := s.ensureSources(ctx, scopes); err != nil {
+		return false, err
+	}
+	if err := s.readSources(ctx, writing, scopes, s.forUpdate()); err != nil {
+		return false, err
+	}
+	for _, scope := range scopes {
+		if err := s.addSources(ctx, writing[scope]); err != nil {
+			return false, topicError(writing[scope][0].record, err)
+		}
+		anyShared = anyShared || !isSettled(scope)
+	}
+	return anyShared, nil
+}
+
+// readSources reads and locks entries. Without stateTable, a task knows only the sources that it has seen.
+func (s *sink) readSources(ctx context.Context, writing map[string][]*change, scopes []string, lock string) error {
+	if !s.state.ready || len(scopes) == 0 {
+		return nil
+	}
+	contents := map[string]string{}
+	rest := among("scope", scopes...) + " AND id = '' ORDER BY scope" + lock
+	err := s.queryState(ctx, "scope, content", kindSources, rest, func(scope, text string) { contents[scope] = text })
+	if err != nil {
+		return err
+	}
+	for _, scope := range scopes {
+		target := writing[scope][0].shape.target
+		s.sources[target] = &sources{}
+		if contents[scope] == "" {
+			continue
+		}
+		if err := json.Unmarshal([]byte(contents[scope]), s.sources[target]); err != nil {
+			return stateError(fmt.Errorf("invalid sources of %s: %w; delete that row", target, err))
+		}
+	}
+	return nil
+}
+
+// ensureSources adds the missing entries, because only a row that exists can be locked.
+func (s *sink) ensureSources(ctx context.Context, scopes []string) error {
+	if !s.state.ready || len(scopes) == 0 {
+		return nil
+	}
+	rows := make([]string, len(scopes))
+	for i, scope := range scopes {
+		rows[i] = fmt.Sprintf("('%s', '%s', '')", kindSources, scope)
+	}
+	return stateError(s.conn.Exec(ctx, fmt.Sprintf("INSERT INTO %s (kind, scope, id) VALUES %s %s",
+		s.conn.QuoteTable(s.stateID()), strings.Join(rows, ", "), s.unlessDuplicate())))
+}
+
+// addSources adds the sources of some changes to the locked entry of their target.
+func (s *sink) addSources(ctx context.Context, changes []*change) (err error) {
+	sh := changes[0].shape
+	t := cmp.Or(s.sources[sh.target], &sources{})
+	s.sources[sh.target] = t
+	isFirst := len(t.Tables) == 0
+	if !t.add(changes) || !s.state.ready {
+		return nil
+	}
+	hasRows := true
+	if s.op == database.Upsert { // inserts need no right to read the table
+		if hasRows, err = s.anyRow(ctx, sh.table.ID, "1 = 1"); err != nil {
+			return fmt.Errorf("table %v: %w", sh.table.ID, err)
+		}
+	}
+	if isFirst {
+		t.Preloaded = hasRows
+	} else if !hasRows { // the earlier sources own nothing, as when the table was dropped for a new copy
+		*t = sources{}
+		t.add(changes)
+		if err := s.deleteEntries(ctx, kindOwner, among("scope", digest(sh.target))); err != nil {
+			return err
+		}
+	}
+	content, _ := json.Marshal(t) // all its types have a JSON form
+	return s.writeEntries(ctx, kindSources, entry{target: sh.target, content: string(content)})
+}
+
+// add reports whether the target has gained a source.
+func (t *sources) add(changes []*change) (gained bool) {
+	for _, c := range changes {
+		gained = t.Add(&c.route.source) || gained
+	}
+	return gained
+}

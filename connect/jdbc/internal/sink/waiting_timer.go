@@ -1,0 +1,75 @@
+package sink
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// The pause between the retries of an idle task doubles within these limits.
+const (
+	minRetryPause = 100 * time.Millisecond
+	maxRetryPause = 10 * time.Second
+)
+
+// A retryingSink also retries the waiting rows while no records arrive, because a user or another task can end their
+// conflicts. It has no timer while no row waits.
+type retryingSink struct {
+	mu sync.Mutex
+	*sink
+	timer *time.Timer
+	pause time.Duration
+	retry func()
+	stop  context.CancelFunc
+}
+
+func newRetryingSink(ctx context.Context, s *sink) *retryingSink {
+	if s.op == database.Upsert {
+		s.retryWaiting(ctx) // the rows of earlier tasks
+	}
+	r := &retryingSink{sink: s}
+	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
+	r.retry = func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if ctx.Err() == nil {
+			r.retryWaiting(ctx)
+			r.schedule(min(2*r.pause, maxRetryPause))
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.schedule(minRetryPause)
+	return r
+}
+
+// schedule replaces the timer. The caller holds r.mu.
+func (r *retryingSink) schedule(pause time.Duration) {
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	r.pause = pause
+	if r.waiting.pending {
+		r.timer = time.AfterFunc(max(pause, time.Until(r.waiting.due)), r.retry)
+	}
+}
+
+func (r *retryingSink) Put(ctx context.Context, records []*connect.SinkRecord) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer r.schedule(minRetryPause)
+	return r.sink.Put(ctx, records)
+}
+
+func (r *retryingSink) Close() error {
+	r.stop()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+	return r.sink.Close()
+}
