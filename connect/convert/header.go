@@ -24,30 +24,55 @@ func SimpleHeader() connect.Plugin[connect.Converter] {
 			"Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema. " +
 			"A time before 1970 keeps its date, which Kafka leaves out.",
 		Config: connect.ConfigDef{converterType()},
-		New:    func(connect.Env) (connect.Converter, error) { return headerConverter{newInference()}, nil },
+		New:    func(connect.Env) (connect.Converter, error) { return newHeaderConverter(), nil },
 	}
 }
 
-type headerConverter struct{ inference *inference }
+// maxRecentHeader is the size of the largest header whose value is kept for later records.
+const maxRecentHeader = 256
 
-func (headerConverter) Encode(_ context.Context, _ connect.Target, _ *connect.Schema, value any) ([]byte, error) {
+type headerConverter struct {
+	inference *inference
+	// recent has the latest distinct headers, because all change events of a task repeat the same four.
+	recent [8]parsedHeader
+	oldest int
+}
+
+type parsedHeader struct {
+	text string
+	typed
+}
+
+func newHeaderConverter() *headerConverter { return &headerConverter{inference: newInference()} }
+
+func (*headerConverter) Encode(_ context.Context, _ connect.Target, _ *connect.Schema, value any) ([]byte, error) {
 	if value == nil {
 		return nil, nil
 	}
 	return AppendText([]byte{}, value), nil
 }
 
-func (headerConverter) AppendEncoded(
+func (*headerConverter) AppendEncoded(
 	_ context.Context, dst []byte, _ connect.Target, _ *connect.Schema, value any,
 ) ([]byte, error) {
 	return AppendText(dst, value), nil
 }
 
-func (c headerConverter) Decode(_ context.Context, _ connect.Target, data []byte) (*connect.Schema, any, error) {
+func (c *headerConverter) Decode(_ context.Context, _ connect.Target, data []byte) (*connect.Schema, any, error) {
 	if data == nil {
 		return nil, nil, nil
 	}
-	schema, value := c.inference.parse(string(data))
+	for i := range c.recent {
+		if h := &c.recent[i]; h.schema != nil && h.text == string(data) {
+			return h.schema, h.value, nil
+		}
+	}
+	text := string(data)
+	schema, value := c.inference.parse(text)
+	if len(text) <= maxRecentHeader {
+		c.recent[c.oldest] = parsedHeader{text, typed{schema, value}}
+		c.oldest = (c.oldest + 1) % len(c.recent)
+	}
 	return schema, value, nil
 }
 

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // maxScratch is the largest buffer that a converter keeps between records.
@@ -79,11 +82,17 @@ type jsonConverter struct {
 	scratch  []byte
 	prefixes cache.Cache[*connect.Schema, []byte] // the envelope up to the payload
 
-	schemas    cache.Cache[string, *connect.Schema] // by their JSON
-	lastText   []byte
-	lastSchema *connect.Schema
+	schemas cache.Cache[string, *parsedSchema] // by their JSON
+	// latest has the schema of each topic's last record. Comparing a text is much faster than finding its end.
+	latest cache.Cache[string, *parsedSchema]
 
-	shapes shapeCache
+	shapes  shapeCache
+	members memberCache
+}
+
+type parsedSchema struct {
+	text   string
+	schema *connect.Schema
 }
 
 func newJSON(env connect.Env) (connect.Converter, error) {
@@ -135,7 +144,7 @@ func (c *jsonConverter) AppendEncoded(
 	return append(dst, '}'), nil
 }
 
-func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte) (*connect.Schema, any, error) {
+func (c *jsonConverter) Decode(_ context.Context, target connect.Target, data []byte) (*connect.Schema, any, error) {
 	if data == nil {
 		return nil, nil, nil
 	}
@@ -144,10 +153,15 @@ func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte)
 		keepNulls: c.encoder.KeepNulls,
 		strict:    c.encoder.strict,
 		shapes:    &c.shapes,
+		members:   &c.members,
 	}
 	switch {
 	case c.envelope && c.content == nil:
-		schema, value, err := c.decodeEnvelope(&r)
+		schema, value, err := c.decodeEnvelope(&r, target.Topic)
+		if err != nil && slices.ContainsFunc(target.Headers, isViewHeader) {
+			err = fmt.Errorf("%w; the record is a row of a materialized view, which "+
+				"`ottla connect capture VIEW --to TARGET` sends with its types", err)
+		}
 		if err != nil {
 			return nil, nil, explain(data, err)
 		}
@@ -161,6 +175,8 @@ func (c *jsonConverter) Decode(_ context.Context, _ connect.Target, data []byte)
 	}
 	return c.content, value, nil
 }
+
+func isViewHeader(h connect.RawHeader) bool { return h.Name == "ottla.view" }
 
 // explain adds the likely cause to the error for a message that is not JSON at all.
 func explain(data []byte, err error) error {
@@ -180,7 +196,7 @@ func errEnvelope() error {
 	)
 }
 
-func (c *jsonConverter) decodeEnvelope(r *reader) (schema *connect.Schema, value any, err error) {
+func (c *jsonConverter) decodeEnvelope(r *reader, topic string) (schema *connect.Schema, value any, err error) {
 	if r.peek() != '{' {
 		if _, err := r.raw(); err != nil {
 			return nil, nil, err
@@ -193,7 +209,7 @@ func (c *jsonConverter) decodeEnvelope(r *reader) (schema *connect.Schema, value
 		switch {
 		case string(name) == "schema" && !hasSchema:
 			hasSchema = true
-			schema, err = c.readSchema(r)
+			schema, err = c.readSchema(r, topic)
 		case string(name) != "payload" || hasPayload:
 			err = errEnvelope()
 		case hasSchema:
@@ -215,23 +231,24 @@ func (c *jsonConverter) decodeEnvelope(r *reader) (schema *connect.Schema, value
 	return schema, value, err
 }
 
-func (c *jsonConverter) readSchema(r *reader) (*connect.Schema, error) {
-	if r.peek() == '{' && c.lastSchema != nil && bytes.HasPrefix(r.data[r.pos:], c.lastText) {
-		r.pos += len(c.lastText)
-		return c.lastSchema, nil
+func (c *jsonConverter) readSchema(r *reader, topic string) (*connect.Schema, error) {
+	parsed := c.latest.Entries[topic]
+	if r.peek() == '{' && parsed != nil && strings.HasPrefix(rawjson.View(r.data[r.pos:]), parsed.text) {
+		r.pos += len(parsed.text)
+		return parsed.schema, nil
 	}
 	text, err := r.raw()
 	if err != nil {
 		return nil, err
 	}
-	schema, ok := c.schemas.Entries[string(text)]
-	if !ok {
-		if schema, err = parseSchema(text, r.keepNulls, 0); err != nil {
+	if parsed = c.schemas.Entries[string(text)]; parsed == nil {
+		schema, err := parseSchema(text, r.keepNulls, 0)
+		if err != nil {
 			return nil, fmt.Errorf("invalid schema: %w", err)
 		}
-		c.schemas.Put(string(text), schema, 4*len(text))
+		parsed = &parsedSchema{string(text), schema}
+		c.schemas.Put(parsed.text, parsed, 4*len(text))
 	}
-	c.lastText = append(c.lastText[:0], text...)
-	c.lastSchema = schema
-	return schema, nil
+	c.latest.Put(topic, parsed, 4*len(text))
+	return parsed.schema, nil
 }

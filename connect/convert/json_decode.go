@@ -93,11 +93,7 @@ func (r *reader) value(s *connect.Schema) (any, error) {
 		}
 		return fromString(s, text)
 	case c == '-' || c-'0' <= 9:
-		text, _, err := r.number()
-		if err != nil {
-			return nil, err
-		}
-		return fromNumber(s, text)
+		return r.numberValue(s)
 	case (c == 't' || c == 'f') && s.Type == connect.TypeBoolean:
 		return r.schemaless(false)
 	case c == '{' && s.Type == connect.TypeStruct:
@@ -121,6 +117,23 @@ func (r *reader) value(s *connect.Schema) (any, error) {
 	return nil, errType(s, found)
 }
 
+func (r *reader) numberValue(s *connect.Schema) (any, error) {
+	if s.Type <= connect.TypeInt64 && s.Name != connect.DecimalName {
+		start := r.pos
+		if n, ok := r.natural(); ok && n>>(integerBits(s.Type)-1) == 0 {
+			return fromInteger(s, n)
+		}
+		r.pos = start
+	}
+	text, _, err := r.number()
+	if err != nil {
+		return nil, err
+	}
+	return fromNumber(s, text)
+}
+
+func integerBits(t connect.Type) int { return 8 << (t - connect.TypeInt8) }
+
 func (r *reader) null(s *connect.Schema) (any, error) {
 	switch {
 	case s.Default != nil && (!r.keepNulls || !s.Optional && !r.strict):
@@ -135,10 +148,35 @@ func (r *reader) structValue(s *connect.Schema) (any, error) {
 	if r.fields += len(s.Fields); r.fields > maxAbsentFields+len(r.data) {
 		return nil, fmt.Errorf("the message leaves out more than the limit of %d fields", maxAbsentFields)
 	}
+	if err := r.enter('{'); err != nil {
+		return nil, err
+	}
 	v := connect.NewStruct(s)
-	next := 0
+	read, err := r.orderedMembers(v)
+	switch {
+	case err != nil:
+		return nil, err
+	case read == len(s.Fields) && r.take('}'):
+		r.depth--
+		return v, nil
+	}
+	return v, r.otherMembers(v, read)
+}
+
+// otherMembers reads the rest of a struct whose fields before next have been read.
+func (r *reader) otherMembers(v *connect.Struct, next int) error {
+	s := v.Schema
+	for i, value := range v.Values[:next] {
+		if value == nil {
+			v.Values[i] = writtenNull{}
+		}
+	}
 	var index map[string]int // for a wide struct whose members are out of order
-	err := r.object(func(name []byte) (err error) {
+	err := r.remaining(next == 0, '}', func() error {
+		name, err := r.name()
+		if err != nil {
+			return err
+		}
 		i := next
 		switch {
 		case i < len(s.Fields) && s.Fields[i].Name == string(name):
@@ -176,7 +214,7 @@ func (r *reader) structValue(s *connect.Schema) (any, error) {
 			}
 		}
 	}
-	return v, err
+	return err
 }
 
 // writtenNull tells a member that is null from one that is absent, while a struct is read.
@@ -257,6 +295,10 @@ func fromNumber(s *connect.Schema, text []byte) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	return fromInteger(s, n)
+}
+
+func fromInteger(s *connect.Schema, n int64) (any, error) {
 	switch s.Name {
 	case connect.DateName:
 		return time.UnixMilli(n * millisPerDay).UTC(), nil
@@ -284,7 +326,7 @@ func Integer(t connect.Type, n int64) any {
 
 // parseInteger parses a JSON number that is an integer in any notation, such as 12, 12.0 or 1.2e1.
 func parseInteger(text []byte, t connect.Type) (int64, error) {
-	bits := 8 << (t - connect.TypeInt8)
+	bits := integerBits(t)
 	if n, ok := parseDigits(text); ok && n>>(bits-1) == 0 {
 		return n, nil
 	}

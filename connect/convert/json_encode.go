@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/internal/data/twos"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/rawjson"
@@ -28,7 +27,7 @@ type JSONEncoder struct {
 
 	strict bool // nor is one in a required field, which is then an error
 
-	names        cache.Cache[*connect.Schema, []string]
+	members      memberCache
 	defaultBytes int // in the current value
 }
 
@@ -142,20 +141,21 @@ func (e *JSONEncoder) appendStruct(dst []byte, s *connect.Schema, v *connect.Str
 		return nil, fmt.Errorf("mismatching schema: the struct has %d values for %d fields",
 			len(v.Values), len(s.Fields))
 	}
-	names, ok := e.names.Entries[s]
-	if !ok {
-		names = make([]string, len(s.Fields))
-		size := 0
-		for i, f := range s.Fields {
-			names[i] = string(append(AppendJSONString(comma(nil, i), f.Name), ':'))
-			size += 2*len(names[i]) + 200
-		}
-		e.names.Put(s, names, size)
-	}
+	m := e.members.of(s)
 	dst = append(dst, '{')
-	for i, name := range names {
-		if dst, err = e.append(append(dst, name...), s.Fields[i].Schema, v.Values[i], depth); err != nil {
+	for i, name := range m.names {
+		dst = append(dst, name...)
+		isSource := i == m.sourceField && depth == 1
+		if isSource && m.source != nil && v.Values[i] == m.source {
+			dst = append(dst, m.sourceText...)
+			continue
+		}
+		start := len(dst)
+		if dst, err = e.append(dst, s.Fields[i].Schema, v.Values[i], depth); err != nil {
 			return nil, inField(s.Fields[i].Name, err)
+		}
+		if isSource {
+			m.keepSource(v.Values[i], dst[start:])
 		}
 	}
 	return append(dst, '}'), nil

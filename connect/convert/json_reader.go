@@ -3,6 +3,7 @@ package convert
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"strings"
 	"unicode/utf8"
 
@@ -29,7 +30,8 @@ type reader struct {
 	keepNulls bool // a null in an optional field is not replaced by its default
 	strict    bool // nor does a field that is required or absent get its default
 
-	shapes *shapeCache // may be nil
+	shapes  *shapeCache  // may be nil
+	members *memberCache // likewise
 }
 
 func (r *reader) expected(what string) error {
@@ -73,13 +75,26 @@ func (r *reader) literal(word string) error {
 
 // sequence calls element for each element between two brackets.
 func (r *reader) sequence(open, end byte, element func() error) error {
+	if err := r.enter(open); err != nil {
+		return err
+	}
+	return r.remaining(true, end, element)
+}
+
+// enter reads an opening bracket.
+func (r *reader) enter(open byte) error {
 	if !r.take(open) {
 		return r.expected(string(open))
 	}
 	if r.depth++; r.depth > maxDepth {
 		return errDepth()
 	}
-	for first := true; !r.take(end); first = false {
+	return nil
+}
+
+// remaining calls element for each element up to the closing bracket. first is set if none has been read yet.
+func (r *reader) remaining(first bool, end byte, element func() error) error {
+	for ; !r.take(end); first = false {
 		if !first && !r.take(',') {
 			return r.expected("a comma or " + string(end))
 		}
@@ -96,15 +111,21 @@ func (r *reader) array(element func() error) error { return r.sequence('[', ']',
 // object calls member for each member, which must read its value.
 func (r *reader) object(member func(name []byte) error) error {
 	return r.sequence('{', '}', func() error {
-		name, err := r.string()
+		name, err := r.name()
 		if err != nil {
 			return err
 		}
-		if !r.take(':') {
-			return r.expected("a colon")
-		}
 		return member(name)
 	})
+}
+
+// name reads the name of a member, and its colon.
+func (r *reader) name() ([]byte, error) {
+	name, err := r.string()
+	if err == nil && !r.take(':') {
+		return nil, r.expected("a colon")
+	}
+	return name, err
 }
 
 // raw skips a value and returns its text.
@@ -134,6 +155,25 @@ func (r *reader) raw() (_ []byte, err error) {
 		_, _, err = r.number()
 	}
 	return r.data[start:r.pos], err
+}
+
+// natural reads the usual number of a struct: digits that fit an int64, followed by a comma or a brace. It reads
+// nothing of any other value.
+func (r *reader) natural() (_ int64, ok bool) {
+	const maxDigits = 19 // too few to overflow a uint64
+	var n uint64
+	for i, c := range r.data[r.pos:] {
+		if c-'0' <= 9 && i < maxDigits {
+			n = 10*n + uint64(c-'0')
+			continue
+		}
+		if i == 0 || c != ',' && c != '}' || n > math.MaxInt64 {
+			break
+		}
+		r.pos += i
+		return int64(n), true
+	}
+	return 0, false
 }
 
 // number returns the text of a number, and whether it has neither a fraction nor an exponent.
