@@ -176,6 +176,9 @@ func (s *source) producerOptions() []kgo.Opt {
 			}
 			return int32(cfg.Int("max.request.size"))
 		}))
+	if cfg.String("compression.type") == "zstd" {
+		opts = append(opts, kgo.WithCompressor(&zstdCompressor{}))
+	}
 	if s.TransactionalID == "" {
 		return opts
 	}
