@@ -26,6 +26,8 @@ const (
 	chunkRetry   = time.Second
 	// recentTransactions is the least number of streamed transactions whose visibility is checked.
 	recentTransactions = 4096
+	// valueOverhead is about the memory that a value of a row takes besides its text.
+	valueOverhead = 32
 )
 
 // chunkReader reads the requested tables in chunks, between the transactions of the stream.
@@ -270,7 +272,7 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	}
 	c.Progress = q
 	query, args := selectRows(s.incremental.table, key, rowRange{q.After, q.Last, r.Filter})
-	return c, s.incremental.fill(ctx, conn, c, query, args, int(s.cfg.Int("incremental.snapshot.chunk.size")))
+	return c, s.fill(ctx, conn, c, query, args)
 }
 
 // chunkKey returns the columns by which a request reads its table.
@@ -296,23 +298,32 @@ func texts(values [][]byte) []string {
 	return list
 }
 
-// fill reads up to size rows into a chunk.
-func (n *chunkReader) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query string, args [][]byte, size int) error {
-	const valueOverhead = 32
-	c.Limit = cmp.Or(n.limit, size)
+// cloneValues copies the values of a result's row into one buffer, and also returns their size in memory.
+func cloneValues(values [][]byte) (_ [][]byte, size int) {
+	for _, value := range values {
+		size += len(value)
+	}
+	buffer := make([]byte, 0, size)
+	clones := make([][]byte, len(values))
+	for i, value := range values {
+		if value != nil {
+			buffer = append(buffer, value...)
+			clones[i] = slices.Clip(buffer[len(buffer)-len(value):])
+		}
+	}
+	return clones, size + valueOverhead*len(values)
+}
+
+// fill reads the rows of a chunk.
+func (s *stream) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query string, args [][]byte) error {
+	n := &s.incremental
+	first, size := incremental.ChunkSizes(s.cfg, s.emitter.Repairs.IsVerifying())
+	c.Limit = min(cmp.Or(n.limit, first), size)
 	rows := conn.PgConn().ExecParams(ctx, fmt.Sprint(query, " LIMIT ", c.Limit+1), args, nil, nil, nil)
 	for rows.NextRow() {
-		row := incremental.Row[[]byte]{
-			Values: make([][]byte, len(n.table.columns)),
-			Key:    texts(rows.Values()[len(n.table.columns):]),
-		}
-		held := 0
-		for i, value := range rows.Values() {
-			held += len(value) + valueOverhead
-			if i < len(row.Values) {
-				row.Values[i] = bytes.Clone(value)
-			}
-		}
+		values, held := cloneValues(rows.Values())
+		columns := len(n.table.columns)
+		row := incremental.Row[[]byte]{Values: values[:columns], Key: texts(values[columns:])}
 		if !c.Add(incremental.Identity(row.Key), row, held) {
 			break
 		}
@@ -335,6 +346,10 @@ func (s *stream) emitChunk(ctx context.Context) error {
 	source.values[sourceSnapshot] = "incremental"
 	source.setTransaction(0, time.Now().UnixMicro())
 	change := cdc.Change{Op: cdc.Read, Position: func(cdc.Step) connect.Position { return s.at(s.position) }}
+	if len(c.Rows) > 0 {
+		change.Source = source.at(t.namespace, t.name, s.lastCommit, s.position.lsn)
+		change.Source.Values[sourceLSN] = nil
+	}
 	for i, row := range c.Rows {
 		q := c.After(i)
 		s.position.requests = q
@@ -346,8 +361,6 @@ func (s *stream) emitChunk(ctx context.Context) error {
 			err = s.reject(t.ID, fmt.Sprintf("row %d of the incremental snapshot of %s", q.Rows, t.ID), err)
 		} else {
 			change.Table = t.Table
-			change.Source = source.at(t.namespace, t.name, s.lastCommit, s.position.lsn)
-			change.Source.Values[sourceLSN] = nil
 			err = s.emitter.Change(ctx, &change)
 		}
 		if err != nil {

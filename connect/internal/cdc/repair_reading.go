@@ -38,6 +38,9 @@ func (r *Repairs) Reading() Reading {
 	return Reading{ID: r.reading.Pass.Reading, Table: r.reading.id()}
 }
 
+// IsVerifying reports whether the current reading is for a verification.
+func (r *Repairs) IsVerifying() bool { return r.visited() != nil }
+
 // BeginChunk makes the records until EndChunk rows of a reading. final is set for the table's last chunk, which may
 // be empty. Both do nothing for another ID than the current one, such as 0.
 func (r *Repairs) BeginChunk(reading int64, final bool) {

@@ -41,7 +41,9 @@ func (c *Chunk[V]) Add(identity string, row Row[V], bytes int) bool {
 		return false
 	}
 	if c.index == nil {
-		c.index = map[string]int{}
+		expected := min(c.Limit, maxChunkBytes/max(bytes, 256))
+		c.index = make(map[string]int, expected)
+		c.Rows = make([]Row[V], 0, expected)
 	}
 	c.index[identity] = len(c.Rows)
 	c.Rows = append(c.Rows, row)

@@ -3,7 +3,6 @@ package verify
 import (
 	"bytes"
 	"fmt"
-	"math/big"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +34,12 @@ func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
 		return strconv.AppendFloat(dst, float64(v), 'f', -1, 64)
 	case float64:
 		return strconv.AppendFloat(dst, v, 'f', -1, 64)
+	case bool:
+		return strconv.AppendBool(dst, v)
 	case connect.Decimal:
+		if v.Unscaled.IsInt64() && v.Scale >= 0 {
+			return appendScaled(dst, v.Unscaled.Int64(), v.Scale)
+		}
 		return append(dst, TrimFraction(v.String())...)
 	case time.Time:
 		return appendScaled(dst, v.UnixMilli(), milliDigits)
@@ -60,8 +64,24 @@ func TrimFraction(number string) string {
 	return strings.TrimSuffix(strings.TrimRight(number, "0"), ".")
 }
 
+// appendScaled appends n divided by a power of ten, as TrimFraction returns it. scale must not be negative.
 func appendScaled(dst []byte, n int64, scale int) []byte {
-	return append(dst, TrimFraction(connect.Decimal{Unscaled: big.NewInt(n), Scale: scale}.String())...)
+	for scale > 0 && n%10 == 0 {
+		n /= 10
+		scale--
+	}
+	firstDigit := len(dst)
+	if n < 0 {
+		firstDigit++
+	}
+	dst = strconv.AppendInt(dst, n, 10)
+	if scale == 0 {
+		return dst
+	}
+	if zeros := scale + 1 - len(dst[firstDigit:]); zeros > 0 {
+		dst = slices.Insert(dst, firstDigit, bytes.Repeat([]byte{'0'}, zeros)...)
+	}
+	return slices.Insert(dst, len(dst)-scale, '.')
 }
 
 // appendCount appends an integer. One of Debezium's times becomes seconds, because its unit follows the column's

@@ -128,7 +128,7 @@ func (c *capture) topic(ctx context.Context, name string) (*capturedTopic, error
 
 // parse interprets a record of the topic, or of the read of a table.
 func (c *capture) parse(r *connect.SinkRecord) (Change, error) {
-	parsed, err := Parse(r)
+	parsed, err := c.run.Parse(r)
 	switch {
 	case err != nil, parsed.Op == change.None, parsed.Op == change.Truncate:
 		return parsed, err

@@ -244,7 +244,7 @@ func TestCapture(t *testing.T) {
 func TestRepairWritesOnlyTheRowsThatDiffer(t *testing.T) {
 	s := &source{T: t}
 	var table []string
-	for id := 10; id < 3*keyRanges; id++ {
+	for id := 10; id < 3*1024; id++ {
 		table = append(table, fmt.Sprintf(`r %d {"v":1}`, id))
 	}
 	s.write(table[1:]...)

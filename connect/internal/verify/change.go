@@ -26,12 +26,15 @@ type Row []Field
 const wholeValue = "value"
 
 // RowOf returns the fields of a struct or an object. Any other value is one field.
-func RowOf(schema *connect.Schema, value any) Row {
+func RowOf(schema *connect.Schema, value any) Row { return rowIn(nil, schema, value) }
+
+// rowIn is RowOf, and may overwrite a row that is no longer needed.
+func rowIn(space Row, schema *connect.Schema, value any) Row {
 	switch v := value.(type) {
 	case nil:
 		return nil
 	case *connect.Struct:
-		row := make(Row, len(v.Values))
+		row := slices.Grow(space[:0], len(v.Values))[:len(v.Values)]
 		for i, f := range v.Schema.Fields {
 			row[i] = Field{Name: f.Name, Schema: f.Schema, Value: v.Values[i]}
 		}
@@ -80,7 +83,34 @@ type Change struct {
 }
 
 // Parse interprets a record. The caller sets Key, ID and Recent, and corrects what its sink reads differently.
-func Parse(r *connect.SinkRecord) (c Change, err error) {
+func Parse(r *connect.SinkRecord) (Change, error) { return new(parser).parse(r) }
+
+// Parse is faster than the function Parse for many records. The change's Row is valid until the next call.
+func (r *Run) Parse(record *connect.SinkRecord) (Change, error) { return r.parser.parse(record) }
+
+// A parser keeps the event of the latest row of a snapshot, because the next row usually has the same source block.
+type parser struct {
+	source *connect.Struct
+	event  change.Event
+	row    Row
+}
+
+func (p *parser) readEnvelope(value any, fields *change.Fields[any]) (change.Event, error) {
+	envelope, _ := value.(*connect.Struct)
+	source, _ := envelope.Get("source").(*connect.Struct)
+	isRead := source != nil && fields.Code == change.Snapshotted && fields.After.Kind == change.Object
+	if isRead && source == p.source {
+		return p.event, nil
+	}
+	event, err := change.ReadEnvelope(cdc.Values{}, fields)
+	if isRead && err == nil {
+		p.source = source
+		p.event = event
+	}
+	return event, err
+}
+
+func (p *parser) parse(r *connect.SinkRecord) (c Change, err error) {
 	c = Change{Record: r, Op: change.Delete, time: r.Timestamp.UnixMilli() * int64(time.Millisecond), mayOmit: true}
 	if r.Value == nil {
 		return c, nil
@@ -96,9 +126,10 @@ func Parse(r *connect.SinkRecord) (c Change, err error) {
 		c.Op, err = fields.RowOp()
 		return c, err
 	}
-	event, err := change.ReadEnvelope(cdc.Values{}, &fields)
+	event, err := p.readEnvelope(r.Value, &fields)
 	c.Op = event.Op
-	c.Row = RowOf(nil, fields.After.Value)
+	p.row = rowIn(p.row, nil, fields.After.Value)
+	c.Row = p.row
 	c.Relational = !event.Source.HasDocuments()
 	c.envelope = true
 	c.source = event.Source

@@ -15,7 +15,21 @@ import (
 type codec struct {
 	schemas []*connect.Schema
 	numbers cache.Cache[*connect.Schema, int]
+
+	// layouts are rows without values. A stored row has the number of its layout in place of its names and schemas.
+	layouts       []Row
+	layoutNumbers map[layoutID]int
+	layoutFields  int // of all layouts
 }
+
+// A layoutID finds the layout that a row is likely to have.
+type layoutID struct {
+	first  *connect.Schema
+	fields int
+}
+
+// maxLayoutFields bounds the memory of the layouts.
+const maxLayoutFields = 1 << 16
 
 // The tags of stored values.
 const (
@@ -55,10 +69,39 @@ func appendSized[T string | []byte](dst []byte, content T) []byte {
 	return append(appendInt(dst, int64(len(content))), content...)
 }
 
+// layoutOf returns the number of a row's layout, or 0 if it gets none.
+func (c *codec) layoutOf(row Row) int {
+	if len(row) == 0 || row[0].Schema == nil { // each document can have other fields
+		return 0
+	}
+	id := layoutID{row[0].Schema, len(row)}
+	isSame := func(a, b Field) bool { return a.Schema == b.Schema && a.Name == b.Name }
+	if number := c.layoutNumbers[id]; number > 0 && slices.EqualFunc(c.layouts[number-1], row, isSame) {
+		return number
+	}
+	if c.layoutFields+len(row) > maxLayoutFields {
+		return 0
+	}
+	layout := make(Row, len(row))
+	for i, f := range row {
+		layout[i] = Field{Name: f.Name, Schema: f.Schema}
+	}
+	if c.layoutNumbers == nil {
+		c.layoutNumbers = map[layoutID]int{}
+	}
+	c.layouts = append(c.layouts, layout)
+	c.layoutNumbers[id] = len(c.layouts)
+	c.layoutFields += len(row)
+	return len(c.layouts)
+}
+
 func (c *codec) appendRow(dst []byte, row Row) []byte {
-	dst = appendInt(dst, int64(len(row)))
+	layout := c.layoutOf(row)
+	dst = appendInt(appendInt(dst, int64(len(row))), int64(layout))
 	for _, f := range row {
-		dst = c.appendSchema(appendSized(dst, f.Name), f.Schema)
+		if layout == 0 {
+			dst = c.appendSchema(appendSized(dst, f.Name), f.Schema)
+		}
 		if f.Unknown {
 			dst = append(dst, tagUnknown)
 		} else {
@@ -84,6 +127,8 @@ func (c *codec) appendValue(dst []byte, value any) []byte {
 			return append(dst, tagTrue)
 		}
 		return append(dst, tagFalse)
+	case string:
+		return appendSized(append(dst, tagString), v)
 	case []byte:
 		return appendSized(append(dst, tagBytes), v)
 	case connect.Decimal:
@@ -160,9 +205,15 @@ func (d *decoder) schema() *connect.Schema {
 
 func (d *decoder) row() Row {
 	row := make(Row, d.int())
+	layout := d.int()
+	if layout > 0 {
+		copy(row, d.codec.layouts[layout-1])
+	}
 	for i := range row {
-		row[i].Name = string(d.sized())
-		row[i].Schema = d.schema()
+		if layout == 0 {
+			row[i].Name = string(d.sized())
+			row[i].Schema = d.schema()
+		}
 		row[i].Unknown = d.data[0] == tagUnknown
 		row[i].Value = d.value()
 	}

@@ -17,8 +17,11 @@ import (
 )
 
 const (
-	// keyRanges is the number of ranges into which the hashes of the keys are divided.
-	keyRanges = 1024
+	// maxRanges is the most ranges into which the hashes of a table's keys are divided. They are many, because each
+	// key that changes during the comparison has all keys of its range sorted.
+	maxRanges = 1 << 18
+	// differingWords is the size of the filter of the keys that differ.
+	differingWords = 128
 	// maxListed is the most keys of a table that a result lists, and maxColumns the most columns of each.
 	maxListed  = 100
 	maxColumns = 10
@@ -51,18 +54,19 @@ type Comparer struct {
 	// be set before AddVersion is called.
 	Partial string
 
-	run     *Run
-	entries *tempstore.Map // by range, key, side and sequence number
-	added   uint64
-	ranges  [keyRanges]keyRange
-	names   map[uint32]string // of the columns
+	run   *Run
+	rows  *tempstore.List // of both sides, as listedRow
+	added uint64
+	names map[uint32]string // of the columns
+	named []uint32          // the columns of the previous row, which need no lookup in names
 
-	differing *tempstore.Map // the ID in the table of each key that differs; an empty one if it has none
-	result    connect.Comparison
+	differing     *tempstore.Map // the ID in the table of each key that differs; an empty one if it has none
+	differingKeys filter
+	result        connect.Comparison
 	// unknown counts the rows with values that the topic lacks, and beyond those that Partial explains.
 	unknown, beyond int64
 
-	key, value []byte
+	id, buffer []byte
 }
 
 type keyRange struct {
@@ -71,7 +75,25 @@ type keyRange struct {
 	rows    int64 // of the table
 	// unsettled is set if the range has a version for which checksums cannot decide.
 	unsettled bool
-	differs   bool
+}
+
+func (r *keyRange) isEqual() bool { return r.balance == 0 && !r.unsettled }
+
+// A listedRow is an encoded entry with what decides whether its range is equal.
+type listedRow struct {
+	side       byte
+	unsettled  bool
+	key, entry []byte
+	checksum   uint64
+}
+
+func decodeListed(data []byte) listedRow {
+	end := len(data) - 8
+	d := decoder{data: data[:end]}
+	row := listedRow{side: d.tag(), unsettled: d.tag() == tagTrue, key: d.sized()}
+	row.entry = d.data
+	row.checksum = binary.BigEndian.Uint64(data[end:])
+	return row
 }
 
 // An entry is a stored row of either side.
@@ -84,18 +106,18 @@ type entry struct {
 
 // NewComparer returns a comparer without rows.
 func (r *Run) NewComparer() *Comparer {
-	return &Comparer{run: r, entries: r.store.NewMap(), differing: r.store.NewMap(), names: map[uint32]string{}}
+	return &Comparer{
+		run:           r,
+		rows:          r.store.NewList(),
+		names:         map[uint32]string{},
+		differing:     r.store.NewMap(),
+		differingKeys: make(filter, differingWords),
+	}
 }
-
-func rangeOf(key []byte) uint16 { return uint16(xxh3.Hash(key) % keyRanges) }
 
 // AddRow adds a row of the table.
 func (c *Comparer) AddRow(key []byte, id Row, d *Digest) error {
-	checksum, err := c.put(tableSide, &Version{Key: key, ID: id, Op: change.Upsert}, d)
-	r := &c.ranges[rangeOf(key)]
-	r.balance += checksum
-	r.rows++
-	return err
+	return c.put(tableSide, &Version{Key: key, ID: id, Op: change.Upsert}, d)
 }
 
 // AddVersion adds a version of the topic, with the digest of its row.
@@ -104,34 +126,39 @@ func (c *Comparer) AddVersion(v *Version, d *Digest) error {
 	if v.Op == change.Delete && !v.Recent && c.Partial == "" {
 		return nil
 	}
-	checksum, err := c.put(topicSide, v, d)
-	r := &c.ranges[rangeOf(v.Key)]
-	r.balance -= checksum
-	r.unsettled = r.unsettled || v.Recent || v.Op != change.Upsert
-	return err
+	return c.put(topicSide, v, d)
 }
 
-func (c *Comparer) put(side byte, v *Version, d *Digest) (checksum uint64, _ error) {
+func (c *Comparer) put(side byte, v *Version, d *Digest) error {
+	c.addNames(d)
+	c.added++
+	c.id = c.run.codec.appendRow(c.id[:0], v.ID)
+	item := appendBool(append(c.buffer[:0], side), v.Recent || v.Op != change.Upsert)
+	item = appendSized(item, v.Key)
+	item = appendSized(appendBool(append(item, byte(v.Op)), v.Recent), c.id)
+	// The seed is independent of the hash that chooses the range.
+	item, checksum := d.append(item, xxh3.HashSeed(v.Key, 1))
+	c.buffer = binary.BigEndian.AppendUint64(item, checksum)
+	return c.rows.Append(c.buffer)
+}
+
+func (c *Comparer) addNames(d *Digest) {
+	if slices.EqualFunc(d.cells, c.named, func(a cell, id uint32) bool { return a.id == id }) {
+		return
+	}
+	c.named = c.named[:0]
 	for _, cell := range d.cells {
+		c.named = append(c.named, cell.id)
 		if _, named := c.names[cell.id]; !named && len(c.names) < maxNames {
 			c.names[cell.id] = cell.name
 		}
 	}
-	c.added++
-	c.key = appendSized(binary.BigEndian.AppendUint16(c.key[:0], rangeOf(v.Key)), v.Key)
-	c.key = binary.BigEndian.AppendUint64(append(c.key, side), c.added)
-	c.value = appendBool(append(c.value[:0], byte(v.Op)), v.Recent)
-	c.value = appendSized(c.value, c.run.codec.appendRow(nil, v.ID))
-	start := len(c.value)
-	c.value = d.append(c.value)
-	// The seed is independent of the hash that chooses the range.
-	return xxh3.HashSeed(c.value[start:], xxh3.HashSeed(v.Key, 1)), c.entries.Set(c.key, c.value)
 }
 
 func decodeEntry(data []byte) entry {
 	d := decoder{data: slices.Clone(data)}
 	e := entry{op: change.Op(d.tag()), recent: d.tag() == tagTrue, id: d.sized()}
-	e.digest = d.data
+	e.digest = sortCells(d.data)
 	return e
 }
 
@@ -139,12 +166,12 @@ func decodeEntry(data []byte) entry {
 func (c *Comparer) Compare(ctx context.Context, table string, topics []string) (connect.Comparison, error) {
 	c.result = connect.Comparison{Table: table, Topics: slices.Sorted(slices.Values(topics))}
 	c.run.Begin("comparing the keys of "+table, 0)
-	for number, r := range &c.ranges {
-		if r.balance == 0 && !r.unsettled {
-			c.result.Equal += r.rows
-		} else if err := c.compareRange(ctx, uint16(number)); err != nil {
-			return c.result, err
-		}
+	entries, err := c.compareRanges(ctx)
+	if err == nil {
+		err = c.compareKeys(ctx, entries)
+	}
+	if err != nil {
+		return c.result, err
 	}
 	// Shorter keys come first, which orders numbers.
 	slices.SortFunc(c.result.Keys, func(a, b connect.KeyDifference) int {
@@ -164,11 +191,52 @@ func (c *Comparer) Compare(ctx context.Context, table string, topics []string) (
 	return c.result, nil
 }
 
-func (c *Comparer) compareRange(ctx context.Context, number uint16) error {
+// compareRanges counts the rows of the ranges whose checksums are equal. It returns the entries of the other ranges by
+// key, side and sequence number.
+func (c *Comparer) compareRanges(ctx context.Context) (*tempstore.Map, error) {
+	const rowsPerRange = 16
+	ranges := make([]keyRange, min(c.added/rowsPerRange+1, maxRanges))
+	rangeOf := func(key []byte) *keyRange { return &ranges[xxh3.Hash(key)%uint64(len(ranges))] }
+	err := c.rows.Scan(func(item []byte) error {
+		row := decodeListed(item)
+		r := rangeOf(row.key)
+		r.unsettled = r.unsettled || row.unsettled
+		if row.side == tableSide {
+			r.balance += row.checksum
+			r.rows++
+		} else {
+			r.balance -= row.checksum
+		}
+		return ctx.Err()
+	})
+	allEqual := true
+	for _, r := range ranges {
+		if r.isEqual() {
+			c.result.Equal += r.rows
+		} else {
+			allEqual = false
+		}
+	}
+	entries := c.run.store.NewMap()
+	if allEqual || err != nil {
+		return entries, err
+	}
+	var sequence uint64
+	return entries, c.rows.Scan(func(item []byte) error {
+		row := decodeListed(item)
+		if err := ctx.Err(); err != nil || rangeOf(row.key).isEqual() {
+			return err
+		}
+		sequence++
+		c.buffer = binary.BigEndian.AppendUint64(append(appendSized(c.buffer[:0], row.key), row.side), sequence)
+		return entries.Set(c.buffer, row.entry)
+	})
+}
+
+func (c *Comparer) compareKeys(ctx context.Context, entries *tempstore.Map) error {
 	var k keyComparison
-	prefix := binary.BigEndian.AppendUint16(nil, number)
-	err := c.entries.Scan(prefix, func(stored, value []byte) error {
-		d := decoder{data: stored[len(prefix) : len(stored)-suffixBytes]}
+	err := entries.Scan(nil, func(stored, value []byte) error {
+		d := decoder{data: stored}
 		if key := d.sized(); k.key == nil || !bytes.Equal(key, k.key) {
 			if err := c.count(&k); err != nil {
 				return err
@@ -265,7 +333,7 @@ func (c *Comparer) report(k *keyComparison, kind string) error {
 		slices.Sort(listed.Columns)
 		c.result.Keys = append(c.result.Keys, listed)
 	}
-	c.ranges[rangeOf(k.key)].differs = true
+	c.differingKeys.add(xxh3.Hash(k.key))
 	return c.differing.Set(k.key, k.row.id)
 }
 
@@ -274,7 +342,7 @@ func (c *Comparer) HasDifferences() bool { return !c.differing.IsEmpty() }
 
 // Differs reports whether Compare has found a key to differ.
 func (c *Comparer) Differs(key []byte) (bool, error) {
-	if !c.ranges[rangeOf(key)].differs {
+	if !c.differingKeys.mayHave(xxh3.Hash(key)) {
 		return false, nil
 	}
 	_, found, err := c.differing.Get(key)

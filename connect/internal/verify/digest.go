@@ -1,7 +1,7 @@
 package verify
 
 import (
-	"cmp"
+	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -51,13 +51,25 @@ func (d *Digest) AddIgnored(column string) { d.add(column, ignored, 0) }
 // AddUnknown adds a column whose value the topic should have, but lacks.
 func (d *Digest) AddUnknown(column string) { d.add(column, unknown, 0) }
 
-func (d *Digest) append(dst []byte) []byte {
-	slices.SortFunc(d.cells, func(a, b cell) int { return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.sum, b.sum)) })
+// append appends the cells in the order in which they were added. The checksum does not depend on that order.
+func (d *Digest) append(dst []byte, seed uint64) (_ []byte, checksum uint64) {
+	var sum uint64
 	for _, c := range d.cells {
 		dst = append(binary.BigEndian.AppendUint32(dst, c.id), byte(c.state))
 		dst = binary.BigEndian.AppendUint64(dst, c.sum)
+		sum += xxh3.Hash(dst[len(dst)-cellBytes:])
 	}
-	return dst
+	var both [16]byte
+	binary.BigEndian.PutUint64(both[:], sum)
+	binary.BigEndian.PutUint64(both[8:], seed)
+	return dst, xxh3.Hash(both[:])
+}
+
+// sortCells returns an encoded digest in the order that compareDigests needs.
+func sortCells(digest []byte) []byte {
+	cells := slices.AppendSeq(make([][]byte, 0, len(digest)/cellBytes), slices.Chunk(digest, cellBytes))
+	slices.SortFunc(cells, bytes.Compare)
+	return slices.Concat(cells...)
 }
 
 func decodeCell(data []byte) cell {

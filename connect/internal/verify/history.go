@@ -22,7 +22,7 @@ type History struct {
 	placeholder change.Placeholder
 	// steps has the changes by key and slot. A partition's last complete change that is not recent has a slot of its
 	// own, so adding a change needs no lookup. The slots of all others follow those, in the order of time.
-	steps *tempstore.Map
+	steps *stepStore
 	// departed has the delete events of changed keys, by their positions in the database's log. The event with the new
 	// key lacks the large values of the row that they delete.
 	departed   *tempstore.Map
@@ -63,7 +63,7 @@ type truncation struct {
 func (r *Run) NewHistory(placeholder string) *History {
 	h := &History{
 		run:        r,
-		steps:      r.store.NewMap(),
+		steps:      r.newStepStore(),
 		departed:   r.store.NewMap(),
 		partitions: map[connect.TopicPartition]uint32{},
 		originsBy:  map[originID]int{},
@@ -138,7 +138,7 @@ func (h *History) put(key []byte, s *step) error {
 		h.key = appendTimedKey(h.key[:0], key, s)
 	}
 	h.value = s.append(h.value[:0], &h.run.codec)
-	return h.steps.Set(h.key, h.value)
+	return h.steps.set(h.key, h.value)
 }
 
 func appendBaseKey(dst, key []byte, partition uint32) []byte {
@@ -211,11 +211,14 @@ func (h *History) depart(c *Change, deletion *step) error {
 	if err := h.departed.Set(position, deletion.append(appendSized(nil, c.Key), &h.run.codec)); err != nil {
 		return err
 	}
-	// The delete is about to replace the partition's last complete change.
-	data, found, err := h.steps.Get(appendBaseKey(nil, c.Key, deletion.partition))
-	if !found || err != nil {
+	// departedRow looks up the key's steps, of which another partition may have the first.
+	h.steps.reserve(appendSized(nil, c.Key))
+	if err := h.steps.sort(); err != nil {
 		return err
 	}
-	base := h.decodeStep(data)
-	return h.steps.Set(appendTimedKey(nil, c.Key, &base), data)
+	// The delete is about to replace the partition's last complete change.
+	return h.steps.scanSorted(appendBaseKey(nil, c.Key, deletion.partition), func(_, data []byte) error {
+		base := h.decodeStep(data)
+		return h.steps.set(appendTimedKey(nil, c.Key, &base), data)
+	})
 }

@@ -27,7 +27,8 @@ func TestMySQLsJSONIsEqualInSnapshotAndStream(t *testing.T) {
 	} {
 		mysql := &capture{isMySQL: true}
 		digest := func(text string) []byte {
-			return mysql.digestOf(Row{{Name: "j", Schema: c.schema, Value: text}}).append(nil)
+			encoded, _ := mysql.digestOf(Row{{Name: "j", Schema: c.schema, Value: text}}).append(nil, 0)
+			return encoded
 		}
 		if bytes.Equal(digest(c.snapshot), digest(c.stream)) != c.equal {
 			t.Errorf("%s and %s: want equal to be %t", c.snapshot, c.stream, c.equal)

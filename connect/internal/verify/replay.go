@@ -114,7 +114,7 @@ func (h *History) departedRow(position string) (step, error) {
 	deletion := h.decodeStep(d.data)
 	var r replay
 	overwritten := false
-	err = h.steps.Scan(appendSized(nil, key), func(_, value []byte) error {
+	err = h.steps.scanSorted(appendSized(nil, key), func(_, value []byte) error {
 		if s := h.decodeStep(value); deletion.follows(&s) {
 			r.add(&s)
 		} else if s.partition != deletion.partition && !s.recent && !s.row.hasUnknown() {
@@ -144,8 +144,11 @@ type Version struct {
 
 // Latest returns the last version of a key.
 func (h *History) Latest(key []byte) (*Version, error) {
+	if err := h.steps.sort(); err != nil {
+		return nil, err
+	}
 	var r replay
-	err := h.steps.Scan(appendSized(nil, key), func(_, value []byte) error {
+	err := h.steps.scanSorted(appendSized(nil, key), func(_, value []byte) error {
 		r.add(new(h.decodeStep(value)))
 		return nil
 	})
@@ -180,7 +183,7 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 		}
 		return yield(r.settled, r.recent)
 	}
-	err := h.steps.Scan(nil, func(stored, value []byte) error {
+	err := h.steps.scanAll(func(stored, value []byte) error {
 		d := decoder{data: stored}
 		if next := d.sized(); key == nil || !bytes.Equal(next, key) {
 			if err := finish(); err != nil {

@@ -31,6 +31,10 @@ type Run struct {
 	worker *connect.Verification
 	store  *tempstore.Store
 	codec  codec
+	parser parser
+
+	stepStores           uint64 // how many share the filters
+	seenKeys, sortedKeys filter
 
 	progress connect.Progress
 	next     map[connect.TopicPartition]int64 // the first offset that has not been read

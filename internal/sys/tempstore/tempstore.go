@@ -1,4 +1,4 @@
-// Package tempstore keeps ordered maps of bytes in temporary files, for work whose keys may not fit in memory.
+// Package tempstore keeps ordered maps and lists of bytes in temporary files, for work that may not fit in memory.
 //
 // A Store has a fixed memory budget, whatever the number of its keys. It is never opened again, so it writes no log
 // and does not sync. No type is safe for concurrent use.
@@ -41,6 +41,8 @@ type Store struct {
 	batch *pebble.Batch // writes that no read has needed yet
 	maps  uint64        // the number of prefixes in use
 	key   []byte
+
+	shared listFile
 }
 
 // Open creates a store in a new directory under parent, whose name includes the purpose. It also removes
@@ -109,6 +111,9 @@ func removeAbandoned(parent, prefix string) {
 func (s *Store) Close() error {
 	if s.db == nil {
 		return nil
+	}
+	if s.shared.file != nil {
+		_ = s.shared.file.Close() // its content is no longer needed
 	}
 	err := errors.Join(s.batch.Close(), s.db.Close(), s.disk.RemoveAll(s.dir))
 	// A closed database still refers to its memtables.

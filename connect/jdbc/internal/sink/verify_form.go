@@ -41,8 +41,12 @@ func (f form) ofStored(value any) string {
 
 // ofBound returns the form of a value that an encoder has returned, unless that needsCast.
 func (f form) ofBound(value any) string {
+	if text, isText := value.(string); isText {
+		return f.normalize(text)
+	}
 	if f.dialect == database.Postgres {
-		value = database.AppendPostgres(nil, value)
+		var space [32]byte
+		return f.normalize(string(database.AppendPostgres(space[:0], value)))
 	}
 	return f.ofStored(value)
 }
@@ -83,9 +87,10 @@ func (s *sink) formOf(column *database.Column) form {
 	case name == "bpchar", name == "char" && d == database.MySQL:
 		f.normalize = func(text string) string { return strings.TrimRight(text, " ") }
 	case name == "uuid":
-		f.normalize = func(text string) string {
-			return strings.ToLower(strings.Trim(strings.ReplaceAll(text, "-", ""), "{}"))
-		}
+		f.normalize = plainUUID
+	case name == "bool" && d == database.Postgres:
+		f.normalize = plainBool
+		f.needsCast = true
 	case isText(name) && !strings.HasSuffix(column.FullType, "[]"):
 	case name == "date", name == "datetime", name == "timestamp":
 		f.normalize = plainLocalTime
@@ -108,8 +113,43 @@ func (s *sink) formOf(column *database.Column) form {
 	return f
 }
 
+// plainBool returns a boolean of PostgreSQL as the sink binds it.
+func plainBool(text string) string {
+	switch text {
+	case "t":
+		return "1"
+	case "f":
+		return "0"
+	}
+	return text
+}
+
+// plainUUID returns a UUID as PostgreSQL prints it.
+func plainUUID(text string) string {
+	if len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-' {
+		return strings.ToLower(text)
+	}
+	hex := strings.ToLower(strings.Trim(strings.ReplaceAll(text, "-", ""), "{}"))
+	if len(hex) != 32 {
+		return hex
+	}
+	return strings.Join([]string{hex[:8], hex[8:12], hex[12:16], hex[16:20], hex[20:]}, "-")
+}
+
+// skipDigits returns the text after the digits at its start.
+func skipDigits(text string) string {
+	for text != "" && text[0]-'0' <= 9 {
+		text = text[1:]
+	}
+	return text
+}
+
 // plainNumber returns a number without an exponent and without needless zeros.
 func plainNumber(text string) string {
+	// Most numbers, such as 12 and 12.50, need no parsing.
+	if text != "" && text[0]-'1' <= 8 && skipDigits(strings.TrimPrefix(skipDigits(text), ".")) == "" {
+		return verify.TrimFraction(text)
+	}
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return strconv.FormatInt(n, 10)
 	}
@@ -140,12 +180,35 @@ func plainNumbers(literal string) string {
 	return strings.Join(elements, ",")
 }
 
+// plainInstant returns a time in UTC, without an offset and without needless zeros. Midnight is only a date.
 func plainInstant(text string) string {
-	t, err := database.ParseTime(text, time.UTC)
-	if text == "" || err != nil { // such as infinity
-		return text
+	utc := strings.TrimSuffix(strings.TrimSuffix(text, "+00:00:00"), "+00")
+	if iso, isUTC := strings.CutSuffix(text, "Z"); isUTC {
+		utc = strings.Replace(iso, "T", " ", 1)
 	}
-	return t.Format(time.RFC3339Nano)
+	if !isPlainTime(utc) {
+		t, err := database.ParseTime(text, time.UTC)
+		if text == "" || err != nil { // such as infinity
+			return text
+		}
+		utc = t.Format(time.DateTime + ".999999999")
+	}
+	return strings.TrimSuffix(verify.TrimFraction(utc), " 00:00:00")
+}
+
+// isPlainTime reports whether a text is a date or a time in the layout of plainInstant, and so needs no parsing.
+func isPlainTime(text string) bool {
+	const highest = "9999-19-39 29:59:59.999999999" // for each digit
+	isDate := len(text) == len(time.DateOnly)
+	if !isDate && (len(text) < len(time.DateTime) || len(text) > len(highest) || text[11:13] > "23") {
+		return false
+	}
+	for i := range len(text) {
+		if c, limit := text[i], highest[i]; c != limit && (c < '0' || c > limit || limit > '9') {
+			return false
+		}
+	}
+	return true
 }
 
 // plainLocalTime ignores an offset, as a column without a time zone does.

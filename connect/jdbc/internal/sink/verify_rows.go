@@ -17,9 +17,11 @@ import (
 // A batch of versions is converted when it reaches any of these limits.
 const (
 	maxBatchVersions = 1000
-	maxBatchCasts    = 1000 // below PostgreSQL's limit for the columns of a result
 	maxBatchBytes    = 1 << 20
 )
+
+// maxBatchCasts is the most values of one query. In MySQL each is a column of the result.
+const maxBatchCasts = 1000
 
 type bindingID struct {
 	name   string
@@ -57,6 +59,9 @@ func (v *verification) binding(c *tableCopy, name string, schema *connect.Schema
 	b.codec, _ = v.codec(schema, b.column) // the error leaves it without an encoder
 	b.form = v.formOf(b.column)
 	b.cast = v.castSQL(b.form, b.column, b.expr)
+	if b.column.Type == "bool" && schema != nil && schema.Type == connect.TypeBoolean {
+		b.cast = "" // only text has spellings that the form does not know, such as "yes"
+	}
 	b.cuts = v.encodingLossTest(&b.field)
 	if b.cast != "" {
 		b.rounds = v.lossTest(&b.field)
@@ -73,8 +78,7 @@ type cell struct {
 	unfit bool
 }
 
-func (v *verification) convert(c *tableCopy, f verify.Field) cell {
-	b := v.binding(c, f.Name, f.Schema)
+func (v *verification) convert(b *binding, f verify.Field) cell {
 	if b.encode == nil {
 		return cell{binding: b, unfit: f.Value != nil}
 	}
@@ -92,7 +96,7 @@ func (v *verification) convert(c *tableCopy, f verify.Field) cell {
 
 func (c *cell) needsCast() bool { return c.bound != nil && c.cast != "" }
 
-// castAll sets the text of cells that need a cast. It halves them until those are found that the database rejects.
+// castAll sets the text of cells that need the same cast. It halves them to find the values that the database rejects.
 func (v *verification) castAll(ctx context.Context, cells []*cell) error {
 	if len(cells) == 0 {
 		return nil
@@ -116,25 +120,44 @@ func (v *verification) castAll(ctx context.Context, cells []*cell) error {
 	return nil
 }
 
-func (v *verification) cast(ctx context.Context, cells []*cell) error {
-	selected := make([]string, len(cells))
-	args := make([]any, len(cells))
-	for i, c := range cells {
-		parameter := v.conn.Placeholder(i + 1)
-		if v.target.Dialect == database.Postgres {
-			parameter += "::text"
+// castQuery returns a query whose values are the results of the cells' cast, in order.
+func (v *verification) castQuery(cells []*cell) (query string, args []any) {
+	if v.target.Dialect != database.Postgres {
+		for _, c := range cells {
+			args = append(args, c.bound)
 		}
-		selected[i] = strings.Replace(c.cast, "?", parameter, 1)
-		args[i] = c.bound
+		return "SELECT " + strings.Join(slices.Repeat([]string{cells[0].cast}, len(cells)), ", "), args
 	}
+	// PostgreSQL takes far longer to plan an expression for each value than to read an array.
+	array := []byte{'{'}
+	var text []byte
+	for _, c := range cells {
+		text = database.AppendPostgres(text[:0], c.bound)
+		array = append(array, '"')
+		for _, char := range text {
+			if char == '"' || char == '\\' {
+				array = append(array, '\\')
+			}
+			array = append(array, char)
+		}
+		array = append(array, '"', ',')
+	}
+	array[len(array)-1] = '}'
+	cast := strings.Replace(cells[0].cast, "?", "bound", 1)
+	return "SELECT " + cast + " FROM unnest($1::text[]) WITH ORDINALITY u(bound, n) ORDER BY u.n", []any{string(array)}
+}
+
+func (v *verification) cast(ctx context.Context, cells []*cell) error {
+	query, args := v.castQuery(cells)
 	// The transaction has the same settings for output as that of the table's scan.
 	if err := v.conn.BeginRead(ctx, ""); err != nil {
 		return err
 	}
-	err := v.conn.Query(ctx, "SELECT "+strings.Join(selected, ", "), args, func(values []any) error {
+	err := v.conn.Query(ctx, query, args, func(values []any) error {
 		for i, value := range values {
 			cells[i].text = cells[i].form.ofStored(value)
 		}
+		cells = cells[len(values):]
 		return nil
 	})
 	rollbackErr := v.conn.Exec(ctx, "ROLLBACK")
@@ -154,7 +177,7 @@ func (v *verification) cast(ctx context.Context, cells []*cell) error {
 // keyOf returns the key that the table has for a record's key.
 func (v *verification) keyOf(ctx context.Context, c *tableCopy, id verify.Row) (key []byte, _ error) {
 	for _, f := range id {
-		part := v.convert(c, f)
+		part := v.convert(v.binding(c, f.Name, f.Schema), f)
 		switch {
 		case part.column == nil:
 			part.text = database.Text(f.Value)
@@ -195,50 +218,59 @@ type versionBatch struct {
 	unfit []string
 
 	versions []*verify.Version
-	rows     [][]cell
-	casts    []*cell
+	cells    []cell     // of all versions
+	bindings []*binding // of the latest row, which the next one usually shares
 	bytes    int
 	digest   verify.Digest
 }
 
 func (b *versionBatch) add(ctx context.Context, version *verify.Version) error {
-	row := make([]cell, len(version.Row))
 	for i, f := range version.Row {
-		if f.Unknown {
-			row[i].binding = b.binding(b.copy, f.Name, f.Schema)
-			continue
+		if i == len(b.bindings) || b.bindings[i].schema != f.Schema || b.bindings[i].name != f.Name {
+			b.bindings = append(b.bindings[:i], b.binding(b.copy, f.Name, f.Schema))
 		}
-		row[i] = b.convert(b.copy, f)
-		b.bytes += len(row[i].text)
-		if row[i].needsCast() {
-			b.casts = append(b.casts, &row[i])
-			b.bytes += len(database.Text(row[i].bound))
+		c := cell{binding: b.bindings[i]}
+		if !f.Unknown {
+			c = b.convert(c.binding, f)
+		}
+		b.cells = append(b.cells, c)
+		b.bytes += len(c.text)
+		if c.needsCast() {
+			b.bytes += len(database.Text(c.bound))
 		}
 	}
 	b.versions = append(b.versions, version)
-	b.rows = append(b.rows, row)
-	if len(b.versions) < maxBatchVersions && len(b.casts) < maxBatchCasts && b.bytes < maxBatchBytes {
+	if len(b.versions) < maxBatchVersions && b.bytes < maxBatchBytes {
 		return nil
 	}
 	return b.flush(ctx)
 }
 
 func (b *versionBatch) flush(ctx context.Context) error {
-	if err := b.castAll(ctx, b.casts); err != nil {
-		return err
+	casts := map[string][]*cell{}
+	for i := range b.cells {
+		if c := &b.cells[i]; c.needsCast() {
+			casts[c.cast] = append(casts[c.cast], c)
+		}
 	}
-	for i, version := range b.versions {
+	for _, cells := range casts {
+		if err := b.castAll(ctx, cells); err != nil {
+			return err
+		}
+	}
+	cells := b.cells
+	for _, version := range b.versions {
 		b.digest.Reset()
 		if version.Op == rowchange.Upsert {
-			b.fillDigest(version.Row, b.rows[i])
+			b.fillDigest(version.Row, cells[:len(version.Row)])
 		}
+		cells = cells[len(version.Row):]
 		if err := b.copy.comparer.AddVersion(version, &b.digest); err != nil {
 			return err
 		}
 	}
-	b.versions = nil
-	b.rows = nil
-	b.casts = nil
+	b.versions = slices.Delete(b.versions, 0, len(b.versions))
+	b.cells = slices.Delete(b.cells, 0, len(b.cells))
 	b.bytes = 0
 	return nil
 }
