@@ -1,6 +1,7 @@
 // Package connect_test measures PostgreSQL change capture in an Ottla worker and in Apache Kafka
-// Connect with Debezium, on the same table and broker. It is a Go benchmark because it starts its
-// servers with internal/test/testbed. bench/README.md has the command.
+// Connect with Debezium, on the same table and broker. It also compares the copy of a database with pg_dump.
+// These are Go benchmarks because they start their servers with internal/test/testbed.
+// bench/README.md has the commands.
 package connect_test
 
 import (
@@ -18,6 +19,9 @@ import (
 const (
 	rows   = 100_000
 	rounds = 10 // the first ones warm up the JVM
+
+	columns = "id int8 PRIMARY KEY, n int, price numeric(12,2), name text, mail varchar(60), ok bool, " +
+		"at timestamptz, day date, u uuid, doc jsonb"
 )
 
 // worker is a Connect worker of either kind.
@@ -65,8 +69,7 @@ func BenchmarkCapture(b *testing.B) {
 
 func (g *rig) createTable(rows int64) {
 	g.pg.Exec("postgres", "DROP TABLE IF EXISTS t",
-		`CREATE TABLE t (id int8 PRIMARY KEY, n int, price numeric(12,2), name text, mail varchar(60), ok bool, `+
-			`at timestamptz, day date, u uuid, doc jsonb)`,
+		"CREATE TABLE t ("+columns+")",
 		fmt.Sprintf(
 			`INSERT INTO t SELECT i, i, i / 7.0, md5(i::text), i || '@example.com', true, now(), now(), `+
 				`gen_random_uuid(), '{"a": 1}' FROM generate_series(1, %d) i`,
@@ -100,7 +103,7 @@ func (g *rig) run(w worker, rows int64) {
 	afterStream := g.cpu(w)
 
 	fmt.Printf("| %s | %d | %.0f | %.0f | %d MB |\n", w.name, rows, float64(rows)/(afterSnapshot-start).Seconds(),
-		float64(rows)/(afterStream-afterSnapshot).Seconds(), g.peakMemory(w)/1e6)
+		float64(rows)/(afterStream-afterSnapshot).Seconds(), peakMemory(g.b, w.pid)/1e6)
 	w.rest.Do("DELETE", "/connectors/"+name, nil, nil)
 	g.pg.Exec("postgres", fmt.Sprintf(`DO $$ BEGIN
 		WHILE (SELECT active FROM pg_replication_slots WHERE slot_name = '%[1]s') LOOP PERFORM pg_sleep(0.1); END LOOP;
@@ -115,12 +118,12 @@ func (g *rig) cpu(w worker) time.Duration {
 	return usage.CPU
 }
 
-// peakMemory returns the largest resident size that the worker's process has had, in bytes.
-func (g *rig) peakMemory(w worker) int64 {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.pid))
+// peakMemory returns the largest resident size that a process has had, in bytes.
+func peakMemory(b *testing.B, pid int) int64 {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	m := regexp.MustCompile(`VmHWM:\s+(\d+) kB`).FindSubmatch(status)
 	if m == nil {
-		g.b.Fatalf("no peak memory in /proc, which only Linux has: %v", err)
+		b.Fatalf("no peak memory in /proc, which only Linux has: %v", err)
 	}
 	kB, _ := strconv.ParseInt(string(m[1]), 10, 64) // digits
 	return kB << 10
