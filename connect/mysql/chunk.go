@@ -51,8 +51,8 @@ func (s *stream) readChunk(c *chunk) (err error) {
 	if empty, err := c.findRange(conn); empty || err != nil {
 		return err
 	}
-	size := int(s.cfg.Int("incremental.snapshot.chunk.size"))
-	c.Limit = cmp.Or(s.chunks.limit, size)
+	first, size := incremental.ChunkSizes(s.cfg, s.emitter.Repairs.IsVerifying())
+	c.Limit = min(cmp.Or(s.chunks.limit, first), size)
 	if err := c.fill(conn); err != nil {
 		return err
 	}

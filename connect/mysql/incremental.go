@@ -198,6 +198,7 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 	change := cdc.Change{
 		Table:    c.table.Table,
 		Op:       cdc.Read,
+		Source:   source.of(c.table.database, c.table.name),
 		Position: func(cdc.Step) connect.Position { return s.moveTo(s.position) },
 	}
 	repairs := s.emitter.Repairs
@@ -208,7 +209,6 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 			continue
 		}
 		change.After = row.Values
-		change.Source = source.of(c.table.database, c.table.name)
 		var err error
 		if rejected := s.settle(c.table, row.Values); rejected != nil {
 			repairs.SkipRow()

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
@@ -50,15 +49,6 @@ type progress struct {
 	step  int64 // the cdc.Step of the next row, or the records of a DDL statement
 }
 
-// cursor is the last row that a snapshot has emitted.
-type cursor struct {
-	table   cdc.TableID
-	columns string   // of the key, as in ORDER BY; empty if the table must be read from its start
-	key     []string // as the server returned it
-	done    bool     // it is the table's last row
-	filters string   // a hash of the properties that select and order the tables
-}
-
 // storedOffset is the JSON form. Debezium ignores the members that start with "ottla_".
 type storedOffset struct {
 	Seconds    int64  `json:"ts_sec,omitempty"`
@@ -82,15 +72,6 @@ type storedOffset struct {
 	Repairs    string `json:"ottla_repairs,omitempty"`
 	XA         string `json:"ottla_xa,omitempty"`       // a storedXA
 	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor, because an offset is flat
-}
-
-type storedCursor struct {
-	Database string   `json:"database"`
-	Table    string   `json:"table"`
-	Columns  string   `json:"columns,omitempty"`
-	Key      [][]byte `json:"key,omitempty"`
-	Done     bool     `json:"done,omitempty"`
-	Filters  string   `json:"filters"`
 }
 
 func (o offset) MarshalJSON() ([]byte, error) {
@@ -120,17 +101,7 @@ func (o offset) MarshalJSON() ([]byte, error) {
 		s.Snapshot = "INITIAL"
 	}
 	if c := o.cursor; c != nil {
-		stored := storedCursor{
-			Database: c.table.Namespace,
-			Table:    c.table.Name,
-			Columns:  c.columns,
-			Done:     c.done,
-			Filters:  c.filters,
-		}
-		for _, value := range c.key {
-			stored.Key = append(stored.Key, []byte(value))
-		}
-		text, err := json.Marshal(stored)
+		text, err := json.Marshal(c.stored())
 		if err != nil {
 			return nil, err
 		}
@@ -185,15 +156,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 	if err := json.Unmarshal([]byte(s.Cursor), &c); err != nil {
 		return fmt.Errorf("invalid ottla_snapshot in the offset: %w", err)
 	}
-	o.cursor = &cursor{
-		table:   cdc.TableID{Namespace: c.Database, Name: c.Table},
-		columns: c.Columns,
-		done:    c.Done,
-		filters: c.Filters,
-	}
-	for _, value := range c.Key {
-		o.cursor.key = append(o.cursor.key, string(value))
-	}
+	o.cursor = c.cursor()
 	return nil
 }
 

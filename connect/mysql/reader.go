@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,9 @@ import (
 // reportRows is how many rows a snapshot reads between two reports.
 const reportRows = 1000
 
+// maxTablesAhead bounds the cursors of an offset, while one large table is read and many later ones are finished.
+const maxTablesAhead = 256
+
 // reader emits the records of a snapshot. It holds each back until it has the next, because the last
 // one of a table and of all are marked.
 type reader struct {
@@ -27,16 +31,18 @@ type reader struct {
 	filters     string
 	done, total int64 // rows
 
+	from    *cursor // where this run starts; nil at the start of the snapshot
+	cursors cursors
+	emitted bool // some row
+
 	definition *ddl.Change // held back
-	row        heldRow
+	ended      *scan       // has been read, and still holds its last row
 }
 
-// heldRow is a row that has been read but not emitted.
-type heldRow struct {
-	table               *table // nil if there is none
-	values              []any
-	cursor              *cursor
-	first, firstInTable bool
+// scannedRow is a row that has been read but not emitted.
+type scannedRow struct {
+	values []any // a *mysql.FieldValue stands for a value whose conversion takes a warning or fails
+	cursor *cursor
 }
 
 func (t *task) newReader(v *view) *reader {
@@ -51,68 +57,118 @@ func (r *reader) addDefinition(ctx context.Context, c ddl.Change) error {
 	return err
 }
 
-// flush emits the record that is held back.
-func (r *reader) flush(ctx context.Context, last bool) error {
+// positionAfter returns the position after a record, apart from the cursor of a row.
+func (r *reader) positionAfter(last bool) offset {
 	after := r.position
 	if last {
 		after.snapshot = false
 		after.cursor = nil
 	}
+	return after
+}
+
+// flush emits the definition or the table's last row that is held back.
+func (r *reader) flush(ctx context.Context, last bool) error {
 	if c := r.definition; c != nil {
+		after := r.positionAfter(last)
 		r.definition = nil
 		r.source.values[sourceSnapshot] = cdc.SnapshotMark(false, false, false, last)
 		return r.emitChange(ctx, *c, r.source.of(c.ID.Namespace, tableNames(*c, []ddl.Change{*c})), r.moveTo(after))
 	}
-	row := r.row
-	r.row = (heldRow{})
-	if row.table == nil {
-		if last {
-			r.advance(after)
-		}
-		return nil
+	if s := r.ended; s != nil {
+		r.ended = nil
+		return r.release(ctx, s, last)
 	}
+	if last {
+		r.advance(r.positionAfter(last))
+	}
+	return nil
+}
+
+// release emits the row that a scan holds.
+func (r *reader) release(ctx context.Context, s *scan, last bool) error {
 	if err := r.anchor(ctx); err != nil {
 		return err
 	}
+	after := r.positionAfter(last)
 	if !last {
-		after.cursor = row.cursor
+		after.cursor = r.cursors.set(s.held.cursor)
 	}
-	r.source.values[sourceSnapshot] = cdc.SnapshotMark(row.first, row.firstInTable, row.cursor.done, last)
+	mark := cdc.SnapshotMark(s.mayBeFirst && !r.emitted, !s.begun, s.held.cursor.done, last)
+	if s.source == nil || s.source.Values[sourceSnapshot] != mark {
+		r.source.values[sourceSnapshot] = mark
+		s.source = r.source.of(s.table.database, s.table.name)
+	}
+	s.begun = true
+	r.emitted = true
 	return r.emitter.Change(ctx, &cdc.Change{
-		Table:    row.table.Table,
+		Table:    s.table.Table,
 		Op:       cdc.Read,
-		After:    row.values,
-		Source:   r.source.of(row.table.database, row.table.name),
+		After:    s.held.values,
+		Source:   s.source,
 		Position: func(cdc.Step) connect.Position { return r.moveTo(after) },
 	})
 }
 
+// unfinished returns the tables that have rows after the position's cursor, in order, and sets up their cursors.
+func (r *reader) unfinished() (tables []listedTable) {
+	r.from = r.position.cursor
+	r.cursors = cursors{passed: &cursor{filters: r.filters}, byTable: map[cdc.TableID]*cursor{}}
+	byOrder := func(a, b listedTable) int { return r.compareTables(a.id, b.id) }
+	for _, l := range slices.SortedFunc(slices.Values(r.view.tables), byOrder) {
+		if !r.snapshots(l.id) {
+			continue
+		}
+		if r.from != nil && r.from.table.Name != "" && r.compareTables(l.id, r.from.table) < 0 {
+			r.cursors.passed = r.endOf(l.id)
+			continue
+		}
+		r.cursors.pending = append(r.cursors.pending, l.id)
+		c := r.from.of(l.id)
+		if c != nil {
+			r.cursors.byTable[l.id] = c
+		}
+		if c == nil || !c.done {
+			tables = append(tables, l)
+			r.total += l.rows
+		}
+	}
+	return tables
+}
+
+func (r *reader) endOf(id cdc.TableID) *cursor {
+	return &cursor{table: id, done: true, filters: r.filters}
+}
+
+// pass ends a table without a last row. It returns nil if the snapshot can go on despite cause, which may be nil.
+func (r *reader) pass(id cdc.TableID, cause error) error {
+	r.cursors.set(r.endOf(id))
+	if cause == nil {
+		return nil
+	}
+	return r.suspend(id, fmt.Errorf("snapshot of %s: %w", id, cause))
+}
+
 // finish reads the rows after the position's cursor, and completes the snapshot.
 func (r *reader) finish(ctx context.Context) error {
-	from := r.position.cursor
-	tables := slices.DeleteFunc(slices.Clone(r.view.tables), func(l listedTable) bool {
-		if from != nil && from.table.Name != "" &&
-			(r.compareTables(l.id, from.table) < 0 || l.id == from.table && from.done) {
-			return true
-		}
-		return !r.snapshots(l.id)
-	})
-	slices.SortFunc(tables, func(a, b listedTable) int { return r.compareTables(a.id, b.id) })
-	for _, l := range tables {
-		r.total += l.rows
-	}
-	for i, l := range tables {
+	tables := r.unfinished()
+	start := func(c *conn, l listedTable) (*cdc.Scan[scannedRow], error) {
 		if r.catalog.Table(l.id) == nil && r.mode != "initial_only" { // the stream gets its definition and its rows
-			continue
+			return nil, r.pass(l.id, nil)
 		}
-		err := r.hold(ctx, l)
-		if err == nil {
-			err = r.readTable(ctx, l.id, from, i == 0 && from == nil)
+		s, err := r.begin(ctx, c, l)
+		if err != nil {
+			return nil, r.pass(l.id, err)
 		}
-		if err == nil {
-			continue
-		}
-		if err := r.suspend(l.id, fmt.Errorf("snapshot of %s: %w", l.id, err)); err != nil {
+		s.mayBeFirst = r.from == nil && (l.id == tables[0].id || len(r.view.others) > 0)
+		return &cdc.Scan[scannedRow]{
+			Read: s.read,
+			Add:  func(row scannedRow) error { return r.addRow(ctx, s, row) },
+			End:  func(err error) error { return r.end(ctx, s, err) },
+		}, nil
+	}
+	for group := range slices.Chunk(tables, maxTablesAhead) {
+		if err := cdc.RunScans(ctx, r.view.conns(), group, start); err != nil {
 			return err
 		}
 	}
@@ -129,8 +185,8 @@ func (r *reader) finish(ctx context.Context) error {
 
 // hold keeps a table from being altered, and checks that it is the one that the view listed. MySQL
 // would let the view read a table that has taken its name, such as a copy that was incomplete then.
-func (r *reader) hold(ctx context.Context, l listedTable) error {
-	if err := r.view.conn.exec("SELECT 1 FROM " + ddl.QuoteTable(l.id) + " LIMIT 0"); err != nil && !isDenied(err) { // readTable reports a denial
+func (r *reader) hold(ctx context.Context, reading *conn, l listedTable) error {
+	if err := reading.exec("SELECT 1 FROM " + ddl.QuoteTable(l.id) + " LIMIT 0"); err != nil && !isDenied(err) { // read reports a denial
 		return err
 	}
 	c, err := r.session(ctx) // outside of the view's transaction
@@ -147,56 +203,67 @@ func (r *reader) hold(ctx context.Context, l listedTable) error {
 
 // scan is the reading of one table.
 type scan struct {
+	conn    *conn
+	filters string // as in cursor
 	table   *table
 	query   string
 	columns []int  // of the table, for each of the result; -1 for one that is not used
 	order   string // the primary key's columns; empty if the scan cannot resume
 	key     []int  // their positions in the result
+
+	// These belong to the task's goroutine.
+	held       scannedRow // its cursor is nil if there is none
+	begun      bool       // the table has a record, from this run or an earlier one
+	mayBeFirst bool       // its first row can be marked as the snapshot's first
+	source     *connect.Struct
 }
 
-func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, first bool) error {
-	s, err := r.plan(id, from)
-	if err != nil {
-		return err
-	}
-	rows := 0
-	report := func() {
-		r.report(connect.Progress{
-			Activity: "snapshot of " + id.String(),
-			Done:     r.done,
-			Total:    max(r.total, r.done),
-			Unit:     "rows",
-		})
-	}
-	report()
-	readsAllRows := r.SelectOverride(id) == ""
-	switch resumes := from != nil && from.table == id; {
-	case !readsAllRows:
-	case !resumes:
-		r.emitter.Warnings.BeginRead(id)
-	case s.table.Key == nil: // it starts again from its first row, and no key would replace the earlier records
-		if err := r.emitTruncate(ctx, id, r.source.of(s.table.database, s.table.name)); err != nil {
-			return err
-		}
-	}
+func (r *reader) reportTable(id cdc.TableID) {
+	r.report(connect.Progress{
+		Activity: "snapshot of " + id.String(),
+		Done:     r.done,
+		Total:    max(r.total, r.done),
+		Unit:     "rows",
+	})
+}
 
+// begin prepares the reading of a table on a connection of the view.
+func (r *reader) begin(ctx context.Context, c *conn, l listedTable) (*scan, error) {
+	if err := r.hold(ctx, c, l); err != nil {
+		return nil, err
+	}
+	s, err := r.plan(c, l.id, r.from.of(l.id))
+	if err != nil {
+		return nil, err
+	}
+	r.reportTable(l.id)
+	switch {
+	case r.SelectOverride(l.id) != "":
+	case !s.begun:
+		r.emitter.Warnings.BeginRead(l.id)
+	case s.table.Key == nil: // it starts again from its first row, and no key would replace the earlier records
+		r.source.values[sourceSnapshot] = cdc.SnapshotTrue
+		err = r.emitTruncate(ctx, l.id, r.source.of(s.table.database, s.table.name))
+	}
+	return s, err
+}
+
+// read runs the query. It does not use the task, which belongs to another goroutine.
+func (s *scan) read(ctx context.Context, yield func(scannedRow, int) error) error {
+	defer context.AfterFunc(ctx, func() { _ = s.conn.socket.Close() })()
+	fields := make([]field, len(s.table.fields))
+	for i, f := range s.table.fields {
+		fields[i] = *f
+		fields[i].exactOnly = true
+	}
 	var failure error // of a callback, which the library would wrap
 	var result mysql.Result
-	err = r.view.conn.client.ExecuteSelectStreaming(s.query, &result, func(values []mysql.FieldValue) error {
-		if rows == 0 {
-			if failure = s.bind(result.Fields); failure != nil {
-				return failure
-			}
+	err := s.conn.client.ExecuteSelectStreaming(s.query, &result, func(values []mysql.FieldValue) error {
+		if s.columns == nil {
+			failure = s.bind(result.Fields)
 		}
-		failure = r.addRow(ctx, s, values, heldRow{
-			table:        s.table,
-			first:        first && rows == 0,
-			firstInTable: rows == 0 && (from == nil || from.table != id),
-		})
-		rows = rows + 1
-		r.done = r.done + 1
-		if rows%reportRows == 0 {
-			report()
+		if failure == nil {
+			failure = yield(s.convert(fields, values))
 		}
 		return failure
 	}, nil)
@@ -204,40 +271,76 @@ func (r *reader) readTable(ctx context.Context, id cdc.TableID, from *cursor, fi
 	case failure != nil:
 		return failure
 	case isDenied(err):
-		return fmt.Errorf("%w; run: GRANT SELECT ON %s TO %s;", err, ddl.QuoteTable(id), r.view.conn.account())
-	case err == nil && r.row.table == s.table:
-		r.row.cursor.done = true
+		return fmt.Errorf("%w; run: GRANT SELECT ON %s TO %s;", err, ddl.QuoteTable(s.table.ID), s.conn.account())
 	}
-	if err == nil && readsAllRows {
-		r.emitter.Warnings.EndRead(id)
-	}
-	report() // with the warnings of the last rows
-	return r.view.conn.explain(err)
+	return s.conn.explain(err)
 }
 
-func (r *reader) addRow(ctx context.Context, s *scan, values []mysql.FieldValue, row heldRow) error {
-	row.values = make([]any, len(s.table.fields))
-	row.cursor = &cursor{table: s.table.ID, columns: s.order, filters: r.filters}
+func (s *scan) convert(fields []field, values []mysql.FieldValue) (row scannedRow, size int) {
+	const valueOverhead = 32
+	row.values = make([]any, len(fields))
+	row.cursor = &cursor{table: s.table.ID, columns: s.order, filters: s.filters}
 	for n, i := range s.columns {
 		if i < 0 {
 			continue
 		}
-		f := s.table.fields[i]
+		v := &values[n]
+		size += len(v.AsString()) + valueOverhead
 		var err error
-		if row.values[i], err = f.queried(&values[n]); err == nil {
-			continue
-		}
-		row.values[i] = nil
-		err = r.unconvertible(f, err)
-		if err != nil {
-			return r.reject(s.table.ID, fmt.Sprintf("row %d of the snapshot, in %s", r.done+1, s.table.ID), err)
+		if row.values[i], err = fields[i].queried(v); err != nil {
+			row.values[i] = new(mysql.NewFieldValue(v.Type, v.AsUint64(), bytes.Clone(v.AsString())))
 		}
 	}
 	for _, n := range s.key {
 		row.cursor.key = append(row.cursor.key, textOf(&values[n]))
 	}
-	err := r.flush(ctx, false)
-	r.row = row
+	return row, size
+}
+
+// addRow emits the records that were held back, and holds a new row.
+func (r *reader) addRow(ctx context.Context, s *scan, row scannedRow) (err error) {
+	r.done++
+	if r.done%reportRows == 0 {
+		r.reportTable(s.table.ID)
+	}
+	for i, f := range s.table.fields {
+		v, isLeft := row.values[i].(*mysql.FieldValue)
+		if !isLeft {
+			continue
+		}
+		if row.values[i], err = f.queried(v); err == nil {
+			continue
+		}
+		row.values[i] = nil
+		if err := r.unconvertible(f, err); err != nil {
+			return r.reject(s.table.ID, fmt.Sprintf("row %d of the snapshot, in %s", r.done, s.table.ID), err)
+		}
+	}
+	err = r.flush(ctx, false)
+	if err == nil && s.held.cursor != nil {
+		err = r.release(ctx, s, false)
+	}
+	s.held = row
+	return err
+}
+
+// end follows a table's last row. That row stays held until it is known whether it is also the snapshot's last.
+func (r *reader) end(ctx context.Context, s *scan, cause error) (err error) {
+	id := s.table.ID
+	if cause != nil {
+		return r.pass(id, cause)
+	}
+	if s.held.cursor == nil {
+		err = r.pass(id, nil)
+	} else {
+		err = r.flush(ctx, false)
+		s.held.cursor.done = true
+		r.ended = s
+	}
+	if err == nil && r.SelectOverride(id) == "" {
+		r.emitter.Warnings.EndRead(id)
+	}
+	r.reportTable(id) // with the warnings of the last rows
 	return err
 }
 
@@ -280,17 +383,17 @@ func (s *scan) bind(fields []*mysql.Field) error {
 	return nil
 }
 
-// plan returns the scan that reads a table, after the cursor if that is in it.
-func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
+// plan returns the scan that reads a table, after its cursor if it has one.
+func (r *reader) plan(c *conn, id cdc.TableID, from *cursor) (s *scan, err error) {
 	definition := r.catalog.Table(id)
 	if definition == nil {
 		return nil, errors.New("the schema history has no definition of the table")
 	}
-	s = &scan{query: r.SelectOverride(id)}
+	s = &scan{conn: c, filters: r.filters, query: r.SelectOverride(id), begun: from != nil}
 	if s.table, err = r.newTable(definition, r.sourceSchema); err != nil || s.query != "" {
 		return s, err
 	}
-	key, err := r.orderedKey(s.table)
+	key, err := c.orderedKey(s.table)
 	if err != nil {
 		return nil, err
 	}
@@ -313,7 +416,7 @@ func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 	if len(key) == 0 {
 		return s, nil
 	}
-	if from != nil && from.table == id && from.columns == s.order && len(from.key) == len(key) {
+	if from != nil && from.columns == s.order && len(from.key) == len(key) {
 		condition, err := afterKey(key, from.key)
 		if err != nil {
 			return nil, fmt.Errorf("invalid ottla_snapshot in the offset: %w", err)
@@ -326,14 +429,14 @@ func (r *reader) plan(id cdc.TableID, from *cursor) (s *scan, err error) {
 
 // orderedKey returns the columns of the primary key, if its index returns the rows in an order that a
 // comparison with their text reproduces.
-func (r *reader) orderedKey(t *table) (key []*field, err error) {
+func (c *conn) orderedKey(t *table) (key []*field, err error) {
 	const (
 		keyName      = 2
 		columnName   = 4
 		direction    = 5
 		prefixLength = 7
 	)
-	parts, err := r.view.conn.query("SHOW INDEX FROM " + ddl.QuoteTable(t.ID))
+	parts, err := c.query("SHOW INDEX FROM " + ddl.QuoteTable(t.ID))
 	for _, part := range parts {
 		if part[keyName] != "PRIMARY" {
 			continue

@@ -158,8 +158,8 @@ func (s *stream) rewind(change ddl.Change) {
 	case c == nil || change.Kind != ddl.Alter || !s.captures(change.ID):
 	case change.Previous.Name != "": // a table that has not been read can now precede the cursor
 		s.position.cursor = &cursor{filters: c.filters}
-	case change.ID == c.table && !c.done:
-		s.position.cursor = &cursor{table: c.table, filters: c.filters}
+	default:
+		s.position.cursor = c.restarting(change.ID)
 	}
 }
 

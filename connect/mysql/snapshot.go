@@ -18,8 +18,9 @@ import (
 
 // view is a consistent state of the server, with its position in the binary log.
 type view struct {
-	conn   *conn // in a transaction
-	locker *conn // blocks writes; nil if nothing does
+	conn   *conn   // in a transaction
+	others []*conn // in transactions that see the same state
+	locker *conn   // blocks writes; nil if nothing does
 	at     offset
 	tables []listedTable // the tracked ones
 }
@@ -32,6 +33,9 @@ func (v *view) unlock() {
 func (v *view) close() {
 	v.unlock()
 	v.conn.close()
+	for _, c := range v.others {
+		c.close()
+	}
 }
 
 // openView starts a transaction. Unless snapshot.locking.mode is none, writes are blocked until unlock.
@@ -43,13 +47,7 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 		}
 	}()
 	timeout := fmt.Sprintf("SET SESSION lock_wait_timeout = %d", max(1, t.cfg.Int("snapshot.lock.timeout.ms")/1000))
-	if v.conn, err = open(ctx, t.env); err != nil {
-		return nil, err
-	}
-	if err := t.checkServer(v.conn); err != nil {
-		return nil, err
-	}
-	if err := v.conn.exec(timeout, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ"); err != nil {
+	if v.conn, err = t.openReader(ctx, timeout); err != nil {
 		return nil, err
 	}
 	// This also fills the server's cache of statistics, so that the lock is held for less time.
@@ -62,6 +60,8 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 		if v.locker, err = open(ctx, t.env); err != nil {
 			return nil, err
 		}
+		// Only transactions that start under the lock are sure to see the same state.
+		v.others = t.openOtherReaders(ctx, timeout, before)
 		if err := t.lock(v.locker, timeout, before); err != nil {
 			return nil, err
 		}
@@ -79,8 +79,10 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 	v.at.seconds = time.Now().Unix()
 	v.at.snapshot = true
 	v.at.stale = v.at.gtids != "" && !t.usesGTIDs()
-	if err := v.conn.exec("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"); err != nil {
-		return nil, err
+	for _, c := range v.conns() {
+		if err := c.exec("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"); err != nil {
+			return nil, err
+		}
 	}
 	if v.tables, err = v.conn.listTables(t.tracks); err != nil {
 		return nil, err
@@ -90,6 +92,49 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 		return nil, errors.New("a captured table was created or dropped while the snapshot started; it starts again when the task restarts")
 	}
 	return v, nil
+}
+
+func (v *view) conns() []*conn { return append([]*conn{v.conn}, v.others...) }
+
+// openReader opens a session for the transaction of a view.
+func (t *task) openReader(ctx context.Context, timeout string) (*conn, error) {
+	c, err := open(ctx, t.env)
+	if err != nil {
+		return nil, err
+	}
+	if err = t.checkServer(c); err == nil {
+		err = c.exec(timeout, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+	}
+	if err != nil {
+		c.close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// openOtherReaders opens the further sessions of snapshot.max.threads, as far as the server grants them.
+func (t *task) openOtherReaders(ctx context.Context, timeout string, tables []listedTable) (conns []*conn) {
+	// The task may yet need a session for the binary log, and one for its dictionary. They are opened as readers and
+	// closed again, so that the readers leave room for them.
+	const spare = 2
+	wanted := t.SnapshotThreads(len(tables)) - 1
+	if wanted == 0 || !t.readsRows() {
+		return nil
+	}
+	for range wanted + spare {
+		c, err := t.openReader(ctx, timeout)
+		if err != nil {
+			t.env.Log.Warn("the snapshot reads fewer tables at a time than snapshot.max.threads allows",
+				"threads", 1+max(0, len(conns)-spare), "error", err)
+			break
+		}
+		conns = append(conns, c)
+	}
+	kept := max(0, len(conns)-spare)
+	for _, c := range conns[kept:] {
+		c.close()
+	}
+	return conns[:kept]
 }
 
 // lock blocks all writes, or if the user may not do that, those to the captured tables.

@@ -79,6 +79,8 @@ type field struct {
 
 	table    cdc.TableID
 	warnings *cdc.Warnings // nil without a task
+	// exactOnly is set in a copy for another goroutine than the task's, which must not add a warning.
+	exactOnly bool
 }
 
 // errInexact marks the error of a value that could be approximated, but that the policy rejects.
@@ -96,6 +98,9 @@ func (f *field) warning(problem string) cdc.Warning {
 
 // approximate returns nil if an approximation may stand for a value, and warns then.
 func (f *field) approximate(cause error) error {
+	if f.exactOnly {
+		return errInexact
+	}
 	if f.warnings == nil {
 		return nil
 	}

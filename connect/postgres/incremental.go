@@ -298,12 +298,17 @@ func texts(values [][]byte) []string {
 	return list
 }
 
-// cloneValues copies the values of a result's row into one buffer, and also returns their size in memory.
-func cloneValues(values [][]byte) (_ [][]byte, size int) {
+// memoryOf returns about the bytes that a row takes in memory.
+func memoryOf(values [][]byte) (size int) {
 	for _, value := range values {
-		size += len(value)
+		size += len(value) + valueOverhead
 	}
-	buffer := make([]byte, 0, size)
+	return size
+}
+
+// cloneValues copies the values of a result's row into one buffer.
+func cloneValues(values [][]byte) [][]byte {
+	buffer := make([]byte, 0, memoryOf(values)-valueOverhead*len(values))
 	clones := make([][]byte, len(values))
 	for i, value := range values {
 		if value != nil {
@@ -311,7 +316,7 @@ func cloneValues(values [][]byte) (_ [][]byte, size int) {
 			clones[i] = slices.Clip(buffer[len(buffer)-len(value):])
 		}
 	}
-	return clones, size + valueOverhead*len(values)
+	return clones
 }
 
 // fill reads the rows of a chunk.
@@ -321,10 +326,10 @@ func (s *stream) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query strin
 	c.Limit = min(cmp.Or(n.limit, first), size)
 	rows := conn.PgConn().ExecParams(ctx, fmt.Sprint(query, " LIMIT ", c.Limit+1), args, nil, nil, nil)
 	for rows.NextRow() {
-		values, held := cloneValues(rows.Values())
+		values := cloneValues(rows.Values())
 		columns := len(n.table.columns)
 		row := incremental.Row[[]byte]{Values: values[:columns], Key: texts(values[columns:])}
-		if !c.Add(incremental.Identity(row.Key), row, held) {
+		if !c.Add(incremental.Identity(row.Key), row, memoryOf(values)) {
 			break
 		}
 	}

@@ -58,6 +58,8 @@ type snapshotProgress struct {
 	table uint32
 	order string // identifies the sort key of table
 	added bool   // the snapshot reads only what the ledger requires
+	// others are the unfinished tables besides table, if several are read at a time.
+	others []bookmark
 }
 
 // inFullSnapshot reports whether a snapshot of all tables is incomplete.
@@ -144,18 +146,7 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		m["snapshot_completed"] = o.snapshotCompleted
 	}
 	if p := o.snapshot; p != nil {
-		after, err := json.Marshal(o.after)
-		if err != nil {
-			return nil, err
-		}
-		m["ottla_snapshot_done"] = p.done
-		m["ottla_snapshot_table"] = p.table
-		m["ottla_snapshot_order"] = p.order
-		m["ottla_snapshot_after"] = string(after)
-		m["ottla_snapshot_rows"] = o.rows
-		if p.added {
-			m["ottla_snapshot_added"] = true
-		}
+		p.addMembers(m, o)
 	}
 	if t := o.timeline; t != nil {
 		m["ottla_system"] = t.system
@@ -188,6 +179,23 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 	return json.Marshal(m)
 }
 
+// addMembers adds the members of an offset in an incomplete snapshot. Encoding numbers and strings cannot fail.
+func (p *snapshotProgress) addMembers(m map[string]any, o *offset) {
+	after, _ := json.Marshal(o.after)
+	m["ottla_snapshot_done"] = p.done
+	m["ottla_snapshot_table"] = p.table
+	m["ottla_snapshot_order"] = p.order
+	m["ottla_snapshot_after"] = string(after)
+	m["ottla_snapshot_rows"] = o.rows
+	if len(p.others) > 0 {
+		others, _ := json.Marshal(p.others)
+		m["ottla_snapshot_others"] = string(others)
+	}
+	if p.added {
+		m["ottla_snapshot_added"] = true
+	}
+}
+
 // UnmarshalJSON reads an offset of this connector or of Debezium.
 func (o *offset) UnmarshalJSON(data []byte) error {
 	var m struct {
@@ -208,6 +216,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		Table       uint32 `json:"ottla_snapshot_table"`
 		Order       string `json:"ottla_snapshot_order"`
 		After       string `json:"ottla_snapshot_after"`
+		Others      string `json:"ottla_snapshot_others"`
 		Rows        int64  `json:"ottla_snapshot_rows"`
 		Added       bool   `json:"ottla_snapshot_added"`
 		System      string `json:"ottla_system"`
@@ -275,6 +284,9 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		o.rows = m.Rows
 		if err := json.Unmarshal([]byte(cmp.Or(m.After, "null")), &o.after); err != nil {
 			return fmt.Errorf("invalid member ottla_snapshot_after: %w", err)
+		}
+		if err := json.Unmarshal([]byte(cmp.Or(m.Others, "null")), &o.snapshot.others); err != nil {
+			return fmt.Errorf("invalid member ottla_snapshot_others: %w", err)
 		}
 	}
 	return nil

@@ -69,7 +69,8 @@ func TestOffsetsOfDebezium(t *testing.T) {
 func TestOwnMembersSurvive(t *testing.T) {
 	o := &offset{
 		kind: kindCommit, lsn: 8, commit: 8, xid: 2, partial: mark{3, 9, 1, cdc.StepDelete},
-		snapshot: &snapshotProgress{"1,", 2, "id:23,", true}, after: []string{`a"`, "2"}, rows: 7,
+		snapshot: &snapshotProgress{"1,", 2, "id:23,", true, []bookmark{{3, "ctid:4", []string{"(0,1)"}}}},
+		after:    []string{`a"`, "2"}, rows: 7,
 		requests: &requests{
 			Tables: []request{{Schema: "s", Table: "t", Filter: "n > 1", Key: "k"}},
 			Paused: true,

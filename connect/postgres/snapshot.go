@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -32,18 +31,8 @@ type snapshot struct {
 
 	definitions map[uint32]relation // of the captured tables
 
-	// held is the last row that was read. Its marker depends on the next one.
-	held   heldRow
+	ended  *tableScan // has been read, and still holds its last row
 	change cdc.Change
-}
-
-type heldRow struct {
-	table        *table
-	values       []any
-	reading      *reading
-	progress     *snapshotProgress
-	key          []string
-	firstInTable bool
 }
 
 func (t *task) snapshot(ctx context.Context, p plan) (err error) {
@@ -139,15 +128,16 @@ func (s *snapshot) readAll(ctx context.Context, readings []reading) error {
 			return fmt.Errorf("snapshot of %s: %w", r.id, err)
 		}
 	}
-	start := s.position
-	done := start.snapshot.done
-	for _, r := range readings {
-		if err := s.suspendAt(r.id, s.read(ctx, r, done, &start)); err != nil {
-			return fmt.Errorf("snapshot of %s: %w", r.id, err)
+	// A table that this run leaves out may miss changes, so a later run must not continue it.
+	for _, b := range s.position.bookmarks() {
+		if !slices.ContainsFunc(readings, func(r reading) bool { return r.source() == b.Table }) {
+			s.position.dropBookmark(b.Table)
 		}
-		done = withTable(done, r.source())
 	}
-	if err := s.release(ctx, true, true); err != nil {
+	if err := s.readTables(ctx, readings); err != nil {
+		return err
+	}
+	if err := s.releaseEnded(ctx, true); err != nil {
 		return err
 	}
 	for _, r := range readings { // the empty tables had no last row
@@ -170,8 +160,9 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 		return err
 	}
 	o.ledger = o.ledger.truncated(r)
-	if o.snapshot.table == r.oid {
-		o.after = nil
+	if b, found := o.bookmark(r.oid); found {
+		b.After = nil
+		o.setBookmark(b)
 	}
 	return s.emitTruncate(ctx, t, &s.source)
 }
@@ -207,8 +198,7 @@ func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 		o.commit = slot.start
 		statements += "SET TRANSACTION SNAPSHOT " + literal(slot.snapshot) + ";"
 	}
-	// With these settings, a scan returns a table in the order of ctid.
-	_, err = s.conn.Exec(ctx, statements+"SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0")
+	_, err = s.conn.Exec(ctx, statements+scanSettings)
 	if err == nil {
 		// Not txid_current: a transaction with an ID would block the creation of other slots.
 		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").
@@ -243,7 +233,7 @@ func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 			continue
 		}
 		s.total += t.rows
-		if t.oid == progress.table || !done[withTable("", t.oid)] {
+		if _, begun := s.position.bookmark(t.oid); begun || !done[withTable("", t.oid)] {
 			tables = append(tables, t)
 		}
 	}
@@ -404,159 +394,6 @@ func (s *snapshot) partFilter(ctx context.Context, r reading) (filter string, er
 		err = s.conn.QueryRow(ctx, query, r.part).Scan(&filter)
 	}
 	return filter, err
-}
-
-// read emits the rows of a reading. start is the offset at which this run began.
-func (s *snapshot) read(ctx context.Context, r reading, done string, start *offset) error {
-	info := r.tableInfo
-	s.progress("snapshot of " + info.id.String())
-	t, file, err := s.open(ctx, r)
-	if err != nil {
-		return err
-	}
-	rel := t.relation
-	progress := &snapshotProgress{done: done, table: r.source(), added: start.snapshot.added}
-	q := rowQuery{text: s.SelectOverride(info.id)}
-	q.custom = q.text != ""
-	if !q.custom {
-		var rows rowRange
-		if rows.filter, err = s.partFilter(ctx, r); err != nil {
-			return err
-		}
-		var movesStreamed bool
-		if !rel.primary {
-			if movesStreamed, err = s.movesStreamed(ctx, info); err != nil {
-				return err
-			}
-		}
-		q.key, progress.order = sortKey(info, rel, file, movesStreamed)
-		if r.owed { // rows that were read for another topic, or before a gap, do not count
-			progress.order += fmt.Sprint(r.id, ":", r.member)
-		}
-		if *progress == *start.snapshot && len(start.after) == len(q.key) {
-			rows.after = start.after
-		}
-		q.text, q.args = selectRows(t, q.key, rows)
-	}
-
-	readsAllRows := !q.custom && r.part == 0
-	if readsAllRows && q.args == nil {
-		if err := s.discardFirstReading(ctx, r, t, *start.snapshot); err != nil {
-			return err
-		}
-		s.emitter.Warnings.BeginRead(r.id)
-	}
-	if err := s.emitRows(ctx, r, t, q, progress); err != nil {
-		return err
-	}
-	if readsAllRows {
-		s.emitter.Warnings.EndRead(r.id)
-	}
-	return nil
-}
-
-// discardFirstReading emits a truncate event if an interrupted table starts again from its first row, and has no key
-// by which the new records would replace the earlier ones.
-func (s *snapshot) discardFirstReading(ctx context.Context, r reading, t *table, interrupted snapshotProgress) error {
-	// The stream has also had the rows that row-level security hides, and the reading would not bring them back.
-	if interrupted.table != r.oid || t.Key != nil || r.truncate || r.rowSecurity {
-		return nil
-	}
-	s.position.snapshot = &snapshotProgress{done: interrupted.done, added: interrupted.added}
-	s.position.after = nil
-	return s.emitTruncate(ctx, t, &s.source)
-}
-
-// rowQuery is the query of a reading.
-type rowQuery struct {
-	text   string
-	args   [][]byte // nil if it starts at the first row
-	key    []string // the sort key, whose columns follow the table's
-	custom bool     // the user wrote it
-}
-
-// emitRows runs the query of a reading, and emits its rows.
-func (s *snapshot) emitRows(
-	ctx context.Context, r reading, t *table, q rowQuery, progress *snapshotProgress,
-) (err error) {
-	// The server sends rows only as fast as they are read. After an error the result is not closed,
-	// which would read all of it: the connection is.
-	rows := s.conn.PgConn().ExecParams(ctx, q.text, q.args, nil, nil, nil)
-	summed := q.args == nil && s.keepsChecksum(r)
-	var sum uint64
-	var text tuple
-	for n, first := 1, q.args == nil; rows.NextRow(); n++ {
-		text.values = rows.Values()
-		if q.custom {
-			text.values = byName(t.relation, rows)
-		}
-		if summed {
-			sum += t.hash(&text)
-		}
-		row := heldRow{table: t, reading: &r, progress: progress, firstInTable: first, key: make([]string, len(q.key))}
-		for i := range q.key {
-			row.key[i] = string(text.values[len(t.columns)+i])
-		}
-		if row.values, err = t.decode(&text); err != nil {
-			err = s.reject(r.id, fmt.Sprintf("row %d of the snapshot of %s", n, r.id), err)
-		} else {
-			err = s.release(ctx, s.held.table != t, false)
-			s.held = row
-			first = false
-		}
-		if err != nil {
-			return err
-		}
-		if n%progressRows == 0 {
-			s.progress("snapshot of " + t.qualified)
-		}
-	}
-	_, err = rows.Close()
-	if err == nil && summed {
-		s.setChecksum(t.qualified, sum)
-	}
-	return err
-}
-
-// byName arranges a row of a user's query like the table's columns.
-func byName(rel relation, rows *pgconn.ResultReader) [][]byte {
-	values := make([][]byte, len(rel.columns))
-	for i, field := range rows.FieldDescriptions() {
-		if j := rel.column(field.Name); j >= 0 {
-			values[j] = rows.Values()[i]
-		}
-	}
-	return values
-}
-
-// release emits the held row, if there is one.
-func (s *snapshot) release(ctx context.Context, lastInTable, last bool) error {
-	row := &s.held
-	o := &s.position
-	if row.table == nil {
-		return nil
-	}
-	s.source.values[sourceSnapshot] = cdc.SnapshotMark(o.rows == 0, row.firstInTable, lastInTable, last)
-	o.rows++
-	o.snapshot = row.progress
-	o.after = row.key
-	if lastInTable {
-		o.ledger = o.ledger.read(*row.reading)
-	}
-	switch {
-	case last:
-		*o = o.completed()
-	case lastInTable:
-		o.snapshot = &snapshotProgress{
-			done:  withTable(row.progress.done, row.progress.table),
-			added: row.progress.added,
-		}
-		o.after = nil
-	}
-	s.change.Table = row.table.Table
-	s.change.After = row.values
-	s.change.Source = s.source.at(row.table.namespace, row.table.name, 0, o.lsn)
-	return s.emitter.Change(ctx, &s.change)
 }
 
 func (s *snapshot) progress(activity string) {

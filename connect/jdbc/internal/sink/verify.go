@@ -208,7 +208,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 		return nil
 	}
 
-	c, _ := verify.Parse(r) // for its time and its source; the sink has its own rules for the rest
+	c, _ := v.run.Parse(r) // for its time and its source; the sink has its own rules for the rest
 	c.Op = operationOf(e)
 	c.Recent = r.Origin.Offset >= v.committed[r.Origin.TopicPartition]
 	c.ID = valuesOf(l.key, key)
