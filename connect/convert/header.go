@@ -58,6 +58,9 @@ func (*headerConverter) AppendEncoded(
 	return AppendText(dst, value), nil
 }
 
+// CopiesInput declares to the worker that decoded values do not refer to the input, which it may then overwrite.
+func (*headerConverter) CopiesInput() {}
+
 func (c *headerConverter) Decode(_ context.Context, _ connect.Target, data []byte) (*connect.Schema, any, error) {
 	if data == nil {
 		return nil, nil, nil

@@ -144,6 +144,9 @@ func (c *jsonConverter) AppendEncoded(
 	return append(dst, '}'), nil
 }
 
+// CopiesInput declares to the worker that decoded values do not refer to the input, which it may then overwrite.
+func (*jsonConverter) CopiesInput() {}
+
 func (c *jsonConverter) Decode(_ context.Context, target connect.Target, data []byte) (*connect.Schema, any, error) {
 	if data == nil {
 		return nil, nil, nil

@@ -67,6 +67,21 @@ func (r *Reader) finished() bool {
 func ReadRange(
 	ctx context.Context, topic *Topic, partition int32, bounds Range, cfg Config, each func(*kgo.Record) error,
 ) error {
+	return pollRange(ctx, topic, partition, bounds, cfg, func(u *Update) error { return u.eachRecord(each) })
+}
+
+func (u *Update) eachRecord(each func(*kgo.Record) error) error {
+	for _, record := range u.Records {
+		if err := each(record); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func pollRange(
+	ctx context.Context, topic *Topic, partition int32, bounds Range, cfg Config, each func(*Update) error,
+) error {
 	cfg.Select = func(id int32) (Range, bool) { return bounds, id == partition }
 	r := NewReader(topic, cfg)
 	defer r.Close()
@@ -77,10 +92,8 @@ func ReadRange(
 		if err != nil && !Retriable(err) {
 			return err
 		}
-		for _, record := range u.Records {
-			if err := each(record); err != nil {
-				return err
-			}
+		if err := each(&u); err != nil {
+			return err
 		}
 		switch {
 		case err != nil:

@@ -50,6 +50,8 @@ type Config struct {
 	// Timeout limits a Metadata request, and how long ReadRange retries without progress. The default
 	// is 30 s.
 	Timeout time.Duration
+
+	keepsBatches bool // for ScanRange, which decodes them itself
 }
 
 // An Update is what a poll found out about one partition.
@@ -73,6 +75,8 @@ type Update struct {
 	AtEnd bool
 	// Err is the error of the fetch. Whatever it is, a later poll continues at Position.
 	Err error
+
+	undecoded *Result // in place of Records, with Config.keepsBatches
 }
 
 // A Reader reads the partitions of a topic in rounds, from all leaders at once. A broker that does

@@ -87,6 +87,9 @@ func (r *Reader) startCall(leader int32, partitions []*partition, opts Options, 
 		defer cancel()
 		c.results = r.topic.cluster.Fetch(ctx, leader, requests, opts)
 		for i := range c.results {
+			if r.keepsBatchesOf(&c.results[i]) {
+				continue
+			}
 			c.decoder.Decode(&c.results[i], func(_ Kind, records []*kgo.Record) {
 				c.records[i] = append(c.records[i], records...)
 			})
@@ -97,6 +100,11 @@ func (r *Reader) startCall(leader int32, partitions []*partition, opts Options, 
 		default:
 		}
 	})
+}
+
+// keepsBatchesOf reports whether a result is returned without decoding. Only a Decoder reads legacy batches.
+func (r *Reader) keepsBatchesOf(result *Result) bool {
+	return r.cfg.keepsBatches && !slices.ContainsFunc(result.Batches, Batch.Legacy)
 }
 
 // awaitAll waits for the calls of this round, or if there are none, for an earlier one.
@@ -148,6 +156,10 @@ func (r *Reader) finishCalls() {
 		}
 		for i, p := range c.partitions {
 			p.apply(&c.results[i], c.records[i], r.cfg.Isolation)
+			if p.update.Fetched && r.keepsBatchesOf(&c.results[i]) {
+				p.update.undecoded = &c.results[i]
+				r.fetchBytes = scanBytes
+			}
 			// The response to an earlier round may be old, so it cannot show that a partition is idle.
 			p.update.AtEnd = p.update.AtEnd && c.round == r.round
 		}

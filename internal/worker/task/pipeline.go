@@ -28,6 +28,8 @@ type pipeline struct {
 	steps              []step
 	tolerant           bool          // errors.tolerance=all
 	retryTimeout       time.Duration // negative to retry forever
+
+	rawHeaders []connect.RawHeader // reused by decode
 }
 
 type step struct {
@@ -141,6 +143,16 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	return true, nil
 }
 
+// copiesInput reports whether the records of decode are sure not to refer to the bytes of its input.
+func (p *pipeline) copiesInput() bool {
+	for _, c := range []connect.Converter{p.key, p.value, p.header} {
+		if _, copies := c.(interface{ CopiesInput() }); !copies {
+			return false
+		}
+	}
+	return true
+}
+
 // decode turns a record from Kafka into out, whose Origin is set.
 func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.SinkRecord) (keep bool, _ *RecordError) {
 	r := &out.Record
@@ -150,7 +162,9 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	}
 	var raw []connect.RawHeader
 	if len(in.Headers) > 0 {
-		raw = make([]connect.RawHeader, len(in.Headers))
+		p.rawHeaders = slices.Grow(p.rawHeaders[:0], len(in.Headers))
+		raw = p.rawHeaders[:len(in.Headers)]
+		defer clear(raw) // or else it would keep a whole fetch in memory
 		r.Headers = make([]connect.Header, len(in.Headers))
 	}
 	for i, h := range in.Headers {

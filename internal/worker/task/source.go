@@ -311,8 +311,11 @@ func (s *source) send(ctx context.Context, r *connect.SourceRecord, out *outgoin
 		err = s.produceKeyless(out, r)
 	case produced:
 		err = s.produce(out, r.Done)
-	case r.Done != nil:
-		r.Done(connect.Origin{Offset: -1}, nil)
+	default:
+		s.reuse(out)
+		if r.Done != nil {
+			r.Done(connect.Origin{Offset: -1}, nil)
+		}
 	}
 	if err != nil {
 		return err

@@ -142,7 +142,11 @@ func (v *verifier) read(
 	topic := fetch.NewTopic(fetch.Via(v.client), offsets.Topic)
 	bounds := fetch.Range{From: fetch.At(offsets.Start), To: offsets.End}
 	cfg := fetch.Config{Timeout: verifyReadTimeout}
-	err := fetch.ReadRange(ctx, topic, offsets.Partition, bounds, cfg, func(in *kgo.Record) error {
+	readRange := fetch.ReadRange
+	if v.pipeline.copiesInput() {
+		readRange = fetch.ScanRange
+	}
+	err := readRange(ctx, topic, offsets.Partition, bounds, cfg, func(in *kgo.Record) error {
 		out := &connect.SinkRecord{Origin: origin(in), LeaderEpoch: in.LeaderEpoch}
 		out.Assignment.TopicID = offsets.TopicID
 		switch keep, failure := v.pipeline.decode(ctx, in, out); {

@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -43,6 +44,7 @@ func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verificati
 func (v *verifier) readTable(ctx context.Context, table repair.Table, read connect.TableRead) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	copiesInput := v.pipeline.copiesInput()
 	return v.options.Capture.Read(ctx, ReadOptions{
 		Table:      table,
 		RemoveGone: read.RemoveGone,
@@ -54,6 +56,9 @@ func (v *verifier) readTable(ctx context.Context, table repair.Table, read conne
 		},
 		Each: func(in *kgo.Record) (write bool, err error) {
 			defer recoverTo(&err)
+			if !copiesInput { // the task reuses the record, but read.Each may retain its values
+				in = withOwnBytes(in)
+			}
 			out := &connect.SinkRecord{Origin: origin(in)}
 			if _, failure := v.pipeline.decode(ctx, in, out); failure != nil {
 				return false, fmt.Errorf("%s cannot read what it has written: %w", failure.Class, failure.Err)
@@ -61,4 +66,15 @@ func (v *verifier) readTable(ctx context.Context, table repair.Table, read conne
 			return read.Each(out)
 		},
 	})
+}
+
+func withOwnBytes(in *kgo.Record) *kgo.Record {
+	out := *in
+	out.Key = slices.Clone(in.Key)
+	out.Value = slices.Clone(in.Value)
+	out.Headers = slices.Clone(in.Headers)
+	for i, h := range in.Headers {
+		out.Headers[i].Value = slices.Clone(h.Value)
+	}
+	return &out
 }
