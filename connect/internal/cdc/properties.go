@@ -26,7 +26,7 @@ func Properties() connect.ConfigDef {
 			"max.queue.size", "max.queue.size.in.bytes", "max.batch.size",
 			"poll.interval.ms", "poll.dispatch.interval.ms",
 			"retriable.restart.connector.wait.ms", "errors.max.retries",
-			"snapshot.fetch.size", "query.fetch.size", "snapshot.max.threads",
+			"snapshot.fetch.size", "query.fetch.size",
 			"signal.poll.interval.ms", "topic.cache.size",
 			"connection.validation.timeout.ms", "executor.shutdown.timeout.ms"),
 		Ignored(
@@ -218,6 +218,13 @@ func filterProperties() connect.ConfigDef {
 		{
 			Name: "snapshot.select.statement.overrides.*",
 			Doc:  "The SELECT statement for the table whose name ends the property's name.",
+		},
+		{
+			Name:    "snapshot.max.threads",
+			Type:    connect.PropertyLong,
+			Default: "1",
+			Doc: "The most tables that a snapshot reads at the same time, each on a connection of its own. " +
+				"It reads fewer if the server refuses a connection.",
 		},
 		{
 			Name:    "snapshot.delay.ms",
