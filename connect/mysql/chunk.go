@@ -51,8 +51,7 @@ func (s *stream) readChunk(c *chunk) (err error) {
 	if empty, err := c.findRange(conn); empty || err != nil {
 		return err
 	}
-	first, size := incremental.ChunkSizes(s.cfg, s.emitter.Repairs.IsVerifying())
-	c.Limit = min(cmp.Or(s.chunks.limit, first), size)
+	size := c.SetLimit(s.cfg, s.chunks.limit, s.emitter.Repairs.IsVerifying())
 	if err := c.fill(conn); err != nil {
 		return err
 	}

@@ -322,8 +322,7 @@ func cloneValues(values [][]byte) [][]byte {
 // fill reads the rows of a chunk.
 func (s *stream) fill(ctx context.Context, conn *pgx.Conn, c *chunk, query string, args [][]byte) error {
 	n := &s.incremental
-	first, size := incremental.ChunkSizes(s.cfg, s.emitter.Repairs.IsVerifying())
-	c.Limit = min(cmp.Or(n.limit, first), size)
+	size := c.SetLimit(s.cfg, n.limit, s.emitter.Repairs.IsVerifying())
 	rows := conn.PgConn().ExecParams(ctx, fmt.Sprint(query, " LIMIT ", c.Limit+1), args, nil, nil, nil)
 	for rows.NextRow() {
 		values := cloneValues(rows.Values())

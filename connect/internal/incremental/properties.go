@@ -1,17 +1,24 @@
 package incremental
 
-import "ottla.dev/ottla/connect"
+import (
+	"cmp"
+
+	"ottla.dev/ottla/connect"
+)
 
 const chunkSize = "incremental.snapshot.chunk.size"
 
-// ChunkSizes returns the most rows of a task's first chunk, and of a later one. The queries of the catalog that precede
-// a chunk cost more than a thousand rows do, so a verification, for which a user waits, gets larger chunks.
-func ChunkSizes(cfg connect.Config, verifying bool) (first, most int) {
-	size := int(cfg.Int(chunkSize))
-	if verifying && !cfg.IsSet(chunkSize) {
-		return size, 16 * size
+// SetLimit sets the chunk's Limit, and returns the size for NextLimit. proposed is the previous chunk's NextLimit, or
+// 0. The queries of the catalog that precede a chunk cost more than a thousand rows do, so the chunks of a
+// verification, for which a user waits, may grow. A table's first chunk does not, because its rows may be large.
+func (c *Chunk[V]) SetLimit(cfg connect.Config, proposed int, verifying bool) (size int) {
+	size = int(cfg.Int(chunkSize))
+	c.Limit = cmp.Or(proposed, size)
+	if verifying && !cfg.IsSet(chunkSize) && c.Progress.After != nil {
+		size *= 16
 	}
-	return size, size
+	c.Limit = min(c.Limit, size)
+	return size
 }
 
 // Properties returns the properties of signals. namespace is what precedes a table's name: SCHEMA or

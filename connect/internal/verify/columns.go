@@ -32,9 +32,15 @@ type announcement struct {
 }
 
 func (s *shape) fits(row Row) bool {
-	return slices.EqualFunc(s.fields, row, func(a, b Field) bool {
-		return a.Name == b.Name && a.Schema.Equal(b.Schema)
-	})
+	if len(row) != len(s.fields) {
+		return false
+	}
+	for i := range row {
+		if a, b := &s.fields[i], &row[i]; a.Name != b.Name || a.Schema != b.Schema && !a.Schema.Equal(b.Schema) {
+			return false
+		}
+	}
+	return true
 }
 
 // observe adds the columns of a row.

@@ -36,9 +36,9 @@ func (c *zstdCompressor) Compress(
 
 func newZstdEncoder() *zstd.Encoder {
 	encoder, err := zstd.NewWriter(nil,
+		zstd.WithWindowSize(zstdWindow), // first, or else the level halves the size of the blocks
 		zstd.WithEncoderLevel(zstd.SpeedFastest),
 		zstd.WithEncoderCRC(false),
-		zstd.WithWindowSize(zstdWindow),
 		zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		panic(fmt.Sprintf("BUG: zstd encoder options: %v", err))

@@ -59,6 +59,7 @@ type verification struct {
 	layouts   cache.Cache[shapeID, *recordLayout]
 	casts     cache.Cache[string, string] // of the keys whose canonical form only the database knows
 
+	latestRoute  *route
 	otherWriters map[*tableCopy][]string // nil until a table needs a repair
 }
 
@@ -187,9 +188,13 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 		if r.Value == nil { // the delete event before the tombstone has named the table
 			return nil
 		}
-		if id.format, err = expandSource(v.tableFormat, e.source); err != nil {
-			return err
+		if !v.latestRoute.fits(e.source) {
+			v.latestRoute = v.newRoute(e.source)
 		}
+		if v.latestRoute.err != nil {
+			return v.latestRoute.err
+		}
+		id.format = v.latestRoute.format
 	}
 	var key []any
 	if id.key, key, err = v.key(r, e); err != nil {
