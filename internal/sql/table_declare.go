@@ -157,7 +157,7 @@ func warnOfIntervals(topic string, row *decode.Schema, warn func(string)) {
 		}
 	}
 	if len(intervals) > 0 {
-		warn(fmt.Sprintf("topic %s: a month in %s stops the connector or, with interval.handling.mode=numeric, reads "+
+		warn(fmt.Sprintf("topic %s: a month in %s suspends its table or reads "+
 			"as 30.4375 days; to keep months, set interval.handling.mode=string in the connector, and take a new snapshot",
 			topic, strings.Join(intervals, ", ")))
 	}

@@ -40,27 +40,58 @@ func (c *captureCommand) createSQLTables(ctx context.Context) (names []string) {
 	for _, e := range entries {
 		taken = append(taken, e.Name)
 	}
-	created := c.newCreationLog("SQL table", len(c.tables))
-	defer created.close()
+	nameOf := map[string]string{} // by topic
+	for _, e := range slices.Backward(entries) {
+		if e.Kind == catalog.Table && e.Table.Format == sql.FormatDebezium {
+			nameOf[e.Table.Topic] = e.Name
+		}
+	}
+	var missing []newSQLTable
 	for _, t := range c.tables {
-		readsTopic := func(e catalog.Entry) bool {
-			return e.Kind == catalog.Table && e.Table.Topic == t.Topic && e.Table.Format == sql.FormatDebezium
+		if nameOf[t.Topic] == "" {
+			name := sqlTableName(c.name, t.Name, taken)
+			taken = append(taken, name)
+			missing = append(missing, newSQLTable{name: name, source: t})
 		}
-		if i := slices.IndexFunc(entries, readsTopic); i >= 0 {
-			names = append(names, entries[i].Name)
-			continue
+	}
+	for _, t := range c.declare(ctx, s, missing) {
+		nameOf[t.source.Topic] = t.name
+	}
+	for _, t := range c.tables {
+		if name := nameOf[t.Topic]; name != "" {
+			names = append(names, name)
 		}
-		name := sqlTableName(c.name, t.Name, taken)
-		statement := createTableStatement(name, t)
-		if err := c.execute(ctx, s, statement, t); err != nil {
-			c.h.Warn("cannot run %s: %s", statement, escapeLines(err.Error()))
-			continue
-		}
-		created.add(name)
-		taken = append(taken, name)
-		names = append(names, name)
 	}
 	return names
+}
+
+// A newSQLTable is a SQL table that the command is about to create.
+type newSQLTable struct {
+	name   string
+	source worker.CapturedTable
+}
+
+// declare returns the tables that it has created. It takes them in batches, so that it can show its progress.
+func (c *captureCommand) declare(ctx context.Context, s *session.Session, tables []newSQLTable) (done []newSQLTable) {
+	const batchSize = 50
+	created := c.newCreationLog("SQL table", len(tables))
+	defer created.close()
+	for batch := range slices.Chunk(tables, batchSize) {
+		results, err := c.execute(ctx, s, batch)
+		if err != nil {
+			c.h.Warn("cannot create SQL tables: %s", escapeLines(err.Error()))
+			break
+		}
+		for i, t := range batch {
+			if results[i] != nil {
+				c.h.Warn("cannot run %s: %s", createTableStatement(t.name, t.source), escapeLines(results[i].Error()))
+				continue
+			}
+			created.add(t.name)
+			done = append(done, t)
+		}
+	}
+	return done
 }
 
 // sqlTableName returns the shortest name for a qualified table that is not taken. If all are, it returns the longest.
@@ -85,23 +116,28 @@ func createTableStatement(name string, t worker.CapturedTable) string {
 		syntax.Quote(name), columns, t.Topic)
 }
 
-func (c *captureCommand) execute(ctx context.Context, s *session.Session, text string, t worker.CapturedTable) error {
-	statements, err := syntax.Parse(text)
-	if err != nil {
-		return err
+func (c *captureCommand) execute(ctx context.Context, s *session.Session, tables []newSQLTable) ([]error, error) {
+	var statements []syntax.Statement
+	schemas := map[string]json.RawMessage{}
+	for _, t := range tables {
+		parsed, err := syntax.Parse(createTableStatement(t.name, t.source))
+		if err != nil {
+			return nil, err
+		}
+		statements = append(statements, parsed[0])
+		schemas[t.source.Topic+"-key"] = t.source.Key
+		schemas[t.source.Topic+"-value"] = t.source.Row
 	}
-	options := sql.Options{
-		Registry: schemasOf(t, lazyRegistry(ctx, c.connection.Endpoint("", registryURLEnv))),
+	return s.CreateTables(ctx, statements, sql.Options{
+		Registry: withLatestSchemas(schemas, lazyRegistry(ctx, c.connection.Endpoint("", registryURLEnv))),
 		Warn:     func(text string) { c.h.Warn("%s", text) },
-	}
-	_, err = s.Execute(ctx, statements[0], options, nil)
-	return err
+	})
 }
 
-// schemasOf returns a registry whose latest schemas are those of a table, because its topic may have no record yet.
-func schemasOf(t worker.CapturedTable, others decode.Registry) decode.Registry {
+// withLatestSchemas returns a registry with these latest schemas by subject, because a topic may have no record yet.
+func withLatestSchemas(schemas map[string]json.RawMessage, others decode.Registry) decode.Registry {
 	return func(lookup decode.Lookup) (*decode.Codec, error) {
-		schema := map[string]json.RawMessage{t.Topic + "-key": t.Key, t.Topic + "-value": t.Row}[lookup.Subject]
+		schema := schemas[lookup.Subject]
 		if !lookup.Latest {
 			return others(lookup)
 		}
@@ -109,7 +145,7 @@ func schemasOf(t worker.CapturedTable, others decode.Registry) decode.Registry {
 			return nil, errors.New("documents have no schema")
 		}
 		example := &kgo.Record{Value: fmt.Appendf(nil, `{"schema":%s,"payload":{}}`, schema)}
-		p, err := decode.New(nil, t.Topic).Value(example)
+		p, err := decode.New(nil, lookup.Subject).Value(example)
 		return &decode.Codec{Format: p.Format, Schema: p.Schema}, err
 	}
 }

@@ -103,15 +103,8 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 	if e, found := find(entries, t.Name); found {
 		return exists(s, e)
 	}
-	if e, found := find(entries, t.Topic); found && e.Kind == catalog.View {
-		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span,
-			"topic %q is a materialized view, which already is a table",
-			t.Topic)
-	}
-	if t.Topic != t.Name && slices.Contains(topics, t.Name) {
-		return "", syntax.CodedErrorf(sqlstate.DuplicateTable, s.Source, s.Name.Span,
-			"the table would hide the topic %q; choose another name",
-			t.Name)
+	if err := checkTopicOfTable(s, t, topics, entries); err != nil {
+		return "", err
 	}
 	if isNew {
 		return c.createTableAndTopic(ctx, s, t)
@@ -338,7 +331,12 @@ func (c *call) register(ctx context.Context, e catalog.Entry) error {
 	if err != nil {
 		return unknownOutcome{fmt.Errorf("%w\nSHOW QUERIES shows whether %s was created", err, e.Name)}
 	}
-	if first, _ := find(found.Entries(), e.Name); first.ID != e.ID {
+	return c.confirm(ctx, e, found.Entries())
+}
+
+// confirm removes an entry that has been written, if the catalog shows that another with its name came first.
+func (c *call) confirm(ctx context.Context, e catalog.Entry, entries []catalog.Entry) error {
+	if first, _ := find(entries, e.Name); first.ID != e.ID {
 		_, err := c.write(ctx, e, true)
 		return errors.Join(sqlstate.Errorf(sqlstate.DuplicateTable,
 			"%q already exists: another client has just created it", e.Name), err)
