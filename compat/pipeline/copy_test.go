@@ -47,7 +47,7 @@ func TestCopyAWholeDatabase(t *testing.T) {
 		`INSERT INTO orders VALUES ('tea', 1, 12.5, '{"a": 1}', 'A@example.com')`,
 		"CREATE TABLE sales.orders (id int PRIMARY KEY, p pair)", "INSERT INTO sales.orders VALUES (2, (3, 'x y'))",
 		`CREATE TABLE "say ""hi"".now" (id int PRIMARY KEY)`, `INSERT INTO "say ""hi"".now" VALUES (3)`,
-		"CREATE TABLE refunds (id int PRIMARY KEY)", "CREATE TABLE secrets (id int PRIMARY KEY)",
+		"CREATE TABLE refunds (id char(3) PRIMARY KEY)", "CREATE TABLE secrets (id int PRIMARY KEY)",
 		"CREATE TABLE log (n int)", "INSERT INTO log VALUES (4)",
 	)
 	c.expect(c.capture+"--to '"+c.pg.URL("shop")+"'", "3", "the target is the database that is being captured")
@@ -57,15 +57,18 @@ func TestCopyAWholeDatabase(t *testing.T) {
 
 	c.expect(c.capture+c.to+"--remove secrets", "0", "created connector shop-to-replica", "not captured: public.log")
 	c.expect(c.copied(`SELECT * FROM orders, sales.orders o, "say ""hi"".now"`), "0")
-	c.expect(c.copied("SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute "+
-		"WHERE attrelid IN ('orders'::regclass, 'refunds'::regclass) AND attnum > 0 ORDER BY attnum, attname"), "0")
+	hasSameTypes := c.copied("SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute " +
+		"WHERE attrelid IN ('orders'::regclass, 'refunds'::regclass) AND attnum > 0 ORDER BY attnum, attname")
+	c.expect(hasSameTypes, "0")
+	c.expect("ottla sql 'SELECT item FROM orders'", "0", "tea")
 	c.expect(c.query("replica", "SELECT to_regclass('secrets') IS NULL"), "0", "[t]")
 	c.expect("ottla connect progress shop", "3", "public.log\tshop-to-replica\tskipped", "4 current")
 	c.expect("ottla connect verify shop", "3", "public.log was not compared")
 
 	// The application can still change the table without a key. Once it has one, it is copied like a new table.
 	c.pg.Exec("shop", "UPDATE log SET n = 5", "ALTER TABLE log ADD PRIMARY KEY (n)",
-		"CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (6)")
+		"CREATE TABLE later (id int PRIMARY KEY)", "INSERT INTO later VALUES (6)",
+		"INSERT INTO refunds VALUES ('a'), ('b')", "DELETE FROM refunds WHERE id = 'a'")
 	c.await(c.query("replica", "SELECT * FROM log, later"), "[5|6]")
 	c.await("ottla connect progress shop", "6 tables: 6 current")
 	c.expect("ottla connect verify shop", "0", "connector shop is equal", "connector shop-to-replica is equal")
@@ -73,7 +76,8 @@ func TestCopyAWholeDatabase(t *testing.T) {
 	c.pg.Exec("replica", "UPDATE orders SET price = 0")
 	c.expect("ottla connect verify shop", "1", "connector shop-to-replica differs")
 	c.expect("ottla connect verify shop --repair", "0")
-	c.expect(c.copied("SELECT * FROM orders"), "0")
+	c.expect(c.copied("SELECT * FROM orders, refunds"), "0")
+	c.expect(hasSameTypes, "0")
 }
 
 func TestRemoveATableFromACopyAndAddItAgain(t *testing.T) {
@@ -114,6 +118,13 @@ func TestCopyIntoADatabaseFromADump(t *testing.T) {
 	c.await("ottla connect progress shop", "3 current")
 	c.expect("ottla connect verify shop-to-replica --repair", "0")
 	c.expect(c.copied("SELECT * FROM stores, staff, notes"), "0")
+
+	// The sink commits the offset of a row that only the target's own index rejects.
+	c.pg.Exec("replica", "CREATE UNIQUE INDEX only_here ON notes (body)")
+	c.pg.Exec("shop", "INSERT INTO notes VALUES (2, 'too long')")
+	c.await("! ottla connect progress shop", "has not written some rows of 1 table")
+	c.pg.Exec("replica", "DROP INDEX only_here")
+	c.await("ottla connect progress shop", "3 current")
 }
 
 func TestCopyViews(t *testing.T) {

@@ -114,7 +114,8 @@ func (w *targetWait) poll(ctx context.Context) (done bool, err error) {
 	rows := state.rows()
 	w.showCopy(sink.status, rows)
 	if w.hasEnded(rows) && isRead {
-		return true, nil
+		err := sink.checkNoRowsWait()
+		return err == nil, err
 	}
 	return false, w.checkSinkRuns(sink.status)
 }

@@ -47,6 +47,11 @@ func newProgress(h cli.Host) *cobra.Command {
 			if err := format.Print(h.Out, rows); err != nil {
 				return err
 			}
+			for _, sink := range state.sinks {
+				if err := sink.checkNoRowsWait(); err != nil {
+					return cli.ExitError(exitNotInOrder, err)
+				}
+			}
 			if slices.ContainsFunc(rows, func(r progressRow) bool { return !r.isInOrder() }) {
 				return cli.ExitError(exitNotInOrder, errors.New(summarize(rows)))
 			}

@@ -35,6 +35,18 @@ type sinkState struct {
 	committed map[string]int64 // like copyState.ends
 }
 
+// checkNoRowsWait fails if a JDBC sink has set rows aside, because they conflict with others in a unique index. The
+// sink has committed their offsets, so their tables look current.
+func (s sinkState) checkNoRowsWait() error {
+	for _, task := range s.status.Tasks {
+		if n := int(task.Details.Gauges["tables_with_waiting_rows"]); n > 0 {
+			return fmt.Errorf("connector %s has not written some rows of %s; its warnings have the cause",
+				s.status.Name, human.Count(n, "table", "tables"))
+		}
+	}
+	return nil
+}
+
 // A progressRow is one table on its way to one target, or to its topic if no sink reads that.
 type progressRow struct {
 	Table   string `json:"table"`

@@ -126,7 +126,7 @@ var fences = []fence{
 	{
 		module + "/internal/data/value",
 		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
-			"streams/formats internal/test/sqlsuite",
+			"streams/formats connect/sqlview internal/test/sqlsuite",
 		"SQL is not part of the core build",
 	},
 	{

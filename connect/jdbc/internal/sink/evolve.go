@@ -69,6 +69,9 @@ func (s *sink) nextAlteration(table *database.Table, sh *shape, op database.Op) 
 
 // widen alters the table until it fits the shape as far as it can, and returns it.
 func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op database.Op) (*database.Table, error) {
+	if s.replica && op == database.Delete { // its key lacks the types of propagateKeyTypes
+		return table, nil
+	}
 	// A column needs at most two statements. The limit guards against a change that the catalog does not show.
 	for range 2 * len(table.Columns) {
 		a, needed := s.nextAlteration(table, sh, op)

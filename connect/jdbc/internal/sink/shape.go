@@ -169,6 +169,9 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 	if id.value == nil {
 		return nil
 	}
+	if s.replica {
+		propagateKeyTypes(sh.fields, id.value)
+	}
 	for i, f := range id.value.Fields {
 		inKey := slices.ContainsFunc(sh.fields[:sh.keys], func(key field) bool { return key.name == f.Name })
 		if id.value == s.stringRow && inKey {

@@ -192,6 +192,24 @@ func sourceColumn(schema *connect.Schema) (typeName string, length, scale int) {
 	return strings.ToLower(schema.Parameter("__debezium.source.column.type")), length, scale
 }
 
+// propagateKeyTypes gives the fields of a key the source's types, which only the row's schema has. A char(3) key in a
+// text column would keep its padding, and so no longer match the char(3) columns that refer to it.
+func propagateKeyTypes(key []field, row *connect.Schema) {
+	for i, f := range key {
+		j := row.Index(f.name)
+		if j < 0 || row.Fields[j].Schema.Type != f.schema.Type {
+			continue
+		}
+		key[i].schema = f.schema.Clone()
+		for _, p := range row.Fields[j].Schema.Parameters {
+			// A delete has no row, and must find the column by the same name.
+			if name, is := strings.CutPrefix(p.Name, "__debezium.source.column."); is && name != "name" {
+				key[i].schema.Parameters = append(key[i].schema.Parameters, p)
+			}
+		}
+	}
+}
+
 // debeziumType returns the type of a new column, or "" if there is none.
 func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 	source, _, _ := sourceColumn(schema)

@@ -97,7 +97,11 @@ func (s *sink) report(activity string) {
 	if more := len(all) - maxWarnings; more > 0 {
 		all = append(all[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log", more))
 	}
-	s.env.Host.Report(connect.Progress{Activity: activity, Warnings: all})
+	progress := connect.Progress{Activity: activity, Warnings: all}
+	if n := len(s.waiting.warnings); n > 0 { // the offsets have passed these rows, so the lag does not show them
+		progress.Gauges = map[string]float64{"tables_with_waiting_rows": float64(n)}
+	}
+	s.env.Host.Report(progress)
 }
 
 func (s *sink) warningsID() database.TableID {
