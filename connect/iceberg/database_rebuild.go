@@ -6,31 +6,32 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// A migration can give a table another primary key, after which the source deletes all rows and writes them again. It
-// can also change the types of a table that has never had a row, which the source does not announce. Iceberg has no
-// evolution for either, but a table without rows can get a whole new schema.
+// A migration can give a table another primary key. If the rows have its columns, only the identifier fields change.
+// Otherwise the table needs a whole new schema, which it can get while it has no rows, or while the source announces
+// that all rows follow. The same helps if the types change in an empty table, which the source does not announce.
 
-// followDefinition rebuilds the schema of an empty table for the current record, if that needs it. It may commit, so
+// followDefinition gives the table the key and the types of the current record, as far as it can. It may commit, so
 // it must be called before the table gets the record.
-func (u *upserter) followDefinition(ctx context.Context) error {
+func (u *upserter) followDefinition(ctx context.Context, r *connect.SinkRecord) error {
 	t := u.table
 	c := &u.task.change
-	wasChecked := c.row.schema == u.checkedRow && c.key.schema == u.checkedKey
+	wasChecked := c.row.schema == u.checkedRow && c.key.schema == u.checkedKey && !t.addFailed
 	row, isStruct := c.row.value.(*connect.Struct)
 	if wasChecked || !isStruct || c.op != opUpsert || !c.envelope || !isObject(c.key.value) || t.meta == nil {
 		return nil
 	}
-	if err := u.start(); err != nil || u.hasPassed() || u.isRepeated(c) {
+	if err := u.start(); err != nil || u.hasPassed() || u.isRepeated(c) || u.isObsolete(c) {
 		return err
 	}
 
 	names := keyColumns(c)
-	if u.mayRebuild() && u.isCaptured(c) && u.needsRebuild(row.Schema, names) {
-		if err := u.rebuildIfEmpty(ctx, names); err != nil {
+	if u.mayRebuild(c) && (u.changesKey(names) || len(u.changedTypes(row.Schema)) > 0) {
+		if err := u.rebuild(ctx, r, names); err != nil {
 			return fmt.Errorf("table %s: %w", t.settings.name, err)
 		}
 	}
@@ -48,8 +49,12 @@ func haveSameNames(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// mayRebuild reports whether the table is the sink's own, and nothing refers to its field IDs.
-func (u *upserter) mayRebuild() bool {
+// mayRebuild reports whether the table is the sink's own, has only the source of a change, and nothing refers to its field IDs.
+func (u *upserter) mayRebuild(c *change) bool {
+	id := c.source.TableID()
+	if _, hasForeign := u.foreignSource(id); hasForeign || u.state.writersFor(id).HasOthers(id) || c.document {
+		return false
+	}
 	t := u.table
 	m := t.meta.Metadata
 	isArranged := slices.ContainsFunc(t.layout.schema.Fields, func(f iceberg.Field) bool {
@@ -59,58 +64,161 @@ func (u *upserter) mayRebuild() bool {
 	return t.rules.evolve && isOwn && !isArranged && len(t.settings.idColumns) == 0
 }
 
-func (u *upserter) needsRebuild(row *connect.Schema, key []string) bool {
+func (u *upserter) changesKey(key []string) bool {
 	differs := func(names []string) bool { return len(names) > 0 && !haveSameNames(names, key) }
 	// The state still has the old key if a task has ended between a rebuild and its next commit.
-	if differs(u.idColumns()) || differs(u.state.KeyColumns) {
-		return true
-	}
-	l := u.table.layout
-	return slices.ContainsFunc(row.Fields, func(f connect.Field) bool {
-		i := l.rules.find(l.schema.Fields, f.Name)
-		declared, ok := l.rules.declared(f.Schema)
-		return i >= 0 && ok && needsReplacement(l.schema.Fields[i].Type, declared)
-	})
+	return differs(u.idColumns()) || differs(u.state.KeyColumns)
 }
 
-func (u *upserter) rebuildIfEmpty(ctx context.Context, key []string) error {
+// changedTypes returns the fields whose columns cannot evolve to their types.
+func (u *upserter) changedTypes(row *connect.Schema) (names []string) {
+	l := u.table.layout
+	for _, f := range row.Fields {
+		i := l.rules.find(l.schema.Fields, f.Name)
+		declared, ok := l.rules.declared(f.Schema)
+		if i >= 0 && ok && needsReplacement(l.schema.Fields[i].Type, declared) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// hasFormerKey reports whether a record has a key that the table had before its current key.
+func (u *upserter) hasFormerKey(c *change) bool {
+	return slices.ContainsFunc(u.state.FormerKeys, func(key []string) bool { return haveSameNames(key, keyColumns(c)) })
+}
+
+// isObsolete reports whether a record with a former key changes no row. The source repeats events after a restart,
+// and it clears a compacted topic with a tombstone for each former key.
+func (u *upserter) isObsolete(c *change) bool {
+	return u.hasFormerKey(c) && !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
+}
+
+// isRetypedKey reports whether a record key has the table's ID columns, but with another type.
+func (u *upserter) isRetypedKey(c *change) bool {
+	hasIDs := u.table.meta != nil && c.key.schema != nil && haveSameNames(keyColumns(c), u.state.KeyColumns)
+	return hasIDs && len(u.changedTypes(c.key.schema)) > 0
+}
+
+func (u *upserter) rebuild(ctx context.Context, r *connect.SinkRecord, key []string) error {
 	t := u.table
-	c := &u.task.change
-	if u.holds() || t.commitErr != nil || !u.hasIDs(c.row.value, key) {
+	if u.holds() || t.commitErr != nil || !u.hasIDs(u.task.change.row.value, key) {
 		return nil
 	}
-	if t.buffered > 0 { // the staged deletes have keys of the old schema
+	if t.buffered > 0 { // the staged changes have keys of the old schema
 		if err := t.commit(ctx); err != nil {
 			return err
 		}
 	}
-	identifiers := key
-	if !u.areIdentifiers(c.row, key) {
-		identifiers = nil
-	}
-	fresh, err := t.rules.newSchema(c.row.schema, c.row.value, identifiers)
-	if err != nil {
-		return misfit(err)
-	}
-
 	return t.retry(ctx, func() error {
-		if err := t.loadOnce(ctx); err != nil || !t.hasNoRows() {
+		if err := t.loadOnce(ctx); err != nil {
 			return err
 		}
-		next := renumbered(fresh, t.meta.Metadata.LastColumnID)
-		updated, err := iceberg.UpdateSchema(ctx, t.catalog, t.meta, next)
-		if err != nil {
-			return fmt.Errorf("cannot give the empty table the columns and the key of its source: %w", err)
+		next, err := u.prepareSchema(ctx, r, key)
+		if next == nil || err != nil {
+			return err
 		}
-		t.env.Log.Info("replaced the schema of an empty table", "table", t.settings.name.String())
-		u.state.KeyColumns = key
-		u.state.Fields = nil
-		u.state.Dropped = nil
-		u.state.Defaults = nil
-		u.keys = tableKeys{}
-		u.columns = columnPlan{}
+		updated, err := iceberg.UpdateSchema(ctx, t.catalog, t.meta, *next)
+		if err != nil {
+			return fmt.Errorf("cannot give the table the columns and the key of its source: %w", err)
+		}
+		t.env.Log.Info("gave a table the columns and the key of its source", "table", t.settings.name.String())
+		u.adoptKey(key)
 		return t.adopt(updated)
 	})
+}
+
+// prepareSchema returns the schema for the current record, or nil if the table's rows do not allow one. It deletes
+// the rows if they lack the new key and the source is writing them all again.
+func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key []string) (*iceberg.Schema, error) {
+	t := u.table
+	row := u.task.change.row
+	if !t.hasNoRows() {
+		hasKey, err := u.rowsHave(ctx, key)
+		_, repairing := header(r, rowchange.RepairHeader)
+		switch {
+		case err != nil:
+			return nil, err
+		case hasKey && u.changesKey(key):
+			return t.layout.withIdentifiers(key), nil
+		case hasKey || !repairing:
+			return nil, nil
+		}
+		if err := t.deleteAllRows(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if !u.areIdentifiers(row, key) {
+		key = nil
+	}
+	fresh, err := t.rules.newSchema(row.schema, row.value, key)
+	if err != nil {
+		return nil, misfit(err)
+	}
+	return new(renumbered(fresh, t.meta.Metadata.LastColumnID)), nil
+}
+
+// rowsHave reports whether the committed rows have their values for the key of the current record.
+func (u *upserter) rowsHave(ctx context.Context, key []string) (bool, error) {
+	if err := u.sync(ctx); err != nil {
+		return false, err
+	}
+	retyped := u.changedTypes(u.task.change.row.value.(*connect.Struct).Schema)
+	for _, name := range key {
+		if !slices.Contains(u.state.Fields, name) || slices.Contains(retyped, name) {
+			return false, nil
+		}
+		if slices.Contains(u.idColumns(), name) {
+			continue
+		}
+		if unfilled, err := u.isUnfilled(ctx, name); unfilled || err != nil {
+			return false, err
+		}
+	}
+	return u.hasColumns(key), nil
+}
+
+// withIdentifiers returns the schema with other identifier fields, or with none if Iceberg does not allow them.
+func (l *layout) withIdentifiers(names []string) *iceberg.Schema {
+	next := l.schema.Clone()
+	next.IdentifierFieldIDs = nil
+	for _, name := range names {
+		next.IdentifierFieldIDs = append(next.IdentifierFieldIDs, columnID(l.rules, next.Fields, name))
+	}
+	if next.Validate() != nil {
+		next.IdentifierFieldIDs = nil
+	}
+	return &next
+}
+
+func (u *upserter) adoptKey(key []string) {
+	s := &u.state
+	s.FormerKeys = slices.DeleteFunc(append(s.FormerKeys, s.KeyColumns), func(former []string) bool {
+		return former == nil || haveSameNames(former, key)
+	})
+	s.KeyColumns = key
+	if u.table.hasNoRows() {
+		s.Fields = nil
+		s.Dropped = nil
+		s.Defaults = nil
+	}
+	u.keys = tableKeys{}
+	u.columns = columnPlan{}
+}
+
+func (t *table) deleteAllRows(ctx context.Context) error {
+	change := iceberg.Change{Operation: iceberg.OpDelete, Branch: t.settings.branch}
+	for entry, err := range t.meta.LiveFiles(ctx, t.meta.Metadata.Base(t.settings.branch)) {
+		if err != nil {
+			return err
+		}
+		change.Remove = append(change.Remove, entry)
+	}
+	next, err := iceberg.Commit(ctx, t.catalog, t.meta, change)
+	if err != nil {
+		return err
+	}
+	return t.adopt(next)
 }
 
 // hasNoRows reports whether the table is known to have no committed rows.

@@ -194,7 +194,7 @@ func TestDatabaseFollowsANewKey(t *testing.T) {
 	d.write(table.event("c", "one", "x"))
 	d.wantLive("db.t", "[one x]")
 
-	table.alter(table.row.Fields[1], table.row.Fields[0])
+	table.alter(requiredField("added", connect.TypeString), table.row.Fields[0])
 	wantError(t, d.sink.send(table.event("c", "y", "one")), "rows are identified by")
 	records := []*connect.SinkRecord{table.event("t"), table.event("r", "x", "one"), table.event("r", "y", "one")}
 	must(t, d.sink.send(records...))
@@ -202,6 +202,31 @@ func TestDatabaseFollowsANewKey(t *testing.T) {
 	d.sink.write(records...)
 	d.sink.write(table.event("u", "y", "two"))
 	d.wantLive("db.t", "[x one]", "[y two]")
+}
+
+// A compacted topic gets no truncate event. The rows with the new key come first, and then tombstones for the old keys.
+func TestDatabaseFollowsANewKeyWithoutATruncation(t *testing.T) {
+	d := newDatabaseRig(t)
+	table := namedTable(t, "t")
+	old := table.record("c", int32(1), "10")
+	d.write(table.next(old))
+	id := table.row.Fields[0]
+	table.alter(table.row.Fields[1], id)
+	first := table.event("c", "twenty", int32(1))
+	must(t, d.sink.send(first))
+	d.restart()
+	d.write(first)
+	d.wantLive("db.t", "[1 10]", "[1 twenty]")
+	d.restart()
+	d.write(table.next(old), table.event("r", "10", int32(1)))
+	d.write(table.next(tombstoneOf(old)))
+	d.wantVerified(nil, "db.t[t] 2 equal")
+
+	table.alter(requiredField("v", connect.TypeInt32), id)
+	d.write(repairing(table.event("r", int32(10), int32(1))), repairing(table.event("r", int32(20), int32(1))))
+	d.write(table.next(tombstoneOf(first.Record)))
+	d.wantColumns("v int!, id int!")
+	d.wantLive("db.t", "[10 1]", "[20 1]")
 }
 
 func TestDatabaseTakesKeysOfAnyType(t *testing.T) {

@@ -125,6 +125,9 @@ func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) 
 }
 
 func (u *upserter) apply(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	if u.isObsolete(c) {
+		return nil
+	}
 	if c.leaves {
 		return u.leave(ctx, c, v)
 	}
@@ -230,6 +233,10 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 
 func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	key, err := u.deletedKey(ctx, c)
+	// After a key has got another type, the source writes tombstones of the old type, which may not fit any row.
+	if err != nil && c.tombstone && u.task.sink.database != nil && isMisfit(err) && u.isRetypedKey(c) {
+		return nil
+	}
 	if key == nil || err != nil || u.batch.completesMove(c, key) {
 		return err
 	}

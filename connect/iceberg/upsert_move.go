@@ -175,7 +175,7 @@ func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) erro
 // put adds the current record to its destinations, and then deletes its row from its former tables.
 func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destinations []*table) error {
 	if k.sink.database != nil && len(destinations) == 1 {
-		if err := destinations[0].mode.(*upserter).followDefinition(ctx); err != nil {
+		if err := destinations[0].mode.(*upserter).followDefinition(ctx, r); err != nil {
 			return err
 		}
 	}

@@ -22,6 +22,8 @@ const severalSources = "*"
 type upsertState struct {
 	// KeyColumns are the ID columns if they were taken from the record key.
 	KeyColumns []string `json:"key-columns,omitempty"`
+	// FormerKeys are the earlier KeyColumns of a table that has followed a new primary key.
+	FormerKeys [][]string `json:"former-keys,omitempty"`
 	// KeyIsNotID is set once a plain record key has differed from the ID of its row.
 	KeyIsNotID bool `json:"key-is-not-id,omitempty"`
 

@@ -25,9 +25,10 @@ const repairAdvice = "--repair does not write to Iceberg tables. To write the ro
 // A verification has a sink of its own, which routes and encodes records but never gets any to write.
 type verification struct {
 	*sink
-	run    *verify.Run
-	copies map[*table]*tableCopy
-	failed map[string]error // by topic: why its table could not be compared
+	run       *verify.Run
+	copies    map[*table]*tableCopy
+	committed map[connect.TopicPartition]int64 // the offsets of the group; nil without a name format
+	failed    map[string]error                 // by topic: why its table could not be compared
 }
 
 // A tableCopy is a table with what its topics say about it.
@@ -76,7 +77,8 @@ func (v *verification) compareAll(
 ) (results []connect.Comparison, _ error) {
 	// The copy of a database is usually verified right after it has started, when no table has a commit.
 	if v.database != nil {
-		if _, _, err := worker.AwaitCommit(ctx); err != nil {
+		var err error
+		if v.committed, _, err = worker.AwaitCommit(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -150,8 +152,14 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 		return err
 	}
 	for _, t := range destinations {
-		if err := v.copyOf(t).add(ctx, r, v.upserts.change.op); err != nil {
+		c := v.copyOf(t)
+		pending := c.pending
+		if err := c.add(ctx, r, v.upserts.change.op); err != nil {
 			return err
+		}
+		// The delete of a key without a row needs no commit, so only the group's offset shows that it is done.
+		if v.upserts.change.op == opDelete && r.Origin.Offset < v.committed[r.Origin.TopicPartition] {
+			c.pending = pending
 		}
 	}
 	if !v.upserts.mayMove() {
@@ -183,7 +191,8 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	if !slices.Contains(c.topics, r.Origin.Topic) {
 		c.topics = append(c.topics, r.Origin.Topic)
 	}
-	if c.limit != "" {
+	// A source that changes the key of a table writes all rows again.
+	if c.limit != "" || c.hasFormerKey(current) {
 		return nil
 	}
 	if op == opTruncate {
