@@ -191,12 +191,38 @@ func deletedCause(tp connect.TopicPartition, from, to int64) string {
 }
 
 func (s *sink) Skipped(record connect.Origin) {
+	if _, waits := s.unmarked[record.Topic]; !waits && s.upserts != nil && s.router.dynamic {
+		s.unmarked[record.Topic] = record
+	}
 	for _, t := range s.tables {
 		mayBelong := !s.router.dynamic || t.reads(record.Topic)
 		if mayBelong && record.Offset >= s.storedOffset(t, record.TopicPartition) {
 			t.markSkipped(record)
 		}
 	}
+}
+
+// markUnopened marks the tables that were not open when a record of their topic was skipped, as after a restart. If
+// the topic has no table yet, the record waits for its first.
+func (s *sink) markUnopened(ctx context.Context) error {
+	for topic, record := range s.unmarked {
+		tables, err := s.tablesOf(ctx, topic)
+		if err != nil && !s.concernsOneTable(err) {
+			return err
+		}
+		for _, t := range s.tables {
+			if len(t.offsets.Partitions) == 0 && s.topicCreatedFor(t.meta) == topic {
+				tables = append(tables, t)
+			}
+		}
+		for _, t := range tables {
+			if record.Offset >= s.storedOffset(t, record.TopicPartition) {
+				t.markSkipped(record)
+			}
+			delete(s.unmarked, topic)
+		}
+	}
+	return nil
 }
 
 // storedOffset returns the offset before which a table has the records of a partition.

@@ -98,6 +98,9 @@ func (t *table) unlocked(wait func() error) error {
 
 // commit commits each table that has records, even after another has failed, and then calls after for them.
 func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
+	if err := s.markUnopened(ctx); err != nil {
+		return err
+	}
 	s.lastCommit = time.Now()
 	defer func() { s.commitTook = time.Since(s.lastCommit) }()
 	defer s.report()

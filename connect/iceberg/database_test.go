@@ -300,3 +300,23 @@ func TestDatabaseCommitsItsFirstCopyEarly(t *testing.T) {
 	d.sink.pending()
 	d.wantLive("db.t", "[1 a]")
 }
+
+func TestDatabaseMarksATableThatIsNotOpenForASkippedRecord(t *testing.T) {
+	d := newDatabaseRig(t)
+	written := namedTable(t, "written")
+	empty := namedTable(t, "empty")
+	later := namedTable(t, "later")
+	d.write(written.event("r", int32(1), "a"))
+	must(t, d.createTables(empty.described())[0])
+	d.restart()
+	for _, table := range []*capturedTable{written, empty, later} {
+		d.sink.Skipped(table.event("c", int32(2), "skipped").Origin)
+	}
+	d.sink.pending()
+	d.write(later.event("c", int32(3), "b"))
+	for _, name := range []string{"db.written", "db.empty", "db.later"} {
+		if len(d.load(name).Metadata.Incomplete()) == 0 {
+			t.Errorf("%s is not marked", name)
+		}
+	}
+}

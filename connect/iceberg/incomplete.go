@@ -75,6 +75,9 @@ func (t *table) storeLosses(ctx context.Context) error {
 }
 
 func (s *sink) storeLosses(ctx context.Context) error {
+	if err := s.markUnopened(ctx); err != nil {
+		return err
+	}
 	for name, t := range s.tables {
 		if err := t.storeLosses(ctx); err != nil {
 			return fmt.Errorf("cannot mark table %s as incomplete: %w", name, err)

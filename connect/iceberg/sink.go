@@ -38,8 +38,9 @@ type sink struct {
 	// census has the marks of the connector's tables, by name, or is nil. It is not older than any resumption.
 	census     map[string]map[string]mark
 	resumed    map[connect.TopicPartition]*resumption
-	lastCommit time.Time     // when the last round of commits started, or the task
-	commitTook time.Duration // that round, with its maintenance
+	unmarked   map[string]connect.Origin // by topic, the first skipped record that markUnopened has yet to handle
+	lastCommit time.Time                 // when the last round of commits started, or the task
+	commitTook time.Duration             // that round, with its maintenance
 	lastReport time.Time
 	unrouted   int64 // records whose route field matched no table
 }
@@ -59,6 +60,7 @@ func newSink(
 		interval:   env.Config.Millis(intervalProperty),
 		tables:     map[string]*table{},
 		resumed:    map[connect.TopicPartition]*resumption{},
+		unmarked:   map[string]connect.Origin{},
 		lastCommit: time.Now(),
 	}
 	if isUpsert(env.Config) {
@@ -227,7 +229,8 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 	}
 	pending := map[connect.TopicPartition]int64{}
 	for name, t := range s.tables {
-		if t.meta == nil && s.router.dynamic {
+		keepsLosses := s.database != nil && len(t.losses) > 0
+		if t.meta == nil && s.router.dynamic && !keepsLosses {
 			// Names that come from records must not accumulate, and the table may exist later.
 			delete(s.tables, name)
 			if err := t.close(); err != nil {
