@@ -59,7 +59,6 @@ type verification struct {
 	layouts   cache.Cache[shapeID, *recordLayout]
 	casts     cache.Cache[string, string] // of the keys whose canonical form only the database knows
 
-	latestRoute  *route
 	otherWriters map[*tableCopy][]string // nil until a table needs a repair
 }
 
@@ -188,13 +187,11 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 		if r.Value == nil { // the delete event before the tombstone has named the table
 			return nil
 		}
-		if !v.latestRoute.fits(e.source) {
-			v.latestRoute = v.newRoute(e.source)
+		route := v.routeOf(r, e)
+		if route.err != nil {
+			return route.err
 		}
-		if v.latestRoute.err != nil {
-			return v.latestRoute.err
-		}
-		id.format = v.latestRoute.format
+		id.format = route.format
 	}
 	var key []any
 	if id.key, key, err = v.key(r, e); err != nil {
