@@ -62,6 +62,7 @@ func TestCopyAWholeDatabase(t *testing.T) {
 	c.expect(hasSameTypes, "0")
 	c.expect("ottla sql 'SELECT item FROM orders'", "0", "tea")
 	c.expect(c.query("replica", "SELECT to_regclass('secrets') IS NULL"), "0", "[t]")
+	c.expect("ottla connect capture '"+c.pg.URL("replica")+"' --to '"+c.pg.URL("shop")+"'", "3", "would circle")
 	c.expect("ottla connect progress shop", "3", "public.log\tshop-to-replica\tskipped", "4 current")
 	c.expect("ottla connect verify shop", "3", "public.log was not compared")
 
@@ -95,6 +96,23 @@ func TestRemoveATableFromACopyAndAddItAgain(t *testing.T) {
 	c.expect(c.capture+"'a*'"+c.to, "0", "connector shop already exists")
 	c.expect(c.capture+"a2"+c.to, "0")
 	c.expect(c.query("replica", "SELECT * FROM a2 ORDER BY 1"), "0", "[2 3]")
+}
+
+func TestCopyNoticesADroppedTableAndAnotherSource(t *testing.T) {
+	suite.Slow(t)
+	const create = "CREATE TABLE t (id int PRIMARY KEY, v text)"
+	c := newCopyRig(t, create, "INSERT INTO t VALUES (1, 'shop')")
+	c.expect(c.capture+c.to, "0")
+	c.pg.Exec("replica", "DROP TABLE t")
+	c.expect(c.capture+c.to, "1", "its copy was dropped", "ottla connect verify shop-to-replica --repair")
+	c.expect("ottla connect verify shop-to-replica --repair", "0")
+
+	c.pg.Exec("postgres", create, "INSERT INTO t VALUES (2, 'other')")
+	other := "ottla connect capture '" + c.pg.URL("postgres") + "'" + c.to
+	c.expect(other, "3", "add --shared")
+	c.expect("ottla connect list | grep postgres", "1")
+	c.expect(other+"--shared", "0")
+	c.expect(c.query("replica", "SELECT * FROM t ORDER BY 1"), "0", "[1|shop 2|other]")
 }
 
 func TestCopyIntoADatabaseFromADump(t *testing.T) {
@@ -156,6 +174,11 @@ func TestCopyViews(t *testing.T) {
 		"regions-to-replica is equal: 1 row")
 	c.await("ottla connect progress wide", "2 current")
 	c.expect("ottla connect capture orders"+c.to, "3", "orders is neither")
+
+	c.run("ottla sql 'DROP MATERIALIZED VIEW total'")
+	c.expect("ottla connect progress total", "3", "no longer exists")
+	c.run("ottla sql 'CREATE MATERIALIZED VIEW total AS SELECT id AS n FROM orders'")
+	c.expect("ottla connect capture total"+c.to, "3", "was created again", "ottla connect delete total-to-replica")
 
 	// The rows of this view never change, and have no key.
 	c.run(`ottla sql "CREATE TABLE clicks (n int); INSERT INTO clicks VALUES (5), (5);

@@ -21,6 +21,8 @@ const (
 	Class = "ottla.connect.sqlview.ViewConverter"
 	// ColumnsProperty is the converter's property for the result of [Columns.String].
 	ColumnsProperty = "columns"
+	// IDProperty tells the commands which of the views with one name the columns belong to.
+	IDProperty = "view.id"
 
 	// keyField has the whole key as text, if no columns can be a primary key.
 	keyField = "_key"
@@ -39,6 +41,9 @@ func Plugins() connect.Plugins {
 			Default: "[]",
 			Doc: "The columns with their SQL types, such as `[{\"name\":\"id\",\"type\":\"bigint\"}]`. " +
 				"A key without columns is read as text, into the field `_key`.",
+		}, {
+			Name: IDProperty,
+			Doc:  "The view's ID, by which the commands notice that the view was dropped and created again.",
 		}},
 		New: newConverter,
 	}}}

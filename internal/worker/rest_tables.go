@@ -91,6 +91,7 @@ func (w *Worker) postTables(r request) (int, any, error) {
 			results[i].Name = tables[i].Name
 			if problem, _ := errors.AsType[connect.Problem](outcome); problem.Warning {
 				results[i].Warning = p.redact(problem.Message)
+				results[i].About = problem.Property
 			} else if outcome != nil {
 				results[i].Error = p.redact(outcome.Error())
 			}

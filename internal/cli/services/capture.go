@@ -50,6 +50,7 @@ type captureCommand struct {
 	name, to                 string
 	set, setTarget, remove   []string
 	onlyPrint, noWait, noSQL bool
+	shared                   bool
 
 	url                databaseURL
 	view               string // in place of url
@@ -87,6 +88,7 @@ func newCapture(h cli.Host) *cobra.Command {
 	flags.StringArrayVar(&c.set, "set", nil,
 		"set a property of the connector, as `key=value`, or remove it with key= (may be repeated)")
 	flags.StringArrayVar(&c.setTarget, "set-target", nil, "like --set, a `key=value` for the target's connector")
+	flags.BoolVar(&c.shared, "shared", false, "write to tables of the target that have rows of another source")
 	flags.BoolVar(&c.onlyPrint, "print", false, "only print the configs of new connectors, without passwords")
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the first copy")
 	flags.BoolVar(&c.noSQL, "no-sql", false, "create no SQL tables")
@@ -245,16 +247,17 @@ func (c *captureCommand) run(ctx context.Context) error {
 	if err := c.createTopics(ctx, missing); err != nil {
 		return err
 	}
+	// The sink comes first, so that a target that turns out to be wrong leaves no replication slot behind.
+	if c.sink != nil {
+		if err := c.storeSink(ctx); err != nil {
+			return err
+		}
+	}
 	if err := c.store(ctx, c.name, c.existing, c.config, nil); err != nil {
 		return err
 	}
 	if err := c.updateOtherSinks(ctx, topics); err != nil {
 		return err
-	}
-	if c.sink != nil {
-		if err := c.storeSink(ctx); err != nil {
-			return err
-		}
 	}
 	c.printRemoved()
 	if len(c.tables) == 0 {
@@ -300,7 +303,7 @@ func (c *captureCommand) plan(ctx context.Context) (topics []string, err error) 
 	if err := c.checkRemoved(ctx, topics); err != nil || c.sink == nil {
 		return topics, err
 	}
-	if err := c.checkTargetIsNotSource(ctx); err != nil {
+	if err := c.checkNoLoop(ctx); err != nil {
 		return nil, err
 	}
 	c.configureSink(false)

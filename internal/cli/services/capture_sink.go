@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
-	"strings"
 
+	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker"
@@ -85,39 +84,6 @@ func (c *captureCommand) findSink(ctx context.Context) error {
 	return err
 }
 
-// checkTargetIsNotSource rejects a target whose tables the source would capture. The sink would overwrite newer rows
-// with older ones, and each of its writes would come back as a change, without end.
-func (c *captureCommand) checkTargetIsNotSource(ctx context.Context) error {
-	to := c.sink.url
-	if to == nil || to.port != c.url.port {
-		return nil
-	}
-	namespace := to.database
-	if to.class == postgresClass {
-		if to.database != c.url.database {
-			return nil
-		}
-		namespace = to.schema
-	}
-	filter := c.config[includeProperty(c.url.class)]
-	isCaptured := func(t worker.CapturedTable) bool { return filterMatches(filter, namespace+"."+t.Table) }
-	if (namespace == "" || slices.ContainsFunc(c.tables, isCaptured)) && isSameHost(ctx, to.host, c.url.host) {
-		return invalid([]string{"the target is the database that is being captured; name another one after --to"})
-	}
-	return nil
-}
-
-// isSameHost reports whether two names are known to have an address in common, as localhost and 127.0.0.1 do.
-func isSameHost(ctx context.Context, a, b string) bool {
-	if strings.EqualFold(a, b) {
-		return true
-	}
-	// Only the worker has to be able to resolve the names.
-	first, _ := net.DefaultResolver.LookupHost(ctx, a)
-	second, _ := net.DefaultResolver.LookupHost(ctx, b)
-	return slices.ContainsFunc(first, func(address string) bool { return slices.Contains(second, address) })
-}
-
 // validateSink has the worker check the sink's config and the target.
 func (c *captureCommand) validateSink(ctx context.Context) error {
 	s := c.sink
@@ -164,25 +130,46 @@ func (c *captureCommand) createTargetTables(ctx context.Context) error {
 	if s.url == nil && s.config[icebergNameProperty] == "" { // an appending sink creates its table at the first row
 		return nil
 	}
-	tablesByWarning := map[string][]string{}
+	committed, err := c.worker.committedByTopic(ctx, s.name)
+	if err != nil {
+		return err
+	}
+	var results []restclient.CreatedTable
 	for rest := c.tables; len(rest) > 0; {
 		batch := rest[:batchLength(rest)]
 		rest = rest[len(batch):]
-		results, err := c.worker.connect().CreateTables(ctx, s.name, batch)
-		if restclient.IsNotFound(err) {
+		created, err := c.worker.connect().CreateTables(ctx, s.name, batch)
+		if restclient.IsNotFound(err) || (err == nil && len(created) != len(batch)) {
 			return errors.New("the worker cannot create the tables of a target; upgrade it")
 		}
 		if err != nil {
 			return fmt.Errorf("cannot create the tables of the target: %w", err)
 		}
-		for i, result := range results[:min(len(results), len(batch))] {
-			switch {
-			case result.Error != "":
-				s.unfit[batch[i].Topic] = true
-				c.h.Warn("%s", escapeLines(batch[i].Name+" cannot be copied yet: "+result.Error))
-			case result.Warning != "" && s.existing == nil: // an older sink has written the rows itself
-				tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], batch[i].Name)
-			}
+		results = append(results, created...)
+	}
+	return c.reportTargetTables(results, committed)
+}
+
+// reportTargetTables takes results that are parallel to c.tables, and the sink's offsets from before them.
+func (c *captureCommand) reportTargetTables(results []restclient.CreatedTable, committed map[string]int64) error {
+	s := c.sink
+	tablesByWarning := map[string][]string{}
+	for i, result := range results {
+		t := c.tables[i]
+		if result.About == restclient.AboutTable && committed[t.Topic] > 0 {
+			result.Error = fmt.Sprintf("its copy was dropped; to load it again, run `%s connect verify %s --repair`",
+				c.h.Name(), s.name)
+		}
+		switch {
+		case result.Error != "":
+			s.unfit[t.Topic] = true
+			c.h.Warn("%s", escapeLines(t.Name+" cannot be copied yet: "+result.Error))
+		case s.existing != nil: // it has written the rows of its tables itself
+		case result.About == restclient.AboutSource && !c.shared:
+			return cli.ExitError(exitInvalid, errors.New(escapeLines(t.Name+": "+result.Warning)+
+				"\nNo rows were written. Name another target, or if the sources are meant to share it, add --shared"))
+		case result.Warning != "" && result.About == "":
+			tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], t.Name)
 		}
 	}
 	for _, warning := range slices.Sorted(maps.Keys(tablesByWarning)) {

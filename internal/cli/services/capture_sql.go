@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/worker"
 )
 
-func (c *captureCommand) session() *session.Session {
+func (c *copyClient) session() *session.Session {
 	return &session.Session{Connect: c.connection.Client, Timeout: c.connection.Timeout()}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -47,17 +48,21 @@ func (c *captureCommand) checkTopics(ctx context.Context) (missing []worker.Capt
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the offsets of the tables' topics: %w", err)
 	}
+	var used []string
 	for _, t := range c.tables {
 		end, exists := ends[t.Topic]
 		switch {
 		case !exists:
 			missing = append(missing, t)
 		case end > 0 && c.existing == nil:
-			return nil, fmt.Errorf("topic %s already has records, perhaps of rows that no longer exist; delete it, "+
-				"or choose another prefix with --name", t.Topic)
+			used = append(used, t.Topic)
 		default:
 			c.warnOfRetention(ctx, t.Topic)
 		}
+	}
+	if used != nil {
+		return nil, fmt.Errorf("topic %s already has records, perhaps of rows that no longer exist; choose another "+
+			"prefix with --name, or run `%s topic delete %s`", used[0], c.h.Name(), strings.Join(used, " "))
 	}
 	return missing, nil
 }

@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,8 +10,10 @@ import (
 
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/sqlview"
+	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -21,14 +24,15 @@ import (
 const (
 	viewKeyProperty = "key.converter." + sqlview.ColumnsProperty
 	viewRowProperty = "value.converter." + sqlview.ColumnsProperty
+	viewIDProperty  = "value.converter." + sqlview.IDProperty
 )
 
 // A viewShape is what a sink has to know about a materialized view.
 type viewShape struct {
-	name, topic string
-	changes     bool // its rows have keys, by which they are replaced and deleted
-	row         sqlview.Columns
-	key         sqlview.Columns // nil if no columns can be the target's primary key
+	name, id, topic string
+	changes         bool // its rows have keys, by which they are replaced and deleted
+	row             sqlview.Columns
+	key             sqlview.Columns // nil if no columns can be the target's primary key
 }
 
 func (c *captureCommand) runView(ctx context.Context) error {
@@ -46,6 +50,9 @@ func (c *captureCommand) runView(ctx context.Context) error {
 		return err
 	}
 	c.sink.configureForView(view, false)
+	if err := checkSameView(c.sink.config, view.id); err != nil {
+		return invalid([]string{err.Error()})
+	}
 	if err := c.validateSink(ctx); err != nil {
 		return err
 	}
@@ -58,6 +65,38 @@ func (c *captureCommand) runView(ctx context.Context) error {
 		return err
 	}
 	return c.finishCopy(ctx)
+}
+
+// checkSameView fails if a sink has copied an earlier view of the same name, whose rows no record will delete.
+func checkSameView(sink map[string]string, id string) error {
+	if sink[viewIDProperty] == id {
+		return nil
+	}
+	return fmt.Errorf("view %s was created again, so its copy has rows of the earlier view; run `ottla connect delete "+
+		"%s`, drop the table in the target, and repeat `ottla connect capture`", sink[copyOfProperty], sink["name"])
+}
+
+// checkViewRuns fails if the sinks of a view get no changes, although they may have written all of its topic.
+func (c *copyClient) checkViewRuns(ctx context.Context, name string, sinks map[string]map[string]string) error {
+	queries, err := c.session().Queries(ctx)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(queries, func(q session.Query) bool { return q.Name == name })
+	if i < 0 {
+		return cli.ExitError(exitNotInOrder, fmt.Errorf("view %s no longer exists; run `%s connect delete %s`",
+			name, c.h.Name(), strings.Join(slices.Sorted(maps.Keys(sinks)), " ")))
+	}
+	for _, sink := range sinks {
+		err = errors.Join(err, checkSameView(sink, queries[i].ID))
+	}
+	if state := queries[i].State; err == nil && state != catalog.Running {
+		err = fmt.Errorf("view %s has the state %q; see SHOW QUERIES", name, state)
+	}
+	if err != nil {
+		return cli.ExitError(exitNotInOrder, err)
+	}
+	return nil
 }
 
 func (c *captureCommand) describeView(ctx context.Context) (view viewShape, _ error) {
@@ -73,7 +112,7 @@ func (c *captureCommand) describeView(ctx context.Context) (view viewShape, _ er
 		return view, invalid([]string{c.view + " is neither a database's URL nor a materialized view"})
 	}
 	e := entries[max(0, slices.IndexFunc(entries, func(e catalog.Entry) bool { return e.Name == c.view }))]
-	view = viewShape{name: e.Name, topic: e.Table.Topic, changes: e.Table.Keyed}
+	view = viewShape{name: e.Name, id: e.ID, topic: e.Table.Topic, changes: e.Table.Keyed}
 	hasNullKey, err := c.hasNullKey(ctx, e)
 	if err != nil {
 		return view, err
@@ -125,6 +164,9 @@ func (s *copySink) configureForView(view viewShape, hide bool) {
 		"key.converter":                     sqlview.Class,
 		"value.converter":                   sqlview.Class,
 		"consumer.override.isolation.level": "read_committed",
+		viewIDProperty:                      view.id,
+		// After DROP, the sink would create the topic again, and so take the view's name.
+		"consumer.override.allow.auto.create.topics": "false",
 	})
 	switch {
 	case view.key != nil:

@@ -99,7 +99,11 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 	}
 	if topic, isView := viewTopic(sinks); isView {
 		state.tables = []worker.CapturedTable{{Name: name, Topic: topic}}
-	} else if state, err = c.readSource(ctx, name); err != nil {
+		err = c.checkViewRuns(ctx, name, sinks)
+	} else {
+		state, err = c.readSource(ctx, name)
+	}
+	if err != nil {
 		return state, err
 	}
 	if state.ends, err = c.endOffsetsOf(ctx, state.tables); err != nil {
@@ -147,16 +151,22 @@ func (c *copyClient) warnOf(status worker.Status) {
 }
 
 func (c *rest) readSink(ctx context.Context, name string, config map[string]string) (sinkState, error) {
-	sink := sinkState{reads: subscriptionOf(config), committed: map[string]int64{}}
-	offsets, err := c.sinkOffsets(ctx, name)
+	committed, err := c.committedByTopic(ctx, name)
 	if err != nil {
-		return sink, err
+		return sinkState{}, err
 	}
+	status, err := c.connect().Status(ctx, name)
+	return sinkState{status: status, reads: subscriptionOf(config), committed: committed}, err
+}
+
+// committedByTopic returns the sum of a sink's offsets for each topic.
+func (c *rest) committedByTopic(ctx context.Context, name string) (map[string]int64, error) {
+	offsets, err := c.sinkOffsets(ctx, name)
+	committed := map[string]int64{}
 	for _, o := range offsets {
-		sink.committed[o.Topic] += o.Next
+		committed[o.Topic] += o.Next
 	}
-	sink.status, err = c.connect().Status(ctx, name)
-	return sink, err
+	return committed, err
 }
 
 // A sinkOffset is the committed offset of a sink for one partition.

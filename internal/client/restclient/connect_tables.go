@@ -5,11 +5,18 @@ import (
 	"net/http"
 )
 
+// The values of CreatedTable.About.
+const (
+	AboutTable  = "table"  // it does not exist, and is left to its first record
+	AboutSource = "source" // it has rows of another source
+)
+
 // A CreatedTable is what a sink reports about its table for one CapturedTable.
 type CreatedTable struct {
 	Name    string `json:"name"`
-	Warning string `json:"warning,omitempty"` // about what an existing table holds
-	Error   string `json:"error,omitempty"`   // why the sink cannot keep the table equal to its source
+	Warning string `json:"warning,omitempty"`
+	About   string `json:"about,omitempty"` // the kind of the warning, if a command can act on it
+	Error   string `json:"error,omitempty"` // why the sink cannot keep the table equal to its source
 }
 
 // Tables returns the tables that a source's filters select in its database.
