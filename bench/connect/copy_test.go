@@ -67,8 +67,8 @@ func measureCopy(b *testing.B, exe string, rows int) {
 	copyMemory := peakMemory(b, serve.Process.Pid)
 	expectCopy("copied")
 	verifying, report := timed(ottla("connect", "verify", "shop"))
-	if strings.Count(report, fmt.Sprint(" ", rows/copiedTables, " ")) < copiedTables {
-		b.Fatalf("the verification has not counted the rows of each table:\n%s", report)
+	if strings.Count(report, fmt.Sprintf("\tequal\t%d\t", rows/copiedTables)) != 2*copiedTables {
+		b.Fatalf("the verification has not counted all rows of the source and the target:\n%s", report)
 	}
 
 	b.ReportMetric(0, "ns/op")
