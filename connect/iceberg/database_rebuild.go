@@ -11,9 +11,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// A migration can give a table another primary key. If the rows have its columns, only the identifier fields change.
-// Otherwise the table needs a whole new schema, which it can get while it has no rows, or while the source announces
-// that all rows follow. The same helps if the types change in an empty table, which the source does not announce.
+// A migration can give a table another primary key. The source then writes rows with the new key, deletes the old keys,
+// and reads the table again. The old rows may lack the new key or be gone from the source, so the sink deletes them at
+// the first row with the new key, and gives the empty table a whole new schema. It also does the latter if the types
+// change in an empty table, which the source does not announce.
 
 // followDefinition gives the table the key and the types of the current record, as far as it can. It may commit, so
 // it must be called before the table gets the record.
@@ -52,6 +53,9 @@ func haveSameNames(a, b []string) bool {
 // mayRebuild reports whether the table is the sink's own, has only the source of a change, and nothing refers to its field IDs.
 func (u *upserter) mayRebuild(c *change) bool {
 	id := c.source.TableID()
+	if known := u.state.Writers.Tables; c.tombstone && len(known) > 0 { // a tombstone names no source
+		id = known[0].TableID
+	}
 	if _, hasForeign := u.foreignSource(id); hasForeign || u.state.writersFor(id).HasOthers(id) || c.document {
 		return false
 	}
@@ -89,15 +93,22 @@ func (u *upserter) hasFormerKey(c *change) bool {
 }
 
 // isObsolete reports whether a record with a former key changes no row. The source repeats events after a restart,
-// and it clears a compacted topic with a tombstone for each former key.
+// and it clears a compacted topic with a delete for each former key.
 func (u *upserter) isObsolete(c *change) bool {
-	return u.hasFormerKey(c) && !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
+	if !u.hasFormerKey(c) {
+		return false
+	}
+	return c.op == opDelete || (!c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position))
 }
 
-// isRetypedKey reports whether a record key has the table's ID columns, but with another type.
-func (u *upserter) isRetypedKey(c *change) bool {
-	hasIDs := u.table.meta != nil && c.key.schema != nil && haveSameNames(keyColumns(c), u.state.KeyColumns)
-	return hasIDs && len(u.changedTypes(c.key.schema)) > 0
+// hasOtherKey reports whether a record's key has other fields or types than the key of a table that follows its source.
+// The source reads the table again in between, so such a record need not match a row.
+func (u *upserter) hasOtherKey(c *change) bool {
+	if u.task.sink.database == nil || u.table.meta == nil || c.key.schema == nil || !u.state.Events {
+		return false
+	}
+	differs := u.changesKey(keyColumns(c)) || len(u.changedTypes(c.key.schema)) > 0
+	return differs && u.mayRebuild(c)
 }
 
 func (u *upserter) rebuild(ctx context.Context, r *connect.SinkRecord, key []string) error {
@@ -129,19 +140,15 @@ func (u *upserter) rebuild(ctx context.Context, r *connect.SinkRecord, key []str
 }
 
 // prepareSchema returns the schema for the current record, or nil if the table's rows do not allow one. It deletes
-// the rows if they lack the new key and the source is writing them all again.
+// the rows if the key changes.
 func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key []string) (*iceberg.Schema, error) {
 	t := u.table
 	row := u.task.change.row
 	if !t.hasNoRows() {
-		hasKey, err := u.rowsHave(ctx, key)
 		_, repairing := header(r, rowchange.RepairHeader)
-		switch {
-		case err != nil:
-			return nil, err
-		case hasKey && u.changesKey(key):
-			return t.layout.withIdentifiers(key), nil
-		case hasKey || !repairing:
+		keySchema := u.task.change.key.schema
+		retypesKey := repairing && keySchema != nil && len(u.changedTypes(keySchema)) > 0
+		if !retypesKey && !u.changesKey(key) {
 			return nil, nil
 		}
 		if err := t.deleteAllRows(ctx); err != nil {
@@ -158,56 +165,28 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 	return new(renumbered(fresh, t.meta.Metadata.LastColumnID)), nil
 }
 
-// rowsHave reports whether the committed rows have their values for the key of the current record.
-func (u *upserter) rowsHave(ctx context.Context, key []string) (bool, error) {
-	if err := u.sync(ctx); err != nil {
-		return false, err
-	}
-	retyped := u.changedTypes(u.task.change.row.value.(*connect.Struct).Schema)
-	for _, name := range key {
-		if !slices.Contains(u.state.Fields, name) || slices.Contains(retyped, name) {
-			return false, nil
-		}
-		if slices.Contains(u.idColumns(), name) {
-			continue
-		}
-		if unfilled, err := u.isUnfilled(ctx, name); unfilled || err != nil {
-			return false, err
-		}
-	}
-	return u.hasColumns(key), nil
-}
-
-// withIdentifiers returns the schema with other identifier fields, or with none if Iceberg does not allow them.
-func (l *layout) withIdentifiers(names []string) *iceberg.Schema {
-	next := l.schema.Clone()
-	next.IdentifierFieldIDs = nil
-	for _, name := range names {
-		next.IdentifierFieldIDs = append(next.IdentifierFieldIDs, columnID(l.rules, next.Fields, name))
-	}
-	if next.Validate() != nil {
-		next.IdentifierFieldIDs = nil
-	}
-	return &next
-}
-
 func (u *upserter) adoptKey(key []string) {
 	s := &u.state
 	s.FormerKeys = slices.DeleteFunc(append(s.FormerKeys, s.KeyColumns), func(former []string) bool {
 		return former == nil || haveSameNames(former, key)
 	})
 	s.KeyColumns = key
-	if u.table.hasNoRows() {
-		s.Fields = nil
-		s.Dropped = nil
-		s.Defaults = nil
-	}
+	s.Fields = nil
+	s.Dropped = nil
+	s.Defaults = nil
 	u.keys = tableKeys{}
 	u.columns = columnPlan{}
 }
 
+func (t *table) rekeyedProperty() string { return iceberg.IncompleteProperty(lossRekeyed, t.writer()) }
+
+// deleteAllRows marks the table until the source starts to read it again, which not every source does by itself.
 func (t *table) deleteAllRows(ctx context.Context) error {
 	change := iceberg.Change{Operation: iceberg.OpDelete, Branch: t.settings.branch}
+	change.Properties = map[string]string{
+		t.rekeyedProperty(): "its key has changed, so it lacks the earlier rows until the source reads the table " +
+			"again, by itself or after `ottla connect snapshot`",
+	}
 	for entry, err := range t.meta.LiveFiles(ctx, t.meta.Metadata.Base(t.settings.branch)) {
 		if err != nil {
 			return err

@@ -195,7 +195,7 @@ func TestDatabaseFollowsANewKey(t *testing.T) {
 	d.wantLive("db.t", "[one x]")
 
 	table.alter(requiredField("added", connect.TypeString), table.row.Fields[0])
-	wantError(t, d.sink.send(table.event("c", "y", "one")), "rows are identified by")
+	d.write(table.event("d", "y"))
 	records := []*connect.SinkRecord{table.event("t"), table.event("r", "x", "one"), table.event("r", "y", "one")}
 	must(t, d.sink.send(records...))
 	d.restart() // after the change of the schema, and before the commit of the rows
@@ -216,7 +216,8 @@ func TestDatabaseFollowsANewKeyWithoutATruncation(t *testing.T) {
 	must(t, d.sink.send(first))
 	d.restart()
 	d.write(first)
-	d.wantLive("db.t", "[1 10]", "[1 twenty]")
+	d.wantLive("db.t", "[twenty 1]")
+	d.sink.wantWarningWith("its key has changed")
 	d.restart()
 	d.write(table.next(old), table.event("r", "10", int32(1)))
 	d.write(table.next(tombstoneOf(old)))
@@ -227,6 +228,7 @@ func TestDatabaseFollowsANewKeyWithoutATruncation(t *testing.T) {
 	d.write(table.next(tombstoneOf(first.Record)))
 	d.wantColumns("v int!, id int!")
 	d.wantLive("db.t", "[10 1]", "[20 1]")
+	d.sink.wantWarningWith("")
 }
 
 func TestDatabaseTakesKeysOfAnyType(t *testing.T) {

@@ -23,6 +23,7 @@ const (
 	lossUnfilled    = "unfilled"
 	lossEmpty       = "empty"
 	lossOverwritten = "overwritten"
+	lossRekeyed     = "rekeyed"
 	lossWidened     = "widened"
 )
 

@@ -157,6 +157,7 @@ func (u *upserter) start() error {
 func (u *upserter) noteEvent(c *change) {
 	s := &u.state
 	s.Events = true
+	u.batch.rereads = u.batch.rereads || c.code == rowchange.Snapshotted || c.op == opTruncate
 	s.WholeUpdates = s.WholeUpdates || (c.document && c.code == rowchange.Updated && c.op == opUpsert)
 	// A snapshot's rows have the time of their reading, which can be after that of the next events in the log.
 	if position := c.sourcePosition(); !c.source.InSnapshot && position.isAfter(s.Position) {
@@ -233,8 +234,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 
 func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	key, err := u.deletedKey(ctx, c)
-	// After a key has got another type, the source writes tombstones of the old type, which may not fit any row.
-	if err != nil && c.tombstone && u.task.sink.database != nil && isMisfit(err) && u.isRetypedKey(c) {
+	if err != nil && isMisfit(err) && u.hasOtherKey(c) {
 		return nil
 	}
 	if key == nil || err != nil || u.batch.completesMove(c, key) {

@@ -28,6 +28,7 @@ type batch struct {
 	unfilled []string
 	// mustCommit is set if the offsets and the state have to be stored even if no row changes.
 	mustCommit bool
+	rereads    bool // it has a row of a snapshot, or a truncation
 
 	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the
 	// creates came first. departed has the rows of those deletes, and lastDeparted the newest key in it.

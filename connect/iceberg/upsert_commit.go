@@ -81,6 +81,9 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 		change.Operation = iceberg.OpDelete
 	}
 	u.markOverwritten(&change)
+	if property := u.table.rekeyedProperty(); u.batch.rereads && u.table.meta.Metadata.Properties[property] != "" {
+		change.RemoveProperties = append(change.RemoveProperties, property)
+	}
 	err = u.markUnfilled(ctx, &change)
 	return change, err
 }

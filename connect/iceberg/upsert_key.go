@@ -59,6 +59,14 @@ func (u *upserter) idColumns() []string {
 	return names
 }
 
+// idColumnsProperty returns the property to advise. In a sink for a database, the default would apply to all tables.
+func (u *upserter) idColumnsProperty() string {
+	if u.task.sink.database != nil {
+		return tablePrefix + u.table.settings.name.String() + "." + idColumnsSetting
+	}
+	return defaultPrefix + idColumnsSetting
+}
+
 func columnPath(schema *iceberg.Schema, id int) string {
 	var names []string
 	fields := schema.Fields
@@ -208,7 +216,7 @@ func (u *upserter) namesFor(c *change) ([]string, error) {
 	}
 	if len(names) == 0 {
 		return nil, misfit(fmt.Errorf("the record has no key to identify its row; set %s",
-			defaultPrefix+idColumnsSetting))
+			u.idColumnsProperty()))
 	}
 	return names, nil
 }
@@ -222,7 +230,7 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 	if stored := u.state.KeyColumns; stored != nil && len(u.table.settings.idColumns) == 0 && isObject(c.key.value) {
 		if _, fits := u.keyObject(c.key, stored); !fits || countMembers(c.key.value) != len(stored) {
 			return datum{}, misfit(fmt.Errorf("the record key has the fields %q, but the table's rows are identified "+
-				"by %q; set %s, or load a new table", keyColumns(c), stored, defaultPrefix+idColumnsSetting))
+				"by %q; set %s, or load a new table", keyColumns(c), stored, u.idColumnsProperty()))
 		}
 	}
 
@@ -306,7 +314,7 @@ func (u *upserter) checkKey(c *change, key []byte) error {
 		return nil
 	}
 	return misfit(fmt.Errorf("the fields %q differ between the record's key and its value; rename them in the key, "+
-		"or set %s to identify rows by the value", names, defaultPrefix+idColumnsSetting))
+		"or set %s to identify rows by the value", names, u.idColumnsProperty()))
 }
 
 // areIdentifiers reports whether Iceberg allows the fields of a row as identifiers. A key without a schema

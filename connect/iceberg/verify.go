@@ -206,7 +206,7 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	switch {
 	case err != nil:
 		return err
-	case parsed.Key == nil && op == opUpsert && !parsed.Recent:
+	case parsed.Key == nil && op == opUpsert && !parsed.Recent && !c.hasOtherKey(current):
 		return misfit(errKeyLacksIDs)
 	case parsed.Key == nil: // no row of the table can have it
 		return nil
@@ -274,6 +274,9 @@ func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []s
 	}
 	result, err := c.comparer.Compare(ctx, name, topics)
 	result.Pending = c.pending
+	if cause := c.table.meta.Metadata.Properties[c.table.rekeyedProperty()]; cause != "" {
+		result.Limits = append(result.Limits, cause)
+	}
 	// The history has one row for each key, as the table has, so it cannot show the rows that were lost.
 	if cause := c.overwritten(); cause != "" {
 		result.Limits = append(result.Limits, cause)
