@@ -168,7 +168,7 @@ func (c *captureCommand) reportTargetTables(results []restclient.CreatedTable, c
 		case result.About == restclient.AboutSource && !c.shared:
 			return cli.ExitError(exitInvalid, errors.New(escapeLines(t.Name+": "+result.Warning)+
 				"\nNo rows were written. Name another target, or if the sources are meant to share it, add --shared"))
-		case result.Warning != "" && result.About == "":
+		case result.Warning != "" && result.About != restclient.AboutTable:
 			tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], t.Name)
 		}
 	}
