@@ -475,10 +475,8 @@ func (s situation) inexactFindings() []finding {
 	if problem == "" {
 		return nil
 	}
-	fix := fmt.Sprintf(
-		"write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
-		s.def.Name,
-	)
+	fix := fmt.Sprintf("write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
+		s.def.Name)
 	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
 }
 

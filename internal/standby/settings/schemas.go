@@ -144,8 +144,7 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	case err == nil:
 		s.chooseImports(failed)
 	case comparing.Err() != nil:
-		s.warnOf("the status will show whether these subjects of this cluster's registry conflict with the source's",
-			own)
+		s.warnOf("the status will show whether these subjects of this cluster's registry conflict with the source's", own)
 		return nil
 	}
 	return err
