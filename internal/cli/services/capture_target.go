@@ -193,8 +193,6 @@ func (t target) defaults(naming tableNaming) map[string]string {
 		"schema.evolution":  "basic",
 		"quote.identifiers": "true",
 		"ottla.replica":     "true",
-		// The records of each poll are one transaction, with one COPY for each table.
-		"consumer.override.max.poll.records": "10000",
 	}
 }
 

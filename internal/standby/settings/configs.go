@@ -282,7 +282,7 @@ func (d description) lacking(want map[string]string) map[string]string {
 	return configs
 }
 
-// describe treats a cluster that lacks DescribeConfigs, as Azure Event Hubs can, like one that denies it.
+// describe treats a cluster that lacks DescribeConfigs, as Azure Event Hubs can, like a cluster that denies it.
 func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
 	all, err := describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, append(copiedKeys(), maxDifference))
 	if !errclass.Unsupported(err) {
