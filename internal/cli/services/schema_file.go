@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -73,7 +74,7 @@ func endsContext(subject string, i int) bool {
 func (f *schemaFile) read(
 	ctx context.Context, h cli.Host, c schemaClient, subject, name string,
 ) (restclient.Content, error) {
-	text, err := readText(h, name)
+	text, err := readSchemaText(h, name)
 	if err != nil {
 		return restclient.Content{}, err
 	}
@@ -105,6 +106,25 @@ func (f *schemaFile) read(
 		s.References[i].Version = latest.Version
 	}
 	return s, nil
+}
+
+// readSchemaText returns a file as UTF-8, and warns if it has to guess the encoding. Bytes in Shift JIS are also valid
+// in Windows-1252, and a default with the wrong letters would reach every consumer.
+func readSchemaText(h cli.Host, name string) ([]byte, error) {
+	file, err := readBytes(h, name)
+	if err != nil {
+		return nil, err
+	}
+	text, err := textfile.Decode(file)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	guessed := slices.IndexFunc(bytes.Split(file, []byte("\n")), func(line []byte) bool { return !utf8.Valid(line) })
+	if guessed >= 0 && !textfile.IsWide(file) {
+		h.Warn("%s: line %d is not UTF-8, and was read as Windows-1252; if the file has another encoding, "+
+			"the schema has wrong letters, so save it as UTF-8 and repeat the command", name, guessed+1)
+	}
+	return text, nil
 }
 
 // parseSchemaFile returns the schema in a file. Its type is the given one or else the one that the file shows. It is

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -53,6 +54,25 @@ func TestReferenceFlags(t *testing.T) {
 	for _, text := range []string{"a", "=a", "a=", "a=a:0", "a=a:v1"} {
 		if f.addReference(text) == nil {
 			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+func TestSchemaFileWithAGuessedEncodingGetsAWarning(t *testing.T) {
+	for name, c := range map[string]struct {
+		file  string
+		warns bool
+	}{
+		"Shift JIS": {"{\"type\": \"long\",\n\"doc\": \"\x93\x8c\x8b\x9e\"}", true},
+		"UTF-8":     {"{\"type\": \"long\",\n\"doc\": \"東京\"}", false},
+		"UTF-16":    {"\xff\xfe\"\x00\xe9\x00\"\x00", false},
+	} {
+		var said strings.Builder
+		h := cli.Host{In: strings.NewReader(c.file), Err: &said}
+		_, err := new(schemaFile).read(t.Context(), h, schemaClient{}, "s", "-")
+		noError(t, err)
+		if (said.Len() > 0) != c.warns || c.warns && !strings.Contains(said.String(), "line 2 is not UTF-8") {
+			t.Errorf("%s: the warning is %q", name, said.String())
 		}
 	}
 }
