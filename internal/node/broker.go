@@ -35,6 +35,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.broker.ServePlacement(&n.operations)
 	n.broker.ServeUnread(&n.operations)
 	n.broker.ServeRewinds(&n.operations)
+	n.broker.ServeStaleMarks(&n.operations)
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)

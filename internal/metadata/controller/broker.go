@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
@@ -479,6 +480,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	}
 	if change := tagged(req, trash.ChangeTag); change != nil {
 		return c.changeTrash(env, change)
+	}
+	if change := tagged(req, stale.ChangeTag); change != nil {
+		return changeStaleMarks(env, change)
 	}
 	if change := tagged(req, mirror.ChangeTag); change != nil {
 		return c.changeMirror(env, change)

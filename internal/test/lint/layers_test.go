@@ -13,7 +13,7 @@ var innerLayers = map[string]string{
 	"internal/kafka":   "model < config feature condition connecttopic < batch record < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples < trash history gap backupop balance integrity " +
-		"mirror < lag standbyop controller < quorum < link",
+		"mirror < stale < lag standbyop controller < quorum < link",
 	"internal/coord":   ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker":  "delivery telemetry replication audit < . < queue undelete readonly cut forward < api",
 	"internal/tier":    "segment < point < restore remote < . backup",

@@ -1,0 +1,124 @@
+// Package stale marks the topics that no longer follow their database tables. It is pure.
+//
+// When change capture suspends a table, the table's topic just stops growing, and SQL would go on returning the old
+// rows. So the connector's task sets a [Mark], and SQL rejects a table whose topic has one. Marks are in the metadata
+// log (docs/formats/ottla.md): a record in the topic would reach every consumer, and a config or another topic would
+// need further rights.
+package stale
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/trash"
+)
+
+const (
+	// ListOperation responds with the Marks of the topics that the caller may describe.
+	ListOperation = "stale.list"
+	// ChangeOperation takes Marks, and needs Write on their topics. A zero Mark removes the mark of its topic.
+	ChangeOperation = "stale.change"
+	// ChangeTag is the tagged field of AssignReplicasToDirs in which a broker passes Marks to the controller.
+	ChangeTag = 10_110
+
+	// MaxChanges and MaxBytes, the size of a stored mark, keep a change within one batch of the metadata log.
+	MaxChanges = 200
+	MaxBytes   = 2048
+
+	resourceName = "stale:topics" // no topic can have this name
+	keyPrefix    = "ottla.stale." // followed by a topic ID
+)
+
+// The values of Mark.Cause.
+const (
+	Suspended  = "suspended"
+	Skipped    = "skipped"
+	Removed    = "removed"
+	Unrepaired = "unrepaired" // the table is captured again, but its topic still lacks the changes in between
+)
+
+// A Mark says why a topic is out of date. It has no error message, because that can quote rows.
+type Mark struct {
+	Connector string `json:"connector"`
+	Namespace string `json:"namespace"`
+	Table     string `json:"table"`
+	Cause     string `json:"cause"`
+}
+
+// Marks are by topic.
+type Marks map[string]Mark
+
+// Describe returns the cause and the way on.
+func (m Mark) Describe(topic string) string {
+	text := fmt.Sprintf("topic %s is out of date: connector %q ", topic, m.Connector)
+	table := fmt.Sprintf("the table %q", m.Namespace+"."+m.Table)
+	switch m.Cause {
+	case Removed:
+		return text + "no longer captures " + table + ", which was removed; `ottla connect capture` adds it again"
+	case Suspended, Skipped:
+		return text + "has " + m.Cause + " " + table + "; `ottla connect status` shows the cause and the remedy"
+	}
+	return text + "has not yet repaired " + table + "; `ottla connect status` shows the state of the repair"
+}
+
+// Stored returns the mark as the metadata log has it.
+func (m Mark) Stored() string {
+	text, _ := json.Marshal(m) // strings always encode
+	return string(text)
+}
+
+func storedMarks(img *image.Image) map[string]string {
+	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})
+}
+
+func topicID(key string) model.UUID {
+	id, _ := model.ParseUUID(strings.TrimPrefix(key, keyPrefix)) // no topic has the zero ID
+	return id
+}
+
+// All returns the marks of the topics that exist.
+func All(img *image.Image) Marks {
+	marks := Marks{}
+	for key, value := range storedMarks(img) {
+		var m Mark
+		if topic, exists := img.TopicByID(topicID(key)); exists && json.Unmarshal([]byte(value), &m) == nil {
+			marks[topic.Name] = m
+		}
+	}
+	return marks
+}
+
+// Records returns the metadata records that apply changes, and that remove the marks of topics which are gone for
+// good. A change of a missing topic has no effect.
+func Records(img *image.Image, changes Marks) (records []record.Metadata) {
+	set := func(key string, value *string) {
+		r := &record.ConfigRecord{ResourceType: image.TopicConfig, ResourceName: resourceName, Name: key, Value: value}
+		records = append(records, r)
+	}
+	stored := storedMarks(img)
+	for _, key := range slices.Sorted(maps.Keys(stored)) {
+		if trash.Gone(img, topicID(key)) && len(records) < MaxChanges {
+			set(key, nil)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		topic, exists := img.Topic(name)
+		if !exists {
+			continue
+		}
+		key := keyPrefix + topic.ID.String()
+		switch m := changes[name]; {
+		case m == Mark{} && stored[key] != "":
+			set(key, nil)
+		case m != Mark{} && stored[key] != m.Stored():
+			set(key, new(m.Stored()))
+		}
+	}
+	return records
+}
