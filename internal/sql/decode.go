@@ -30,6 +30,8 @@ type decoder struct {
 	table     *tableDecoder // nil unless the scan is that of a declared table with a key
 	flat      *flatDecoder  // a shortcut for table, or nil
 
+	allowStale bool // without a registry, a record with a schema ID is only a bad record
+
 	records []*kgo.Record // of the batch
 	values  []value.Value
 	batch   []Change
@@ -156,6 +158,9 @@ func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
 	}
 	if err == nil {
 		return p, true
+	}
+	if d.needsSchema(r) {
+		err = requireSchema(r, decode.ValuePart, err)
 	}
 	if decode.IsTemporary(err) {
 		d.failure = err

@@ -20,6 +20,9 @@ const typedKeyColumn = "_typed_key"
 // valid key; that is a fault only if the query looks into it.
 func (d *decoder) keyValue(column string, r *kgo.Record) value.Value {
 	key, err := d.payloads.Key(r, value.Null)
+	if err != nil && column == typedKeyColumn && !d.allowStale {
+		err = requireSchema(r, decode.KeyPart, err)
+	}
 	if decode.IsTemporary(err) {
 		d.failure = err
 	} else if err != nil && column == typedKeyColumn {

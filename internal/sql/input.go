@@ -53,7 +53,9 @@ func newInput(r *run, s *scan, out sink) *input {
 		decoders = min(runtime.GOMAXPROCS(0), maxDecoders)
 	}
 	for range decoders {
-		in.decoders = append(in.decoders, newDecoder(s, r.Registry))
+		d := newDecoder(s, r.Registry)
+		d.allowStale = r.AllowStale && !s.upserts // other queries share the cached rows of a table
+		in.decoders = append(in.decoders, d)
 	}
 	if s.time != nil {
 		in.clock = engine.NewClock(r.Grace.Milliseconds(), r.Idle.Milliseconds())
@@ -100,7 +102,7 @@ func (in *input) process(f Fetch) error {
 		used, records = in.decode(records)
 		for _, d := range used {
 			if d.failure != nil {
-				return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
+				return registryFailure(d.failure)
 			}
 			in.records += int64(len(d.batch))
 			in.pushed = d.records

@@ -86,10 +86,6 @@ func (f *Filer) File(r *kgo.Record) (Filing, error) {
 	return filing, err
 }
 
-func registryFailure(err error) error {
-	return fmt.Errorf("the schema registry is unavailable: %w", err)
-}
-
 func notIndexable(r *kgo.Record, why string) error {
 	return fmt.Errorf("%w: at partition %d, offset %d, %s", ErrNotIndexable, r.Partition, r.Offset, why)
 }

@@ -26,7 +26,7 @@ type Options struct {
 	// HidesTables reports whether Tables has returned nothing for lack of permission. A view is then recognized by its
 	// records. It may be nil.
 	HidesTables func(context.Context) (bool, error)
-	// AllowStale lets a query read a view that has failed or is incomplete. Package session obeys it.
+	// AllowStale lets a query read an input that cannot be trusted, such as a failed view. See session/stale.go.
 	AllowStale bool
 	// BeforeRead may be nil. Prepare calls it when the inputs are known, and before it fixes the end of their history.
 	BeforeRead func(context.Context, *Query) error

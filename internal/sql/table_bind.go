@@ -126,3 +126,18 @@ func keyPart(a []value.Value) (v value.Value, _ error) {
 	}
 	return v, nil
 }
+
+// KeyedTables returns the topics that the query reads as declared tables with a key, in order.
+func (q *Query) KeyedTables() []string {
+	return q.inputsWhere(func(s *scan) bool { return s.table != nil })
+}
+
+// KeyedTables is Query.KeyedTables, but in any order.
+func (p *Plan) KeyedTables() (topics []string) {
+	walk(p.root, func(n node) {
+		if s, ok := n.(*scan); ok && s.table != nil {
+			topics = append(topics, s.topic)
+		}
+	})
+	return topics
+}

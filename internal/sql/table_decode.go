@@ -149,7 +149,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
 	t.enc.protobuf = p.Format == decode.Protobuf
 	if err != nil {
-		return e, err
+		return e, requireSchema(r, decode.ValuePart, err)
 	}
 	if p.IsNull() {
 		e.Kind = engine.Tombstone
@@ -378,7 +378,7 @@ func (t *tableDecoder) takeRecordKey(r *kgo.Record) error {
 	}
 	p, err := t.payloads.Key(r, declared)
 	if err != nil {
-		return err
+		return requireSchema(r, decode.KeyPart, err)
 	}
 	key := p.Value()
 	for _, i := range t.keys {

@@ -143,7 +143,7 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 		d := s.decoders[0]
 		d.decode(records)
 		if d.failure != nil {
-			return fmt.Errorf("the schema registry is unavailable: %w", d.failure)
+			return registryFailure(d.failure)
 		}
 		if t.run.version1 {
 			dropWrittenDigits(d.batch)

@@ -40,6 +40,7 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 	var running embedded
 	files := protectedFiles(n)
 	owners := ownersOf(n)
+	serveSQLStates(n)
 	for _, row := range table {
 		how := row.mode(n.Settings)
 		if how == modeOff {

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -156,6 +157,6 @@ func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 		case isNamed(), ctx.Err() != nil, errors.Is(err, cli.ErrDefaultAddress), errors.Is(err, cli.ErrReportedAddress):
 			return nil, decode.Unavailable(err)
 		}
-		return nil, errors.New(err.Error()) // never temporary
+		return nil, sql.NoRegistry(err)
 	}
 }

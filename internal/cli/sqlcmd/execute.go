@@ -192,7 +192,7 @@ type registryConnector interface {
 }
 
 // registryDecoder connects to the registry when the first value needs it. If the user has named a
-// registry that is unavailable, the query fails. Otherwise such a value may just be binary data.
+// registry that is unavailable, the query fails. Otherwise sql.NoRegistry applies.
 // A registry that fails later is retried until the timeout, and then the query fails.
 func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseFunc) decode.Registry {
 	services, ok := c.host.Services.(registryConnector)
@@ -214,13 +214,15 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 	})
 	return func(lookup decode.Lookup) (*decode.Codec, error) {
 		registry, err := connect()
-		if err != nil {
-			return nil, err
+		if err != nil && ctx.Err() != nil { // fail has the cause
+			return nil, decode.Unavailable(ctx.Err())
+		} else if err != nil {
+			return nil, sql.NoRegistry(err)
 		}
 		codec, err := registry(lookup)
 		for start := time.Now(); err != nil && decode.IsTemporary(err) && ctx.Err() == nil; {
 			if time.Since(start) >= c.connection.Timeout() {
-				fail(fmt.Errorf("the schema registry is unavailable: %w", err))
+				fail(fmt.Errorf("%w: %w", sql.ErrRegistry, err))
 			}
 			_ = retry.Sleep(ctx, registryBackoff)
 			codec, err = registry(lookup)

@@ -104,7 +104,7 @@ func New(h cli.Host) *cobra.Command {
 	flags.BoolVar(&c.nullOnError, "null-on-error", false,
 		"make a failed cast, overflow, division by zero or invalid argument NULL with a warning, instead of an error")
 	flags.BoolVar(&c.allowStale, "allow-stale", false,
-		"read a view that has failed or is still being filled, although its rows may be wrong")
+		"read an input whose rows may be wrong, such as a failed view or a suspended table")
 	flags.Var(
 		&c.memory,
 		"memory",

@@ -85,6 +85,7 @@ type Counts struct {
 // The values of Progress.State. Of those of several runners, the one that is listed first describes the query.
 const (
 	Failed      = "failed"
+	Waiting     = "waiting" // for the schema registry
 	Restoring   = "restoring"
 	Rebalancing = "rebalancing"
 	Starting    = "starting"

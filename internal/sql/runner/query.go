@@ -19,6 +19,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/data/changetopic"
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql"
@@ -63,6 +64,10 @@ type query struct {
 	caughtUp  bool                   // awaitFill has succeeded
 	filled    bool                   // see catalog.Progress.Filled
 	loss      atomic.Pointer[string] // see sql.TaskOptions.Loss
+
+	tables     atomic.Pointer[[]string]      // see watchTables
+	unanswered atomic.Pointer[decode.Lookup] // see registry
+	outage     time.Time                     // since when attempts have failed for lack of the registry; only run writes it, with mu
 }
 
 // totals are the counts of all attempts.
@@ -105,6 +110,12 @@ func (q *query) run() {
 		if q.ctx.Err() != nil {
 			break
 		}
+		if !q.outage.IsZero() {
+			q.log.Warn("the query is waiting for the schema registry", "error", err)
+			q.runner.requestReport()
+			q.awaitRegistry()
+			continue
+		}
 		if time.Since(start) > maxBackoff {
 			backoff.Reset()
 		}
@@ -123,6 +134,7 @@ func (q *query) run() {
 
 // attempt runs the query once, and records how that has ended.
 func (q *query) attempt() error {
+	started := time.Now()
 	err := q.runOnce()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -131,9 +143,10 @@ func (q *query) attempt() error {
 	}
 	q.app = nil
 	q.failure = err
+	q.noteOutage(started)
 	q.recovered = false
 	q.stopping = false
-	if err != nil {
+	if err != nil && !q.isWaiting() {
 		q.totals.failures++
 	}
 	return err
@@ -317,13 +330,14 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, _ *topology.Topolo
 	if err != nil {
 		return nil, nil, err
 	}
+	q.watchTables(plan)
 	storage, err := q.runner.state.open(q.Application())
 	if err != nil {
 		return nil, nil, err
 	}
 	t := plan.Topology(sql.TaskOptions{
 		Grace:    q.Settings.Grace,
-		Registry: cfg.Registry,
+		Registry: q.registry(),
 		Warn:     func(text string) { q.log.Warn(text) },
 		Gap:      q.gaps.set,
 		Loss:     func(cause string) { q.loss.Store(&cause) },
@@ -378,7 +392,9 @@ func (q *query) progress() (catalog.Progress, totals) {
 	}
 	if q.failure != nil {
 		p.LastError = q.failure.Error()
-		if !q.recovered && s.State != runtime.Restoring {
+		if !q.recovered && q.isWaiting() {
+			p.State = catalog.Waiting
+		} else if !q.recovered && s.State != runtime.Restoring {
 			p.State = catalog.Failed
 		}
 	}
@@ -386,7 +402,7 @@ func (q *query) progress() (catalog.Progress, totals) {
 	p.StateBytes = s.StateBytes
 	p.LastBad = shortened(s.LastBad)
 	p.LastError = shortened(cmp.Or(s.LastError, p.LastError))
-	cause := q.gaps.failure(s.State == runtime.Running, s.Lag, time.Now())
+	cause := cmp.Or(q.staleInput(), q.gaps.failure(s.State == runtime.Running, s.Lag, time.Now()))
 	if cause != "" && p.State != catalog.Failed {
 		p.State = catalog.Failed
 		p.LastError = shortened(cause)

@@ -16,6 +16,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
+	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -64,6 +66,7 @@ type Runner struct {
 	functions func() function.Index // builds it for the first query
 	reporting statetopic.Outage
 	witness   witnessStore
+	marks     atomic.Pointer[stale.Marks]
 
 	mu      sync.Mutex
 	queries map[string]*query // by their keys in the catalog, until they have stopped
@@ -139,6 +142,7 @@ func (r *Runner) run(ctx context.Context) {
 	var running sync.WaitGroup
 	id := []byte(rand.Text())
 	running.Go(func() { r.reportAll(ctx, id) })
+	running.Go(func() { r.watchMarks(ctx) })
 	watch := catalogWatch{runner: r, running: &running}
 	watch.run(ctx)
 	running.Wait()

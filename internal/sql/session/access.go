@@ -2,10 +2,7 @@ package session
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/metadata/standbyop"
-	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 )
 
@@ -103,21 +99,6 @@ func (c *call) hidesTables(ctx context.Context) (bool, error) {
 		c.tablesAreHidden = !allowed.read
 	}
 	return c.tablesAreHidden, nil
-}
-
-// warnOfHiddenTables warns a user who may not read the catalog that a query reads topics as they are. Only the
-// catalog tells whether a topic is a declared table, and a broker does not tell a user without Describe whether the
-// catalog exists. So the warning is also due for a plain topic, and an error would reject valid queries.
-func (c *call) warnOfHiddenTables(q *sql.Query) {
-	if !c.tablesAreHidden || q.Persistent {
-		return
-	}
-	inputs := slices.DeleteFunc(q.Inputs(), func(topic string) bool { return slices.Contains(q.Views(), topic) })
-	if len(inputs) > 0 {
-		c.options.Warn(fmt.Sprintf("each record of %s is read as a row, which for a declared table includes old "+
-			"versions and deletions; finding declared tables needs Read on the topic %s",
-			strings.Join(inputs, ", "), catalog.Topic))
-	}
 }
 
 // checkTopics checks that the user could read the inputs and write the output without a runner.

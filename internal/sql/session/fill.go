@@ -19,7 +19,8 @@ const (
 	fillPoll      = 50 * time.Millisecond
 )
 
-// planFilled is plan, but first waits for the views of the query to be filled. A live query gets their rows anyway.
+// planFilled is plan, but first waits for the views of the query to be filled, and to get through an outage of the
+// schema registry. A live query gets their rows anyway.
 func (c *call) planFilled(ctx context.Context, statement syntax.Statement) (*sql.Query, error) {
 	if c.options.Follow || c.options.AllowStale || statement.Explain || statement.Kind == syntax.CreateView {
 		return c.plan(ctx, statement)
@@ -27,7 +28,7 @@ func (c *call) planFilled(ctx context.Context, statement syntax.Statement) (*sql
 	started := time.Now()
 	waited := false
 	c.options.BeforeRead = func(ctx context.Context, q *sql.Query) error {
-		for _, name := range c.viewsOf(q) {
+		for _, name := range c.inputsOf(q).possibleViews() {
 			if c.isFilled(ctx, name, q.ViewID(name)) {
 				continue
 			}
@@ -50,27 +51,27 @@ func (c *call) planFilled(ctx context.Context, statement syntax.Statement) (*sql
 
 // isFilled is false if the recent states show a view as incomplete, or are from before it was created. id may be "".
 func (c *call) isFilled(ctx context.Context, name, id string) bool {
-	states := c.observer().viewStates(ctx, time.Time{})
+	states := c.observer().inputStates(ctx, time.Time{})
 	view := states.byName[name]
 	isNew := id != "" && id != view.ID && states.err == nil
-	return !view.incomplete && !isNew
+	return !view.lacksRows() && !isNew
 }
 
 // awaitFill returns an error unless a view is filled soon after the start of a query.
 func (c *call) awaitFill(ctx context.Context, name string, started time.Time) error {
 	for since := started; ; {
-		view := c.observer().viewStates(ctx, since).byName[name]
+		view := c.observer().inputStates(ctx, since).byName[name]
 		timeout := fillTimeout
-		if view.unattended {
+		if view.Unattended {
 			timeout = runnerTimeout
 		}
 		switch {
 		case view.State == catalog.Failed:
-			return staleError(c.describeFailure(ctx, view))
-		case !view.incomplete:
+			return staleError(outdated(c.describeFailure(ctx, name, view)))
+		case !view.lacksRows():
 			return nil
 		case time.Since(started) >= timeout:
-			return staleError(describeFill(view))
+			return staleError(outdated(describeFill(name, view)))
 		}
 		since = time.Now() // queries that wait together share the states that any of them reads
 		if err := retry.Sleep(ctx, fillPoll); err != nil {
@@ -94,11 +95,16 @@ func isIncomplete(e catalog.Entry, reports []catalog.Report) bool {
 	return e.AwaitsFill && (isTracked || !isReported)
 }
 
-func describeFill(view Query) string {
-	text := "materialized view " + view.Name + " is incomplete: "
+// lacksRows reports whether a view lacks rows that it should soon have.
+func (s InputState) lacksRows() bool { return s.Incomplete || s.State == catalog.Waiting }
+
+func describeFill(name string, view InputState) string {
+	text := "materialized view " + name + " is incomplete: "
 	switch {
-	case view.unattended:
+	case view.Unattended:
 		return text + NoRunner
+	case view.State == catalog.Waiting:
+		return text + "it is waiting for the schema registry; try again later, or see SHOW QUERIES"
 	case view.State != catalog.Running:
 		return text + "its query is still " + view.State + "; try again later, or see SHOW QUERIES"
 	}

@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
@@ -44,7 +45,7 @@ type Session struct {
 	KeepClient bool
 	// Indexes answers conditions on the keys of views and tables. It may be nil, and needs KeepClient.
 	Indexes *index.Store
-	// Observer reads the states of the views in place of a user who may not. It may be nil.
+	// Observer reads the states of the inputs in place of a user who may not. It may be nil.
 	Observer *Session
 
 	mu        sync.Mutex
@@ -53,7 +54,8 @@ type Session struct {
 	functions function.Index
 	known     atomic.Pointer[definitions]
 	samples   sampleCache
-	states    stateCache
+	states    recent[InputState]
+	marks     recent[stale.Mark]
 	origins   changetopic.Memo
 }
 
@@ -215,10 +217,12 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 		return result, err
 	}
 	defer q.Close()
-	c.warnOfHiddenTables(q)
-	views := c.viewsOf(q)
-	if len(views) > 0 && !statement.Explain && !q.Persistent {
-		if err := c.checkViews(ctx, views, c.options.Warn); err != nil {
+	in := c.inputsOf(q)
+	if q.Persistent { // it will get the records that repair an input, so a warning is enough
+		in = inputs{tables: in.tables}
+	}
+	if !statement.Explain {
+		if err := c.checkInputs(ctx, in, c.options.AllowStale || q.Persistent, c.options.Warn); err != nil {
 			return result, err
 		}
 	}
@@ -239,7 +243,7 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 	if err != nil {
 		return result, err
 	}
-	return result, c.runWatched(ctx, q, views, out)
+	return result, c.runWatched(ctx, q, in, out)
 }
 
 func writeRows(open Opener, names []string, rows []value.Row) error {
@@ -297,7 +301,7 @@ func (c *call) visibleTables(ctx context.Context, topics []string) ([]sql.Table,
 	return found.Tables(), nil
 }
 
-// visibleCatalog returns an empty catalog to a user who may not read it; see warnOfHiddenTables.
+// visibleCatalog returns an empty catalog to a user who may not read it; see inputs.hidden.
 func (c *call) visibleCatalog(ctx context.Context, topics []string) (*catalog.Catalog, error) {
 	if !c.listsCatalog(ctx, topics) {
 		return new(catalog.Catalog), nil

@@ -45,6 +45,15 @@ func (s *Session) Queries(ctx context.Context) ([]Query, error) {
 }
 
 func (c *call) queries(ctx context.Context) ([]Query, error) {
+	entries, err := c.listedEntries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.summarize(ctx, entries)
+}
+
+// listedEntries returns the entries of the catalog, or an error if the user may not read it.
+func (c *call) listedEntries(ctx context.Context) ([]catalog.Entry, error) {
 	switch a, err := c.access(ctx, catalog.Topic); {
 	case err != nil:
 		return nil, err
@@ -62,11 +71,19 @@ func (c *call) queries(ctx context.Context) ([]Query, error) {
 	if err != nil {
 		return nil, err
 	}
+	return found.Entries(), nil
+}
+
+// summarize is SummarizeAll with the current reports.
+func (c *call) summarize(ctx context.Context, entries []catalog.Entry) ([]Query, error) {
+	if len(entries) == 0 {
+		return nil, nil
+	}
 	reports, err := c.reports(ctx)
 	if err != nil {
 		return nil, err
 	}
-	all := SummarizeAll(found.Entries(), reports)
+	all := SummarizeAll(entries, reports)
 	if len(reports) == 0 && len(all) > 0 {
 		err = c.recallFailures(ctx, all)
 	}
@@ -93,7 +110,7 @@ func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
 			all[i].LastError = cause
 		}
 	}
-	failReaders(all)
+	passToReaders(all, catalog.Failed, "has failed")
 	return nil
 }
 
@@ -124,29 +141,31 @@ func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Quer
 			all = append(all, Summarize(e, reports))
 		}
 	}
-	failReaders(all)
+	passToReaders(all, catalog.Failed, "has failed")
+	passToReaders(all, catalog.Waiting, "is waiting")
 	return all
 }
 
-// failReaders marks the queries that read a failed view.
-func failReaders(all []Query) {
-	var failed []Query // views whose readers have yet to be marked
+// passToReaders gives a state to the queries that read a view with that state. The phrase describes such a view.
+func passToReaders(all []Query, state, phrase string) {
+	var pending []Query // views whose readers have yet to be marked
 	for _, q := range all {
-		if q.Kind == catalog.View && q.State == catalog.Failed {
-			failed = append(failed, q)
+		if q.Kind == catalog.View && q.State == state {
+			pending = append(pending, q)
 		}
 	}
-	for ; len(failed) > 0; failed = failed[1:] {
-		input := failed[0]
+	for ; len(pending) > 0; pending = pending[1:] {
+		input := pending[0]
 		for i := range all {
 			q := &all[i]
-			if q.State == catalog.Failed || q.State == StateDropping || !slices.Contains(q.Inputs, input.Name) {
+			isSettled := q.State == state || q.State == catalog.Failed || q.State == StateDropping
+			if isSettled || !slices.Contains(q.Inputs, input.Name) {
 				continue
 			}
-			q.State = catalog.Failed
-			q.LastError = fmt.Sprintf("its input, the view %s, has failed: %s", input.Name, input.LastError)
+			q.State = state
+			q.LastError = fmt.Sprintf("its input, the view %s, %s: %s", input.Name, phrase, input.LastError)
 			if q.Kind == catalog.View {
-				failed = append(failed, *q)
+				pending = append(pending, *q)
 			}
 		}
 	}
@@ -154,7 +173,9 @@ func failReaders(all []Query) {
 
 // Summarize returns a query with the sum of the reports, which are those of the running runners, the oldest first.
 func Summarize(e catalog.Entry, reports []catalog.Report) Query {
-	order := []string{catalog.Failed, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running}
+	order := []string{
+		catalog.Failed, catalog.Waiting, catalog.Restoring, catalog.Rebalancing, catalog.Starting, catalog.Running,
+	}
 	q := Query{Entry: e, unattended: len(reports) == 0 && !e.Dropping, incomplete: isIncomplete(e, reports)}
 	timed := true
 	counted := map[string]catalog.Counts{}

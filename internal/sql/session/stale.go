@@ -1,15 +1,13 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
@@ -17,140 +15,158 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-const (
-	// statesLifetime is how long the states of the views are used, so that a lookup does not read them.
-	statesLifetime = time.Second
-	// unknownLifetime is the same for an error, and statesTimeout limits the attempt that has ended with it.
-	unknownLifetime = 10 * time.Second
-	statesTimeout   = 5 * time.Second
-)
+// This file decides whether a statement can trust its inputs. An input that is known to give wrong rows, such as a
+// failed view or a suspended table, is an error unless the statement accepts stale results. An input of which that
+// cannot be found out is a warning, because an error would reject valid queries.
 
-// viewStates are the states of all views at one time. They are never modified.
-type viewStates struct {
-	byName map[string]Query
-	err    error     // why they are unknown
-	asked  time.Time // before they were read
-	known  time.Time // after that
+// inputs are the topics of a query that need a check.
+type inputs struct {
+	views  []string
+	tables []string // declared with a key, so that change capture may be writing them
+	hidden []string // read as plain topics by a user who may not read the catalog
 }
 
-func (v *viewStates) isFresh() bool {
-	if v.err != nil {
-		return time.Since(v.known) < unknownLifetime
+func (c *call) inputsOf(q *sql.Query) inputs {
+	in := inputs{views: q.Views(), tables: q.KeyedTables()}
+	if c.tablesAreHidden {
+		in.hidden = slices.DeleteFunc(q.Inputs(), func(topic string) bool { return slices.Contains(in.views, topic) })
 	}
-	return time.Since(v.known) < statesLifetime
+	return in
 }
 
-// stateCache has the last states that a session has read.
-type stateCache struct {
-	reading sync.Mutex
-	last    atomic.Pointer[viewStates]
+// possibleViews includes the hidden inputs, because a view that only appends looks like any topic.
+func (in inputs) possibleViews() []string { return slices.Concat(in.views, in.hidden) }
+
+// verdict is what is wrong with the inputs of a query, and what may be.
+type verdict struct {
+	faults []error
+	doubts []string
 }
 
-// viewStates returns recent states that were not read before since.
-func (s *Session) viewStates(ctx context.Context, since time.Time) *viewStates {
-	usable := func(v *viewStates) bool { return v != nil && !v.asked.Before(since) }
-	last := s.states.last.Load()
-	if usable(last) && last.isFresh() {
-		return last
-	}
-	if !s.states.reading.TryLock() {
-		if usable(last) && time.Since(last.known) < catalog.ReportInterval { // one call waits for the new ones
-			return last
-		}
-		s.states.reading.Lock()
-	}
-	defer s.states.reading.Unlock()
-	if last = s.states.last.Load(); usable(last) && last.isFresh() {
-		return last
-	}
-
-	states := &viewStates{byName: map[string]Query{}, asked: time.Now()}
-	readCtx, cancel := context.WithTimeout(ctx, statesTimeout)
-	defer cancel()
-	queries, err := s.Queries(readCtx)
-	for _, q := range queries {
-		if q.Kind == catalog.View {
-			states.byName[q.Name] = q
-		}
-	}
-	states.err = err
-	states.known = time.Now()
-	if ctx.Err() == nil { // one call's cancellation is no result for the others
-		s.states.last.Store(states)
-	}
-	return states
+func (v *verdict) doubtf(format string, args ...any) {
+	v.doubts = append(v.doubts, fmt.Sprintf(format, args...))
 }
 
-// observer returns the session that reads the states of the views.
-func (c *call) observer() *Session { return cmp.Or(c.Observer, c.Session) }
+// outdated returns the fault of an input whose rows are not current.
+func outdated(cause string) error {
+	return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "%s", cause)
+}
 
-// checkViews returns an error if a query reads a view that has failed, unless it accepts stale results. It passes what
-// else may make a result outdated to warn.
-func (c *call) checkViews(ctx context.Context, views []string, warn func(string)) error {
-	observer := c.observer()
+// staleError is the error of a query that does not accept a fault.
+func staleError(fault error) error {
+	return sqlstate.Errorf(sqlstate.Of(fault), "%w\nTo read its rows as they are, use "+
+		"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", fault)
+}
+
+// checkInputs returns an error if an input cannot be trusted. With accept, it passes that to warn like the doubts.
+func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn func(string)) error {
 	started := time.Now()
-	states := observer.viewStates(ctx, time.Time{})
-	for _, name := range views {
-		if states.byName[name].State == catalog.Failed { // it may just have been created again
-			states = observer.viewStates(ctx, started)
-		}
-		switch view := states.byName[name]; {
-		case view.State == catalog.Failed && c.options.AllowStale:
-			warn(c.describeFailure(ctx, view))
-		case view.State == catalog.Failed:
-			return staleError(c.describeFailure(ctx, view))
-		case view.incomplete && c.options.AllowStale:
-			warn(describeFill(view))
-		case view.State == StateNoRunner:
-			warn(fmt.Sprintf("materialized view %s is not updated, because no SQL runner is running", name))
-		}
+	v := c.judge(ctx, in, time.Time{})
+	if len(v.faults) > 0 { // a view may just have been created again, or a table repaired
+		v = c.judge(ctx, in, started)
 	}
-	isDenied := errors.Is(states.err, kerr.TopicAuthorizationFailed) ||
-		(states.err != nil && sqlstate.Of(states.err) == sqlstate.InsufficientPrivilege)
-	if isDenied {
-		warn(fmt.Sprintf("cannot tell whether a view has failed: that needs Read on the topics %s and %s",
-			catalog.Topic, catalog.ReportTopic))
-	} else if states.err != nil && ctx.Err() == nil {
-		warn(fmt.Sprintf("cannot tell whether a view has failed: %v", states.err))
+	for _, fault := range v.faults {
+		if !accept {
+			return staleError(fault)
+		}
+		warn(fault.Error())
+	}
+	if ctx.Err() == nil {
+		for _, doubt := range v.doubts {
+			warn(doubt)
+		}
 	}
 	return nil
 }
 
-// staleError is the error of a query that does not accept stale results.
-func staleError(cause string) error {
-	return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState, "%s\nTo read its rows as they are, use "+
-		"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", cause)
+// judge uses states that were not read before since.
+func (c *call) judge(ctx context.Context, in inputs, since time.Time) (v verdict) {
+	if len(in.tables) > 0 {
+		marks := c.staleTopics(ctx, since)
+		for _, topic := range in.tables {
+			if mark, isStale := marks.byName[topic]; isStale {
+				v.faults = append(v.faults, outdated(mark.Describe(topic)))
+			}
+		}
+		if marks.err != nil {
+			v.doubtf("cannot tell whether the capture of a table is suspended: %v", marks.err)
+		}
+	}
+	if len(in.views)+len(in.hidden) > 0 {
+		states := c.observer().inputStates(ctx, since)
+		v.addHidden(in.hidden, states)
+		c.judgeViews(ctx, in, states, &v)
+	}
+	return v
+}
+
+// addHidden judges the topics that a user reads without their definitions.
+func (v *verdict) addHidden(topics []string, states *observed[InputState]) {
+	for _, topic := range topics {
+		if state := states.byName[topic]; state.Keyed {
+			v.faults = append(v.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "%s is a table with a key, "+
+				"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
+				topic, catalog.Topic))
+		} else if state.Kind == catalog.Table {
+			v.doubtf("table %s is read without its declared types; its definition needs Read on the topic %s",
+				topic, catalog.Topic)
+		}
+	}
+	if len(topics) > 0 && states.err != nil {
+		v.doubtf("each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
+			"finding declared tables needs Read on the topic %s", strings.Join(topics, ", "), catalog.Topic)
+	}
+}
+
+func (c *call) judgeViews(ctx context.Context, in inputs, states *observed[InputState], v *verdict) {
+	for _, name := range in.possibleViews() {
+		switch view := states.byName[name]; {
+		case view.State == catalog.Failed:
+			v.faults = append(v.faults, outdated(c.describeFailure(ctx, name, view)))
+		case view.State == catalog.Waiting, view.Incomplete && c.options.AllowStale: // others have waited in planFilled
+			v.doubtf("%s", describeFill(name, view))
+		case view.State == StateNoRunner:
+			v.doubtf("materialized view %s is not updated, because no SQL runner is running", name)
+		}
+	}
+	switch {
+	case states.err == nil, len(in.views) == 0:
+	case isDenied(states.err):
+		v.doubtf("cannot tell whether a view has failed: that needs Read on the topics %s and %s",
+			catalog.Topic, catalog.ReportTopic)
+	default:
+		v.doubtf("cannot tell whether a view has failed: %v", states.err)
+	}
 }
 
 // describeFailure has the cause only if the user could see it in SHOW QUERIES, because it can quote the view's inputs.
-func (c *call) describeFailure(ctx context.Context, view Query) string {
-	text := "materialized view " + view.Name + " has failed, so its rows may be wrong or missing"
-	if c.Observer != nil && c.viewStates(ctx, time.Time{}).err != nil {
+func (c *call) describeFailure(ctx context.Context, name string, view InputState) string {
+	text := "materialized view " + name + " has failed, so its rows may be wrong or missing"
+	if c.Observer != nil {
+		view = c.inputStates(ctx, time.Now()).byName[name]
+	}
+	if view.lastError == "" {
 		return text + "; SHOW QUERIES shows an administrator why"
 	}
-	return text + ": " + view.LastError
+	return text + ": " + view.lastError
 }
 
-// viewsOf returns the inputs of a query that are, or may be, views.
-func (c *call) viewsOf(q *sql.Query) []string {
-	if c.tablesAreHidden && c.Observer != nil { // a view that only appends looks like any topic
-		return q.Inputs()
-	}
-	return q.Views()
-}
-
-// runWatched runs a query. A live one ends if one of the views fails later.
-func (c *call) runWatched(ctx context.Context, q *sql.Query, views []string, out sql.Output) error {
-	if !c.options.Follow || c.options.AllowStale || len(views) == 0 {
+// runWatched runs a query. A live query ends if it can no longer trust an input.
+func (c *call) runWatched(ctx context.Context, q *sql.Query, in inputs, out sql.Output) error {
+	if !c.options.Follow || c.options.AllowStale {
 		return q.Run(ctx, out)
 	}
+	// Watching a plain topic would make a broker read the catalog every few seconds.
+	in.hidden = slices.DeleteFunc(in.hidden, func(topic string) bool {
+		return c.observer().inputStates(ctx, time.Time{}).byName[topic].Kind != catalog.View
+	})
 	running, stop := context.WithCancel(ctx)
 	var failure error
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer stop()
 		for failure == nil && retry.Sleep(running, catalog.ReportInterval) == nil {
-			failure = c.checkViews(running, views, func(string) {}) // only the query's goroutine may warn
+			failure = c.checkInputs(running, in, false, func(string) {}) // only the query's goroutine may warn
 		}
 	})
 	err := q.Run(running, out)

@@ -1,0 +1,46 @@
+package sql
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/data/decode"
+)
+
+// Without a registry, every field of an Avro record would be NULL, and an INSERT would commit that. This file decides
+// when a missing registry ends a query. Data that only starts with a zero byte, such as a binary integer, must not.
+
+// ErrRegistry is wrapped by the error of a query that needs a schema and cannot get it.
+var ErrRegistry = errors.New("the schema registry is unavailable")
+
+func registryFailure(err error) error { return fmt.Errorf("%w: %w", ErrRegistry, err) }
+
+// NoRegistry returns the error of a decode.Registry that the user has not named, and that is not at the default address
+// either. Unlike decode.Unavailable, it fails only the queries that look into data with a schema ID.
+func NoRegistry(cause error) error {
+	// The cause is not wrapped, because decode.IsTemporary would find a network error in it.
+	return fmt.Errorf("%w, and none was found: %s", decode.ErrNoRegistry, cause.Error())
+}
+
+// requireSchema returns the error from decoding a key or value whose fields a query needs. If a serializer has probably
+// written the data, a missing registry counts as an unavailable registry.
+func requireSchema(r *kgo.Record, part decode.Part, err error) error {
+	const maxLikelyID = 1 << 24 // registries count from 1
+	if !errors.Is(err, decode.ErrNoRegistry) {
+		return err
+	}
+	frame, _ := decode.FrameOf(r, part)
+	if frame.InHeader || frame.ID.Number > 0 && frame.ID.Number < maxLikelyID {
+		return decode.Unavailable(err)
+	}
+	return err
+}
+
+// needsSchema reports whether the row of a record would be wrong without the schema of its value.
+func (d *decoder) needsSchema(r *kgo.Record) bool {
+	const longSize = 8 // a time from Kafka's LongSerializer starts like a schema ID
+	showsLong := d.showsText && len(d.fields) == 0 && len(r.Value) == longSize
+	return d.parses && !d.allowStale && !showsLong
+}

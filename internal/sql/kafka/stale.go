@@ -1,0 +1,21 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/stale"
+)
+
+// StaleTopics returns the topics that change capture has marked as out of date. Apache Kafka has no marks.
+func StaleTopics(ctx context.Context, broker kmsg.Requestor) (stale.Marks, error) {
+	marks, err := operation.Call[stale.Marks](ctx, broker, stale.ListOperation, struct{}{})
+	if errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
+		return stale.Marks{}, nil
+	}
+	return marks, err
+}
