@@ -65,7 +65,7 @@ func (n *restorableNode) restore() {
 }
 
 // deliver produces a record for each state, and waits until the target has the last one.
-func (n *restorableNode) deliver(to *target, states ...string) {
+func (n *restorableNode) deliver(to *httpTarget, states ...string) {
 	for _, state := range states {
 		r := &kgo.Record{Topic: "t", Key: []byte("key"), Value: fmt.Appendf(nil, `{"state":%q}`, state)}
 		noError(n.t, n.kafka.ProduceSync(n.t.Context(), r).FirstErr())
@@ -86,8 +86,8 @@ func (n *restorableNode) startSink(config map[string]string) {
 	n.rest(n.services, "connect").Put("sink", config)
 }
 
-// A target has the objects of a bucket, or the documents of an index.
-type target struct {
+// An httpTarget has the objects of a bucket, or the documents of an index.
+type httpTarget struct {
 	mu     sync.Mutex
 	stored map[string]storedItem
 }
@@ -98,8 +98,10 @@ type storedItem struct {
 	version int64       // of a document
 }
 
-func startTarget(t *testing.T, serve func(*target, http.ResponseWriter, *http.Request)) (_ *target, url string) {
-	to := &target{stored: map[string]storedItem{}}
+func startTarget(
+	t *testing.T, serve func(*httpTarget, http.ResponseWriter, *http.Request),
+) (_ *httpTarget, url string) {
+	to := &httpTarget{stored: map[string]storedItem{}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		to.mu.Lock()
 		defer to.mu.Unlock()
@@ -109,7 +111,7 @@ func startTarget(t *testing.T, serve func(*target, http.ResponseWriter, *http.Re
 	return to, server.URL
 }
 
-func (to *target) has(state string) bool {
+func (to *httpTarget) has(state string) bool {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	for _, item := range to.stored {
@@ -120,7 +122,7 @@ func (to *target) has(state string) bool {
 	return false
 }
 
-func (to *target) serveBucket(w http.ResponseWriter, r *http.Request) {
+func (to *httpTarget) serveBucket(w http.ResponseWriter, r *http.Request) {
 	object, exists := to.stored[r.URL.Path]
 	w.Header().Set("ETag", `"1"`)
 	switch {
@@ -139,7 +141,7 @@ func (to *target) serveBucket(w http.ResponseWriter, r *http.Request) {
 }
 
 // serveIndex keeps the document with the highest version, as Elasticsearch does.
-func (to *target) serveIndex(w http.ResponseWriter, r *http.Request) {
+func (to *httpTarget) serveIndex(w http.ResponseWriter, r *http.Request) {
 	if !strings.Contains(r.URL.Path, "_bulk") {
 		fmt.Fprint(w, `{"version":{"number":"8.15.0"},"acknowledged":true}`)
 		return
@@ -168,7 +170,7 @@ func (to *target) serveIndex(w http.ResponseWriter, r *http.Request) {
 // The point ends in the middle of an object.
 func TestS3SinkSkipsNoNewRecordAfterARestore(t *testing.T) {
 	t.Parallel()
-	bucket, url := startTarget(t, (*target).serveBucket)
+	bucket, url := startTarget(t, (*httpTarget).serveBucket)
 	n := startRestorableNode(t)
 	n.startSink(map[string]string{
 		"connector.class":       "io.confluent.connect.s3.S3SinkConnector",
@@ -191,7 +193,7 @@ func TestS3SinkSkipsNoNewRecordAfterARestore(t *testing.T) {
 
 func TestSearchIndexTakesNewRecordsAfterARestore(t *testing.T) {
 	t.Parallel()
-	index, url := startTarget(t, (*target).serveIndex)
+	index, url := startTarget(t, (*httpTarget).serveIndex)
 	n := startRestorableNode(t)
 	n.startSink(map[string]string{
 		"connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",
