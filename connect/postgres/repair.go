@@ -300,6 +300,7 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	topic, feeds := s.position.ledger.Topics[id.String()]
 	facts.Rows = info.rows
 	facts.ChangesOnly = !s.mirrors(id)
+	facts.Unread = topic.Flaw != "" || topic.Unread != ""
 	role := quote(s.cfg.String("database.user"))
 	switch {
 	case err != nil:
@@ -320,7 +321,7 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	case s.Skips(cdc.Truncate) || facts.ChangesOnly || topic.Member == 0:
 		facts.Obstacle = "it has no primary key; add one, or let snapshots and truncate events replace its rows"
 	default:
-		facts.Later = topic.Flaw != "" || topic.Unread != ""
+		facts.Later = facts.Unread
 		facts.Reload = func() { s.reload(id) }
 	}
 	return facts, nil

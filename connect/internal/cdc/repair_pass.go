@@ -57,6 +57,9 @@ func (r *Repairs) Poll(ctx context.Context, db Database) error {
 			}
 		}
 	}
+	if err := r.markStaleTopics(ctx, db); err != nil {
+		return err
+	}
 	if r.unsaved {
 		r.unsaved = false
 		r.emitter.task.Advance(db.Position())

@@ -68,6 +68,8 @@ type TableFacts struct {
 	// Later is set if the source is not ready, as while its stream has not reached the statement that caused the
 	// fault. The next poll inspects the table again.
 	Later bool
+	// Unread is set while the source owes the topic a snapshot that is no repair.
+	Unread bool
 	// Reload is set for a table that cannot be read in chunks, but whose rows the source can replace by its own means,
 	// with a truncate event and a snapshot. It schedules that in the source's offset. Later is set until it is done.
 	Reload func()
@@ -187,6 +189,7 @@ type Repairs struct {
 	sweep    runningSweep
 	visits   []*visit // the first may be being read
 	chunk    chunk
+	marks    staleMarks
 	answered []connectstatus.Request // the requests in the committed offset
 
 	truncating bool // a truncate event is a pass's own

@@ -1,0 +1,185 @@
+package cdc
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/stale"
+)
+
+// The topic of a suspended table looks like the topic of a table that does not change. This file marks such a topic
+// for SQL (see package stale), from when the table is suspended, skipped or removed until its repair has ended. The
+// marks are not in the offset: a task takes them over from the cluster, also from a connector that was deleted.
+
+const (
+	// markInterval is how often the marks are reviewed while the state of the repairs does not change.
+	markInterval = 2 * time.Second
+	// markRecheck replaces it while a mark is about to end.
+	markRecheck = 200 * time.Millisecond
+	// markBackoff follows a failed request. The capture of the other tables must go on without marks.
+	markBackoff = 15 * time.Second
+)
+
+// staleMarks is what a task knows of the marks of its topics.
+type staleMarks struct {
+	stored  stale.Marks // nil until they have been read
+	removed []TableID   // the tables of ExcludeProperty that have topics
+	due     time.Time
+	failing bool
+}
+
+// markStaleTopics brings the marks up to date. An error is from the database or a commit.
+func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
+	m := &r.marks
+	readers, ok := r.worker.(repair.Readers)
+	if !ok || r.now().Before(m.due) && (m.failing || !r.unsaved) {
+		return nil
+	}
+	m.due = r.now().Add(markInterval)
+	if m.stored == nil && !r.noteMarking(r.loadMarks(ctx, readers)) {
+		return nil
+	}
+	changes, err := r.markChanges(ctx, db)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	// A reader that finds no mark must find all records of the repair.
+	if err := r.commit(ctx, db); err != nil {
+		return err
+	}
+	if r.noteMarking(readers.MarkStale(ctx, changes)) {
+		maps.Copy(m.stored, changes)
+		maps.DeleteFunc(m.stored, func(_ string, mark stale.Mark) bool { return mark == stale.Mark{} })
+	} else {
+		m.stored = nil // the change may have been applied
+	}
+	return nil
+}
+
+// noteMarking reports whether a request has succeeded.
+func (r *Repairs) noteMarking(err error) bool {
+	r.marks.failing = err != nil
+	if err == nil {
+		return true
+	}
+	r.marks.due = r.now().Add(markBackoff)
+	if !errors.Is(err, operation.ErrUnsupported) && !errors.Is(err, context.Canceled) {
+		r.log.Warn("cannot update which topics SQL treats as out of date; retrying", "error", err)
+	}
+	return false
+}
+
+func (r *Repairs) loadMarks(ctx context.Context, readers repair.Readers) error {
+	s := r.emitter.settings
+	all, err := readers.StaleTopics(ctx)
+	var topics []string
+	if err == nil && s.Removed != nil {
+		topics, err = readers.WritableTopics(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	r.marks.stored = stale.Marks{}
+	for topic, mark := range all {
+		// A connector that replaces another takes over its marks, but not in a topic that transforms let them share.
+		isOwn := mark.Connector == r.connector || topic == s.Topic(mark.Namespace, mark.Table)
+		if isOwn && r.route(markedTable(mark)).Topic == topic {
+			r.marks.stored[topic] = mark
+		}
+	}
+	// A source does not list the tables that it leaves out, so the names of the topics stand in for them.
+	r.marks.removed = nil
+	for _, topic := range topics {
+		qualified, isOwn := strings.CutPrefix(topic, s.Prefix+s.delimiter)
+		namespace, name, isTable := strings.Cut(qualified, s.delimiter)
+		id := TableID{Namespace: namespace, Name: name}
+		if isOwn && isTable && s.Removed.Match(id.String()) && r.route(id).Topic == topic {
+			r.marks.removed = append(r.marks.removed, id)
+		}
+	}
+	return nil
+}
+
+func markedTable(m stale.Mark) TableID { return TableID{Namespace: m.Namespace, Name: m.Table} }
+
+// uncaptured returns the marks of the tables whose changes are being dropped.
+func (r *Repairs) uncaptured() stale.Marks {
+	marks := stale.Marks{}
+	add := func(id TableID, cause string) {
+		mark := stale.Mark{Connector: r.connector, Namespace: id.Namespace, Table: id.Name, Cause: cause}
+		// The topic that a displaced table would have belongs to another table.
+		if route := r.route(id); !route.Scattered && !route.Outbox && !r.isDisplaced(id) {
+			marks[route.Topic] = mark
+		}
+	}
+	for _, id := range r.marks.removed {
+		add(id, stale.Removed)
+	}
+	for _, t := range r.state.Skipped {
+		if t.Outdated {
+			add(TableID(t.storedTable), stale.Skipped)
+		}
+	}
+	for _, j := range r.state.Jobs {
+		if r.Suspended(j.id()) {
+			add(j.id(), stale.Suspended)
+		}
+	}
+	return marks
+}
+
+// markChanges returns the next request of stale.ChangeOperation.
+func (r *Repairs) markChanges(ctx context.Context, db Database) (changes stale.Marks, err error) {
+	wanted := r.uncaptured()
+	for topic, mark := range r.marks.stored {
+		if _, isUncaptured := wanted[topic]; isUncaptured {
+			continue
+		}
+		if wanted[topic], err = r.nextMark(ctx, db, mark); err != nil {
+			return nil, err
+		}
+	}
+	changes = stale.Marks{}
+	for topic, mark := range wanted {
+		if mark != r.marks.stored[topic] && len(changes) < stale.MaxChanges {
+			changes[topic] = mark
+		}
+	}
+	return changes, nil
+}
+
+// nextMark returns what follows a mark whose cause has ended. That is the zero Mark once the topic is repaired.
+func (r *Repairs) nextMark(ctx context.Context, db Database, mark stale.Mark) (stale.Mark, error) {
+	id := markedTable(mark)
+	isCurable := func(w storedWarning) bool { return w.concerns(id) && w.curable() }
+	switch {
+	case r.emitter.settings.Removed.Match(id.String()):
+		mark.Cause = stale.Removed
+		return mark, nil
+	case r.Skipped(id):
+		mark.Cause = stale.Skipped
+		return mark, nil
+	case r.jobs[id] != nil, slices.ContainsFunc(r.emitter.Warnings.list, isCurable):
+		mark.Connector = r.connector
+		mark.Cause = stale.Unrepaired
+		return mark, nil
+	case mark.Cause == stale.Unrepaired && mark.Connector == r.connector:
+		return stale.Mark{}, nil
+	}
+	// Without a repair, the table has been dropped or is another connector's, or a snapshot replaces its rows.
+	captured, err := db.Tables(ctx)
+	if err != nil || !slices.Contains(captured, id) {
+		return mark, err
+	}
+	if facts, err := db.Inspect(ctx, id); err != nil || facts.Later || facts.Unread {
+		r.marks.due = r.now().Add(markRecheck)
+		return mark, err
+	}
+	return stale.Mark{}, nil
+}

@@ -1,0 +1,16 @@
+package repair
+
+import (
+	"context"
+
+	"ottla.dev/ottla/internal/metadata/stale"
+)
+
+// Readers is how a source reports to the readers of a topic that the topic is out of date. The worker's
+// connect.SourceTask implements it, with the rights of the task's producer.
+type Readers interface {
+	// StaleTopics is stale.ListOperation, and MarkStale is stale.ChangeOperation.
+	StaleTopics(ctx context.Context) (stale.Marks, error)
+	MarkStale(ctx context.Context, changes stale.Marks) error
+	WritableTopics(ctx context.Context) ([]string, error)
+}
