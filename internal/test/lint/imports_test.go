@@ -70,7 +70,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/klauspost/compress/...",
-		"internal/kafka/batch internal/iceberg/datafile connect/...",
+		"internal/kafka/batch internal/iceberg/datafile internal/worker/task connect/...",
 		"in the broker, only the batch package may depend on compression libraries",
 	},
 	{
