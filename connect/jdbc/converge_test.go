@@ -18,6 +18,8 @@ func convergenceTests() map[string]func(*db) {
 		"replayed": uniqueValueAfterACrash, "swapped": swappedValues, "waiting": indexThatTheSourceLacks,
 		"moved": newKeyWithALargeValue, "random": randomReplays, "generated": generatedKey,
 		"shards": truncationOfASharedTable, "rivals": sourcesWithTheSameKey, "racing": sourcesThatStartTogether,
+		"key_changed": changedPrimaryKey, "key_dump": changedPrimaryKeyOfADump, "key_shard": changedPrimaryKeyOfAShard,
+		"target_dropped": droppedTable, "target_problems": problemsOfATarget, "key_uuid": textKeyBecomesUUID,
 	}
 }
 

@@ -179,6 +179,8 @@ type writer struct {
 	log      []*connect.SinkRecord // what try has delivered
 	logStart int64
 
+	rereadErr error // with which Reread ends
+
 	connector connect.Connector
 	taskEnv   connect.Env
 }
@@ -226,7 +228,7 @@ func (w *writer) Reread(
 			}
 		}
 	}
-	return w.logStart, nil
+	return w.logStart, w.rereadErr
 }
 
 // crash replaces the task with another that reads the same topics.

@@ -37,7 +37,8 @@ func TestPostgres(t *testing.T) {
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,
 		"blocked": blockedWidening, "rights": replicaWithoutTheRight, "layouts": postgresLayouts,
 		"identity": identityColumns, "exclusion": otherConstraints, "stateless": withoutTheStateTable,
-		"altered": alteredSourceOfADump,
+		"altered":        alteredSourceOfADump,
+		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate,
 	})
 	t.Run("environment", func(t *testing.T) {
 		d := s.open(t, "environment")
@@ -48,6 +49,7 @@ func TestPostgres(t *testing.T) {
 	})
 	t.Run("capture", func(t *testing.T) { replicate(t, pg) })
 	t.Run("held", func(t *testing.T) { onlyTheTableOfABadRecordWaits(t, pg) })
+	t.Run("key_captured", func(t *testing.T) { replicaFollowsKeys(t, pg) })
 	t.Run("account", func(t *testing.T) { verifyAccountsForEveryTable(t, pg) })
 	outage(s.open(t, "outage"))
 }
@@ -64,6 +66,7 @@ func TestMySQL(t *testing.T) {
 		"collisions": keyCollisions, "numbers": longNumericKeys, "unique": secondUniqueIndex, "key": publicKey,
 		"zero": zeroKey, "rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask,
 		"foreign": foreignColumns, "attributes": mysqlAttributes, "altered": alteredSourceOfADump,
+		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate,
 	})
 	outage(s.open(t, "outage"))
 }

@@ -75,6 +75,21 @@ func LacksLabel(err error, enum, label string) bool {
 	return ok && e.Routine == "enum_in" && strings.Contains(e.Message, " "+enum) && strings.Contains(e.Message, label)
 }
 
+// IsOutsideType reports whether PostgreSQL has rejected a value because its column's type has no such value.
+func IsOutsideType(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && hasPrefix(e.Code, "22P02", "22003", "22007") // invalid text, out of range, an invalid time
+}
+
+// IsDenied reports whether the user lacks a privilege.
+func IsDenied(err error) bool {
+	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
+		return e.Code == "42501"
+	}
+	e, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && (e.Number == 1044 || e.Number == 1142) // for a database, for a table
+}
+
 // HideValues returns a bad row's error without the database's message, which can quote the row. It
 // returns other errors unchanged.
 func HideValues(err error) error {

@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,16 +19,23 @@ func (s *sink) withAlterations(c *change, cause error) error {
 		return cause
 	}
 	var statements []string
+	advice := "if the source table was altered, do the same in the target, or run"
 	for i := range c.shape.table.Columns {
-		if ddl := s.alterationFor(c, &c.shape.table.Columns[i], cause); ddl != "" {
-			statements = append(statements, ddl+";")
+		column := &c.shape.table.Columns[i]
+		ddl := s.alterationFor(c, column, cause)
+		if ddl == "" {
+			continue
+		}
+		statements = append(statements, ddl+";")
+		// The same rename would fail in the target, because the sink has added a column with the new name.
+		if !slices.ContainsFunc(c.shape.fields, func(f field) bool { return f.column == column }) {
+			advice = fmt.Sprintf("the source may have dropped or renamed column %q; in the target, run", column.Name)
 		}
 	}
 	if len(statements) == 0 {
 		return cause
 	}
-	return fmt.Errorf("%w; if the source table was altered, do the same in the target, or run: %s",
-		cause, strings.Join(statements, " "))
+	return fmt.Errorf("%w; %s: %s", cause, advice, strings.Join(statements, " "))
 }
 
 // alterationFor returns the statement that a column needs for a change, or "".
@@ -79,4 +87,25 @@ func (s *sink) widerFor(f *field, value string, isKey bool) string {
 		return wider
 	}
 	return ""
+}
+
+// withGrant returns the error for a user who may not create a table, with the statement that allows it.
+func (s *sink) withGrant(ctx context.Context, id database.TableID, cause error) error {
+	id, err := s.conn.Qualify(ctx, id)
+	var user string
+	if err == nil {
+		err = s.conn.Query(ctx, "SELECT current_user", nil, func(row []any) error {
+			user = database.Text(row[0])
+			return nil
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("cannot create table %v: %w", id, cause)
+	}
+	grant := "USAGE, CREATE ON SCHEMA " + s.conn.Quote(id.Schema) + " TO " + s.conn.Quote(user)
+	if at := strings.LastIndex(user, "@"); at >= 0 && s.target.Dialect == database.MySQL {
+		grant = fmt.Sprintf("CREATE, ALTER, SELECT, INSERT, UPDATE, DELETE ON %s.* TO %s@%s",
+			s.conn.Quote(id.Schema), s.conn.Quote(user[:at]), s.conn.Quote(user[at+1:]))
+	}
+	return fmt.Errorf("cannot create table %v: %w; as an administrator of the target, run: GRANT %s;", id, cause, grant)
 }

@@ -56,9 +56,9 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 	case err != nil:
 		return fmt.Errorf("cannot describe table %v: %w", id, err)
 	case table != nil:
-		return s.checkExisting(ctx, table)
+		return s.checkExisting(ctx, table, t)
 	case !t.Empty && s.create:
-		return nil
+		return connect.Problem{Warning: true, Property: "table", Message: "the table does not exist"}
 	}
 	row := cmp.Or(t.Row, s.documentRow)
 	s.histories[t.Topic] = &history{current: row}
@@ -76,7 +76,7 @@ func sourceBlock(t connect.CapturedTable) *connect.Struct {
 }
 
 // checkExisting returns a warning for a table with rows. A dump's row that the source has since deleted has no event.
-func (s *sink) checkExisting(ctx context.Context, table *database.Table) error {
+func (s *sink) checkExisting(ctx context.Context, table *database.Table, t connect.CapturedTable) error {
 	if err := s.checkReplica(ctx, table); err != nil {
 		return err
 	}
@@ -88,8 +88,29 @@ func (s *sink) checkExisting(ctx context.Context, table *database.Table) error {
 	if err != nil || !hasRows {
 		return err
 	}
+	if err := s.checkSource(ctx, table.ID, t); err != nil {
+		return err
+	}
 	return connect.Problem{Warning: true, Message: "the target already has rows, and keeps any whose key the source " +
 		"lacks; to delete them, run `ottla connect verify " + s.env.Connector + " --repair`"}
+}
+
+// checkSource returns a warning if a table has been written from another source than t, as after a mistaken URL.
+func (s *sink) checkSource(ctx context.Context, id database.TableID, t connect.CapturedTable) error {
+	known, err := s.storedSources(ctx, id)
+	if err != nil {
+		return err
+	}
+	copyOf := s.env.Config.Original()["ottla.copy.of"]
+	for _, w := range known.Tables {
+		// The server's name is the prefix of its topics, which a user can set apart from the connector's name.
+		isServer := w.Server == copyOf || t.Topic == w.Server+"."+cmp.Or(t.Schema, t.Database)+"."+t.Table
+		if !isServer || w.Database != t.Database || w.Schema != t.Schema || w.Table != t.Table {
+			return connect.Problem{Warning: true, Property: "source", Message: fmt.Sprintf(
+				"the target has the rows of another source, %v; rows with the same keys would be overwritten", w.TableID)}
+		}
+	}
+	return nil
 }
 
 // columnOrder returns the positions in sh.fields of the columns of a new table. The key comes first, as in the Java

@@ -190,7 +190,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		id.value = e.row.Schema
 		row = e.row.Values
 	}
-	sh, err := s.shape(ctx, id)
+	sh, err := s.shapeOf(ctx, r, id)
 	if err != nil || sh.statement == nil {
 		return change{}, err
 	}

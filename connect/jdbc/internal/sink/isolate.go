@@ -70,6 +70,8 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 	case cause == nil:
 		delete(s.waiting.keys[c.shape.target], digest(c.key))
 		return nil
+	case s.isImpossibleDelete(c, cause):
+		return nil
 	case !concernsARow(cause):
 		return topicError(c.record, cause)
 	case errors.Is(cause, errMissingRow):

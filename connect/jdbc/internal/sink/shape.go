@@ -20,7 +20,7 @@ type catalog struct {
 	shapes     map[shapeID]*shape
 	statements map[string]*statement
 	state      stateAccess
-	absent     bool // a shape skips deletes because their table does not exist yet
+	absent     bool // a shape skips deletes because their table does not exist yet, or has another key
 	stale      bool // it was loaded before this attempt
 }
 
@@ -54,6 +54,9 @@ type shape struct {
 	// independent means that rows with different keys cannot conflict or affect each other.
 	independent bool
 	err         error // a badRecord
+
+	otherKey bool           // the table has another key, so the shape has no statement
+	outdated connect.Origin // later records replace such rows before this position
 }
 
 // field is a field of a record, with its column.
@@ -71,6 +74,27 @@ type field struct {
 	prefixed      bool           // a unique index has only the start of this key column
 	bypassed      bool           // MySQL's upsert can match a row through a unique index without this key column
 	losesZero     bool           // MySQL's upsert would replace 0 in this key column
+}
+
+// shapeOf is shape for a record of a Put, whose table may have been dropped or may need another key.
+func (s *sink) shapeOf(ctx context.Context, r *connect.SinkRecord, id shapeID) (*shape, error) {
+	if id.op != database.Upsert {
+		return s.shape(ctx, id)
+	}
+	sh := s.shapes[id]
+	if sh == nil {
+		err := s.restoreTable(ctx, r, id)
+		if err != nil {
+			return nil, err
+		}
+		if sh, err = s.shape(ctx, id); err != nil {
+			return nil, err
+		}
+	}
+	if sh.otherKey {
+		return s.followKey(ctx, r, id, sh)
+	}
+	return sh, sh.err
 }
 
 func (s *sink) shape(ctx context.Context, id shapeID) (*shape, error) {
@@ -106,6 +130,9 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	}
 	sh.table = table
 	sh.target = qualified.String()
+	if sh.otherKey {
+		return nil
+	}
 	return s.bindColumns(id, sh)
 }
 

@@ -88,6 +88,9 @@ type sink struct {
 	pruned   time.Time // by pruneMoved
 	forgiven time.Time // when failed was last emptied
 
+	outlooks map[connect.TopicPartition]*outlook
+	emptied  string // the target that followKey has emptied for the current record
+
 	loadPauses map[database.TableID]loadPause
 	savepoints int      // that are open
 	converted  []change // the memory of the changes, which each attempt reuses
@@ -102,6 +105,7 @@ func newSink(cfg *settings, env connect.Env, task connect.SinkTask) *sink {
 		task:        task,
 		losses:      badrecord.NewLosses(task),
 		documentRow: documentSchema(),
+		outlooks:    map[connect.TopicPartition]*outlook{},
 		failed:      map[alterationID]bool{},
 		histories:   map[string]*history{},
 		unfilled:    map[unfilledColumn]time.Time{},
@@ -317,6 +321,10 @@ func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode 
 			continue
 		}
 		c, err := s.change(ctx, r)
+		if s.emptied != "" { // its earlier changes have the old key
+			changes = slices.DeleteFunc(changes, func(c change) bool { return c.shape.target == s.emptied })
+			s.emptied = ""
+		}
 		switch bad, isBad := errors.AsType[badRecord](err); {
 		case isBad && (!s.stale || mode != batched):
 			err = s.reject(ctx, r, bad.error)

@@ -108,6 +108,21 @@ func (s *sink) readSources(ctx context.Context, writing map[string][]*change, sc
 	return nil
 }
 
+// storedSources returns the sources of a table, which need not exist. It must not be called in a transaction.
+func (s *sink) storedSources(ctx context.Context, id database.TableID) (known sources, err error) {
+	if id, err = s.conn.Qualify(ctx, id); err != nil {
+		return known, err
+	}
+	if err := s.openState(ctx, false); err != nil || !s.state.ready {
+		return *cmp.Or(s.sources[id.String()], &known), err
+	}
+	contents, err := s.readEntries(ctx, kindSources, id.String(), "", "")
+	if err == nil && contents[""] != "" {
+		err = stateError(json.Unmarshal([]byte(contents[""]), &known))
+	}
+	return known, err
+}
+
 // ensureSources adds the missing entries, because only a row that exists can be locked.
 func (s *sink) ensureSources(ctx context.Context, scopes []string) error {
 	if !s.state.ready || len(scopes) == 0 {

@@ -179,6 +179,13 @@ func (s *sink) ensureTable(
 		}
 	}
 	s.tables[id] = table
+	if sh.otherKey = s.hasOtherKey(table, sh, op); sh.otherKey {
+		if s.stale { // the user may have altered the table, so Put reads the catalog again
+			return nil, badRecordf("table %v has another key than the record", id)
+		}
+		s.absent = true
+		return table, nil
+	}
 	s.resumeUnfilled(table)
 	if table, err = s.addColumns(ctx, table, sh); err != nil || !s.evolve {
 		return table, err
@@ -282,6 +289,9 @@ func (s *sink) alter(
 		s.tables[id] = table
 		s.shapes = map[shapeID]*shape{}
 		return table, ddlErr == nil, nil
+	}
+	if column == "" && database.IsDenied(ddlErr) {
+		return nil, false, s.withGrant(ctx, id, ddlErr)
 	}
 	return nil, false, fmt.Errorf(
 		"cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)),

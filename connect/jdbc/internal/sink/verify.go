@@ -69,6 +69,7 @@ type tableCopy struct {
 	format   string          // the table name format, and a topic, that name it
 	topic    string
 	history  *verify.History
+	former   *verify.History // see addFormer; nil until a record has another key than the table
 	comparer *verify.Comparer
 
 	keys     []string // the names of the key's columns, sorted
@@ -89,6 +90,8 @@ type recordLayout struct {
 	key    []field // in the order of tableCopy.keys
 	fields []field
 	err    error // a badRecord
+
+	otherKey bool // as in shape
 }
 
 func (v *verification) compareAll(ctx context.Context) (results []connect.Comparison, err error) {
@@ -218,6 +221,9 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 	if e.op == database.Upsert {
 		c.Row = valuesOf(l.fields, e.row.Values)
 	}
+	if err := v.addFormer(l, c); err != nil || l.otherKey {
+		return err
+	}
 	if c.Key, err = v.keyOf(ctx, l.copy, c.ID); err != nil {
 		return err
 	}
@@ -262,6 +268,12 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 	l.key = sh.fields[:sh.keys]
 	l.fields = sh.fields[sh.keys:]
 	slices.SortFunc(l.key, func(a, b field) int { return cmp.Compare(v.columnName(a), v.columnName(b)) })
+	if l.otherKey = v.hasOtherKey(l.copy.table, sh, id.op); l.otherKey {
+		if l.copy.former == nil {
+			l.copy.former = v.run.NewHistory(v.placeholder)
+		}
+		return l, nil
+	}
 	var keys []string
 	for _, f := range l.key {
 		keys = append(keys, v.columnName(f))
@@ -366,9 +378,12 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 
 func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Comparison, error) {
 	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
-	switch {
-	case c.failure != nil:
-		return result, nil
+	switch hasFormerRows, err := c.hasFormerRows(ctx); {
+	case c.failure != nil || err != nil:
+		return result, err
+	case hasFormerRows:
+		result.Limits = []string{"its topics have rows with another key than the table's; " +
+			"unless the sink's status has a remedy, " + readAgain}
 	case c.counted:
 		return v.compareCounted(c), nil
 	case c.mixed:

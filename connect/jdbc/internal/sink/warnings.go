@@ -23,6 +23,7 @@ import (
 const (
 	lossCascade   = "cascade"
 	lossDelete    = "delete"
+	lossDropped   = "dropped"
 	lossOldRows   = "oldrows"
 	lossUnfilled  = "unfilled"
 	lossPatch     = "patch"

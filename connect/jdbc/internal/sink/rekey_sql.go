@@ -1,0 +1,130 @@
+package sink
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/connect/jdbc/internal/database"
+)
+
+// rekeySQL returns the statements that empty a table and give it the key of a shape. They alter the table where the
+// database can, so that it keeps its grants and its other indexes.
+func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ error) {
+	table := s.conn.QuoteTable(sh.table.ID)
+	if s.state.ready { // a waiting row has the old key
+		waiting := false
+		scope := among("scope", digest(sh.target))
+		err := s.queryState(ctx, "target, id", kindWaiting, scope, func(_, _ string) { waiting = true })
+		if err != nil {
+			return nil, err
+		}
+		if waiting {
+			statements = append(statements, "DELETE FROM "+s.conn.QuoteTable(s.stateID())+" WHERE "+scope)
+		}
+	}
+	if s.target.Dialect == database.SQLite {
+		return append(statements, "DROP TABLE "+table), nil
+	}
+	old, err := s.conn.PrimaryKey(ctx, sh.table.ID)
+	if err != nil {
+		return nil, err
+	}
+	clauses, marked, err := s.keyClauses(ctx, sh, old.Columns)
+	if err != nil {
+		return nil, err
+	}
+	clauses = append(clauses, "ADD PRIMARY KEY ("+s.quotedColumns(sh.fields[:sh.keys])+")")
+	alter := "ALTER TABLE " + table + " "
+	statements = append(statements, old.DropReferences...)
+	if s.target.Dialect == database.MySQL {
+		if old.Name != "" {
+			clauses = slices.Insert(clauses, 0, "DROP PRIMARY KEY")
+		}
+		return append(statements, "DELETE FROM "+table, alter+strings.Join(clauses, ", ")), nil
+	}
+	if old.Name != "" {
+		clauses = slices.Insert(clauses, 0, "DROP CONSTRAINT "+s.conn.Quote(old.Name))
+	}
+	if sh.table.Inherited {
+		table = "ONLY " + table
+	}
+	return append(statements, "TRUNCATE "+table,
+		alter+strings.Join(clauses, "; "+alter)+s.markColumns(sh.table.ID, marked...)), nil
+}
+
+// keyClauses returns the clauses of ALTER TABLE that give an empty table the columns for the key of a shape, and the
+// fields whose types they set. A new column takes the place of an old key column that the records no longer have.
+func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clauses []string, set []field, err error) {
+	d := s.target.Dialect
+	var collation string
+	if d == database.MySQL {
+		if collation, err = s.conn.ExactCollation(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	vanished := slices.DeleteFunc(slices.Clone(oldKey), func(name string) bool {
+		return slices.ContainsFunc(sh.fields, func(f field) bool {
+			return sh.table.Column(d, s.columnName(f)) == sh.table.Column(d, name)
+		})
+	})
+	for i, f := range sh.fields {
+		column := sh.table.Column(d, s.columnName(f))
+		role := valueColumn
+		if i < sh.keys {
+			role = keyColumn
+		}
+		if !s.needsDefinition(column, f, role) {
+			continue
+		}
+		definition, err := s.columnDefinition(f, role, collation)
+		if err != nil {
+			return nil, nil, err
+		}
+		if column == nil && len(vanished) > 0 {
+			column = sh.table.Column(d, vanished[0])
+			vanished = vanished[1:]
+		}
+		set = append(set, f)
+		switch {
+		case column == nil:
+			clauses = append(clauses, "ADD COLUMN "+definition)
+		case d == database.MySQL:
+			clauses = append(clauses, "CHANGE "+d.Quote(column.Name)+" "+definition)
+		default:
+			clauses = append(clauses, s.postgresRedefinition(column, f)...)
+		}
+	}
+	for _, name := range vanished {
+		clauses = append(clauses, "DROP COLUMN "+d.Quote(name))
+	}
+	return clauses, set, nil
+}
+
+// needsDefinition reports whether the column of a field, which may be nil, must change with the table's key.
+func (s *sink) needsDefinition(column *database.Column, f field, role columnRole) bool {
+	if column == nil {
+		return role == keyColumn
+	}
+	// MySQL cannot index a longtext, and allows AUTO_INCREMENT only at the start of an index.
+	if s.target.Dialect == database.MySQL && (column.AutoIncrement || (role == keyColumn && isText(column.Type))) {
+		return true
+	}
+	return s.hasOtherKind(column, f, database.Upsert)
+}
+
+// postgresRedefinition returns the clauses that give a column without values the name and the type of a field.
+func (s *sink) postgresRedefinition(column *database.Column, f field) (clauses []string) {
+	name := s.conn.Quote(s.columnName(f))
+	if column.Name != s.columnName(f) {
+		clauses = append(clauses, "RENAME "+s.conn.Quote(column.Name)+" TO "+name)
+	}
+	sqlType := s.columnType(f.schema, true)
+	if result, _ := compare(database.Postgres, column.SizedType, sqlType, true); result == fits {
+		return clauses
+	}
+	if column.HasDefault {
+		clauses = append(clauses, "ALTER "+name+" DROP IDENTITY IF EXISTS", "ALTER "+name+" DROP DEFAULT")
+	}
+	return append(clauses, "ALTER "+name+" TYPE "+sqlType+" USING NULL")
+}
