@@ -42,6 +42,9 @@ func newHost() cli.Host {
 			}
 			return ctx.Err()
 		},
+		Describe: func(context.Context, connect.Env) ([]connect.CapturedTable, error) {
+			return []connect.CapturedTable{{Name: "t", Topic: "lines", Skipped: "it has no key"}}, nil
+		},
 	}
 	verified := verifiedSink()
 	return cli.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(func() connect.Plugins {
@@ -181,6 +184,8 @@ func (p *product) connectors(dir string) {
 	p.json("connect offsets source")
 	p.json("connect list")
 	p.json("connect status")
+	p.json("connect progress gauge")
+	p.exit("a table is not captured", "connect progress gauge")
 
 	p.await("connect status failing -o json", `"FAILED"`)
 	p.exit("no task has failed", "connect status source")
