@@ -147,6 +147,7 @@ func (c *captureCommand) choose(found []worker.CapturedTable) (faults []string) 
 			wanted = append(wanted, s)
 		}
 	}
+	sortByName(found)
 	c.found = found
 	c.tableChoice = chooseTables(wanted, found)
 	if len(c.tables) == 0 || !c.isWide() {

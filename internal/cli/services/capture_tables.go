@@ -198,6 +198,10 @@ func (s selector) filter(tables []worker.CapturedTable) []worker.CapturedTable {
 	return slices.DeleteFunc(slices.Clone(tables), func(t worker.CapturedTable) bool { return !s.matches(t.Name) })
 }
 
+func sortByName(tables []worker.CapturedTable) {
+	slices.SortFunc(tables, func(a, b worker.CapturedTable) int { return cmp.Compare(a.Name, b.Name) })
+}
+
 // A tableChoice is what the selectors of a command mean for the tables that the source has described.
 type tableChoice struct {
 	tables  []worker.CapturedTable // to capture

@@ -141,6 +141,7 @@ func (c *copyClient) readSource(ctx context.Context, name string) (copyState, er
 	if restclient.Status(err) == http.StatusBadGateway { // the database is out of reach, so no table is being copied
 		err = cli.ExitError(exitNotInOrder, err)
 	}
+	sortByName(tables)
 	return copyState{source: &status, tables: tables}, err
 }
 

@@ -26,10 +26,10 @@ const (
 	ChangeOperation = "stale.change"
 	// ChangeTag is the tagged field of AssignReplicasToDirs in which a broker passes Marks to the controller.
 	ChangeTag = 10_110
-
-	// MaxChanges and MaxBytes, the size of a stored mark, keep a change within one batch of the metadata log.
+	// MaxChanges keeps a change within one batch of the metadata log.
 	MaxChanges = 200
-	MaxBytes   = 2048
+	// MaxBytes limits the size of a stored mark, for the same reason.
+	MaxBytes = 2048
 
 	resourceName = "stale:topics" // no topic can have this name
 	keyPrefix    = "ottla.stale." // followed by a topic ID
