@@ -56,3 +56,16 @@ func TestANullKeyNamesItsRemedy(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestTheDefaultConverterNamesTheCommandForAView(t *testing.T) {
+	config, _ := convert.JSON().Config.Parse(nil)
+	c, err := convert.JSON().New(connect.Env{Config: config})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ofView := connect.Target{Headers: []connect.RawHeader{{Name: "ottla.view"}}}
+	_, _, err = c.Decode(t.Context(), ofView, []byte(`{"id":1}`))
+	if err == nil || !strings.Contains(err.Error(), "ottla connect capture VIEW --to") {
+		t.Errorf("got %v", err)
+	}
+}
