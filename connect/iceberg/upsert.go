@@ -288,7 +288,7 @@ func errPartialUpdates() error {
 	)
 }
 
-// truncate deletes the rows of its source, except those that another partition has written later.
+// truncate deletes the rows of its source, except the rows that another partition has written later.
 func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	if u.table.meta == nil || (u.table.isEmpty() && len(u.idColumns()) == 0) {
 		return nil

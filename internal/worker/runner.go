@@ -39,7 +39,7 @@ type runner struct {
 	done   chan struct{}
 	// stopErr is set, before done is closed, if the stop has left work uncommitted.
 	stopErr error
-	// requests returns those that wait for the task. Only its attempts and backOff use it.
+	// requests returns the waiting requests. Only the attempts of the task and backOff use it.
 	requests func() []store.TaskRequest
 	// lastSkip is the expiry of the latest request that has ended a back-off, so that none ends a second.
 	lastSkip int64

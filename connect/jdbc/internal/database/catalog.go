@@ -209,7 +209,7 @@ type Listed struct {
 }
 
 // Tables lists the tables and views, except the system's and StateTable, in the order of their names.
-// For MySQL it includes those of all databases.
+// For MySQL it searches all databases.
 func (c *Conn) Tables(ctx context.Context) ([]Listed, error) {
 	rows, err := texts(ctx, c, [...]string{
 		Postgres: `SELECT n.nspname, c.relname,
