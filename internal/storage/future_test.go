@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -539,15 +540,16 @@ func TestCompactionDuringMoves(t *testing.T) {
 		// The move starts at varying points of the compaction. In every fourth round it starts
 		// after the compaction has finished, because a move aborts a running compaction.
 		begin := make(chan struct{})
-		ops := 0
+		start := sync.OnceFunc(func() { close(begin) })
+		var ops atomic.Int64 // the removal of the previous round's log can call the hook too
 		moment := 1 + 12*round
 		if round%4 == 3 {
 			moment = math.MaxInt
 		}
 		mem.OnOp(func(op vfs.Op) {
 			if strings.Contains(op.Path+op.To, format.CleanedSuffix) || strings.Contains(op.Path, format.SwapSuffix) {
-				if ops++; ops == moment {
-					close(begin)
+				if ops.Add(1) == int64(moment) {
+					start()
 				}
 			}
 		})
@@ -561,9 +563,7 @@ func TestCompactionDuringMoves(t *testing.T) {
 			if done {
 				compactions++
 			}
-			if ops < moment {
-				close(begin)
-			}
+			start()
 		})
 		work.Go(func() { write(l) })
 		<-begin
