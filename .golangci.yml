@@ -86,7 +86,7 @@ linters:
         - name: exported
         - name: package-comments
         - name: file-length-limit
-          arguments: [{max: 600, skipBlankLines: true}]
+          arguments: [{max: 600, skipBlankLines: true, skipComments: true}]
         - name: context-as-argument
         - name: error-naming
     staticcheck:
