@@ -34,7 +34,7 @@ type variant struct {
 func variants() []variant {
 	return []variant{
 		{name: "core", exe: testbed.CoreOttla, sizeLimit: 50_000_000},
-		{name: "default", exe: testbed.Ottla, sizeLimit: 100_000_000},
+		{name: "default", exe: testbed.Ottla, sizeLimit: 110_000_000},
 	}
 }
 

@@ -14,7 +14,6 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -133,7 +132,7 @@ func describeConfigs(ctx context.Context, client *kgo.Client, of []entity, names
 		for i := range r.Configs {
 			items = append(items, newConfigItem(r.ResourceType, &r.Configs[i]))
 		}
-		sorting.By(items, func(a, b configItem) int { return cmp.Compare(a.Name, b.Name) })
+		slices.SortStableFunc(items, func(a, b configItem) int { return cmp.Compare(a.Name, b.Name) })
 		if i := slices.Index(of, e); i >= 0 {
 			out[i] = items
 		}

@@ -18,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -268,15 +267,15 @@ func (l *topSample) since(before *topSample) topView {
 	for i, n := range l.nodes {
 		v.Nodes = append(v.Nodes, n.since(before.nodes[i], g.over))
 	}
-	sorting.By(v.Topics, func(a, b topTopic) int {
+	slices.SortStableFunc(v.Topics, func(a, b topTopic) int {
 		return cmp.Or(
 			cmp.Compare(deref(b.Bytes), deref(a.Bytes)),
 			cmp.Compare(deref(b.Records), deref(a.Records)),
 			cmp.Compare(b.Size, a.Size),
 		)
 	})
-	sorting.By(v.Brokers, func(a, b topBroker) int { return cmp.Compare(a.ID, b.ID) })
-	sorting.By(v.Groups, func(a, b topGroup) int { return cmp.Compare(b.Lag, a.Lag) })
+	slices.SortStableFunc(v.Brokers, func(a, b topBroker) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(v.Groups, func(a, b topGroup) int { return cmp.Compare(b.Lag, a.Lag) })
 	return v
 }
 

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	mathrand "math/rand/v2"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,7 +20,6 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -381,7 +381,7 @@ func toMigrateVoters(voters []quorum.Voter) []migrate.Voter {
 		}
 		out = append(out, voter)
 	}
-	sorting.By(out, func(a, b migrate.Voter) int { return int(a.ID - b.ID) })
+	slices.SortStableFunc(out, func(a, b migrate.Voter) int { return int(a.ID - b.ID) })
 	return out
 }
 

@@ -16,7 +16,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
 	"ottla.dev/ottla/internal/sys/metric"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -357,7 +356,7 @@ func (s situation) findings(topics []standbyop.TopicStatus) []finding {
 	rank := func(f finding) int {
 		return slices.Index([]condition.State{condition.Degraded, condition.Failed}, f.state)
 	}
-	sorting.By(found, func(a, b finding) int { return rank(b) - rank(a) })
+	slices.SortStableFunc(found, func(a, b finding) int { return rank(b) - rank(a) })
 	return found
 }
 
@@ -475,8 +474,10 @@ func (s situation) inexactFindings() []finding {
 	if problem == "" {
 		return nil
 	}
-	fix := fmt.Sprintf("write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
-		s.def.Name)
+	fix := fmt.Sprintf(
+		"write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
+		s.def.Name,
+	)
 	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/clock"
 	"ottla.dev/ottla/internal/sys/metric"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Compaction keeps the newest record of each key. It works on segments that are inactive, below the
@@ -140,7 +140,7 @@ func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more boo
 		}
 	}
 	c.dirtiest.Set(dirtiest)
-	sorting.By(due, func(a, b job) int { return cmp.Compare(b.dirt.Ratio, a.dirt.Ratio) })
+	slices.SortStableFunc(due, func(a, b job) int { return cmp.Compare(b.dirt.Ratio, a.dirt.Ratio) })
 	for _, j := range due {
 		done, err2 := c.Clean(ctx, j.Log, j.Cleanup, j.dirt, c.now())
 		more = more || done

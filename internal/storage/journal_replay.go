@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -188,7 +187,7 @@ func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File
 			r.Corrupt[name] = d
 		}
 	}
-	sorting.By(files, func(a, b vfs.File) int { return cmp.Compare(sequence[a], sequence[b]) })
+	slices.SortStableFunc(files, func(a, b vfs.File) int { return cmp.Compare(sequence[a], sequence[b]) })
 	return files, found, nil
 }
 

@@ -20,7 +20,6 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/iolock"
 	"ottla.dev/ottla/internal/sys/metric"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -291,7 +290,7 @@ func (f *LogDir) Partitions() []PartitionDir {
 	for _, d := range f.dirs {
 		dirs = append(dirs, *d)
 	}
-	sorting.By(dirs, func(a, b PartitionDir) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortStableFunc(dirs, func(a, b PartitionDir) int { return strings.Compare(a.Path, b.Path) })
 	return dirs
 }
 

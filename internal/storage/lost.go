@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -101,7 +101,7 @@ func without(holes []Hole, from, to model.Offset) (out []Hole) {
 // with returns the list of lost ranges with h added.
 func with(holes []Hole, h Hole) []Hole {
 	out := append(without(holes, h.From, h.To), h)
-	sorting.By(out, func(a, b Hole) int { return cmp.Compare(a.From, b.From) })
+	slices.SortStableFunc(out, func(a, b Hole) int { return cmp.Compare(a.From, b.From) })
 	return out
 }
 

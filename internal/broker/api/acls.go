@@ -2,12 +2,12 @@ package api
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // noAuthorizer returns the error for an ACL request to a node that has no authorizer. Tools match
@@ -84,7 +84,7 @@ func (c call) describeACLs() {
 			found = append(found, b)
 		}
 	}
-	sorting.By(found, acl.Compare)
+	slices.SortStableFunc(found, acl.Compare)
 	for i := range found {
 		b := &found[i]
 		if i == 0 || !samePattern(&found[i-1], b) {

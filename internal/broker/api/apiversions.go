@@ -2,6 +2,7 @@ package api
 
 import (
 	"regexp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // softwareName matches the client software names and versions that KIP-511 allows.
@@ -114,7 +114,7 @@ func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, versi
 			MaxVersionLevel: kraft,
 		})
 	}
-	sorting.By(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
+	slices.SortStableFunc(resp.FinalizedFeatures, func(a, b kmsg.ApiVersionsResponseFinalizedFeature) int {
 		if a.Name < b.Name {
 			return -1
 		}

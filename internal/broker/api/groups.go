@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -10,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Handlers for the classic group protocol. The group coordinator processes the requests.
@@ -378,7 +378,7 @@ func inOrder[T any](results []T, names []string, name func(*T) string) {
 	for i, n := range names {
 		at[n] = i
 	}
-	sorting.By(results, func(a, b T) int { return cmp.Compare(at[name(&a)], at[name(&b)]) })
+	slices.SortStableFunc(results, func(a, b T) int { return cmp.Compare(at[name(&a)], at[name(&b)]) })
 }
 
 // deleteGroups handles DeleteGroups (key 42, versions 0 to 3).
@@ -429,7 +429,7 @@ func (c call) listGroups() {
 				return c.mayQuiet(acl.Describe, acl.Group, g.Group)
 			})
 		}
-		sorting.By(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
+		slices.SortStableFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
 			return strings.Compare(a.Group, b.Group)
 		})
 		c.reply(resp)

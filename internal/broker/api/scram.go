@@ -2,12 +2,12 @@ package api
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // describeUserScram handles DescribeUserScramCredentials (key 50, version 0, KIP-554). It returns
@@ -74,7 +74,7 @@ func (c call) describeUserScram() {
 		user.ErrorMessage = errorMessage(err)
 		resp.Results = append(resp.Results, user)
 	}
-	sorting.By(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int {
+	slices.SortStableFunc(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int {
 		return cmp.Compare(a.User, b.User)
 	})
 	c.reply(resp)

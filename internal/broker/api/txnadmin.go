@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // describeTransactions handles DescribeTransactions (key 65, version 0, KIP-664).
@@ -98,7 +97,7 @@ func (c call) listTransactions() {
 				},
 			)
 		}
-		sorting.By(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
+		slices.SortStableFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
 			return strings.Compare(a.TransactionalID, b.TransactionalID)
 		})
 		if pattern == nil {

@@ -28,7 +28,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -72,7 +71,7 @@ func kept(img *image.Image, selected func(name string) bool) (entries []trash.En
 			entries = append(entries, e)
 		}
 	}
-	sorting.By(entries, func(a, b trash.Entry) int {
+	slices.SortStableFunc(entries, func(a, b trash.Entry) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), a.Deleted.Compare(b.Deleted))
 	})
 	return entries

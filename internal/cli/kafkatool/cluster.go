@@ -15,7 +15,6 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // This file has the tools that describe the cluster itself.
@@ -51,7 +50,9 @@ func (c *call) apiVersions(ctx context.Context) error {
 }
 
 func apiLines(keys []kmsg.ApiVersionsResponseApiKey) (lines []string) {
-	sorting.By(keys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return cmp.Compare(a.ApiKey, b.ApiKey) })
+	slices.SortStableFunc(keys, func(a, b kmsg.ApiVersionsResponseApiKey) int {
+		return cmp.Compare(a.ApiKey, b.ApiKey)
+	})
 	kafkaNames := strings.NewReplacer(
 		"SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ID", "Id", "PartitionAssignments", "PartitionReassignments",
 	)
@@ -168,7 +169,7 @@ func (c *call) quorum(ctx context.Context) error {
 		lagTime = -1
 	}
 	observers := q.Replicas[len(voters):]
-	sorting.By(voters, func(a, b admin.QuorumReplica) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(voters, func(a, b admin.QuorumReplica) int { return cmp.Compare(a.ID, b.ID) })
 	values := []any{
 		cluster.ClusterID, q.Leader, q.Epoch, q.HighWatermark, slowest.Lag, lagTime, replicaList(voters),
 		replicaList(observers),

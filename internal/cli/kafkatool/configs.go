@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const configOptions = connection + `alter describe all entity-type= entity-name= entity-default add-config= add-config-file= delete-config= force
@@ -50,7 +49,7 @@ func (c *call) entities() (entities []entity, err error) {
 			entities = append(entities, entity{strings.TrimSuffix(option, "s") + "s", c.get(option), !c.has(option)})
 		}
 	}
-	sorting.By(entities, func(a, b entity) int { return strings.Compare(b.kind, a.kind) })
+	slices.SortStableFunc(entities, func(a, b entity) int { return strings.Compare(b.kind, a.kind) })
 	if len(entities) != 1 && (len(entities) != 2 || entities[0].kind != "users" || entities[1].kind != "clients") {
 		return nil, errors.New("specify one entity type, or users and clients together")
 	}
@@ -265,7 +264,7 @@ func (c *call) printConfigs(configs []kmsg.DescribeConfigsResponseResourceConfig
 		}
 		return sources[s]
 	}
-	sorting.By(configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
+	slices.SortStableFunc(configs, func(a, b kmsg.DescribeConfigsResponseResourceConfig) int {
 		return strings.Compare(a.Name, b.Name)
 	})
 	for _, config := range configs {

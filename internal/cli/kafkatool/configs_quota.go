@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -129,7 +128,7 @@ func (c *call) describeQuotas(ctx context.Context, entities []entity) error {
 	}
 	for _, q := range quotas {
 		var owners, values []string
-		sorting.By(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int {
+		slices.SortStableFunc(q.Entity, func(a, b kadm.ClientQuotaEntityComponent) int {
 			return strings.Compare(b.Type, a.Type)
 		})
 		for _, part := range q.Entity {

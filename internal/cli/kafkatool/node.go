@@ -12,7 +12,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // This file has the tools that format and start a node.
@@ -113,7 +112,7 @@ func (c *call) reportFormatted(dirs []LogDir) {
 func (c *call) storageInfo(dirs []LogDir) error {
 	var found, problems []string
 	var meta *format.Meta
-	sorting.By(dirs, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortStableFunc(dirs, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
 	for _, d := range dirs {
 		if !d.Exists {
 			problems = append(problems, d.Path+" does not exist")

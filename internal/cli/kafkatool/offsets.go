@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const offsetOptions = "bootstrap-server|broker-list= command-config= topic= partitions= topic-partitions= time= exclude-internal-topics"
@@ -128,7 +127,7 @@ func (c *call) printOffsets(resp *kmsg.ListOffsetsResponse) {
 		}
 	}
 	name := func(o kadm.Offset) string { return o.Topic + "-" + strconv.Itoa(int(o.Partition)) }
-	sorting.By(found, func(a, b kadm.Offset) int { return strings.Compare(name(a), name(b)) }) // as text, as in Kafka
+	slices.SortStableFunc(found, func(a, b kadm.Offset) int { return strings.Compare(name(a), name(b)) }) // as text, as in Kafka
 	for _, o := range found {
 		c.printf("%s:%d:%d", o.Topic, o.Partition, o.At)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // The functions in this file send raw requests, because kadm does not support the User resource type.
@@ -73,7 +72,7 @@ func ListACLsVia(ctx context.Context, via kmsg.Requestor) (all []acl.Binding, er
 			})
 		}
 	}
-	sorting.By(all, acl.Compare)
+	slices.SortStableFunc(all, acl.Compare)
 	return all, nil
 }
 

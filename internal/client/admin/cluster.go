@@ -8,7 +8,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -145,7 +144,7 @@ func (s *Cluster) AssumeFenced(word string) {
 		}
 	}
 	s.Brokers = append(s.Brokers, b)
-	sorting.By(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
+	slices.SortStableFunc(s.Brokers, func(a, b Broker) int { return int(a.ID - b.ID) })
 }
 
 // ParseBrokerIDs parses broker IDs and checks that each belongs to a registered broker.

@@ -20,7 +20,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // DescribeCluster reads the state of the cluster. Parts that need the active controller or a
@@ -162,7 +161,7 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hide
 		}
 		brokers = append(brokers, st)
 	}
-	sorting.By(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(brokers, func(a, b Broker) int { return cmp.Compare(a.ID, b.ID) })
 	const fencedSince = 2
 	return brokers, resp.Version < fencedSince, nil
 }
@@ -335,5 +334,5 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 			contact: v.LastFetchTimestamp,
 		})
 	}
-	sorting.By(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
 }

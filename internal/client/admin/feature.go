@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/feature"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Feature is a feature's finalized level, and the levels that one broker supports.
@@ -48,7 +48,7 @@ func (c *Client) Features(ctx context.Context) ([]Feature, error) {
 		}
 		features = append(features, f)
 	}
-	sorting.By(features, func(a, b Feature) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(features, func(a, b Feature) int { return strings.Compare(a.Name, b.Name) })
 	return features, nil
 }
 

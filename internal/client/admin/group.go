@@ -18,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/lag"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -63,7 +62,7 @@ func groupsIn(shards []kgo.ResponseShard) (groups []ListedGroup) {
 			})
 		}
 	}
-	sorting.By(groups, func(a, b ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
+	slices.SortStableFunc(groups, func(a, b ListedGroup) int { return cmp.Compare(a.Group, b.Group) })
 	// A deposed coordinator may still list a group.
 	return slices.CompactFunc(groups, func(a, b ListedGroup) bool { return a.Group == b.Group })
 }

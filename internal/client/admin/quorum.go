@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Quorum is the state of the replicas of the metadata log, as its leader sees it.
@@ -85,7 +84,7 @@ func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
 		q.Replicas = append(q.Replicas, r)
 	}
 	roles := []string{RoleLeader, RoleFollower, RoleObserver}
-	sorting.By(q.Replicas, func(a, b QuorumReplica) int {
+	slices.SortStableFunc(q.Replicas, func(a, b QuorumReplica) int {
 		return cmp.Or(slices.Index(roles, a.Role)-slices.Index(roles, b.Role), cmp.Compare(a.ID, b.ID))
 	})
 	for i := range q.Replicas {

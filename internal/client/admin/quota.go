@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/quota"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // DefaultEntity is the name of the default entity of a type, in Kafka's notation.
@@ -71,7 +71,7 @@ func (c *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (items []Qu
 			items = append(items, newQuota(d.Entity, v))
 		}
 	}
-	sorting.By(items, func(a, b Quota) int {
+	slices.SortStableFunc(items, func(a, b Quota) int {
 		x := a.Entity()
 		y := b.Entity()
 		return cmp.Or(

@@ -13,7 +13,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // An answer is one broker's result of an operation.
@@ -51,7 +50,7 @@ func (c *Client) TieredPartitions(ctx context.Context, brokers []int32, topics .
 		}
 	}
 	// During a change of leader, two brokers may report a partition. The one with more records is the newer.
-	sorting.By(all, func(a, b status.Partition) int {
+	slices.SortStableFunc(all, func(a, b status.Partition) int {
 		return cmp.Or(
 			strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.End, a.End),
 		)

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -52,7 +51,7 @@ func (c *Client) ListTransactions(
 				ListedTransaction{t.TransactionalID, t.ProducerID, t.TransactionState, shard.Meta.NodeID})
 		}
 	}
-	sorting.By(listed, func(a, b ListedTransaction) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(listed, func(a, b ListedTransaction) int { return strings.Compare(a.ID, b.ID) })
 	// A deposed coordinator may still list an ID.
 	listed = slices.CompactFunc(listed, func(a, b ListedTransaction) bool { return a.ID == b.ID })
 	return listed, err

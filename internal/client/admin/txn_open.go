@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -127,7 +126,7 @@ func openProducers(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) 
 			}
 		}
 	}
-	sorting.By(open, func(a, b OpenTransaction) int { return a.compare(&b) })
+	slices.SortStableFunc(open, func(a, b OpenTransaction) int { return a.compare(&b) })
 	return open, errors.Join(errs...)
 }
 

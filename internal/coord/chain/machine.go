@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // ErrStale means that a chain was changed by another commit, or has a later leader.
@@ -173,7 +172,7 @@ func (m *Machine) orphans(img *image.Image) []Of {
 			found = append(found, Of{ID: id, Chain: s.chain})
 		}
 	}
-	sorting.By(found, func(a, b Of) int { return slices.Compare(EncodeKey(a.ID), EncodeKey(b.ID)) })
+	slices.SortStableFunc(found, func(a, b Of) int { return slices.Compare(EncodeKey(a.ID), EncodeKey(b.ID)) })
 	return found
 }
 

@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/coord/group/assign"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // consumerProtocol is the protocol type of classic groups whose members are consumers.
@@ -286,7 +285,7 @@ func embedded(img *image.Image, m *consumerMember, have assign.Partitions) []byt
 			a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: list})
 		}
 	}
-	sorting.By(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int {
+	slices.SortStableFunc(a.Topics, func(x, y kmsg.ConsumerMemberAssignmentTopic) int {
 		return strings.Compare(x.Topic, y.Topic)
 	})
 	return a.AppendTo(nil)

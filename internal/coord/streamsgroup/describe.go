@@ -9,7 +9,6 @@ import (
 
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // describe handles StreamsGroupDescribe for one group.
@@ -57,7 +56,7 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 			}
 			out = append(out, info)
 		}
-		sorting.By(out, func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
+		slices.SortStableFunc(out, func(a, b kmsg.TopicInfo) int { return strings.Compare(a.Topic, b.Topic) })
 		return out
 	}
 	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{
@@ -73,7 +72,7 @@ func (g *streamsGroup) describeTopology(op *group.Op) *kmsg.StreamsGroupDescribe
 			RepartitionSourceTopics: infos(s.RepartitionSourceTopics),
 		})
 	}
-	sorting.By(out.Subtopologies, func(a, b kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) int {
+	slices.SortStableFunc(out.Subtopologies, func(a, b kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) int {
 		return strings.Compare(a.SubtopologyID, b.SubtopologyID)
 	})
 	return out

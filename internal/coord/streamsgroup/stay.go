@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // heartbeat is the handling of a heartbeat with which a member joins or stays. It changes the soft
@@ -108,7 +107,7 @@ func (h *heartbeat) updateMember() (bump bool) {
 		for _, tag := range req.ClientTags {
 			m.ClientTags = append(m.ClientTags, record.StreamsKeyValue{Key: tag.Key, Value: tag.Value})
 		}
-		sorting.By(m.ClientTags, func(a, b record.StreamsKeyValue) int {
+		slices.SortStableFunc(m.ClientTags, func(a, b record.StreamsKeyValue) int {
 			return strings.Compare(a.Key, b.Key)
 		})
 	}

@@ -12,7 +12,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Limits of a topology, far above those of real applications. They bound the coordinator's work.
@@ -98,9 +97,12 @@ func topologyOf(t *kmsg.StreamsGroupHeartbeatRequestTopology) *record.StreamsGro
 // sameTopology reports whether two topologies differ at most in the order of their subtopologies.
 func sameTopology(a, b *record.StreamsGroupTopologyValue) bool {
 	encode := func(t record.StreamsGroupTopologyValue) string {
-		t.Subtopologies = sorting.Collect(slices.Values(t.Subtopologies), func(a, b record.StreamsSubtopology) int {
-			return strings.Compare(a.SubtopologyID, b.SubtopologyID)
-		})
+		t.Subtopologies = slices.SortedStableFunc(
+			slices.Values(t.Subtopologies),
+			func(a, b record.StreamsSubtopology) int {
+				return strings.Compare(a.SubtopologyID, b.SubtopologyID)
+			},
+		)
 		return string(t.Append(nil, 0))
 	}
 	return encode(*a) == encode(*b)

@@ -3,8 +3,6 @@ package condition
 import (
 	"cmp"
 	"slices"
-
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Entry is a part of a cluster, with the nodes that report it in that state.
@@ -60,7 +58,7 @@ func Merge(reports []Report) (entries []Entry) {
 	}
 
 	kinds := PartKinds()
-	sorting.By(entries, func(a, b Entry) int {
+	slices.SortStableFunc(entries, func(a, b Entry) int {
 		return cmp.Or(slices.Index(kinds, a.Kind)-slices.Index(kinds, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	return entries

@@ -30,7 +30,6 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Config is a validated configuration. It holds the values as they were set and the effective value
@@ -100,7 +99,7 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 	}
 	l.limits()
 	l.objectStore()
-	sorting.By(l.warnings, func(a, b Warning) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return strings.Compare(a.Key, b.Key) })
 	if len(l.errs) > 0 {
 		return nil, l.warnings, errors.Join(l.errs...)
 	}

@@ -1,9 +1,8 @@
 package config
 
 import (
+	"slices"
 	"strings"
-
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Entry is one config in a DescribeConfigs or CreateTopics response.
@@ -136,7 +135,7 @@ func (c *Config) ClusterEntries() []Entry {
 			entries = append(entries, unknownEntry(name, SourceDefaultBroker))
 		}
 	}
-	sorting.By(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries
 }
 

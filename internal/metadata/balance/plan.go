@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // TaskKey is the broker config that holds a broker's rebalance task: TaskFill or TaskDrain.
@@ -116,7 +115,7 @@ func newPlan(seats []Broker, parts []Placement) *plan {
 		on: make(map[model.NodeID][]int), leads: make(map[model.NodeID]int), topics: make(map[topicOn]int),
 		racks: NewRacks(seats), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
 	}
-	p.brokers = slices.Concat(p.absent(seats), sorting.Collect(slices.Values(seats), byID))
+	p.brokers = slices.Concat(p.absent(seats), slices.SortedStableFunc(slices.Values(seats), byID))
 	for i, part := range parts {
 		p.replicas[i] = slices.Clone(part.Replicas)
 		for j, id := range part.Replicas {
@@ -156,7 +155,7 @@ func (p *plan) absent(seats []Broker) (out []Broker) {
 		}
 		p.parts[i].Fixed = part.Fixed || takers < gone
 	}
-	sorting.By(out, byID)
+	slices.SortStableFunc(out, byID)
 	return out
 }
 

@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -13,7 +14,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // cidrLevel is the first metadata.version in which an ACL host may be a CIDR range.
@@ -175,7 +175,7 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 				recs = append(recs, r)
 			}
 		}
-		sorting.By(rr.MatchingACLs, func(a, b kmsg.DeleteACLsResponseResultMatchingACL) int {
+		slices.SortStableFunc(rr.MatchingACLs, func(a, b kmsg.DeleteACLsResponseResultMatchingACL) int {
 			return cmp.Or(
 				cmp.Compare(a.ResourceType, b.ResourceType),
 				cmp.Compare(a.ResourceName, b.ResourceName),

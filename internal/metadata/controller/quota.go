@@ -14,7 +14,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/quota"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // quotaKeys lists the client quota keys. ip marks those for IP entities rather than users and
@@ -43,7 +42,9 @@ func (c *Controller) alterQuotas(env Env, req *kmsg.AlterClientQuotasRequest) Re
 			re.Entity = append(re.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			entity = append(entity, record.EntityData{EntityType: part.Type, EntityName: part.Name})
 		}
-		sorting.By(entity, func(a, b record.EntityData) int { return cmp.Compare(a.EntityType, b.EntityType) })
+		slices.SortStableFunc(entity, func(a, b record.EntityData) int {
+			return cmp.Compare(a.EntityType, b.EntityType)
+		})
 		name := quotaName(entity)
 		add, e := quotaRecords(entity, entry.Ops, have, name)
 		if e == nil && seen[name] {

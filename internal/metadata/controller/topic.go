@@ -14,7 +14,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // creation is the state of one CreateTopics request. Each topic succeeds or fails individually, and
@@ -209,7 +208,7 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 		)
 	}
 	list := slices.Clone(want.ReplicaAssignment)
-	sorting.By(list, func(a, b kmsg.CreateTopicsRequestTopicReplicaAssignment) int {
+	slices.SortStableFunc(list, func(a, b kmsg.CreateTopicsRequestTopicReplicaAssignment) int {
 		return cmp.Compare(a.Partition, b.Partition)
 	})
 	out := make([][]model.NodeID, len(list))

@@ -8,7 +8,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 func (b *builder) setBroker(next *Broker) {
@@ -150,7 +149,7 @@ func (b *builder) removeScram(r *record.RemoveUserScramCredentialRecord) error {
 // not depend on their order in the record.
 func (b *builder) setQuota(r *record.ClientQuotaRecord) {
 	kept := *r
-	kept.Entity = sorting.Collect(slices.Values(r.Entity), func(x, y record.EntityData) int {
+	kept.Entity = slices.SortedStableFunc(slices.Values(r.Entity), func(x, y record.EntityData) int {
 		return cmp.Compare(x.EntityType, y.EntityType)
 	})
 	key := quotaKeyOf(&kept)

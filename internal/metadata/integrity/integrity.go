@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // A Report describes the completeness of a replica's log. The replica sends it in
@@ -47,7 +46,7 @@ func (in Report) Without(from, to model.Offset) Report {
 			lost = append(lost, [2]model.Offset{max(r[0], to), r[1]})
 		}
 	}
-	sorting.By(lost, func(a, b [2]model.Offset) int { return cmp.Compare(a[0], b[0]) })
+	slices.SortStableFunc(lost, func(a, b [2]model.Offset) int { return cmp.Compare(a[0], b[0]) })
 	in.Lost = lost
 	return in
 }

@@ -15,7 +15,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // This file handles queries about the quorum itself. The active controller processes them in order
@@ -150,7 +149,7 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		s.LastCaughtUpTimestamp = stamp(o.CaughtUp)
 		rp.Observers = append(rp.Observers, s)
 	}
-	sorting.By(rp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {
+	slices.SortStableFunc(rp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {
 		return int(a.ReplicaID) - int(b.ReplicaID)
 	})
 }

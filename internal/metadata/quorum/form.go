@@ -12,7 +12,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // ErrNotVoter is returned when the other controllers have a quorum in which this node's directory
@@ -74,7 +73,7 @@ func form(
 ) (voters []Voter, cluster model.ClusterID, err error) {
 	incomplete := time.Now() // when a controller last did not respond
 	static = slices.Clone(static)
-	sorting.By(static, func(a, b Voter) int { return int(a.ID - b.ID) })
+	slices.SortStableFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
 	notice := time.Now()
 	backoff := retry.Backoff{First: formPause, Max: formMaxPause}
 	for {

@@ -18,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/scan"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -76,7 +75,7 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 			snapshots = append(snapshots, id)
 		}
 	}
-	sorting.By(snapshots, func(a, b SnapshotID) int { return int(a.End - b.End) })
+	slices.SortStableFunc(snapshots, func(a, b SnapshotID) int { return int(a.End - b.End) })
 	if len(snapshots) > 0 {
 		if err := f.readSnapshot(fsys, dir, codecs, snapshots[len(snapshots)-1]); err != nil {
 			return nil, err

@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -184,7 +183,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 		return false, err
 	}
 	v.reportMissedDeletions()
-	sorting.By(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
+	slices.SortStableFunc(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
 	return true, nil
 }
 

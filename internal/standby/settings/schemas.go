@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/restclient"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 const (
@@ -144,7 +143,8 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	case err == nil:
 		s.chooseImports(failed)
 	case comparing.Err() != nil:
-		s.warnOf("the status will show whether these subjects of this cluster's registry conflict with the source's", own)
+		s.warnOf("the status will show whether these subjects of this cluster's registry conflict with the source's",
+			own)
 		return nil
 	}
 	return err
@@ -350,7 +350,7 @@ func (s *schemaRun) retire(ctx context.Context, v version) error {
 func inAnyOrder(
 	ctx context.Context, pending []version, failed findings, change func(context.Context, version) error,
 ) error {
-	sorting.By(pending, func(a, b version) int {
+	slices.SortStableFunc(pending, func(a, b version) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subject, b.Subject))
 	})
 	for {

@@ -6,9 +6,8 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
-
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // ProbePrefix is the directory of the objects that Probe writes.
@@ -53,7 +52,7 @@ func deleteOldestProbes(ctx context.Context, store Store, before time.Time) {
 			old = append(old, object)
 		}
 	}
-	sorting.By(old, func(a, b Object) int { return a.Modified.Compare(b.Modified) })
+	slices.SortStableFunc(old, func(a, b Object) int { return a.Modified.Compare(b.Modified) })
 	for _, object := range old[:min(len(old), most)] {
 		if store.Delete(ctx, object.Key) != nil {
 			return

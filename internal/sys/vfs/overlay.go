@@ -13,8 +13,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Overlay is a copy-on-write layer over a base file system, which it never modifies. Writes,
@@ -509,7 +507,7 @@ func (o *Overlay) Changes(dir string) ([]Changed, error) {
 			list = append(list, c)
 		}
 	}
-	sorting.By(list, func(a, b Changed) int { return cmp.Compare(a.Path, b.Path) })
+	slices.SortStableFunc(list, func(a, b Changed) int { return cmp.Compare(a.Path, b.Path) })
 	return list, nil
 }
 

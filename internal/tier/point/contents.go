@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // diagnose calls read, and returns the cause if its object is damaged. Any other failure is an error.
@@ -103,7 +102,7 @@ func (r *Reader) Contents(
 			damage = lost
 		}
 	}
-	sorting.By(all, func(a, b Partition) int {
+	slices.SortStableFunc(all, func(a, b Partition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Index, b.Index))
 	})
 	return all, damage, nil

@@ -9,7 +9,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -96,7 +95,7 @@ func (d Damage) subject() string {
 
 // SortDamage returns a list by partition and offset, without duplicates. It joins adjacent ranges of one cause.
 func SortDamage(list []Damage) (sorted []Damage) {
-	for _, d := range sorting.Collect(slices.Values(list), compareDamage) {
+	for _, d := range slices.SortedStableFunc(slices.Values(list), compareDamage) {
 		if len(sorted) > 0 {
 			last := &sorted[len(sorted)-1]
 			extended := d

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -67,7 +67,7 @@ func (s *search) promising(p part) bool {
 // visit calls look for each part that is promising, the most promising first.
 func (s *search) visit(parts []part, look func(part) error) error {
 	if s.largest {
-		sorting.By(parts, func(a, b part) int { return cmp.Compare(b.maxTime, a.maxTime) })
+		slices.SortStableFunc(parts, func(a, b part) int { return cmp.Compare(b.maxTime, a.maxTime) })
 	}
 	for _, p := range parts {
 		if !s.promising(p) {

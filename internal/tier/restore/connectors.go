@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -50,7 +49,7 @@ func (p *Plan) Connectors(ctx context.Context) (all []Connector, failed error) {
 		}
 		all = slices.AppendSeq(all, maps.Values(configs.byName))
 	}
-	sorting.By(all, func(a, b Connector) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(all, func(a, b Connector) int { return strings.Compare(a.Name, b.Name) })
 	return all, failed
 }
 

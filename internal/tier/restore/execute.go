@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -231,7 +230,7 @@ type replica struct {
 func (w *writer) spread(dirs []*storage.LogDir) ([]*replica, error) {
 	const emptyLogBytes = 16 << 10 // the blocks of a partition's directory and files
 	parts := w.local()
-	sorting.By(parts, func(a, b Partition) int { return cmp.Compare(w.CopyBytes(b), w.CopyBytes(a)) })
+	slices.SortStableFunc(parts, func(a, b Partition) int { return cmp.Compare(w.CopyBytes(b), w.CopyBytes(a)) })
 	var replicas []*replica
 	assigned := make([]int64, len(dirs))
 	needed := make([]int64, len(dirs))

@@ -12,7 +12,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/segment"
 )
@@ -93,7 +92,7 @@ func (s *source) expiries(
 		slices.Sort(e.Partitions)
 		all = append(all, e)
 	}
-	sorting.By(all, func(a, b Expiry) int { return strings.Compare(a.Topic, b.Topic) })
+	slices.SortStableFunc(all, func(a, b Expiry) int { return strings.Compare(a.Topic, b.Topic) })
 	return all, err
 }
 

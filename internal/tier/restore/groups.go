@@ -2,11 +2,11 @@ package restore
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // Key types of __consumer_offsets.
@@ -85,6 +85,6 @@ func (g *groupSettler) changes() []change {
 	for key, value := range g.pending {
 		all = append(all, change{key: []byte(key), value: value})
 	}
-	sorting.By(all, func(a, b change) int { return cmp.Compare(string(b.key), string(a.key)) })
+	slices.SortStableFunc(all, func(a, b change) int { return cmp.Compare(string(b.key), string(a.key)) })
 	return all
 }

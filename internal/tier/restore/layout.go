@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/sys/sorting"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -93,7 +92,7 @@ func chooseLayout(req *Request, old Layout) (Layout, error) {
 		return Layout{}, err
 	}
 	l := Layout{Controllers: slices.Clone(controllers), Brokers: sortedSet(req.Brokers)}
-	sorting.By(l.Controllers, func(a, b Controller) int { return int(a.ID - b.ID) })
+	slices.SortStableFunc(l.Controllers, func(a, b Controller) int { return int(a.ID - b.ID) })
 	sameQuorum := !standsAlone(s) && slices.Equal(l.ControllerIDs(), old.ControllerIDs()) && old.admit(s) == nil
 	switch {
 	case len(l.Brokers) > 0:

@@ -13,7 +13,6 @@ import (
 
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/sasl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // A Writer writes the resources of a Set as YAML, in the order of their names. It replaces each secret by a reference
@@ -150,7 +149,7 @@ func (w *Writer) user(name string, u User) *yaml.Node {
 
 // aclItems returns one item for the ACLs that differ only in their operations.
 func aclItems(bindings []acl.Binding) (items []*yaml.Node) {
-	sorting.By(bindings, func(a, b acl.Binding) int {
+	slices.SortStableFunc(bindings, func(a, b acl.Binding) int {
 		if order := strings.Compare(a.Principal, b.Principal); order != 0 {
 			return order
 		}

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/sys/sorting"
 )
 
 // There are endlessly many names, principals and hosts, but a set of ACLs divides each into a few classes whose members
@@ -43,7 +43,7 @@ func (r Resources) match(name string) bool {
 
 func resourceClasses(patterns []Resources) []class[Resources] {
 	// In this order, a prefix directly precedes all that it matches.
-	sorting.By(patterns, func(a, b Resources) int {
+	slices.SortStableFunc(patterns, func(a, b Resources) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Pattern, a.Pattern))
 	})
 	classes := []class[Resources]{{label: allResources(), parent: noParent, sample: unnamed}}
@@ -86,7 +86,7 @@ func hostClasses(rules []acl.Binding) []class[string] {
 			labels[hosts] = rule.Host
 		}
 	}
-	ranges := sorting.Collect(maps.Keys(labels), func(a, b netip.Prefix) int {
+	ranges := slices.SortedStableFunc(maps.Keys(labels), func(a, b netip.Prefix) int {
 		return cmp.Or(a.Addr().Compare(b.Addr()), cmp.Compare(a.Bits(), b.Bits()))
 	})
 
