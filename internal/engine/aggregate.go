@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Aggregation describes how records are grouped, and folded into an accumulator of type Acc.
@@ -44,10 +46,10 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 		Aggregation: spec, env: env, out: newEmitter(env, out), watermark: Start, latest: Start,
 		groups: newSchedule(env), sets: Sets{entries: newSchedule(env)},
 	}
-	a.cache = newCache(env, a.groups.Store, a.encode, a.decode)
+	a.cache = store.NewCache(env.Budget.NewShare(), a.groups.Store, a.encode, a.decode)
 	env.persist(&a.started, &a.latest)
 	a.uncached = a.latest // after a restart, the groups up to here may be in the store
-	env.OnFlush(a.cache.flush)
+	env.OnFlush(a.cache.Flush)
 	env.OnFlush(a.release)
 	a.late = env.lateOutlet()
 	if spec.Correction.Keep > 0 {
@@ -62,7 +64,7 @@ type aggregate[In, Acc, Out any] struct {
 	Aggregation[In, Acc, Out]
 	env       *Env
 	out       emitter[Out]
-	cache     *cache[group[Acc]]
+	cache     *store.Cache[group[Acc]]
 	groups    schedule // closing time, key → number of records, accumulator
 	sets      Sets
 	late      lateOutlet
@@ -95,7 +97,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 
 		a.groups.expect(closes)
 		a.latest = max(a.latest, closes)
-		a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
+		a.key = a.Key(store.AppendTime(a.key[:0], closes), c.Value)
 		a.sets.group = a.key
 		a.sets.closes = closes
 		g, err := a.load(c.Value, closes)
@@ -108,9 +110,9 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		}
 
 		a.started = 1
-		if err == nil && a.cache.share.full() {
+		if err == nil && a.cache.Share.Full() {
 			a.uncached = a.latest // trim moves every group to the store
-			err = a.cache.trim()
+			err = a.cache.Trim()
 		}
 		if err != nil {
 			return err
@@ -130,7 +132,7 @@ func (a *aggregate[In, Acc, Out]) encode(dst []byte, g *group[Acc]) ([]byte, err
 }
 
 func (a *aggregate[In, Acc, Out]) decode(data string, g *group[Acc]) (size int, err error) {
-	g.records, data = uvarint(data)
+	g.records, data = store.Uvarint(data)
 	if g.acc, err = a.Codec.Decode(data); err != nil {
 		return 0, err
 	}
@@ -139,28 +141,28 @@ func (a *aggregate[In, Acc, Out]) decode(data string, g *group[Acc]) (size int, 
 
 // load returns the group of a.key, with an empty accumulator if the group is new. Time mostly moves forward,
 // so most new groups close after a.uncached and cost no lookup in the store.
-func (a *aggregate[In, Acc, Out]) load(v In, closes int64) (g *cached[group[Acc]], err error) {
+func (a *aggregate[In, Acc, Out]) load(v In, closes int64) (g *store.CacheEntry[group[Acc]], err error) {
 	if closes > a.uncached {
-		g = a.cache.getNew(a.key)
+		g = a.cache.GetNew(a.key)
 	} else {
-		g, err = a.cache.get(a.key)
+		g, err = a.cache.Get(a.key)
 	}
-	if err == nil && !g.present {
-		g.value.acc = a.New(v)
-		a.cache.grow(g, a.Size(g.value.acc)-g.size)
+	if err == nil && !g.Present {
+		g.Value.acc = a.New(v)
+		a.cache.Grow(g, a.Size(g.Value.acc)-g.Size)
 	}
 	return g, err
 }
 
-func (a *aggregate[In, Acc, Out]) add(g *cached[group[Acc]], c Change[In]) error {
+func (a *aggregate[In, Acc, Out]) add(g *store.CacheEntry[group[Acc]], c Change[In]) error {
 	if c.Retract {
-		g.value.records--
+		g.Value.records--
 	} else {
-		g.value.records++
+		g.Value.records++
 	}
-	grown, err := a.Add(g.value.acc, c, &a.sets)
-	a.cache.grow(g, grown)
-	a.cache.touch(g, g.value.records > 0)
+	grown, err := a.Add(g.Value.acc, c, &a.sets)
+	a.cache.Grow(g, grown)
+	a.cache.Touch(g, g.Value.records > 0)
 	return err
 }
 
@@ -197,10 +199,10 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	due, next := a.takeDue()
 	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
 	emitUpTo := func(key string) (cached bool, err error) {
-		for ; err == nil && len(due) > 0 && due[0].key <= key; due = due[1:] {
-			cached = due[0].key == key
-			if due[0].present {
-				err = errors.Join(a.keep(due[0]), a.emitFinal(due[0].key, due[0].value.acc, due[0].size))
+		for ; err == nil && len(due) > 0 && due[0].Key <= key; due = due[1:] {
+			cached = due[0].Key == key
+			if due[0].Present {
+				err = errors.Join(a.keep(due[0]), a.emitFinal(due[0].Key, due[0].Value.acc, due[0].Size))
 			}
 		}
 		return cached, err
@@ -215,7 +217,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 				return err
 			}
 		}
-		_, data = uvarint(data) // skip the number of records
+		_, data = store.Uvarint(data) // skip the number of records
 		acc, err := a.Codec.Decode(data)
 		if err != nil {
 			return err
@@ -224,7 +226,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	})
 	a.groups.expect(next) // drain saw only the stored groups
 	if err == nil && len(due) > 0 {
-		_, err = emitUpTo(due[len(due)-1].key)
+		_, err = emitUpTo(due[len(due)-1].Key)
 	}
 	if err != nil {
 		return err
@@ -234,19 +236,16 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 
 // takeDue removes the final groups from the cache without storing them, and returns them in order.
 // It also returns the earliest closing time of the others.
-func (a *aggregate[In, Acc, Out]) takeDue() (due []*cached[group[Acc]], next int64) {
+func (a *aggregate[In, Acc, Out]) takeDue() (due []*store.CacheEntry[group[Acc]], next int64) {
 	next = End
-	for key, g := range a.cache.entries {
-		if closes := readTime(key); closes > a.watermark {
+	due = a.cache.Take(func(key string) bool {
+		closes := store.ReadTime(key)
+		if closes > a.watermark {
 			next = min(next, closes)
-		} else {
-			due = append(due, g)
-			g.dirty = false
-			a.cache.evict(key)
 		}
-	}
-	a.cache.dirty = slices.DeleteFunc(a.cache.dirty, func(g *cached[group[Acc]]) bool { return !g.dirty })
-	slices.SortFunc(due, func(x, y *cached[group[Acc]]) int { return strings.Compare(x.key, y.key) })
+		return closes <= a.watermark
+	})
+	slices.SortFunc(due, func(x, y *store.CacheEntry[group[Acc]]) int { return strings.Compare(x.Key, y.Key) })
 	return due, next
 }
 
@@ -273,7 +272,7 @@ func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored str
 	if err != nil {
 		return "", false, err
 	}
-	count, stored := uvarint(data)
+	count, stored := store.Uvarint(data)
 	switch {
 	case retract && count <= 1:
 		return stored, found, s.entries.Delete(key)
@@ -293,8 +292,8 @@ func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored str
 // First returns the payload of the lowest member of a set.
 func (s *Sets) First(set int) (payload string, found bool, err error) {
 	prefix := string(s.prefix(set))
-	err = s.entries.Scan(prefix, after(prefix), func(_, data string) (bool, error) {
-		_, payload = uvarint(data)
+	err = s.entries.Scan(prefix, store.PrefixEnd(prefix), func(_, data string) (bool, error) {
+		_, payload = store.Uvarint(data)
 		found = true
 		return false, nil
 	})

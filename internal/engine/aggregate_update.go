@@ -1,5 +1,7 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // A result that is built from Sets, such as a list, costs as much as its group has records. So a large group emits
 // one change for all records up to the next Flush or, without durable stores, up to the end of the batch.
 const (
@@ -16,19 +18,19 @@ type heldResults[Out any] struct {
 }
 
 // update applies a change, and emits the difference between the old and the new result.
-func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) (err error) {
-	if _, isHeld := a.held.emitted[g.key]; isHeld {
+func (a *aggregate[In, Acc, Out]) update(g *store.CacheEntry[group[Acc]], c Change[In]) (err error) {
+	if _, isHeld := a.held.emitted[g.Key]; isHeld {
 		return a.add(g, c)
 	}
 	var old Out
 	// With Empty (in SQL, an aggregate without GROUP BY) there is a result even when the group has no records.
-	had := g.present || a.Empty != nil && a.started == 1
+	had := g.Present || a.Empty != nil && a.started == 1
 	if had {
 		if old, err = a.current(g); err != nil {
 			return err
 		}
 	}
-	isLarge := a.ResultWithSets != nil && g.value.records >= largeGroup
+	isLarge := a.ResultWithSets != nil && g.Value.records >= largeGroup
 	if err := a.add(g, c); err != nil {
 		return err
 	}
@@ -39,17 +41,17 @@ func (a *aggregate[In, Acc, Out]) update(g *cached[group[Acc]], c Change[In]) (e
 }
 
 // current returns the result of a group that is present, or else that of Empty.
-func (a *aggregate[In, Acc, Out]) current(g *cached[group[Acc]]) (Out, error) {
-	if !g.present {
+func (a *aggregate[In, Acc, Out]) current(g *store.CacheEntry[group[Acc]]) (Out, error) {
+	if !g.Present {
 		return a.Empty(), nil
 	}
-	return a.result(g.key, g.value.acc)
+	return a.result(g.Key, g.Value.acc)
 }
 
 // emitChange replaces the old result of a group, if it had one, with the current one, if it has one.
-func (a *aggregate[In, Acc, Out]) emitChange(g *cached[group[Acc]], old Out, had bool) (err error) {
+func (a *aggregate[In, Acc, Out]) emitChange(g *store.CacheEntry[group[Acc]], old Out, had bool) (err error) {
 	var updated Out
-	has := g.present || a.Empty != nil
+	has := g.Present || a.Empty != nil
 	if has {
 		if updated, err = a.current(g); err != nil {
 			return err
@@ -66,7 +68,7 @@ func (a *aggregate[In, Acc, Out]) emitChange(g *cached[group[Acc]], old Out, had
 	return a.out.add(updated, false, 0)
 }
 
-func (a *aggregate[In, Acc, Out]) hold(g *cached[group[Acc]], emitted Out) error {
+func (a *aggregate[In, Acc, Out]) hold(g *store.CacheEntry[group[Acc]], emitted Out) error {
 	if a.held.records > maxHeldRecords {
 		if err := a.release(); err != nil {
 			return err
@@ -75,9 +77,9 @@ func (a *aggregate[In, Acc, Out]) hold(g *cached[group[Acc]], emitted Out) error
 	if a.held.emitted == nil {
 		a.held.emitted = map[string]Out{}
 	}
-	a.held.keys = append(a.held.keys, g.key)
-	a.held.emitted[g.key] = emitted
-	a.held.records += g.value.records
+	a.held.keys = append(a.held.keys, g.Key)
+	a.held.emitted[g.Key] = emitted
+	a.held.records += g.Value.records
 	return nil
 }
 
@@ -86,7 +88,7 @@ func (a *aggregate[In, Acc, Out]) release() error {
 	held := a.held
 	a.held = heldResults[Out]{}
 	for _, key := range held.keys {
-		g, err := a.cache.get([]byte(key))
+		g, err := a.cache.Get([]byte(key))
 		if err == nil {
 			err = a.emitChange(g, held.emitted[key], true)
 		}

@@ -1,5 +1,7 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 const (
 	// A cache becomes cold below coldHitRate, and stays so until it would have warmHitRate at its full size. The gap
 	// keeps chance from switching it back and forth.
@@ -27,7 +29,7 @@ func (s *cacheSizer) divisor() int64 {
 }
 
 // full reports whether the cache must be emptied.
-func (s *cacheSizer) full(used *share) bool { return used.exceeds(s.divisor()) }
+func (s *cacheSizer) full(used *store.Share) bool { return used.Exceeds(s.divisor()) }
 
 // adapt chooses the next size of a cache that is about to be emptied. Each of its entries was one miss.
 func (s *cacheSizer) adapt(entries int) {

@@ -1,5 +1,7 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // Combining describes how records are folded into partial results, which a later step merges.
 type Combining[In, Acc, Out any] struct {
 	Key func(dst []byte, v In) (key []byte, ok bool) // false drops the record
@@ -71,8 +73,8 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 		c.table.add(c.key, acc, c.Size(acc))
 	}
 	grown, err := c.Add(acc, v)
-	c.table.share.grow(grown)
-	if err != nil || !c.table.share.full() {
+	c.table.share.Grow(grown)
+	if err != nil || !c.table.share.Full() {
 		return err
 	}
 	return c.flush()
@@ -118,7 +120,7 @@ func (c *combiner[In, Acc, Out]) Advance(watermark int64) error {
 type table[Acc any] struct {
 	index   map[string]Acc
 	entries []tableEntry[Acc]
-	share   *share
+	share   *store.Share
 }
 
 type tableEntry[Acc any] struct {
@@ -130,7 +132,7 @@ type tableEntry[Acc any] struct {
 const groupOverhead = 96
 
 func newTable[Acc any](env *Env) table[Acc] {
-	return table[Acc]{index: map[string]Acc{}, share: env.Budget.share()}
+	return table[Acc]{index: map[string]Acc{}, share: env.Budget.NewShare()}
 }
 
 func (t *table[Acc]) get(key []byte) (Acc, bool) {
@@ -142,7 +144,7 @@ func (t *table[Acc]) add(key []byte, acc Acc, size int) {
 	e := tableEntry[Acc]{string(key), acc}
 	t.index[e.key] = acc
 	t.entries = append(t.entries, e)
-	t.share.grow(groupOverhead + len(key) + size)
+	t.share.Grow(groupOverhead + len(key) + size)
 }
 
 // reset keeps the capacity unless most of it was unused.
@@ -154,5 +156,5 @@ func (t *table[Acc]) reset() {
 	clear(t.index)
 	clear(t.entries)
 	t.entries = t.entries[:0]
-	t.share.release()
+	t.share.Release()
 }

@@ -38,9 +38,10 @@
 package engine
 
 import (
-	"encoding/binary"
 	"errors"
 	"math"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // The first and the last watermark. No record follows End.
@@ -74,9 +75,9 @@ type Codec[T any] interface {
 
 // Env is what the operators of a query share.
 type Env struct {
-	Budget *Budget
+	Budget *store.Budget
 	// Open returns the next store, which is empty unless the stores are durable.
-	Open func() Store
+	Open func() store.Store
 	// Batch is the maximum number of records in an emitted batch, except that a batch does not end
 	// between a retraction and its replacement.
 	Batch int
@@ -162,50 +163,9 @@ func saturate(t, d int64) int64 {
 	}
 }
 
-// timeSize is the length of a time in a key or a value.
-const timeSize = 8
-
-// signBit is flipped in an encoded time, so that negative times sort before positive ones.
-const signBit = 1 << 63
-
-// appendTime appends t so that the order of the bytes is the order of the times.
-func appendTime(dst []byte, t int64) []byte {
-	return binary.BigEndian.AppendUint64(dst, uint64(t)^signBit)
-}
-
-// timeKey returns prefix followed by the encoded time.
-func timeKey(prefix string, t int64) string { return string(appendTime([]byte(prefix), t)) }
-
-// readTime reads the time at the start of key.
-func readTime(key string) int64 {
-	return int64(binary.BigEndian.Uint64([]byte(key[:timeSize])) ^ signBit)
-}
-
-// after returns the lowest key that is above all keys with a prefix, or "" if there is none.
-func after(prefix string) string {
-	for i := len(prefix) - 1; i >= 0; i-- {
-		if prefix[i] != 0xff {
-			return prefix[:i] + string([]byte{prefix[i] + 1})
-		}
-	}
-	return ""
-}
-
-// uvarint splits data after the number at its start. It is binary.Uvarint for a string. Empty data reads as 0,
-// which callers use as the count of a key that is not stored.
-func uvarint(data string) (n uint64, rest string) {
-	for i := 0; i < len(data); i++ {
-		n |= uint64(data[i]&0x7f) << (7 * i)
-		if data[i] < 0x80 {
-			return n, data[i+1:]
-		}
-	}
-	return n, ""
-}
-
 // schedule is a store whose keys start with the time at which the entry is due.
 type schedule struct {
-	Store
+	store.Store
 	// next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
 	// pass without a scan, and lets a scan start after the deletions of earlier drains.
 	next int64
@@ -226,10 +186,10 @@ func (s *schedule) drain(watermark int64, f func(key, value string) error) error
 	if watermark < s.next {
 		return nil
 	}
-	from := timeKey("", s.next)
+	from := store.TimeKey("", s.next)
 	s.next = End
 	err := s.Scan(from, "", func(key, value string) (bool, error) {
-		if due := readTime(key); due > watermark {
+		if due := store.ReadTime(key); due > watermark {
 			s.expect(due)
 			return false, nil
 		}

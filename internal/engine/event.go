@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -187,7 +188,7 @@ const counterIDSize = 4
 // NewScope returns the scope of a task, with the counters of its last commit.
 func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
-	s.env = Env{Budget: NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
+	s.env = Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
 
 	data := ctx.Saved()
 	if len(data) == 0 {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -101,7 +102,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 func (j *ForeignJoin[K, L, F, R, V]) Responder(
 	s *Scope, name string, right Lookup[F, R], output int,
 ) (func(*topology.Record) error, Flow[F, R]) {
-	store := s.Context.Store(name)
+	subscriptions := s.Context.Store(name)
 	keys := keyEncoder[F]{scope: s, format: j.ForeignKeys}
 	var response, buf []byte
 	// prepare builds the response for a foreign key, and respond sends it to one subscriber. A change of a
@@ -135,7 +136,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		key := r.Value[subscriptionHeader:]
 		stored := append([]byte(prefix), key...)
 		if int32(binary.BigEndian.Uint32(header[1:])) == unsubscribe {
-			return store.Delete(stored, r.Time)
+			return subscriptions.Delete(stored, r.Time)
 		}
 
 		foreign, err := j.ForeignKeys.Parse(r.Key)
@@ -147,7 +148,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 			err = prepare(prefix, found.OK, nil, found.Value)
 		}
 		if err == nil {
-			err = store.Put(stored, header, r.Time)
+			err = subscriptions.Put(stored, header, r.Time)
 		}
 		if err != nil {
 			return err
@@ -167,9 +168,13 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		if err := prepare(prefix, !e.Null, e.RawValue, e.Value); err != nil {
 			return s.Fail(e.Source, err)
 		}
-		return store.Scan([]byte(prefix), []byte(after(prefix)), func(stored, header []byte, _ int64) (bool, error) {
-			return true, respond(stored[len(prefix):], header, e.Headers, e.Time)
-		})
+		return subscriptions.Scan(
+			[]byte(prefix),
+			[]byte(store.PrefixEnd(prefix)),
+			func(stored, header []byte, _ int64) (bool, error) {
+				return true, respond(stored[len(prefix):], header, e.Headers, e.Time)
+			},
+		)
 	})
 }
 

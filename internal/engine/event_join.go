@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -208,8 +209,8 @@ func joinSide[K, T, O, V any](
 		}
 
 		id := this.unmatchedKey(stored)
-		j.unmatched.expect(readTime(id))
-		return j.unmatched.Put(id, timeKey("", e.Time)+string(rune(formatVersion))+string(value))
+		j.unmatched.expect(store.ReadTime(id))
+		return j.unmatched.Put(id, store.TimeKey("", e.Time)+string(rune(formatVersion))+string(value))
 	})
 }
 
@@ -217,14 +218,14 @@ func joinSide[K, T, O, V any](
 func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 	*b.sequence = (*b.sequence + 1) & math.MaxInt32 // it is logged as a non-negative 32-bit integer
 	stored := binary.BigEndian.AppendUint32([]byte(b.events.at(delimit(key), t)), uint32(*b.sequence))
-	b.store.expired = min(b.store.expired, string(stored[:timeSize])) // a late event must expire too
+	b.store.expired = min(b.store.expired, string(stored[:store.TimeSize])) // a late event must expire too
 	return string(stored), b.store.store.Put(stored, value, t)
 }
 
 // unmatchedKey returns the key of a stored event among the unmatched ones.
 func (b *joinBuffer[T]) unmatchedKey(stored string) string {
-	t := readTime(stored[len(stored)-windowSuffix:])
-	id := appendTime(nil, saturate(t, b.upper))
+	t := store.ReadTime(stored[len(stored)-windowSuffix:])
+	id := store.AppendTime(nil, saturate(t, b.upper))
 	return string(segmentedChangelogKey(append(id, b.side), []byte(stored)))
 }
 
@@ -265,20 +266,21 @@ func (j *windowJoin[K, V]) expire() error {
 		return nil
 	}
 	return j.unmatched.drain(Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
-		if len(data) <= timeSize || data[timeSize] != formatVersion || len(id) <= timeSize+windowSuffix ||
-			id[timeSize] > leftSide {
+		if len(data) <= store.TimeSize || data[store.TimeSize] != formatVersion ||
+			len(id) <= store.TimeSize+windowSuffix ||
+			id[store.TimeSize] > leftSide {
 			return errFormat
 		}
-		raw := []byte(id[timeSize+1 : len(id)-windowSuffix])
+		raw := []byte(id[store.TimeSize+1 : len(id)-windowSuffix])
 		key, err := j.keys.format.Parse(raw)
 		if err != nil {
 			return err
 		}
-		value, err := j.alone[id[timeSize]]([]byte(data[timeSize+1:]))
+		value, err := j.alone[id[store.TimeSize]]([]byte(data[store.TimeSize+1:]))
 		if err != nil {
 			return err
 		}
-		return j.out.Add(Event[K, V]{Key: key, Value: value, Meta: Meta{Time: readTime(data), RawKey: raw}})
+		return j.out.Add(Event[K, V]{Key: key, Value: value, Meta: Meta{Time: store.ReadTime(data), RawKey: raw}})
 	})
 }
 

@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -18,12 +19,12 @@ import (
 // recognizes "segment | length | key", and has Bloom filters for the scans within it.
 
 // windowSuffix is the length of the time and the sequence number that end a key of a window store.
-const windowSuffix = timeSize + 4
+const windowSuffix = store.TimeSize + 4
 
 // appendPlainTime converts the time at the start of ordered from the form of appendTime to that of a
 // changelog.
 func appendPlainTime(dst, ordered []byte) []byte {
-	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^signBit)
+	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^store.SignBit)
 }
 
 // plainTime reads a time of a changelog key.
@@ -37,7 +38,7 @@ func expiring(spec topology.StoreSpec, p Policy, retention int64) topology.Store
 	}
 	spec.Retention = max(retention, 1)
 	spec.Expired = func(dst []byte, t int64) []byte {
-		return appendTime(dst, floor(max(saturate(t, -retention), 0), minSegment))
+		return store.AppendTime(dst, floor(max(saturate(t, -retention), 0), minSegment))
 	}
 	return spec
 }
@@ -46,7 +47,7 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 	return expiring(topology.StoreSpec{
 		Name: name,
 		ChangelogKey: func(dst, local []byte) []byte {
-			dst = append(dst, local[timeSize:]...)
+			dst = append(dst, local[store.TimeSize:]...)
 			dst = appendPlainTime(dst, local)
 			return append(dst, noSequence...)
 		},
@@ -55,21 +56,21 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 			if n < 0 {
 				return nil, errFormat
 			}
-			return append(appendTime(dst, plainTime(logged[n:])), logged[:n]...), nil
+			return append(store.AppendTime(dst, plainTime(logged[n:])), logged[:n]...), nil
 		},
 	}, p, retention)
 }
 
 // segmented returns the timeline of a store whose scans cover about span milliseconds.
-func segmented(store Store, span int64) timeline {
-	return timeline{Store: store, width: max(span, minSegment)}
+func segmented(s store.Store, span int64) timeline {
+	return timeline{Store: s, width: max(span, minSegment)}
 }
 
 func segmentedChangelogKey(dst, local []byte) []byte {
 	n := len(local) - windowSuffix
-	dst = append(dst, local[timeSize+lengthSize:n]...) // the key, without the segment and the length
+	dst = append(dst, local[store.TimeSize+lengthSize:n]...) // the key, without the segment and the length
 	dst = appendPlainTime(dst, local[n:])
-	return append(dst, local[n+timeSize:]...) // the sequence number
+	return append(dst, local[n+store.TimeSize:]...) // the sequence number
 }
 
 func segmentedStore(name string, p Policy, span, retention int64) topology.StoreSpec {
@@ -83,26 +84,26 @@ func segmentedStore(name string, p Policy, span, retention int64) topology.Store
 				return nil, errFormat
 			}
 			dst = append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...)
-			return append(dst, logged[n+timeSize:]...), nil
+			return append(dst, logged[n+store.TimeSize:]...), nil
 		},
 	}, p, retention)
 }
 
 func sessionChangelogKey(dst, local []byte) []byte {
-	n := len(local) - 2*timeSize
+	n := len(local) - 2*store.TimeSize
 	dst = append(dst, local[lengthSize:n]...)
-	dst = appendPlainTime(dst, local[n:])           // the end
-	return appendPlainTime(dst, local[n+timeSize:]) // the start
+	dst = appendPlainTime(dst, local[n:])                 // the end
+	return appendPlainTime(dst, local[n+store.TimeSize:]) // the start
 }
 
 func sessionLocalKey(dst, logged []byte) ([]byte, error) {
-	n := len(logged) - 2*timeSize
+	n := len(logged) - 2*store.TimeSize
 	if n < 0 {
 		return nil, errFormat
 	}
 	dst = append(dst, delimit(logged[:n])...)
-	dst = appendTime(dst, plainTime(logged[n:]))                // the end
-	return appendTime(dst, plainTime(logged[n+timeSize:])), nil // the start
+	dst = store.AppendTime(dst, plainTime(logged[n:]))                      // the end
+	return store.AppendTime(dst, plainTime(logged[n+store.TimeSize:])), nil // the start
 }
 
 func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
@@ -118,13 +119,13 @@ func TimersOf(store string) string { return store + "-timers" }
 // committed lets a timeline scan a Reader, with values in the form of a stamped store. The embedded Store is
 // nil and only completes the interface: no method but Scan may be called.
 type committed struct {
-	Store
+	store.Store
 	reader topology.Reader
 }
 
 func (c committed) Scan(from, to string, f func(key, value string) (bool, error)) error {
 	return c.reader.Scan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
-		return f(string(key), timeKey("", t)+string(value))
+		return f(string(key), store.TimeKey("", t)+string(value))
 	})
 }
 
@@ -137,7 +138,7 @@ func (w Windows) Fetch(
 		sessions := timeline{Store: committed{reader: r}}
 		return sessions.between(delimit(key), from, End, func(stored, data string) (bool, error) {
 			if start, end := sessionBounds(stored); start >= from && start <= to {
-				return true, f(start, end, end, []byte(data[timeSize:]))
+				return true, f(start, end, end, []byte(data[store.TimeSize:]))
 			}
 			return true, nil
 		})
@@ -146,8 +147,8 @@ func (w Windows) Fetch(
 	for next, more := from, true; more; {
 		var first int64
 		more = false
-		err := r.Scan(appendTime(nil, next), nil, func(stored, _ []byte, _ int64) (bool, error) {
-			first = readTime(string(stored))
+		err := r.Scan(store.AppendTime(nil, next), nil, func(stored, _ []byte, _ int64) (bool, error) {
+			first = store.ReadTime(string(stored))
 			more = true
 			return false, nil
 		})
@@ -158,12 +159,12 @@ func (w Windows) Fetch(
 			l := segmented(committed{reader: r}, 2*w.Size)
 			segmentStart := first - l.width + 1 // a key has the last time of its segment
 			visit := func(stored, data string) (bool, error) {
-				start := readTime(stored[len(stored)-windowSuffix:])
-				return true, f(start, start+w.Size, readTime(data), []byte(data[timeSize:]))
+				start := store.ReadTime(stored[len(stored)-windowSuffix:])
+				return true, f(start, start+w.Size, store.ReadTime(data), []byte(data[store.TimeSize:]))
 			}
 			err = l.between(delimit(key), max(from, segmentStart), min(to, first), visit)
 		} else if first <= to {
-			value, t, found, getErr := r.Get(append(appendTime(nil, first), key...))
+			value, t, found, getErr := r.Get(append(store.AppendTime(nil, first), key...))
 			err = getErr
 			if found {
 				err = f(first, first+w.Size, t, value)

@@ -1,6 +1,10 @@
 package engine
 
-import "slices"
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // slider aggregates in sliding windows (KIP-450). An event at t has a left window [t-Size, t], and a
 // right window [t+1, t+1+Size] once that contains an event. A new window gets its other events from
@@ -22,7 +26,7 @@ type storedWindow struct {
 	data  string
 }
 
-func (w storedWindow) latest() int64 { return readTime(w.data) }
+func (w storedWindow) latest() int64 { return store.ReadTime(w.data) }
 
 // noSequence is the sequence number in the key of an aggregated window, which has only one entry.
 const noSequence = "\x00\x00\x00\x00"
@@ -55,7 +59,7 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	s.key = delimit(key)
 	s.found = s.found[:0]
 	err := s.windows.between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
-		s.found = append(s.found, storedWindow{readTime(stored[len(stored)-windowSuffix:]), data})
+		s.found = append(s.found, storedWindow{store.ReadTime(stored[len(stored)-windowSuffix:]), data})
 		return true, nil
 	})
 	switch {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"reflect"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -33,7 +34,7 @@ func (s *Scope) open(name string) *stamped {
 func (s *Scope) schedule(name string) *schedule { return &schedule{Store: s.open(name), next: Start} }
 
 func (s *stamped) stamp(value []byte, t int64) string {
-	s.value = append(appendTime(s.value[:0], t), value...)
+	s.value = append(store.AppendTime(s.value[:0], t), value...)
 	return string(s.value)
 }
 
@@ -51,8 +52,8 @@ func (s *stamped) Get(key string) (string, bool, error) {
 
 func (s *stamped) Put(key, value string) error {
 	s.key = append(s.key[:0], key...)
-	s.value = append(s.value[:0], value[timeSize:]...)
-	return s.store.Put(s.key, s.value, readTime(value))
+	s.value = append(s.value[:0], value[store.TimeSize:]...)
+	return s.store.Put(s.key, s.value, store.ReadTime(value))
 }
 
 func (s *stamped) Delete(key string) error {
@@ -63,6 +64,12 @@ func (s *stamped) Delete(key string) error {
 func (s *stamped) Scan(from, to string, f func(key, value string) (bool, error)) error {
 	s.key = append(append(s.key[:0], from...), to...) // the store copies the bounds, so f may reuse the buffer
 	return s.store.Scan(s.key[:len(from)], s.key[len(from):], func(key, value []byte, t int64) (bool, error) {
+		return f(string(key), s.stamp(value, t))
+	})
+}
+
+func (s *stamped) ReverseScan(from, to string, f func(key, value string) (bool, error)) error {
+	return s.store.ReverseScan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
 		return f(string(key), s.stamp(value, t))
 	})
 }
@@ -92,7 +99,7 @@ func (s *stamped) expire(t int64) error {
 		return nil
 	}
 	from := s.expired
-	to := timeKey("", floor(t, minSegment))
+	to := store.TimeKey("", floor(t, minSegment))
 	if to <= from {
 		return nil
 	}
@@ -104,11 +111,11 @@ func (s *stamped) expire(t int64) error {
 }
 
 // unstamp decodes a value of a stamped store.
-func unstamp[V any](f *Format[V], store, data string) (r row[V], err error) {
-	if r.value, err = f.Parse([]byte(data[timeSize:])); err != nil {
-		return r, fmt.Errorf("store %q: %w", store, err)
+func unstamp[V any](f *Format[V], storeName, data string) (r row[V], err error) {
+	if r.value, err = f.Parse([]byte(data[store.TimeSize:])); err != nil {
+		return r, fmt.Errorf("store %q: %w", storeName, err)
 	}
-	r.time = readTime(data)
+	r.time = store.ReadTime(data)
 	return r, nil
 }
 
@@ -139,7 +146,7 @@ type row[V any] struct {
 // Rows is a key-value store of a task, whose values stay decoded in a write-back cache.
 type Rows[V any] struct {
 	store  *stamped
-	cache  *cache[row[V]]
+	cache  *store.Cache[row[V]]
 	sizer  cacheSizer
 	format Format[V]
 	size   int // of a V itself
@@ -148,9 +155,9 @@ type Rows[V any] struct {
 // NewRows opens a store of the task.
 func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 	r := &Rows[V]{store: s.open(name), format: f, size: int(reflect.TypeFor[V]().Size())}
-	r.cache = newCache(&s.env, r.store,
+	r.cache = store.NewCache(s.env.Budget.NewShare(), r.store,
 		func(dst []byte, v *row[V]) ([]byte, error) {
-			data, err := f.Append(appendTime(dst, v.time), v.value)
+			data, err := f.Append(store.AppendTime(dst, v.time), v.value)
 			if err != nil {
 				return nil, fmt.Errorf("store %q: cannot encode %T: %w", name, v.value, err)
 			}
@@ -160,16 +167,16 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 			*v, err = unstamp(&f, name, data)
 			return r.size + len(data), err
 		})
-	s.flushers = append(s.flushers, r.cache.flush)
+	s.flushers = append(s.flushers, r.cache.Flush)
 	return r
 }
 
 // beginAccess empties the cache if it is full. That is done before an access and not after a change, so that the
 // entry stays in the cache.
 func (r *Rows[V]) beginAccess() error {
-	if !r.store.sealed || r.sizer.full(r.cache.share) {
-		r.sizer.adapt(len(r.cache.entries))
-		if err := r.cache.empty(); err != nil {
+	if !r.store.sealed || r.sizer.full(r.cache.Share) {
+		r.sizer.adapt(len(r.cache.Entries))
+		if err := r.cache.Empty(); err != nil {
 			return err
 		}
 		if err := r.store.seal(); err != nil {
@@ -181,11 +188,11 @@ func (r *Rows[V]) beginAccess() error {
 }
 
 // entry returns the entry of a key, which is valid until the next call.
-func (r *Rows[V]) entry(key []byte) (*cached[row[V]], error) {
+func (r *Rows[V]) entry(key []byte) (*store.CacheEntry[row[V]], error) {
 	if err := r.beginAccess(); err != nil {
 		return nil, err
 	}
-	return r.cache.get(key)
+	return r.cache.Get(key)
 }
 
 // replace is set without a read of the key's earlier value.
@@ -193,32 +200,32 @@ func (r *Rows[V]) replace(key []byte, v V, t int64, size int) error {
 	if err := r.beginAccess(); err != nil {
 		return err
 	}
-	r.set(r.cache.getUnread(key), v, t, size)
+	r.set(r.cache.GetUnread(key), v, t, size)
 	return nil
 }
 
 // set changes an entry. size estimates the memory of the value until it is encoded.
-func (r *Rows[V]) set(e *cached[row[V]], v V, t int64, size int) {
-	e.value = row[V]{v, t}
+func (r *Rows[V]) set(e *store.CacheEntry[row[V]], v V, t int64, size int) {
+	e.Value = row[V]{v, t}
 	size += r.size
-	if size > e.size {
-		r.cache.grow(e, size-e.size)
+	if size > e.Size {
+		r.cache.Grow(e, size-e.Size)
 	}
-	r.cache.touch(e, true)
+	r.cache.Touch(e, true)
 }
 
-func (r *Rows[V]) remove(e *cached[row[V]]) {
-	e.value = row[V]{}
-	r.cache.touch(e, false)
+func (r *Rows[V]) remove(e *store.CacheEntry[row[V]]) {
+	e.Value = row[V]{}
+	r.cache.Touch(e, false)
 }
 
 // Get returns a copy of a key's value that the caller may modify.
 func (r *Rows[V]) Get(key []byte) (v V, found bool, err error) {
 	e, err := r.entry(key)
-	if err != nil || !e.present {
+	if err != nil || !e.Present {
 		return v, false, err
 	}
-	v, err = r.format.Private(e.value.value)
+	v, err = r.format.Private(e.Value.value)
 	return v, err == nil, err
 }
 
@@ -237,7 +244,7 @@ func (r *Rows[V]) Delete(key []byte, t int64) error {
 
 // Scan calls f for the keys in [from, to) in order. An empty to means no bound. f may change the store.
 func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more bool, err error)) error {
-	if err := r.cache.flush(); err != nil {
+	if err := r.cache.Flush(); err != nil {
 		return err
 	}
 	return r.store.Scan(from, to, func(key, data string) (bool, error) {
@@ -262,11 +269,13 @@ func NewTimers(s *Scope, name string) Timers { return Timers{s, s.schedule(name)
 func (t Timers) Set(due int64, key string) error {
 	t.schedule.expect(due)
 	// The value is empty, apart from the time that every value of a stamped store starts with.
-	return t.schedule.Put(timeKey("", due)+key, timeKey("", t.scope.time))
+	return t.schedule.Put(store.TimeKey("", due)+key, store.TimeKey("", t.scope.time))
 }
 
 // Cancel removes a timer.
-func (t Timers) Cancel(due int64, key string) error { return t.schedule.Delete(timeKey("", due) + key) }
+func (t Timers) Cancel(due int64, key string) error {
+	return t.schedule.Delete(store.TimeKey("", due) + key)
+}
 
 // Fire removes the timers that are due, and calls f for each in the order of their times and keys. f
 // must not change the timers.
@@ -274,7 +283,9 @@ func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
 	if now == Start {
 		return nil
 	}
-	return t.schedule.drain(now, func(timer, _ string) error { return f(readTime(timer), timer[timeSize:]) })
+	return t.schedule.drain(now, func(timer, _ string) error {
+		return f(store.ReadTime(timer), timer[store.TimeSize:])
+	})
 }
 
 // Pop removes and returns the first timer, if it is due. Unlike Fire, it lets the caller set timers in
@@ -284,11 +295,11 @@ func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	if now < s.next || now == Start {
 		return 0, "", false, nil
 	}
-	from := timeKey("", s.next)
+	from := store.TimeKey("", s.next)
 	s.next = End
 	err = s.Scan(from, "", func(timer, _ string) (bool, error) {
-		due = readTime(timer)
-		key = timer[timeSize:]
+		due = store.ReadTime(timer)
+		key = timer[store.TimeSize:]
 		s.next = due
 		found = due <= now
 		return false, nil

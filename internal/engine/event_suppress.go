@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"reflect"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // held is the pending change of a key: its latest value, and the value that was last emitted.
@@ -101,10 +103,10 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 				return err
 			}
 			entry, err := p.rows.entry([]byte(raw))
-			if err != nil || !entry.present {
+			if err != nil || !entry.Present {
 				return err
 			}
-			pending := entry.value
+			pending := entry.Value
 			p.rows.remove(entry)
 			return release(out, key, raw, pending.value, pending.time)
 		})
@@ -115,14 +117,14 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 			return err
 		}
 		entry, err := p.rows.entry(key)
-		if err == nil && !entry.present {
-			err = p.timers.Set(e.Time, entry.key)
+		if err == nil && !entry.Present {
+			err = p.timers.Set(e.Time, entry.Key)
 		}
 		if err != nil {
 			return err
 		}
-		pending := entry.value.value
-		pending.merge(!entry.present, e.Null, e.Value, e.Old)
+		pending := entry.Value.value
+		pending.merge(!entry.Present, e.Null, e.Value, e.Old)
 		// The entry holds a new and an old value, which are assumed to be of similar size.
 		p.rows.set(entry, pending, e.Time, 2*len(e.RawValue))
 		p.clock.Observe(e.Time)
@@ -154,7 +156,7 @@ func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 type Coalescer[K, V any] struct {
 	scope   *Scope
 	keys    keyEncoder[K]
-	share   *share
+	share   *store.Share
 	index   map[string]int // into pending
 	pending []coalesced[K, V]
 	// emitted counts the entries of pending that a running flush has released. Operators downstream may call
@@ -174,7 +176,7 @@ func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
 	return &Coalescer[K, V]{
 		scope: s,
 		keys:  keyEncoder[K]{scope: s, format: keys},
-		share: s.env.Budget.share(),
+		share: s.env.Budget.NewShare(),
 		index: map[string]int{},
 	}
 }
@@ -182,7 +184,7 @@ func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
 // Operator returns the input, and the function that emits what is pending.
 func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 	out := NewOutlet(c.scope, next)
-	size := cachedOverhead + int(reflect.TypeFor[coalesced[K, V]]().Size())
+	size := store.CacheEntryOverhead + int(reflect.TypeFor[coalesced[K, V]]().Size())
 	flush := func() error {
 		for _, p := range c.pending {
 			c.emitted++
@@ -194,7 +196,7 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 		clear(c.index)
 		c.pending = c.pending[:0]
 		c.emitted = 0
-		c.share.release()
+		c.share.Release()
 		return out.Flush()
 	}
 	return Each(out, func(e *Event[K, V]) error {
@@ -207,11 +209,11 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 			i = len(c.pending)
 			c.pending = append(c.pending, coalesced[K, V]{key: e.Key, raw: string(key)})
 			c.index[c.pending[i].raw] = i
-			c.share.grow(size + 2*len(key) + 2*len(e.RawValue))
+			c.share.Grow(size + 2*len(key) + 2*len(e.RawValue))
 		}
 		c.pending[i].time = e.Time
 		c.pending[i].merge(!known, e.Null, e.Value, e.Old)
-		if c.share.full() {
+		if c.share.Full() {
 			return flush()
 		}
 		return nil

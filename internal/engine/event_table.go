@@ -3,6 +3,7 @@ package engine
 import (
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -29,7 +30,7 @@ func LookupRows[K, V any](rows *Rows[V], keys Format[K]) Lookup[K, V] {
 		if err != nil {
 			return Found[V]{}, err
 		}
-		return Found[V]{e.value.value, e.value.time, e.present}, nil
+		return Found[V]{e.Value.value, e.Value.time, e.Present}, nil
 	}
 }
 
@@ -60,11 +61,11 @@ func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], o TableOptio
 		}
 
 		entry, err := rows.entry(key)
-		if err != nil || o.Quiet && e.Null && !entry.present {
+		if err != nil || o.Quiet && e.Null && !entry.Present {
 			return err
 		}
-		if entry.present {
-			change.Old = out.Keep(entry.value.value)
+		if entry.Present {
+			change.Old = out.Keep(entry.Value.value)
 		}
 		if e.Null {
 			rows.remove(entry)
@@ -104,24 +105,24 @@ func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold F
 		if err != nil {
 			return err
 		}
-		subtract := fold.Subtract != nil && e.Old != nil && entry.present
+		subtract := fold.Subtract != nil && e.Old != nil && entry.Present
 		if e.Null && !subtract {
 			return nil
 		}
 		change := Event[K, A]{Key: e.Key, Meta: e.Derived()}
-		if entry.present {
+		if entry.Present {
 			// The fold may modify its argument, but the stored aggregate has been emitted and becomes Old.
-			if change.Value, err = fold.Format.Private(entry.value.value); err != nil {
+			if change.Value, err = fold.Format.Private(entry.Value.value); err != nil {
 				return err
 			}
-			change.Old = out.Keep(entry.value.value)
-			change.Time = max(e.Time, entry.value.time)
+			change.Old = out.Keep(entry.Value.value)
+			change.Time = max(e.Time, entry.Value.time)
 		}
 		if subtract {
 			change.Value = fold.Subtract(change.Value, *e.Old)
 		}
 		if !e.Null {
-			change.Value = fold.Add(change.Value, !entry.present, e.Value)
+			change.Value = fold.Add(change.Value, !entry.Present, e.Value)
 		}
 		rows.set(entry, change.Value, change.Time, 0)
 		return out.Add(change)
@@ -211,7 +212,7 @@ func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[
 	return &Versions[K, V]{
 		scope: s, store: s.Context.Store(name), keys: keyEncoder[K]{scope: s, format: keys}, values: values,
 		retention: retention, highest: s.Counter(name+"/time", Start),
-		timers: Timers{s, &schedule{Store: Prefixed(s.open(name), versionTimers), next: Start}},
+		timers: Timers{s, &schedule{Store: store.Prefixed(s.open(name), versionTimers), next: Start}},
 	}
 }
 
@@ -219,7 +220,7 @@ func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[
 func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64) (found Found[V], err error) {
 	prefix := delimit(key)
 	found.Time = Start
-	to := after(timeKey(prefix, asOf))
+	to := store.PrefixEnd(store.TimeKey(prefix, asOf))
 	err = r.ReverseScan([]byte(prefix), []byte(to), func(_, data []byte, t int64) (_ bool, err error) {
 		if len(data) < 2 || data[0] != formatVersion {
 			return false, errFormat
@@ -238,10 +239,10 @@ func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64)
 func ScanVersions(r topology.Reader, f topology.Visitor) error {
 	var last string // the scan runs backward, so the first entry of each key is its latest version
 	return r.ReverseScan(nil, []byte(versionTimers), func(stored, data []byte, t int64) (bool, error) {
-		if len(stored) < lengthSize+timeSize || len(data) < 2 || data[0] != formatVersion {
+		if len(stored) < lengthSize+store.TimeSize || len(data) < 2 || data[0] != formatVersion {
 			return false, errFormat
 		}
-		key := stored[:len(stored)-timeSize]
+		key := stored[:len(stored)-store.TimeSize]
 		if string(key) == last {
 			return true, nil
 		}
@@ -303,7 +304,7 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 			change.Old = out.Keep(latest.Value)
 		}
 		*v.highest = max(*v.highest, e.Time)
-		if err := v.store.Put([]byte(timeKey(prefix, e.Time)), data, e.Time); err != nil {
+		if err := v.store.Put([]byte(store.TimeKey(prefix, e.Time)), data, e.Time); err != nil {
 			return err
 		}
 
@@ -326,7 +327,7 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 // that period was still current at its start, so it stays unless it is a tombstone.
 func (v *Versions[K, V]) prune(prefix string) error {
 	current := true
-	to := timeKey(prefix, *v.highest-v.retention)
+	to := store.TimeKey(prefix, *v.highest-v.retention)
 	return v.store.ReverseScan([]byte(prefix), []byte(to), func(stored, data []byte, _ int64) (bool, error) {
 		keep := current && len(data) > 1 && data[1] == valueVersion
 		current = false

@@ -1,6 +1,9 @@
 package engine
 
-import "ottla.dev/ottla/internal/engine/topology"
+import (
+	"ottla.dev/ottla/internal/engine/store"
+	"ottla.dev/ottla/internal/engine/topology"
+)
 
 // WindowKind is a way to assign events to windows.
 type WindowKind int
@@ -164,20 +167,20 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 		h.scope.Context.Late(1)
 	}
 	for start := max(first, *h.open); start <= e.Time; start += h.Slide {
-		h.key = append(appendTime(h.key[:0], start), key...)
+		h.key = append(store.AppendTime(h.key[:0], start), key...)
 		entry, err := h.rows.entry(h.key)
 		if err != nil {
 			return err
 		}
-		acc := entry.value.value
-		t := max(e.Time, entry.value.time)
+		acc := entry.Value.value
+		t := max(e.Time, entry.Value.time)
 		// Add may modify the aggregate. Copy it if it has been emitted, or may share memory with an event.
-		if entry.present && (h.Updates != nil || h.Fold.Aliases) {
+		if entry.Present && (h.Updates != nil || h.Fold.Aliases) {
 			if acc, err = h.Fold.Format.Private(acc); err != nil {
 				return err
 			}
 		}
-		acc = h.Fold.Add(acc, !entry.present, e.Value)
+		acc = h.Fold.Add(acc, !entry.Present, e.Value)
 		h.rows.set(entry, acc, t, 0)
 		if err := h.update(e, start, start+h.Size, t, &acc); err != nil {
 			return err
@@ -201,21 +204,25 @@ func (h *hopper[K, W, V, A]) close() error {
 	if h.Finals == nil {
 		return nil
 	}
-	return h.rows.Scan(timeKey("", from), timeKey("", *h.open), func(stored string, acc A, t int64) (bool, error) {
-		start := readTime(stored)
-		return true, h.final(stored[timeSize:], start, start+h.Size, row[A]{acc, t})
-	})
+	return h.rows.Scan(
+		store.TimeKey("", from),
+		store.TimeKey("", *h.open),
+		func(stored string, acc A, t int64) (bool, error) {
+			start := store.ReadTime(stored)
+			return true, h.final(stored[store.TimeSize:], start, start+h.Size, row[A]{acc, t})
+		},
+	)
 }
 
 // sweep follows a flush. It expires closed windows, and evicts them whenever the cache has doubled.
 func (h *hopper[K, W, V, A]) sweep() error {
-	if c := h.rows.cache; len(c.entries) > 2*h.swept {
-		for key := range c.entries {
-			if readTime(key) < *h.open {
-				c.evict(key)
+	if c := h.rows.cache; len(c.Entries) > 2*h.swept {
+		for key := range c.Entries {
+			if store.ReadTime(key) < *h.open {
+				c.Evict(key)
 			}
 		}
-		h.swept = len(c.entries)
+		h.swept = len(c.Entries)
 	}
 	return h.rows.store.expire(Add(*h.open, -h.Retain))
 }
@@ -247,7 +254,7 @@ func newSessioner[K, W, V, A any](w *windower[K, W, V, A]) *sessioner[K, W, V, A
 
 // sessionBounds returns the times in a session's local key, which has the end before the start.
 func sessionBounds(stored string) (start, end int64) {
-	return readTime(stored[len(stored)-timeSize:]), readTime(stored[len(stored)-2*timeSize:])
+	return store.ReadTime(stored[len(stored)-store.TimeSize:]), store.ReadTime(stored[len(stored)-2*store.TimeSize:])
 }
 
 // closeTimer returns the key of the timer that closes a stored session.
@@ -265,7 +272,8 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	key := delimit(rawKey)
 	start := e.Time
 	end := e.Time
-	var merged []entry
+	type session struct{ key, value string }
+	var merged []session
 	err := s.sessions.between(key, e.Time-s.Size, End, func(stored, data string) (bool, error) {
 		first, last := sessionBounds(stored)
 		if s.closes(last) <= s.clock.Now() { // it is retained, and may lie within an open one
@@ -274,7 +282,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 		if first >= sessionCloses(e.Time, s.Size) {
 			return false, nil
 		}
-		merged = append(merged, entry{stored, cell{value: data}})
+		merged = append(merged, session{stored, data})
 		start = min(start, first)
 		end = max(end, last)
 		return true, nil
@@ -307,7 +315,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	}
 	acc = s.Fold.Add(acc, len(merged) == 0, e.Value)
 
-	stored := timeKey(s.sessions.at(key, end), start)
+	stored := store.TimeKey(s.sessions.at(key, end), start)
 	if err := write(s.store, &s.Fold.Format, stored, row[A]{acc, e.Time}); err != nil {
 		return err
 	}
@@ -344,7 +352,7 @@ func (s *sessioner[K, W, V, A]) close() error {
 		if err != nil {
 			return err
 		}
-		rawKey := id[:len(id)-2*timeSize]
+		rawKey := id[:len(id)-2*store.TimeSize]
 		stored := string(local)
 		if action == closeSession && s.Finals != nil {
 			err = s.emit(rawKey, stored)

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // JoinSide describes one input of a join.
@@ -75,10 +77,10 @@ type joinInput[T, Other, Out any] struct {
 	out          *emitter[Out]
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
-	lower, upper int64    // of the other side's time − this side's time
-	records      timeline // key, time, hash (if it Retracts), sequence → whether it matched, record
-	timers       schedule // expiry, key in records
-	counts       Store    // nil unless the join is by lookup; see addByLookup
+	lower, upper int64       // of the other side's time − this side's time
+	records      timeline    // key, time, hash (if it Retracts), sequence → whether it matched, record
+	timers       schedule    // expiry, key in records
+	counts       store.Store // nil unless the join is by lookup; see addByLookup
 	watermark    int64
 	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
 	partner      Other // a field, because a variable would be allocated for each pair
@@ -141,7 +143,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 		return j.emitUnmatched(v, 0)
 	}
 
-	j.buf = appendTime(j.buf, t)
+	j.buf = store.AppendTime(j.buf, t)
 	if j.Retracts {
 		// The hash lets a retraction find its record without a scan of all records of the key.
 		data := j.Codec.Append(nil, *v)
@@ -159,12 +161,12 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 		return err
 	}
 	j.timers.expect(expires)
-	return j.timers.Put(timeKey("", expires)+stored, "")
+	return j.timers.Put(store.TimeKey("", expires)+stored, "")
 }
 
 // remove deletes one stored copy of a record.
 func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
-	return j.records.Scan(prefix, after(prefix), func(key, data string) (bool, error) {
+	return j.records.Scan(prefix, store.PrefixEnd(prefix), func(key, data string) (bool, error) {
 		if data[1:] != record {
 			return true, nil
 		}
@@ -234,7 +236,7 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 	}
 	return j.timers.drain(watermark, func(timer, _ string) error {
 		if j.Outer {
-			data, _, err := j.records.Get(timer[timeSize:])
+			data, _, err := j.records.Get(timer[store.TimeSize:])
 			if err == nil {
 				err = j.emitIfUnmatched(data)
 			}
@@ -242,7 +244,7 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 				return err
 			}
 		}
-		return j.records.Delete(timer[timeSize:])
+		return j.records.Delete(timer[store.TimeSize:])
 	})
 }
 

@@ -1,6 +1,10 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // addByLookup is add for a join of bounded inputs without time bounds. It never scans a store, which therefore stays
 // a hash table; see memtable. The first record of a join key is stored under that key, and the others under the key
@@ -52,7 +56,7 @@ func (j *joinInput[T, Other, Out]) storeNumbered(v *T, key, state string) error 
 		if err != nil {
 			return err
 		}
-		n, _ := uvarint(data)
+		n, _ := store.Uvarint(data)
 		if err := j.counts.Put(key, string(binary.AppendUvarint(j.buf[:0], n+1))); err != nil {
 			return err
 		}

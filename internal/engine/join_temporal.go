@@ -1,6 +1,10 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // Versioning describes a join of each left record with the version of a key that was current at its time.
 type Versioning[L, R, Out any] struct {
@@ -42,10 +46,10 @@ type temporalJoin[L, R, Out any] struct {
 	spec      Versioning[L, R, Out]
 	env       *Env
 	out       emitter[Out]
-	versions  Store    // key, inverted time → version; so the newest comes first
-	begins    schedule // time, key → nothing; at the horizon, a version makes the older ones expire
-	waiting   schedule // time, left record → copies
-	partners  Store    // left record → copies, version; if it may be retracted
+	versions  store.Store // key, inverted time → version; so the newest comes first
+	begins    schedule    // time, key → nothing; at the horizon, a version makes the older ones expire
+	waiting   schedule    // time, left record → copies
+	partners  store.Store // left record → copies, version; if it may be retracted
 	retention *retention
 
 	leftWatermark, rightWatermark int64
@@ -60,7 +64,7 @@ const (
 	hasRecord = "\x01"
 )
 
-func versionKey(key string, t int64) string { return timeKey(key, ^t) }
+func versionKey(key string, t int64) string { return store.TimeKey(key, ^t) }
 
 type temporalRight[L, R, Out any] struct{ *temporalJoin[L, R, Out] }
 
@@ -94,7 +98,7 @@ func (j *temporalJoin[L, R, Out]) addVersion(v R) error {
 		return err
 	}
 	j.begins.expect(t)
-	return j.begins.Put(timeKey("", t)+key, "")
+	return j.begins.Put(store.TimeKey("", t)+key, "")
 }
 
 func reportLate[T any](env *Env, side JoinSide[T], v T, watermark int64) error {
@@ -108,8 +112,8 @@ func reportLate[T any](env *Env, side JoinSide[T], v T, watermark int64) error {
 func (j temporalRight[L, R, Out]) Advance(watermark int64) error {
 	j.rightWatermark = watermark
 	err := j.waiting.drain(Add(watermark, -1), func(entry, data string) error {
-		v, err := j.spec.Left.Codec.Decode(entry[timeSize:])
-		copies, _ := uvarint(data)
+		v, err := j.spec.Left.Codec.Decode(entry[store.TimeSize:])
+		copies, _ := store.Uvarint(data)
 		for ; copies > 0 && err == nil; copies-- {
 			err = j.join(v)
 		}
@@ -152,13 +156,13 @@ func (j temporalLeft[L, R, Out]) Advance(watermark int64) error {
 
 // wait adds a left record to those that wait for the right watermark, or removes it.
 func (j *temporalJoin[L, R, Out]) wait(c Change[L], t int64) error {
-	j.buf = j.spec.Left.Codec.Append(appendTime(j.buf[:0], t), c.Value)
+	j.buf = j.spec.Left.Codec.Append(store.AppendTime(j.buf[:0], t), c.Value)
 	entry := string(j.buf)
 	data, _, err := j.waiting.Get(entry)
 	if err != nil {
 		return err
 	}
-	copies, _ := uvarint(data)
+	copies, _ := store.Uvarint(data)
 	switch {
 	case !c.Retract:
 		copies++
@@ -177,7 +181,7 @@ func (j *temporalJoin[L, R, Out]) join(v L) error {
 	j.buf = buf
 	key := string(buf)
 	version := ""
-	err := j.versions.Scan(versionKey(key, t), after(key), func(_, data string) (bool, error) {
+	err := j.versions.Scan(versionKey(key, t), store.PrefixEnd(key), func(_, data string) (bool, error) {
 		version = data
 		return false, nil
 	})
@@ -198,7 +202,7 @@ func (j *temporalJoin[L, R, Out]) join(v L) error {
 	if err != nil {
 		return err
 	}
-	copies, earlier := uvarint(data)
+	copies, earlier := store.Uvarint(data)
 	if found {
 		version = earlier
 	}
@@ -214,7 +218,7 @@ func (j *temporalJoin[L, R, Out]) retract(v L) error {
 	if err != nil || !found {
 		return err
 	}
-	copies, version := uvarint(data)
+	copies, version := store.Uvarint(data)
 	if copies == 1 {
 		err = j.partners.Delete(record)
 	} else {
@@ -256,7 +260,7 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 			horizon = j.retention.horizon
 		}
 		err := j.begins.drain(horizon, func(entry, _ string) error {
-			return j.expireBefore(entry[timeSize:], readTime(entry))
+			return j.expireBefore(entry[store.TimeSize:], store.ReadTime(entry))
 		})
 		if err != nil {
 			return err
@@ -268,7 +272,7 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 // expireBefore deletes the versions of a key before the one that begins at t, and that one if it is a deletion.
 func (j *temporalJoin[L, R, Out]) expireBefore(key string, t int64) error {
 	current := versionKey(key, t)
-	return j.versions.Scan(current, after(key), func(stored, version string) (bool, error) {
+	return j.versions.Scan(current, store.PrefixEnd(key), func(stored, version string) (bool, error) {
 		if stored == current && version != noRecord {
 			return true, nil
 		}

@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // UpdatingJoin returns the two inputs of a join whose result is always that of the current records of both sides.
@@ -48,7 +50,7 @@ type updatingInput[T, Other, Out any] struct {
 	other     *updatingInput[Other, T, Out]
 	combine   func(*T, *Other) (Out, bool)
 	paired    func(pairs int64, retract bool)
-	records   Store // join key, record → tally
+	records   store.Store // join key, record → tally
 	watermark int64
 	buf       []byte
 	changes   []joinChange[T]
@@ -65,8 +67,8 @@ func (t tally) encode() string {
 }
 
 func decodeTally(data string) (t tally) {
-	t.copies, data = uvarint(data)
-	t.partners, _ = uvarint(data)
+	t.copies, data = store.Uvarint(data)
+	t.partners, _ = store.Uvarint(data)
 	return t
 }
 
@@ -135,7 +137,7 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 	}
 
 	var partners uint64 // of the added record
-	err := j.other.records.Scan(key, after(key), func(stored, data string) (bool, error) {
+	err := j.other.records.Scan(key, store.PrefixEnd(key), func(stored, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(stored[len(key):])
 		if err != nil {
 			return false, err

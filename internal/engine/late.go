@@ -1,6 +1,10 @@
 package engine
 
-import "errors"
+import (
+	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // Correction describes how an operator treats the records of windows that have closed. With the zero value its
 // results are final, and it drops such records. Otherwise Env.Now must be set.
@@ -51,7 +55,7 @@ func newRetention(env *Env, c Correction) *retention {
 func (r *retention) advance(watermark int64) error {
 	now := r.env.Now()
 	err := r.marks.drain(now, func(_, stored string) error {
-		r.horizon = max(r.horizon, readTime(stored))
+		r.horizon = max(r.horizon, store.ReadTime(stored))
 		return nil
 	})
 	if err != nil || watermark <= r.noted || watermark == End {
@@ -61,7 +65,7 @@ func (r *retention) advance(watermark int64) error {
 	step := max(r.Keep/marksPerKeep, 1)
 	due := floor(now+r.Keep, step) + step
 	r.marks.expect(due)
-	return r.marks.Put(timeKey("", due), timeKey("", watermark))
+	return r.marks.Put(store.TimeKey("", due), store.TimeKey("", watermark))
 }
 
 // count notes that a late record has been applied.
@@ -88,7 +92,7 @@ func (r *retention) expire(s *schedule, f func(key, value string) error) error {
 		}
 		deleted++
 		if deleted == maxExpired {
-			s.expect(readTime(key))
+			s.expect(store.ReadTime(key))
 			return errPause
 		}
 		return nil

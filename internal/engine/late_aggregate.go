@@ -3,26 +3,22 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // closedGroups keeps the groups that an aggregate has emitted, and applies late records to them.
 type closedGroups[In, Acc, Out any] struct {
 	*retention
 	archive *archive
-	cache   *cache[group[Acc]] // in front of the archive, and empty between batches
+	cache   *store.Cache[group[Acc]] // in front of the archive, and empty between batches
 	buf     []byte
 }
 
 func newClosedGroups[In, Acc, Out any](env *Env, a *aggregate[In, Acc, Out]) *closedGroups[In, Acc, Out] {
 	c := &closedGroups[In, Acc, Out]{archive: &archive{blocks: newSchedule(env), changed: newSchedule(env)}}
 	c.retention = newRetention(env, a.Correction)
-	c.cache = &cache[group[Acc]]{
-		store:   c.archive,
-		share:   &share{budget: env.Budget}, // not one of the budget's shares, since it is used only briefly
-		encode:  a.encode,
-		decode:  a.decode,
-		entries: map[string]*cached[group[Acc]]{},
-	}
+	c.cache = store.NewCache(env.Budget.NewTransientShare(), c.archive, a.encode, a.decode)
 	return c
 }
 
@@ -33,15 +29,15 @@ func (a *aggregate[In, Acc, Out]) correct(c Change[In], closes int64) error {
 		return a.late(c.Value, a.watermark)
 	}
 	closed.count()
-	a.key = a.Key(appendTime(a.key[:0], closes), c.Value)
+	a.key = a.Key(store.AppendTime(a.key[:0], closes), c.Value)
 	a.sets.group = a.key
 	a.sets.closes = closes
-	g, err := closed.cache.get(a.key)
+	g, err := closed.cache.Get(a.key)
 	if err != nil {
 		return err
 	}
-	if !g.present {
-		g.value.acc = a.New(c.Value)
+	if !g.Present {
+		g.Value.acc = a.New(c.Value)
 	}
 
 	// update marks and charges the group in a.cache.
@@ -49,26 +45,26 @@ func (a *aggregate[In, Acc, Out]) correct(c Change[In], closes int64) error {
 	a.cache = closed.cache
 	err = a.update(g, c)
 	a.cache = open
-	return errors.Join(err, closed.cache.trim())
+	return errors.Join(err, closed.cache.Trim())
 }
 
 // keep adds a group that is being emitted to the archive, if there is one.
-func (a *aggregate[In, Acc, Out]) keep(g *cached[group[Acc]]) (err error) {
+func (a *aggregate[In, Acc, Out]) keep(g *store.CacheEntry[group[Acc]]) (err error) {
 	if a.closed == nil {
 		return nil
 	}
-	if a.closed.buf, err = a.encode(a.closed.buf[:0], &g.value); err != nil {
+	if a.closed.buf, err = a.encode(a.closed.buf[:0], &g.Value); err != nil {
 		return err
 	}
-	return a.closed.archive.append(g.key, string(a.closed.buf))
+	return a.closed.archive.append(g.Key, string(a.closed.buf))
 }
 
 // endBatch stores the corrected groups.
 func (c *closedGroups[In, Acc, Out]) endBatch() error {
-	if c == nil || len(c.cache.entries) == 0 {
+	if c == nil || len(c.cache.Entries) == 0 {
 		return nil
 	}
-	return c.cache.empty()
+	return c.cache.Empty()
 }
 
 // advanceTo stores the groups that have just closed, and deletes those beyond the horizon with their sets.
@@ -88,11 +84,11 @@ func (c *closedGroups[In, Acc, Out]) advanceTo(watermark int64, sets *Sets) erro
 // archive stores entries that are added in the order of their keys, and seldom read. It packs them into blocks,
 // so that a closed window costs one write for hundreds of groups. Keys start with a time.
 type archive struct {
-	Store            // nil; a cache uses only Get, Put and Delete
-	blocks  schedule // the last key of a block → for each entry, its key and its value, each after its length
-	changed schedule // key → the value that replaces the one in a block; empty if the entry was deleted
-	block   []byte
-	lastKey string
+	store.Store          // nil; a cache uses only Get, Put and Delete
+	blocks      schedule // the last key of a block → for each entry, its key and its value, each after its length
+	changed     schedule // key → the value that replaces the one in a block; empty if the entry was deleted
+	block       []byte
+	lastKey     string
 }
 
 // blockBytes is the size at which a block of closed state is written.
@@ -106,7 +102,7 @@ var errCorruptBlock = errors.New("corrupt block in the state of closed windows")
 
 // cutSized splits a block after what appendSized has written.
 func cutSized(block string) (data, rest string, err error) {
-	size, rest := uvarint(block)
+	size, rest := store.Uvarint(block)
 	if block == "" || size > uint64(len(rest)) {
 		return "", "", errCorruptBlock
 	}
@@ -129,7 +125,7 @@ func (a *archive) seal() error {
 	}
 	block := string(a.block)
 	a.block = a.block[:0]
-	a.blocks.expect(readTime(a.lastKey))
+	a.blocks.expect(store.ReadTime(a.lastKey))
 	return a.blocks.Put(a.lastKey, block)
 }
 
@@ -154,7 +150,7 @@ func (a *archive) Get(key string) (value string, found bool, err error) {
 }
 
 func (a *archive) Put(key, value string) error {
-	a.changed.expect(readTime(key))
+	a.changed.expect(store.ReadTime(key))
 	return a.changed.Put(key, value)
 }
 

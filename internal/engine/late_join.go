@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // CorrectedJoin is Join for records with equal times, such as the ends of their windows, whose results late
@@ -64,7 +66,7 @@ func (j *correctedSide[T, Other, Out]) Push(batch []Change[T]) error {
 // group returns the time of a record, and the prefix under which it and its partners are stored.
 func (j *correctedSide[T, Other, Out]) group(v *T) (prefix string, t int64, ok bool) {
 	j.buf, t, ok = j.Key(j.buf[:0], *v)
-	return timeKey("", t) + string(j.buf), t, ok
+	return store.TimeKey("", t) + string(j.buf), t, ok
 }
 
 func (j *correctedSide[T, Other, Out]) apply(v *T, retract bool) error {
@@ -112,7 +114,7 @@ func (j *correctedSide[T, Other, Out]) identify(prefix string, data []byte) []by
 func (j *correctedSide[T, Other, Out]) remove(prefix string, v *T) error {
 	data := j.Codec.Append(nil, *v)
 	prefix = string(j.identify(prefix, data))
-	return j.records.Scan(prefix, after(prefix), func(key, stored string) (bool, error) {
+	return j.records.Scan(prefix, store.PrefixEnd(prefix), func(key, stored string) (bool, error) {
 		if stored != string(data) {
 			return true, nil
 		}
@@ -122,7 +124,7 @@ func (j *correctedSide[T, Other, Out]) remove(prefix string, v *T) error {
 
 // eachMatch calls f for the partners of a record, until it returns false or an error.
 func (j *correctedSide[T, Other, Out]) eachMatch(prefix string, v *T, f func(*Other, Out) (bool, error)) error {
-	return j.other.records.Scan(prefix, after(prefix), func(_, data string) (bool, error) {
+	return j.other.records.Scan(prefix, store.PrefixEnd(prefix), func(_, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(data)
 		if err != nil {
 			return false, err
@@ -198,12 +200,16 @@ func (j *correctedSide[T, Other, Out]) close(upTo int64) error {
 	if !j.Outer {
 		return nil
 	}
-	return j.records.Scan(after(timeKey("", j.closed)), after(timeKey("", upTo)), func(_, data string) (bool, error) {
-		v, err := j.Codec.Decode(data)
-		if err != nil {
-			return false, err
-		}
-		prefix, _, _ := j.group(&v)
-		return true, j.emitIfUnmatched(prefix, &v, false)
-	})
+	return j.records.Scan(
+		store.PrefixEnd(store.TimeKey("", j.closed)),
+		store.PrefixEnd(store.TimeKey("", upTo)),
+		func(_, data string) (bool, error) {
+			v, err := j.Codec.Decode(data)
+			if err != nil {
+				return false, err
+			}
+			prefix, _, _ := j.group(&v)
+			return true, j.emitIfUnmatched(prefix, &v, false)
+		},
+	)
 }

@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // closedSessions keeps the sessions that have been emitted. A late record reopens those within a gap of it: their
@@ -28,8 +30,8 @@ func (s *closedSessions) put(key string, closed span) error {
 	closes := sessionCloses(closed.last, s.gap)
 	s.expiry.expect(closes)
 	return errors.Join(
-		s.spans.Put(timeKey(key, closed.last), timeKey("", closed.first)+closed.data),
-		s.expiry.Put(timeKey("", closes)+key, ""),
+		s.spans.Put(store.TimeKey(key, closed.last), store.TimeKey("", closed.first)+closed.data),
+		s.expiry.Put(store.TimeKey("", closes)+key, ""),
 	)
 }
 
@@ -40,12 +42,16 @@ func (s *closedSessions) tooLate(t int64) bool { return t < s.horizon }
 // the record if that corrects a result.
 func (s *closedSessions) take(key string, t, watermark int64) (near []span, err error) {
 	err = s.spans.between(key, t-s.gap, End, func(stored, data string) (bool, error) {
-		closed := span{first: readTime(data), last: readTime(stored[len(key):]), data: data[timeSize:]}
+		closed := span{
+			first: store.ReadTime(data),
+			last:  store.ReadTime(stored[len(key):]),
+			data:  data[store.TimeSize:],
+		}
 		if closed.first > t+s.gap {
 			return false, nil
 		}
 		near = append(near, closed)
-		timer := timeKey("", sessionCloses(closed.last, s.gap)) + key
+		timer := store.TimeKey("", sessionCloses(closed.last, s.gap)) + key
 		return true, errors.Join(s.spans.Delete(stored), s.expiry.Delete(timer))
 	})
 	if len(near) > 0 || sessionCloses(t, s.gap) <= watermark {
@@ -63,24 +69,24 @@ func (s *closedSessions) advanceTo(watermark int64, forget func(key string, last
 		return err
 	}
 	return s.expire(&s.expiry, func(timer, _ string) error {
-		key := timer[timeSize:]
-		last := readTime(timer) - s.gap - 1
+		key := timer[store.TimeSize:]
+		last := store.ReadTime(timer) - s.gap - 1
 		if forget != nil {
 			if err := forget(key, last); err != nil {
 				return err
 			}
 		}
-		return s.spans.Delete(timeKey(key, last))
+		return s.spans.Delete(store.TimeKey(key, last))
 	})
 }
 
 // reopen retracts the closed sessions that a record at t touches, and makes them open again.
-func (s *foldedSessions[In, Out]) reopen(e *cached[sessionKey], t int64) error {
-	near, err := s.kept.take(e.key, t, s.watermark)
+func (s *foldedSessions[In, Out]) reopen(e *store.CacheEntry[sessionKey], t int64) error {
+	near, err := s.kept.take(e.Key, t, s.watermark)
 	if err != nil {
 		return err
 	}
-	newest := &e.value.newest
+	newest := &e.Value.newest
 	for _, closed := range near {
 		v, err := s.Codec.Decode(closed.data)
 		if err != nil {
@@ -119,7 +125,7 @@ func (s *session[In, Out]) correct(key string, v In, t int64) error {
 	}
 
 	s.sequence++
-	stored := string(binary.BigEndian.AppendUint64([]byte(timeKey(key, t)), uint64(s.sequence)))
+	stored := string(binary.BigEndian.AppendUint64([]byte(store.TimeKey(key, t)), uint64(s.sequence)))
 	if err := s.records.Put(stored, string(s.Codec.Append(nil, v))); err != nil {
 		return err
 	}

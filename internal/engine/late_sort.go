@@ -5,6 +5,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // CorrectedSort is Sort for results that late records correct, and for an input that may have retractions.
@@ -44,7 +46,7 @@ func CorrectedSort[T any](
 	s.deferred = newSchedule(env)
 	s.loaded = newSchedule(env)
 	updating := spec
-	updating.Partition = func(dst []byte, v T) []byte { return spec.Partition(appendTime(dst, closes(v)), v) }
+	updating.Partition = func(dst []byte, v T) []byte { return spec.Partition(store.AppendTime(dst, closes(v)), v) }
 	s.top = &top[T]{Ordering: updating, out: newEmitter(env, out), records: s.loaded.Store, retractions: retractions}
 	s.retention = newRetention(env, c)
 	env.persist(&s.sequence, &s.top.sequence)
@@ -86,7 +88,7 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 			s.corrections = append(s.corrections, c)
 		case c.Retract: // Sort cannot take it, so it waits until the window closes
 			s.deferred.expect(closes)
-			err = s.deferred.Put(s.nextKey(s.codec.Append(appendTime(nil, closes), c.Value)), "")
+			err = s.deferred.Put(s.nextKey(s.codec.Append(store.AppendTime(nil, closes), c.Value)), "")
 		default:
 			open = append(open, c)
 			if s.retractions {
@@ -121,7 +123,7 @@ func (s *correctedSort[T]) note(v T) {
 func (s *correctedSort[T]) writeJournal() error {
 	for _, closes := range slices.Sorted(maps.Keys(s.blocks)) {
 		s.journal.expect(closes)
-		if err := s.journal.Put(s.nextKey(appendTime(nil, closes)), string(s.blocks[closes])); err != nil {
+		if err := s.journal.Put(s.nextKey(store.AppendTime(nil, closes)), string(s.blocks[closes])); err != nil {
 			return err
 		}
 	}
@@ -152,8 +154,8 @@ func (s *correctedSort[T]) correct() error {
 // load moves what the journal has of a window into top.
 func (s *correctedSort[T]) load(closes int64) error {
 	s.loaded.expect(closes)
-	window := timeKey("", closes)
-	return s.journal.Scan(window, after(window), func(key, block string) (_ bool, err error) {
+	window := store.TimeKey("", closes)
+	return s.journal.Scan(window, store.PrefixEnd(window), func(key, block string) (_ bool, err error) {
 		for block != "" {
 			var data string
 			if data, block, err = cutSized(block); err != nil {
@@ -187,7 +189,7 @@ func (t *top[T]) restore(record string) error {
 	if err != nil {
 		return err
 	}
-	count, _ := uvarint(data)
+	count, _ := store.Uvarint(data)
 	t.buf = binary.AppendUvarint(binary.AppendUvarint(t.buf[:0], count+1), uint64(split))
 	return t.records.Put(key, string(t.buf)+record)
 }
@@ -209,8 +211,8 @@ func (s *correctedSort[T]) Advance(watermark int64) error {
 // journal, without the retracted records.
 func (s *correctedSort[T]) applyDeferred() error {
 	closes := End
-	err := s.deferred.Scan(timeKey("", s.deferred.next), "", func(key, _ string) (bool, error) {
-		closes = readTime(key)
+	err := s.deferred.Scan(store.TimeKey("", s.deferred.next), "", func(key, _ string) (bool, error) {
+		closes = store.ReadTime(key)
 		return false, nil
 	})
 	s.deferred.next = closes
@@ -218,14 +220,14 @@ func (s *correctedSort[T]) applyDeferred() error {
 		return err
 	}
 
-	window := timeKey("", closes)
+	window := store.TimeKey("", closes)
 	if s.open.best != nil {
 		s.open.forget()
 	}
 	if err := errors.Join(s.writeJournal(), deletePrefix(s.open.records, window)); err != nil {
 		return err
 	}
-	err = s.journal.Scan(window, after(window), func(key, block string) (bool, error) {
+	err = s.journal.Scan(window, store.PrefixEnd(window), func(key, block string) (bool, error) {
 		kept, err := s.replay(window, block)
 		if err != nil {
 			return false, err
@@ -243,7 +245,7 @@ func (s *correctedSort[T]) replay(window, block string) (kept []byte, err error)
 			return nil, err
 		}
 		retracted := false
-		err = s.deferred.Scan(window+data, after(window+data), func(key, _ string) (bool, error) {
+		err = s.deferred.Scan(window+data, store.PrefixEnd(window+data), func(key, _ string) (bool, error) {
 			retracted = true
 			return false, s.deferred.Delete(key)
 		})
@@ -265,6 +267,6 @@ func (s *correctedSort[T]) replay(window, block string) (kept []byte, err error)
 	return kept, nil
 }
 
-func deletePrefix(store Store, prefix string) error {
-	return store.Scan(prefix, after(prefix), func(key, _ string) (bool, error) { return true, store.Delete(key) })
+func deletePrefix(s store.Store, prefix string) error {
+	return s.Scan(prefix, store.PrefixEnd(prefix), func(key, _ string) (bool, error) { return true, s.Delete(key) })
 }

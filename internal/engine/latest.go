@@ -1,6 +1,10 @@
 package engine
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // Upserts describes a stream in which a record replaces the previous one of its key.
 type Upserts[T any] struct {
@@ -19,7 +23,7 @@ type latest[T any] struct {
 	Upserts[T]
 	bounded bool
 	out     emitter[T]
-	records Store // key → record
+	records store.Store // key → record
 	buf     []byte
 }
 
@@ -87,7 +91,7 @@ type occurrences[T any] struct {
 	Sink[T]
 	key    func([]byte, T) []byte
 	number func(T, int64) T
-	counts Store // key → the number of its records
+	counts store.Store // key → the number of its records
 	buf    []byte
 }
 
@@ -99,7 +103,7 @@ func (o *occurrences[T]) Push(batch []Change[T]) error {
 		if err != nil {
 			return err
 		}
-		count, _ := uvarint(data)
+		count, _ := store.Uvarint(data)
 		if !c.Retract {
 			count++
 		}

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // merging is Aggregate for groups that close, accumulators that can be merged, and temporary stores. It
@@ -43,7 +45,7 @@ func (m *merging[In, Acc, Out]) Push(batch []Change[In]) error {
 			m.env.Late++
 			continue
 		}
-		m.key = m.Key(appendTime(m.key[:0], closes), c.Value)
+		m.key = m.Key(store.AppendTime(m.key[:0], closes), c.Value)
 		acc, found := m.table.get(m.key)
 		if !found {
 			acc = m.New(c.Value)
@@ -52,8 +54,8 @@ func (m *merging[In, Acc, Out]) Push(batch []Change[In]) error {
 			m.table.add(m.key, acc, m.Size(acc))
 		}
 		grown, err := m.Add(acc, c, nil)
-		m.table.share.grow(grown)
-		if err == nil && m.table.share.full() {
+		m.table.share.Grow(grown)
+		if err == nil && m.table.share.Full() {
 			err = m.spill(m.table.entries)
 			m.table.reset()
 			m.next = End
@@ -76,9 +78,9 @@ func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
 	}
 	sortEntries(entries)
 	m.runs++
-	m.partials.expect(readTime(entries[0].key))
+	m.partials.expect(store.ReadTime(entries[0].key))
 	var buf []byte
-	return bulkLoad(m.partials.Store, len(entries), func(i int) (key, value string) {
+	return store.BulkLoad(m.partials.Store, len(entries), func(i int) (key, value string) {
 		e := entries[i]
 		buf = m.Codec.Append(binary.BigEndian.AppendUint32(append(buf[:0], e.key...), m.runs), e.acc)
 		both := string(buf) // one allocation for the key and the value
@@ -115,19 +117,19 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 	t := &m.table
 	// The groups that stay are charged again below.
-	t.share.release()
+	t.share.Release()
 	m.next = End
-	if !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return readTime(e.key) > m.watermark }) {
+	if !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return store.ReadTime(e.key) > m.watermark }) {
 		due = t.entries
 		t.entries = nil
 		t.index = map[string]Acc{}
 		return due
 	}
 	t.entries = slices.DeleteFunc(t.entries, func(e tableEntry[Acc]) bool {
-		closes := readTime(e.key)
+		closes := store.ReadTime(e.key)
 		if closes > m.watermark {
 			m.next = min(m.next, closes)
-			t.share.grow(groupOverhead + len(e.key) + m.Size(e.acc))
+			t.share.Grow(groupOverhead + len(e.key) + m.Size(e.acc))
 			return false
 		}
 		due = append(due, e)
@@ -140,11 +142,11 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 // mergeRuns emits the stored groups that have closed, in the order of their closing times and keys.
 func (m *merging[In, Acc, Out]) mergeRuns() error {
 	var current tableEntry[Acc]
-	from := timeKey("", m.partials.next)
+	from := store.TimeKey("", m.partials.next)
 	remaining := false // groups that are still open follow those that were emitted
 	m.partials.next = End
 	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
-		if closes := readTime(key); closes > m.watermark {
+		if closes := store.ReadTime(key); closes > m.watermark {
 			m.partials.next = closes
 			remaining = true
 			return false, nil
@@ -174,5 +176,5 @@ func (m *merging[In, Acc, Out]) mergeRuns() error {
 		m.partials.Clear()
 		return nil
 	}
-	return discardBelow(m.partials.Store, timeKey("", m.watermark+1))
+	return store.DiscardBelow(m.partials.Store, store.TimeKey("", m.watermark+1))
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // A FrameBound is the first or the last record of a frame, relative to the record whose frame it is.
@@ -62,7 +64,7 @@ func Over[T any](env *Env, spec Framing[T], out Sink[T]) Sink[T] {
 		out:     newEmitter(env, out),
 		records: env.Open(),
 		changed: map[string]place{},
-		share:   env.Budget.share(),
+		share:   env.Budget.NewShare(),
 		started: env.Durable,
 	}
 	for _, call := range spec.Calls {
@@ -78,14 +80,14 @@ type over[T any] struct {
 	Framing[T]
 	env      *Env
 	out      emitter[T]
-	records  Store // partition, order, tie, hash of the record, sequence → see framed.append
+	records  store.Store // partition, order, tie, hash of the record, sequence → see framed.append
 	frames   []*frame[T]
 	sequence int64
 
 	wholePartition bool             // a change can affect all earlier records
 	started        bool             // the results of the first records have been emitted
 	changed        map[string]place // by key, since the results were last computed
-	share          *share           // of changed
+	share          *store.Share     // of changed
 	buf            []byte
 }
 
@@ -119,8 +121,8 @@ func (f *framed[T]) append(dst []byte) []byte {
 var errCorruptFrame = errors.New("corrupt record in the state of a window function")
 
 func (o *over[T]) decode(key, data string) (f framed[T], err error) {
-	partitionEnd, data := uvarint(data)
-	orderEnd, data := uvarint(data)
+	partitionEnd, data := store.Uvarint(data)
+	orderEnd, data := store.Uvarint(data)
 	if partitionEnd > orderEnd || orderEnd > uint64(len(key)) {
 		return f, errCorruptFrame
 	}
@@ -141,7 +143,7 @@ func (o *over[T]) Push(batch []Change[T]) error {
 			return err
 		}
 	}
-	if o.env.Durable && !o.share.full() {
+	if o.env.Durable && !o.share.Full() {
 		return nil
 	}
 	return o.correct()
@@ -176,7 +178,7 @@ func (o *over[T]) save(f *framed[T]) error {
 // remove deletes one copy of a record. Its result is retracted at once, and so before that of a replacement at
 // any other place is emitted.
 func (o *over[T]) remove(prefix, record string) error {
-	return o.records.Scan(prefix, after(prefix), func(key, data string) (bool, error) {
+	return o.records.Scan(prefix, store.PrefixEnd(prefix), func(key, data string) (bool, error) {
 		f, err := o.decode(key, data)
 		if err != nil || f.record != record {
 			return true, err
@@ -209,7 +211,7 @@ func (o *over[T]) emit(f *framed[T], retract bool) error {
 func (o *over[T]) mark(p place) {
 	if o.started {
 		o.changed[p.key] = p
-		o.share.grow(cachedOverhead + len(p.key))
+		o.share.Grow(store.CacheEntryOverhead + len(p.key))
 	}
 }
 
@@ -220,7 +222,7 @@ func (o *over[T]) correct() (err error) {
 		pending = append(pending, o.changed[key])
 	}
 	clear(o.changed)
-	o.share.release()
+	o.share.Release()
 	for len(pending) > 0 {
 		if pending, err = o.sweep(pending); err != nil {
 			return err
@@ -243,7 +245,7 @@ func (o *over[T]) computeAll() error {
 		if _, err := o.sweep([]place{first.place}); err != nil {
 			return err
 		}
-		if from = after(first.partition()); from == "" {
+		if from = store.PrefixEnd(first.partition()); from == "" {
 			return nil
 		}
 	}

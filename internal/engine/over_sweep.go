@@ -1,6 +1,10 @@
 package engine
 
-import "strings"
+import (
+	"strings"
+
+	"ottla.dev/ottla/internal/engine/store"
+)
 
 // A sweep computes the results of consecutive records of a partition. It numbers the records from the first that
 // any of their frames needs.
@@ -53,13 +57,13 @@ func (s *sweep[T]) read(p *framePage[T], from string) error {
 		s.pageBytes = 0
 	}
 	s.pages[p.first] = p
-	limit := min(max(p.first, firstPage), maxPage)
+	limit := min(max(p.first, store.FirstPage), store.MaxPage)
 	bytes := 0
 	err := s.records.Scan(from, s.to, func(key, data string) (bool, error) {
 		f, err := s.decode(key, data)
 		p.records = append(p.records, f)
-		bytes += cachedOverhead + len(key) + len(data)
-		p.last = int64(len(p.records)) < limit && bytes < maxPageBytes
+		bytes += store.CacheEntryOverhead + len(key) + len(data)
+		p.last = int64(len(p.records)) < limit && bytes < store.MaxPageBytes
 		return p.last, err
 	})
 	s.pageBytes += bytes
@@ -139,7 +143,7 @@ func (o *over[T]) reachesForward(v T, index int64, p place, at int64) bool {
 // frames include. It returns the lowest key of the first kind, and the record before all of them, if any.
 func (o *over[T]) rewind(change place) (affected string, before framed[T], err error) {
 	var first framed[T] // the first record to compute
-	err = o.records.Scan(change.key, after(change.partition()), func(key, data string) (_ bool, err error) {
+	err = o.records.Scan(change.key, store.PrefixEnd(change.partition()), func(key, data string) (_ bool, err error) {
 		first, err = o.decode(key, data)
 		return false, err
 	})
@@ -170,7 +174,7 @@ func (o *over[T]) rewind(change place) (affected string, before framed[T], err e
 
 // startSweep prepares the frames for the records around a change, and returns the lowest key to compute.
 func (o *over[T]) startSweep(change place) (s *sweep[T], affected string, err error) {
-	s = &sweep[T]{over: o, from: change.partition(), to: after(change.partition())}
+	s = &sweep[T]{over: o, from: change.partition(), to: store.PrefixEnd(change.partition())}
 	s.pages = map[int64]*framePage[T]{}
 	var before framed[T]
 	if o.started && !o.wholePartition {

@@ -1,5 +1,7 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // Panes describes records that are partial results for intervals of Width, which divides the size and
 // the slide of the windows.
 type Panes[In any] struct {
@@ -17,7 +19,7 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 		Hopping: spec, Panes: panes, env: env, out: newEmitter(env, out), panes: newSchedule(env),
 		watermark: Start, done: Start, latest: Start,
 	}
-	h.cache = newCache(env, h.panes.Store,
+	h.cache = store.NewCache(env.Budget.NewShare(), h.panes.Store,
 		func(dst []byte, data *string) ([]byte, error) { return append(dst, *data...), nil },
 		func(data string, into *string) (int, error) {
 			*into = data
@@ -26,7 +28,7 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 	env.persist(&h.done, &h.latest)
 	h.uncached = h.latest
 	h.late = env.lateOutlet()
-	env.OnFlush(h.cache.flush)
+	env.OnFlush(h.cache.Flush)
 	return h
 }
 
@@ -35,7 +37,7 @@ type paneHop[In, Out any] struct {
 	Panes[In]
 	env       *Env
 	out       emitter[Out]
-	cache     *cache[string]
+	cache     *store.Cache[string]
 	late      lateOutlet
 	panes     schedule // start of the pane, key → record
 	watermark int64
@@ -87,26 +89,26 @@ func (h *paneHop[In, Out]) pushLate(v In, t int64) error {
 }
 
 func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
-	var e *cached[string]
-	h.buf = h.Key(appendTime(h.buf[:0], pane), v)
+	var e *store.CacheEntry[string]
+	h.buf = h.Key(store.AppendTime(h.buf[:0], pane), v)
 	if pane > h.uncached {
-		e = h.cache.getNew(h.buf)
-	} else if e, err = h.cache.get(h.buf); err != nil {
+		e = h.cache.GetNew(h.buf)
+	} else if e, err = h.cache.Get(h.buf); err != nil {
 		return err
 	}
 	h.buf = h.Codec.Append(h.buf[:0], v)
-	if !e.present {
-		e.value = string(h.buf)
-	} else if e.value, err = h.Merge(e.value, string(h.buf)); err != nil {
+	if !e.Present {
+		e.Value = string(h.buf)
+	} else if e.Value, err = h.Merge(e.Value, string(h.buf)); err != nil {
 		return err
 	}
 	h.panes.expect(pane)
-	h.cache.grow(e, len(e.value)-e.size)
-	h.cache.touch(e, true)
+	h.cache.Grow(e, len(e.Value)-e.Size)
+	h.cache.Touch(e, true)
 	h.latest = max(h.latest, pane)
-	if h.cache.share.full() {
+	if h.cache.Share.Full() {
 		h.uncached = h.latest
-		err = h.cache.trim()
+		err = h.cache.Trim()
 	}
 	return err
 }
@@ -133,26 +135,26 @@ func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
 
 // findFirst sets h.panes.next to the first stored pane from a time on.
 func (h *paneHop[In, Out]) findFirst(from int64) error {
-	if err := h.cache.flush(); err != nil {
+	if err := h.cache.Flush(); err != nil {
 		return err
 	}
 	h.panes.next = End
-	return h.panes.Scan(timeKey("", from), "", func(key, _ string) (bool, error) {
-		h.panes.next = readTime(key)
+	return h.panes.Scan(store.TimeKey("", from), "", func(key, _ string) (bool, error) {
+		h.panes.next = store.ReadTime(key)
 		return false, nil
 	})
 }
 
 // close emits a window, and deletes the panes that no later window has.
 func (h *paneHop[In, Out]) close(start int64) error {
-	if err := h.cache.flush(); err != nil {
+	if err := h.cache.Flush(); err != nil {
 		return err
 	}
 	end := start + h.Size
-	err := h.panes.Scan(timeKey("", start), timeKey("", end), func(key, data string) (bool, error) {
+	err := h.panes.Scan(store.TimeKey("", start), store.TimeKey("", end), func(key, data string) (bool, error) {
 		v, err := h.Codec.Decode(data)
-		if err == nil && readTime(key) < start+h.Slide {
-			h.cache.evict(key)
+		if err == nil && store.ReadTime(key) < start+h.Slide {
+			h.cache.Evict(key)
 			err = h.panes.Delete(key)
 		}
 		if err != nil {

@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // FoldSessions is Session for records that are partial results. It merges those of a session as they
@@ -16,11 +18,11 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 		watermark: Start,
 		forgotten: Start,
 	}
-	s.keys = newCache(env, env.Open(), encodeSessionKey, decodeSessionKey)
+	s.keys = store.NewCache(env.Budget.NewShare(), env.Open(), encodeSessionKey, decodeSessionKey)
 	s.earlier = timeline{Store: env.Open()}
 	s.timers = newSchedule(env)
 	env.persist(&s.forgotten)
-	env.OnFlush(s.keys.flush)
+	env.OnFlush(s.keys.Flush)
 	s.dropped = env.lateOutlet()
 	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
 	return s
@@ -36,7 +38,7 @@ type foldedSessions[In, Out any] struct {
 	merge     Merger
 	env       *Env
 	out       emitter[Out]
-	keys      *cache[sessionKey]
+	keys      *store.Cache[sessionKey]
 	earlier   timeline // key, last time → first time, record: the open sessions before a key's newest
 	timers    schedule // sessionKey.timer, key
 	forgotten int64    // the highest end that has expired
@@ -78,7 +80,7 @@ func decodeSessionKey(data string, k *sessionKey) (int, error) {
 			return 0, errors.New("corrupt state of a session")
 		}
 		var zigzag uint64
-		zigzag, data = uvarint(data)
+		zigzag, data = store.Uvarint(data)
 		*n = int64(zigzag>>1) ^ -int64(zigzag&1) // binary.Varint, for a string
 	}
 	k.newest.data = data
@@ -98,17 +100,17 @@ func (s *foldedSessions[In, Out]) Push(batch []Change[In]) error {
 
 func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	s.key = s.Key(s.key[:0], v)
-	e, err := s.keys.get(s.key)
+	e, err := s.keys.Get(s.key)
 	if err != nil {
 		return err
 	}
-	k := &e.value
-	if !e.present {
+	k := &e.Value
+	if !e.Present {
 		*k = sessionKey{newest: span{last: Start}, closed: Start, timer: End}
 	}
 	if t < s.watermark {
 		if late, err := s.late(e, t); err != nil || late {
-			return errors.Join(err, s.dropped(v, s.watermark), s.keys.trim())
+			return errors.Join(err, s.dropped(v, s.watermark), s.keys.Trim())
 		}
 	}
 	corrects := t < s.watermark && s.kept != nil
@@ -123,24 +125,24 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	// The timer only ever moves to an earlier time here, so a record that extends a session writes no timer.
 	if closes := sessionCloses(added.last, s.Gap); err == nil && closes < k.timer {
 		if k.timer != End {
-			err = s.timers.Delete(timeKey("", k.timer) + e.key)
+			err = s.timers.Delete(store.TimeKey("", k.timer) + e.Key)
 		}
 		err = errors.Join(err, s.setTimer(e, closes))
 	}
 	if err != nil {
 		return err
 	}
-	s.keys.grow(e, len(k.newest.data)-e.size)
-	s.keys.touch(e, true)
+	s.keys.Grow(e, len(k.newest.data)-e.Size)
+	s.keys.Touch(e, true)
 	if corrects { // the record's session may have closed already
 		err = s.timers.drain(s.watermark, s.fire)
 	}
-	return errors.Join(err, s.keys.trim())
+	return errors.Join(err, s.keys.Trim())
 }
 
 // place merges the span of one record with the sessions within a gap of it, and stores the result.
-func (s *foldedSessions[In, Out]) place(e *cached[sessionKey], added span) (_ span, err error) {
-	k := &e.value
+func (s *foldedSessions[In, Out]) place(e *store.CacheEntry[sessionKey], added span) (_ span, err error) {
+	k := &e.Value
 	t := added.first
 	if k.earlier > 0 && t < k.newest.first {
 		err = s.eachEarlier(e, t-s.Gap, func(stored string, other span) (more bool, err error) {
@@ -176,26 +178,26 @@ func (s *foldedSessions[In, Out]) join(a, b span) (span, error) {
 	return span{a.first, max(a.last, b.last), data}, err
 }
 
-func (s *foldedSessions[In, Out]) putEarlier(e *cached[sessionKey], open span) error {
-	e.value.earlier++
-	return s.earlier.Put(timeKey(e.key, open.last), timeKey("", open.first)+open.data)
+func (s *foldedSessions[In, Out]) putEarlier(e *store.CacheEntry[sessionKey], open span) error {
+	e.Value.earlier++
+	return s.earlier.Put(store.TimeKey(e.Key, open.last), store.TimeKey("", open.first)+open.data)
 }
 
 // eachEarlier visits a key's earlier sessions whose last time is at least from, in order.
 func (s *foldedSessions[In, Out]) eachEarlier(
-	e *cached[sessionKey], from int64, f func(stored string, open span) (bool, error),
+	e *store.CacheEntry[sessionKey], from int64, f func(stored string, open span) (bool, error),
 ) error {
-	if e.value.earlier == 0 {
+	if e.Value.earlier == 0 {
 		return nil
 	}
-	return s.earlier.between(e.key, from, End, func(stored, data string) (bool, error) {
-		return f(stored, span{readTime(data), readTime(stored[len(e.key):]), data[timeSize:]})
+	return s.earlier.between(e.Key, from, End, func(stored, data string) (bool, error) {
+		return f(stored, span{store.ReadTime(data), store.ReadTime(stored[len(e.Key):]), data[store.TimeSize:]})
 	})
 }
 
 // late reports whether a record behind the watermark would change a session that may have been emitted. It
 // applies the rules of session.late, which explains them.
-func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, error) {
+func (s *foldedSessions[In, Out]) late(e *store.CacheEntry[sessionKey], t int64) (bool, error) {
 	if s.kept != nil {
 		return s.kept.tooLate(t), nil
 	}
@@ -204,7 +206,7 @@ func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, er
 			return true, err
 		}
 	}
-	switch closed := e.value.closed; {
+	switch closed := e.Value.closed; {
 	case closed != Start:
 		return t <= closed, nil
 	case t > s.forgotten:
@@ -215,8 +217,8 @@ func (s *foldedSessions[In, Out]) late(e *cached[sessionKey], t int64) (bool, er
 }
 
 // overlaps reports whether an open session of a key overlaps [from, to].
-func (s *foldedSessions[In, Out]) overlaps(e *cached[sessionKey], from, to int64) (found bool, err error) {
-	if newest := e.value.newest; newest.last != Start && newest.last >= from && newest.first <= to {
+func (s *foldedSessions[In, Out]) overlaps(e *store.CacheEntry[sessionKey], from, to int64) (found bool, err error) {
+	if newest := e.Value.newest; newest.last != Start && newest.last >= from && newest.first <= to {
 		return true, nil
 	}
 	err = s.eachEarlier(e, from, func(_ string, open span) (bool, error) {
@@ -226,10 +228,10 @@ func (s *foldedSessions[In, Out]) overlaps(e *cached[sessionKey], from, to int64
 	return found, err
 }
 
-func (s *foldedSessions[In, Out]) setTimer(e *cached[sessionKey], due int64) error {
-	e.value.timer = due
+func (s *foldedSessions[In, Out]) setTimer(e *store.CacheEntry[sessionKey], due int64) error {
+	e.Value.timer = due
 	s.timers.expect(due)
-	return s.timers.Put(timeKey("", due)+e.key, "")
+	return s.timers.Put(store.TimeKey("", due)+e.Key, "")
 }
 
 func (s *foldedSessions[In, Out]) Advance(watermark int64) error {
@@ -245,12 +247,12 @@ func (s *foldedSessions[In, Out]) Advance(watermark int64) error {
 
 // fire emits the sessions of a key that have closed, and sets its next timer.
 func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
-	s.key = append(s.key[:0], timer[timeSize:]...)
-	e, err := s.keys.get(s.key)
-	if err != nil || !e.present {
+	s.key = append(s.key[:0], timer[store.TimeSize:]...)
+	e, err := s.keys.Get(s.key)
+	if err != nil || !e.Present {
 		return err
 	}
-	k := &e.value
+	k := &e.Value
 	next := End
 	emit := func(open span) (emitted bool, err error) {
 		if closes := sessionCloses(open.last, s.Gap); closes > s.watermark {
@@ -259,7 +261,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 		}
 		if s.kept == nil {
 			k.closed = open.last + s.Gap
-		} else if err := s.kept.put(e.key, open); err != nil {
+		} else if err := s.kept.put(e.Key, open); err != nil {
 			return false, err
 		}
 		v, err := s.Codec.Decode(open.data)
@@ -291,9 +293,9 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 	} else if k.closed != Start {
 		next = min(next, expires)
 	}
-	s.keys.touch(e, next != End)
-	if err == nil && e.present {
+	s.keys.Touch(e, next != End)
+	if err == nil && e.Present {
 		err = s.setTimer(e, next)
 	}
-	return errors.Join(err, s.keys.trim())
+	return errors.Join(err, s.keys.Trim())
 }

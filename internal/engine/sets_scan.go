@@ -1,10 +1,12 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // Scan calls f for the members of a set that are not below from, in order, until it returns false.
 func (s *Sets) Scan(set int, from []byte, f func(count int64, payload string) bool) error {
 	prefix := string(s.prefix(set))
-	return s.entries.Scan(prefix+string(from), after(prefix), func(_, data string) (bool, error) {
-		count, payload := uvarint(data)
+	return s.entries.Scan(prefix+string(from), store.PrefixEnd(prefix), func(_, data string) (bool, error) {
+		count, payload := store.Uvarint(data)
 		return f(int64(count), payload), nil
 	})
 }

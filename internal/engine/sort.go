@@ -3,6 +3,8 @@ package engine
 import (
 	"container/heap"
 	"encoding/binary"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Ranking selects how records that tie are numbered.
@@ -74,7 +76,7 @@ func newSorter[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink
 	// With DenseRank any number of records can be within the limit, so a heap of Limit keys cannot bound them.
 	if spec.Limit != End && spec.Ranking != DenseRank {
 		s.best = map[string]*keyHeap{}
-		s.share = env.Budget.share()
+		s.share = env.Budget.NewShare()
 	}
 	return s
 }
@@ -89,7 +91,7 @@ type sorter[T any] struct {
 	// best has the lowest Limit keys of each partition, so that other records need not be stored. It
 	// may be forgotten at any time, and is nil if there is no limit.
 	best      map[string]*keyHeap
-	share     *share
+	share     *store.Share
 	watermark int64
 	sequence  int64
 	buf       []byte
@@ -104,7 +106,7 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 			}
 			continue
 		}
-		s.buf = s.Partition(appendTime(s.buf[:0], closes), c.Value)
+		s.buf = s.Partition(store.AppendTime(s.buf[:0], closes), c.Value)
 		split := len(s.buf) // where the partition ends and the order starts
 		s.sequence++
 		s.buf = binary.BigEndian.AppendUint64(s.Order(s.buf, c.Value), uint64(s.sequence))
@@ -127,19 +129,19 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	if s.best == nil {
 		return string(buf), nil
 	}
-	if s.share.full() {
+	if s.share.Full() {
 		s.forget()
 	}
 	h := s.best[string(buf[:split])]
 	if h == nil {
 		h = new(keyHeap)
 		s.best[string(buf[:split])] = h
-		s.share.grow(cachedOverhead + split)
+		s.share.Grow(store.CacheEntryOverhead + split)
 	}
 	if int64(len(*h)) < max(s.Limit, 1) {
 		key := string(buf)
 		heap.Push(h, key)
-		s.share.grow(len(key) + heapKeyOverhead)
+		s.share.Grow(len(key) + heapKeyOverhead)
 		return key, nil
 	}
 
@@ -156,7 +158,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	key := string(buf)
 	(*h)[0] = key
 	heap.Fix(h, 0)
-	s.share.grow(len(key) - len(worst))
+	s.share.Grow(len(key) - len(worst))
 	// The displaced record stays stored if it ties with the new worst one. Advance checks all ranks again, so
 	// storing too much is harmless.
 	if next := (*h)[0]; s.Ranking == Rank && next[:len(next)-sequenceSize] == worst[:len(worst)-sequenceSize] {
@@ -167,7 +169,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 
 func (s *sorter[T]) forget() {
 	s.best = map[string]*keyHeap{}
-	s.share.release()
+	s.share.Release()
 }
 
 func (s *sorter[T]) Advance(watermark int64) error {
@@ -178,7 +180,7 @@ func (s *sorter[T]) Advance(watermark int64) error {
 	var partition string
 	var r ranker
 	err := s.records.drain(watermark, func(key, data string) error {
-		split, data := uvarint(data)
+		split, data := store.Uvarint(data)
 		if key[:split] != partition {
 			partition = key[:split]
 			r = ranker{}

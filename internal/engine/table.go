@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"slices"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // TableSpec describes the changes of a table whose rows are slices of V.
@@ -41,9 +43,9 @@ type currentRows[V any] struct {
 	TableSpec[V]
 	deferred    bool // rows are emitted at the end
 	out         emitter[[]V]
-	rows        Store // key → keyState
-	moves       Store // position of a key change → moveState
-	truncations Store // Position.Table → the version of its newest Truncate
+	rows        store.Store // key → keyState
+	moves       store.Store // position of a key change → moveState
+	truncations store.Store // Position.Table → the version of its newest Truncate
 	doubts      *doubts
 	buf         []byte
 

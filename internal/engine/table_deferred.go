@@ -3,6 +3,8 @@ package engine
 import (
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // This file has the shortcuts of CurrentRows for a bounded input. Most of its events are then the only ones of their
@@ -77,10 +79,10 @@ func (t *currentRows[V]) applyPrepared() error {
 	for i := range prepared {
 		t.keys = append(t.keys, states[prepared[i].start:prepared[i].middle])
 	}
-	prefetch(t.rows, t.keys)
+	store.Prefetch(t.rows, t.keys)
 	for i, key := range t.keys {
 		p := &prepared[i]
-		added, err := putNew(t.rows, key, states[p.middle:p.end])
+		added, err := store.PutNew(t.rows, key, states[p.middle:p.end])
 		if !added && err == nil {
 			err = t.apply(strings.Clone(key), p.TableEvent, p.row)
 		}
@@ -98,7 +100,7 @@ func (t *currentRows[V]) emitAll() error {
 		r.version()
 		return r.number() == 1 || r.err != nil
 	}
-	return scanWhere(t.rows, isWanted, func(data string) error {
+	return store.ScanWhere(t.rows, isWanted, func(data string) error {
 		s, err := t.decode(data)
 		if err != nil {
 			return err

@@ -1,10 +1,12 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // doubts finds the rows that may have inherited an outdated value. A value follows a key change only from the
 // newest version of the old key that has been read. That is the right one unless the versions of a key lie in
 // several partitions, as they can once the topic has got more. A nil *doubts does nothing.
 type doubts struct {
-	store  Store // spreadKey, and movedPrefix with the key of each row that has inherited across a key change
+	store  store.Store // spreadKey, and movedPrefix with the key of each row that has inherited across a key change
 	report func(doubtful bool)
 	spread bool // a key has had versions in two partitions
 	moved  bool // the store has such a row

@@ -1,5 +1,7 @@
 package engine
 
+import "ottla.dev/ottla/internal/engine/store"
+
 // timeline is a store of entries in the order of their keys and times: the buffer of a join, or the
 // contents of sessions. A stored key is
 //
@@ -8,7 +10,7 @@ package engine
 // where the suffix distinguishes entries of equal key and time. With segments, entries expire by
 // range and need no timers, but a scan must be bounded in time.
 type timeline struct {
-	Store
+	store.Store
 	width int64 // of a segment; 0 if there are none
 }
 
@@ -17,10 +19,10 @@ func (l timeline) at(key string, t int64) string {
 	var buf [64]byte // on the stack, so that a short key costs one allocation
 	prefix := buf[:0]
 	if l.width != 0 {
-		prefix = appendTime(prefix, l.segment(t))
+		prefix = store.AppendTime(prefix, l.segment(t))
 	}
 	prefix = append(prefix, key...)
-	return string(appendTime(prefix, t))
+	return string(store.AppendTime(prefix, t))
 }
 
 // segment returns the last time of the segment that contains t. Keys start with that time, so a segment
@@ -31,7 +33,7 @@ func (l timeline) segment(t int64) int64 { return saturate(floor(t, l.width), l.
 // or an error.
 func (l timeline) between(key string, from, to int64, f func(stored, data string) (more bool, err error)) error {
 	if l.width == 0 {
-		return l.Scan(l.at(key, from), after(l.at(key, to)), f)
+		return l.Scan(l.at(key, from), store.PrefixEnd(l.at(key, to)), f)
 	}
 	more := from <= to
 	visit := func(stored, data string) (_ bool, err error) {
@@ -40,7 +42,7 @@ func (l timeline) between(key string, from, to int64, f func(stored, data string
 	}
 	for more {
 		last := min(l.segment(from), to)
-		if err := l.Scan(l.at(key, from), after(l.at(key, last)), visit); err != nil {
+		if err := l.Scan(l.at(key, from), store.PrefixEnd(l.at(key, last)), visit); err != nil {
 			return err
 		}
 		from = last + 1

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Top returns an operator that keeps the first records of each partition up to date, with
@@ -24,7 +26,7 @@ type top[T any] struct {
 	out emitter[T]
 	// records maps partition, order and identity to count, length up to the identity and record. The
 	// identity is the record itself if it may be retracted, and a sequence number otherwise.
-	records     Store
+	records     store.Store
 	retractions bool
 	sequence    int64
 	buf         []byte
@@ -99,7 +101,7 @@ func (t *top[T]) apply(c Change[T]) error {
 	if err != nil {
 		return err
 	}
-	count, _ := uvarint(data)
+	count, _ := store.Uvarint(data)
 	switch {
 	case c.Retract && count <= 1:
 		return t.records.Delete(key)
@@ -158,9 +160,9 @@ func (t *top[T]) insert(key string, split int, v T) error {
 func (t *top[T]) readResult() (all []ranked, err error) {
 	var r ranker
 	t.cutoff = ""
-	err = t.records.Scan(t.partition, after(t.partition), func(key, data string) (bool, error) {
-		count, data := uvarint(data)
-		split, data := uvarint(data)
+	err = t.records.Scan(t.partition, store.PrefixEnd(t.partition), func(key, data string) (bool, error) {
+		count, data := store.Uvarint(data)
+		split, data := store.Uvarint(data)
 		for range count {
 			switch rank := r.next(t.Ranking, key[:split]); {
 			case rank > t.Limit && t.retractions:

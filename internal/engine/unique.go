@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"math"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Uniqueness describes a result that should have at most one record for each key.
@@ -22,16 +24,16 @@ type Uniqueness[T any] struct {
 type Unique[T any] struct {
 	spec    Uniqueness[T]
 	out     emitter[T]
-	shown   Store    // key → shownRecord
-	others  Store    // key, record → copies
-	waiting schedule // number of a round, key → nothing; the keys to settle once that round has ended
-	rounds  Store    // ID → number, ends; the stored form of open
+	shown   store.Store // key → shownRecord
+	others  store.Store // key, record → copies
+	waiting schedule    // number of a round, key → nothing; the keys to settle once that round has ended
+	rounds  store.Store // ID → number, ends; the stored form of open
 	open    map[string]openRound
 	last    int64 // the number of the latest round
 	buf     []byte
 
-	duplicates    Store // key → "1", for those that Duplicate has reported and that still have several records
-	hasDuplicates bool  // false if there is known to be no such key
+	duplicates    store.Store // key → "1", for those that Duplicate has reported and that still have several records
+	hasDuplicates bool        // false if there is known to be no such key
 }
 
 // shownRecord is the state of a key.
@@ -61,9 +63,9 @@ func (s shownRecord) append(dst []byte) []byte {
 }
 
 func decodeShown(data string) shownRecord {
-	retracted, data := uvarint(data)
-	others, data := uvarint(data)
-	round, data := uvarint(data)
+	retracted, data := store.Uvarint(data)
+	others, data := store.Uvarint(data)
+	round, data := store.Uvarint(data)
 	return shownRecord{record: data, retracted: retracted == 1, others: others, round: int64(round)}
 }
 
@@ -91,8 +93,8 @@ func NewUnique[T any](env *Env, spec Uniqueness[T], out Sink[T]) *Unique[T] {
 	u.duplicates = env.Open()
 	u.hasDuplicates = true
 	err := u.rounds.Scan("", "", func(id, data string) (bool, error) {
-		number, data := uvarint(data)
-		ends, _ := uvarint(data)
+		number, data := store.Uvarint(data)
+		ends, _ := store.Uvarint(data)
 		u.open[id] = openRound{number: int64(number), ends: ends}
 		return true, nil
 	})
@@ -178,7 +180,7 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 	case s.records() != 1:
 		s.round = u.last
 		u.waiting.expect(s.round)
-		err = u.waiting.Put(timeKey("", s.round)+key, "")
+		err = u.waiting.Put(store.TimeKey("", s.round)+key, "")
 	case s.retracted:
 		err = u.showOther(key, &s)
 	}
@@ -199,7 +201,7 @@ func (u *Unique[T]) countOther(stored string, s *shownRecord, retract bool) erro
 	if err != nil {
 		return err
 	}
-	copies, _ := uvarint(data)
+	copies, _ := store.Uvarint(data)
 	switch {
 	case !retract:
 		copies++
@@ -218,7 +220,7 @@ func (u *Unique[T]) countOther(stored string, s *shownRecord, retract bool) erro
 
 // showOther emits the first of the key's other records in place of the retracted one.
 func (u *Unique[T]) showOther(key string, s *shownRecord) error {
-	err := u.others.Scan(key, after(key), func(stored, _ string) (bool, error) {
+	err := u.others.Scan(key, store.PrefixEnd(key), func(stored, _ string) (bool, error) {
 		s.record = stored[len(key):]
 		return false, nil
 	})
@@ -250,7 +252,7 @@ func (u *Unique[T]) settleDue() error {
 		oldest = min(oldest, round.number)
 	}
 	err := u.waiting.drain(min(oldest-1, u.last), func(entry, _ string) error {
-		return u.settle(entry[timeSize:], readTime(entry))
+		return u.settle(entry[store.TimeSize:], store.ReadTime(entry))
 	})
 	if err != nil {
 		return err

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/zeebo/xxh3"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Aging describes records whose results depend on the wall time.
@@ -28,8 +30,8 @@ func Age[T any](env *Env, spec Aging[T], out Sink[T]) (in Sink[T], tick func() e
 type aging[T any] struct {
 	Aging[T]
 	out     emitter[T]
-	records Store    // hash of the record → time of the timer, count, record
-	timers  schedule // time, hash of the record
+	records store.Store // hash of the record → time of the timer, count, record
+	timers  schedule    // time, hash of the record
 	// time is one at which all emitted results are right. It moves only when there is work, so that an idle task
 	// has nothing to commit.
 	time int64
@@ -50,12 +52,12 @@ func (a *aging[T]) moveTo(now int64) error {
 	before := a.time
 	a.time = max(before, now)
 	return a.timers.drain(a.time, func(timer, _ string) error {
-		key := timer[timeSize:]
+		key := timer[store.TimeSize:]
 		data, found, err := a.records.Get(key)
 		if !found {
 			return err
 		}
-		count, record := uvarint(data[timeSize:])
+		count, record := store.Uvarint(data[store.TimeSize:])
 		v, err := a.Codec.Decode(record)
 		if err != nil {
 			return err
@@ -79,10 +81,10 @@ func (a *aging[T]) moveTo(now int64) error {
 
 func (a *aging[T]) keep(key string, due int64, count uint64, record string) error {
 	a.timers.expect(due)
-	if err := a.timers.Put(timeKey("", due)+key, ""); err != nil {
+	if err := a.timers.Put(store.TimeKey("", due)+key, ""); err != nil {
 		return err
 	}
-	a.buf = binary.AppendUvarint(appendTime(a.buf[:0], due), count)
+	a.buf = binary.AppendUvarint(store.AppendTime(a.buf[:0], due), count)
 	return a.records.Put(key, string(a.buf)+record)
 }
 
@@ -115,8 +117,8 @@ func (a *aging[T]) count(c Change[T], due int64) error {
 	}
 	var count uint64
 	if found {
-		due = readTime(data)
-		count, _ = uvarint(data[timeSize:])
+		due = store.ReadTime(data)
+		count, _ = store.Uvarint(data[store.TimeSize:])
 	}
 	switch {
 	case !c.Retract:
@@ -124,7 +126,7 @@ func (a *aging[T]) count(c Change[T], due int64) error {
 	case count > 1:
 		return a.keep(key, due, count-1, record)
 	}
-	if err := a.timers.Delete(timeKey("", due) + key); err != nil {
+	if err := a.timers.Delete(store.TimeKey("", due) + key); err != nil {
 		return err
 	}
 	return a.records.Delete(key)

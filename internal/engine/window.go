@@ -3,6 +3,8 @@ package engine
 import (
 	"encoding/binary"
 	"errors"
+
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // Hopping describes windows [start, start+Size) whose starts are the multiples of Slide. They are
@@ -91,11 +93,11 @@ type session[In, Out any] struct {
 	Sessions[In, Out]
 	env       *Env
 	out       emitter[Out]
-	records   timeline // key, time, sequence → record
-	timers    schedule // time+Gap+1, key: a session that ends with this record closes
-	closed    Store    // key → the end of its last emitted session, for one more gap
-	expiry    schedule // end+Gap+1, key: of the entries in closed
-	forgotten int64    // the highest end that has expired
+	records   timeline    // key, time, sequence → record
+	timers    schedule    // time+Gap+1, key: a session that ends with this record closes
+	closed    store.Store // key → the end of its last emitted session, for one more gap
+	expiry    schedule    // end+Gap+1, key: of the entries in closed
+	forgotten int64       // the highest end that has expired
 	watermark int64
 	sequence  int64
 	buf       []byte
@@ -133,7 +135,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 	}
 
 	s.sequence++
-	stored := string(binary.BigEndian.AppendUint64(appendTime(s.buf, t), uint64(s.sequence)))
+	stored := string(binary.BigEndian.AppendUint64(store.AppendTime(s.buf, t), uint64(s.sequence)))
 	s.buf = s.Codec.Append(s.buf[:0], v)
 	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
 		return err
@@ -145,7 +147,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 func (s *session[In, Out]) setTimer(key string, t int64) error {
 	closes := sessionCloses(t, s.Gap)
 	s.timers.expect(closes)
-	return s.timers.Put(timeKey("", closes)+key, "")
+	return s.timers.Put(store.TimeKey("", closes)+key, "")
 }
 
 // late reports whether a record behind the watermark would change a session that may have been emitted.
@@ -163,7 +165,7 @@ func (s *session[In, Out]) late(key string, t int64) (bool, error) {
 	case err != nil:
 		return false, err
 	case known:
-		return t <= readTime(end), nil
+		return t <= store.ReadTime(end), nil
 	case t > s.forgotten:
 		return false, nil
 	}
@@ -175,19 +177,19 @@ func (s *session[In, Out]) late(key string, t int64) (bool, error) {
 
 // remember notes the end of a key's emitted session.
 func (s *session[In, Out]) remember(key string, end int64) error {
-	if err := s.closed.Put(key, timeKey("", end)); err != nil {
+	if err := s.closed.Put(key, store.TimeKey("", end)); err != nil {
 		return err
 	}
 	s.expiry.expect(end + s.Gap + 1)
-	return s.expiry.Put(timeKey("", end+s.Gap+1)+key, "")
+	return s.expiry.Put(store.TimeKey("", end+s.Gap+1)+key, "")
 }
 
 // forget removes the entry of closed that a key of expiry stands for, unless it has been replaced.
 func (s *session[In, Out]) forget(timer, _ string) error {
-	key := timer[timeSize:]
-	end := readTime(timer) - s.Gap - 1
+	key := timer[store.TimeSize:]
+	end := store.ReadTime(timer) - s.Gap - 1
 	stored, known, err := s.closed.Get(key)
-	if err != nil || !known || readTime(stored) != end {
+	if err != nil || !known || store.ReadTime(stored) != end {
 		return err
 	}
 	s.forgotten = max(s.forgotten, end)
@@ -225,8 +227,8 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 
 // fire emits the session that ends with the record of a timer, unless a later record continues it.
 func (s *session[In, Out]) fire(timer, _ string) error {
-	key := timer[timeSize:]
-	last := readTime(timer) - s.Gap - 1
+	key := timer[store.TimeSize:]
+	last := store.ReadTime(timer) - s.Gap - 1
 	if continues, err := s.hasRecord(key, last+1, last+s.Gap); err != nil || continues {
 		return err
 	}
@@ -239,8 +241,8 @@ func (s *session[In, Out]) fire(timer, _ string) error {
 }
 
 func splitTimedKey(stored string) (key string, t int64) {
-	n := len(stored) - timeSize - sequenceSize
-	return stored[:n], readTime(stored[n:])
+	n := len(stored) - store.TimeSize - sequenceSize
+	return stored[:n], store.ReadTime(stored[n:])
 }
 
 // closeAll finds the sessions in one pass over the records.

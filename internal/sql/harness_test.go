@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
@@ -224,7 +224,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 		Corrections: s.corrections, Zone: s.zone, NullOnError: s.lenient,
 		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
-		TempFile: func() (engine.File, error) {
+		TempFile: func() (store.File, error) {
 			r.files = r.files + 1
 			open = open + 1
 			return &memoryFile{open: &open, result: r}, nil

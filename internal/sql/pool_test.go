@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
 )
 
@@ -63,7 +63,7 @@ func TestAQueryReservesMemoryForItsGarbage(t *testing.T) {
 	const state = 1 << 20
 	probe := &poolProbe{pool: sql.NewPool(64*state, "memory.bytes")}
 	o := sql.Options{Source: &memorySource{}, Pool: probe.pool, Memory: state}
-	o.TempFile = func() (engine.File, error) { return os.CreateTemp(t.TempDir(), "") }
+	o.TempFile = func() (store.File, error) { return os.CreateTemp(t.TempDir(), "") }
 	must(t, runInto(t.Context(), o, `SELECT i FROM generate_series(1, 30000) i ORDER BY md5(i::text)`, probe))
 	if probe.peak < state*3/2 || probe.pool.Used() != 0 {
 		t.Errorf("for %d bytes of state, the query reserved %d and kept %d", state, probe.peak, probe.pool.Used())

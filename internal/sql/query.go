@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/snapshot"
@@ -68,7 +68,7 @@ type Options struct {
 
 	Memory   int64 // the budget for state, in bytes
 	Pool     *Pool // may be nil; the query may then use all of Memory
-	TempFile func() (engine.File, error)
+	TempFile func() (store.File, error)
 	Batch    int // the number of rows that are processed together; 0 means 1,024
 
 	// MaxBuilt limits the bytes of large values that functions return for one fetch of records. That

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sys/panics"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -53,7 +54,7 @@ type run struct {
 	query     *Query
 	out       Output
 	env       *engine.Env
-	scratch   *engine.Scratch
+	scratch   *store.Scratch
 	memory    runMemory
 	problems  *problems
 	inputs    []*input
@@ -119,8 +120,8 @@ func (q *Query) newRun(ctx context.Context, out Output) *run {
 	}
 	r.problems.nullOnError = r.NullOnError
 	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
-	budget := engine.NewBudget(r.Memory)
-	r.scratch = engine.NewScratch(budget, r.TempFile, r.check)
+	budget := store.NewBudget(r.Memory)
+	r.scratch = store.NewScratch(budget, r.TempFile, r.check)
 	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
 	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
 	return r

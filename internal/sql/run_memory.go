@@ -3,7 +3,7 @@ package sql
 import (
 	"slices"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // This file takes the memory of a running query from Options.Pool. A query starts once the pool has what its input
@@ -25,7 +25,7 @@ const (
 // runMemory is what a run has from the pool.
 type runMemory struct {
 	pool    *Pool // nil if there is none
-	budget  *engine.Budget
+	budget  *store.Budget
 	most    int64 // for state
 	state   int64
 	fetches int64

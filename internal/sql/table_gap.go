@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 )
 
 // A gap is a value of a change table that the topic does not show, or that SQL cannot hold. It matters only in a
@@ -37,12 +38,12 @@ type gaps struct {
 	names    []string // of the layout's columns
 	keys     []*expr
 	keyOf    []eval
-	history  bool         // replaced versions stay in use
-	final    bool         // only current rows are emitted
-	store    engine.Store // has the description of each gap as a key
-	first    string       // the lowest key of the store, or ""
-	doubtful bool         // see engine.TableSpec.Doubt
-	err      error        // of the store
+	history  bool        // replaced versions stay in use
+	final    bool        // only current rows are emitted
+	store    store.Store // has the description of each gap as a key
+	first    string      // the lowest key of the store, or ""
+	doubtful bool        // see engine.TableSpec.Doubt
+	err      error       // of the store
 	timer    gapTimer
 
 	isNull func(cause string) (bool, error) // see falseGaps; nil in a persistent query

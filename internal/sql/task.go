@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sys/panics"
 )
@@ -65,7 +66,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		query:    &Query{source: p.source, functions: p.functions},
 		problems: &problems{source: p.source, persistent: true, byKey: map[problemKey]*problem{}},
 		// Caches get half of a budget, and durable stores use none of it.
-		env: &engine.Env{Budget: engine.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
+		env: &engine.Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: topology.MaxBatch, Durable: true},
 	}
 	t.run.env.Now = ctx.Now
 	t.run.problems.raises = p.raises
@@ -105,12 +106,12 @@ func (t *task) batchRows() int {
 func (t *task) keepsBuffers() bool { return t.batchRows() == topology.MaxBatch }
 
 // opener returns engine.Env.Open for a step. Its stores share one changelog, and differ in their first byte.
-func (t *task) opener(name string) func() engine.Store {
-	store := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}
+func (t *task) opener(name string) func() store.Store {
+	state := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}
 	next := byte(0)
-	return func() engine.Store {
+	return func() store.Store {
 		next++
-		return engine.Prefixed(store, string([]byte{next}))
+		return store.Prefixed(state, string([]byte{next}))
 	}
 }
 

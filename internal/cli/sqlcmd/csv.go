@@ -7,7 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql/csvrow"
 )
 
@@ -20,7 +20,7 @@ type csv struct {
 	*columns
 	out    *bufio.Writer
 	escape func(string) string // nil unless the output is a terminal
-	spool  engine.Store        // nil without *
+	spool  store.Store         // nil without *
 	rows   uint64
 	places []int // nil until the header is printed
 	cells  value.Row
@@ -33,7 +33,7 @@ func newCSV(ctx context.Context, columns *columns, out *bufio.Writer, terminal b
 		c.escape = output.Escape
 	}
 	if columns.stars > 0 {
-		c.spool = engine.NewScratch(engine.NewBudget(spoolMemory), tempFile, ctx.Err).Open()
+		c.spool = store.NewScratch(store.NewBudget(spoolMemory), tempFile, ctx.Err).Open()
 	}
 	return c
 }

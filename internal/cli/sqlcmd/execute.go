@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -171,7 +171,7 @@ func (l lines) Write(rows []sql.Change) error {
 }
 
 // tempFile returns a file that has no name, so that it disappears however the process ends.
-func tempFile() (engine.File, error) {
+func tempFile() (store.File, error) {
 	f, err := os.CreateTemp("", "ottla-sql-")
 	if err != nil {
 		return nil, fmt.Errorf(

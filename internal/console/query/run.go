@@ -17,7 +17,7 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -254,7 +254,7 @@ func (e *execution) options(ctx context.Context) sql.Options {
 		MaxBuilt: maxMemory,
 		Batch:    256,
 		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
-		TempFile: func() (engine.File, error) {
+		TempFile: func() (store.File, error) {
 			return nil, fmt.Errorf(
 				"memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk",
 				ui.Bytes(maxMemory),

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -24,7 +24,7 @@ type spillSpace struct {
 }
 
 // create is sql.Options.TempFile.
-func (s *spillSpace) create() (engine.File, error) {
+func (s *spillSpace) create() (store.File, error) {
 	file, err := createNameless(vfs.OS(), s.dir)
 	if err != nil {
 		return nil, sqlstate.Errorf(sqlstate.OutOfMemory,

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/snapshot"
@@ -29,7 +29,7 @@ const roomyPool = 256 << 20
 func newCache(t *testing.T, memory int64) sql.Options {
 	pool := sql.NewPool(memory, "test")
 	o := sql.Options{Pool: pool, Cache: sql.NewTableCache(pool)}
-	o.TempFile = func() (engine.File, error) { return os.CreateTemp(t.TempDir(), "") }
+	o.TempFile = func() (store.File, error) { return os.CreateTemp(t.TempDir(), "") }
 	t.Cleanup(func() {
 		o.Cache.Close()
 		if pool.Used() != 0 {

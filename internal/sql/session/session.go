@@ -22,7 +22,7 @@ import (
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -147,7 +147,7 @@ func (s *Session) begin(o sql.Options) (*call, error) {
 	}
 	c.options.Memory = cmp.Or(o.Memory, defaultMemory)
 	if o.TempFile == nil {
-		c.options.TempFile = func() (engine.File, error) {
+		c.options.TempFile = func() (store.File, error) {
 			return nil, sqlstate.Errorf(sqlstate.OutOfMemory,
 				"the state of the query exceeds its memory limit of %d bytes", c.options.Memory)
 		}

@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/pgvalue"
@@ -118,7 +118,7 @@ func (r runner) options(q Query, tables []*mirror) sql.Options {
 		Functions: r.functions,
 		Session:   sql.Session{Typed: true, Setting: setting},
 		Memory:    memory,
-		TempFile:  func() (engine.File, error) { return os.CreateTemp(r.tempDir, "spill") },
+		TempFile:  func() (store.File, error) { return os.CreateTemp(r.tempDir, "spill") },
 		Warn:      func(string) {},
 	}
 }

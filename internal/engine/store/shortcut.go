@@ -1,18 +1,18 @@
-package engine
+package store
 
 import "strings"
 
 // These functions work with any store, but faster with a temporary one that is still a hash table.
 
-// prefetch announces lookups. Each may miss the processor's cache, and together they wait only once.
-func prefetch(store Store, keys []string) {
+// Prefetch announces lookups. Each may miss the processor's cache, and together they wait only once.
+func Prefetch(store Store, keys []string) {
 	if s, temporary := store.(*scratchStore); temporary {
 		s.recent.hashed.prefetch(keys)
 	}
 }
 
-// putNew adds an entry unless the store has its key. It keeps no reference to its arguments.
-func putNew(store Store, key, value string) (added bool, err error) {
+// PutNew adds an entry unless the store has its key. It keeps no reference to its arguments.
+func PutNew(store Store, key, value string) (added bool, err error) {
 	s, temporary := store.(*scratchStore)
 	if temporary && s.recent.isHashed() && len(s.runs) == 0 {
 		s.lookups = true
@@ -30,9 +30,9 @@ func putNew(store Store, key, value string) (added bool, err error) {
 	return true, store.Put(key, value)
 }
 
-// scanWhere calls f for the values that pass a test, in the order of their keys. Later scans may miss the others,
+// ScanWhere calls f for the values that pass a test, in the order of their keys. Later scans may miss the others,
 // which it does not sort.
-func scanWhere(store Store, test func(value string) bool, f func(value string) error) error {
+func ScanWhere(store Store, test func(value string) bool, f func(value string) error) error {
 	if s, temporary := store.(*scratchStore); temporary && s.recent.isHashed() && len(s.runs) == 0 {
 		s.recent.sorted = s.recent.hashed.sort(test)
 	}

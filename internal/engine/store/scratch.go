@@ -1,24 +1,10 @@
-package engine
+package store
 
 import (
 	"io"
 	"slices"
 	"strings"
 )
-
-// Store is a map with ordered keys. Keys and values are arbitrary bytes.
-type Store interface {
-	Get(key string) (value string, found bool, err error)
-	Put(key, value string) error
-	Delete(key string) error
-	// Scan calls f for the keys in [from, to) in order, until f returns false or an error. An empty to
-	// means no bound. f may change any store; whether the scan sees changes ahead of it is undefined.
-	Scan(from, to string, f func(key, value string) (more bool, err error)) error
-	// ReverseScan is Scan in descending order. The bound to must not be empty.
-	ReverseScan(from, to string, f func(key, value string) (more bool, err error)) error
-	// Clear removes all entries.
-	Clear()
-}
 
 // File is a temporary file. Closing it deletes it.
 type File interface {
@@ -125,10 +111,10 @@ const (
 	mergeWidth = 4 // runs of one level that are merged into a run of the next
 
 	// A scan starts with a small page, because many stop after an entry or two, and then reads larger ones.
-	firstPage    = 8
+	FirstPage    = 8
 	pageGrowth   = 4
-	maxPage      = 512
-	maxPageBytes = 256 << 10
+	MaxPage      = 512
+	MaxPageBytes = 256 << 10
 )
 
 // measure must follow each use of recent that can change its size.
@@ -197,7 +183,7 @@ func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, er
 		clear(page)
 		s.page = page[:0]
 	}()
-	for n, more := firstPage, true; more; n = min(pageGrowth*n, maxPage) {
+	for n, more := FirstPage, true; more; n = min(pageGrowth*n, MaxPage) {
 		clear(page)
 		if page, more, err = s.readPage(page[:0], from, to, n); err != nil {
 			return err
@@ -236,7 +222,7 @@ func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry
 	clear(page)
 	page = page[:0]
 	for bytes := 0; err == nil; {
-		if len(page) == n || bytes > maxPageBytes {
+		if len(page) == n || bytes > MaxPageBytes {
 			return page, true, nil
 		}
 		var e entry
@@ -265,9 +251,9 @@ func (s *scratchStore) spill() error {
 	return s.compact()
 }
 
-// bulkLoad adds count entries with new keys in ascending order. A temporary store writes them straight to
+// BulkLoad adds count entries with new keys in ascending order. A temporary store writes them straight to
 // a run.
-func bulkLoad(store Store, count int, at func(i int) (key, value string)) error {
+func BulkLoad(store Store, count int, at func(i int) (key, value string)) error {
 	s, temporary := store.(*scratchStore)
 	for i := 0; !temporary && i < count; i++ {
 		if err := store.Put(at(i)); err != nil {
@@ -292,9 +278,9 @@ func bulkLoad(store Store, count int, at func(i int) (key, value string)) error 
 	return s.compact()
 }
 
-// discardBelow discards the keys below floor, which the caller must neither read nor write again. A temporary
+// DiscardBelow discards the keys below floor, which the caller must neither read nor write again. A temporary
 // store writes no deletions: it drops the runs that lie wholly below floor, and later merges skip the rest.
-func discardBelow(store Store, floor string) error {
+func DiscardBelow(store Store, floor string) error {
 	s, temporary := store.(*scratchStore)
 	if !temporary {
 		return store.Scan("", floor, func(key, _ string) (bool, error) { return true, store.Delete(key) })

@@ -1,4 +1,4 @@
-package engine
+package store
 
 import (
 	"cmp"
@@ -207,8 +207,8 @@ func (c *cursor) next() (err error) {
 		}
 		c.block++
 	}
-	keyLength, rest := uvarint(c.rest)
-	length, rest := uvarint(rest)
+	keyLength, rest := Uvarint(c.rest)
+	length, rest := Uvarint(rest)
 	end := keyLength + max(length, 1) - 1 // length is 0 for a deletion, and otherwise the value's length + 1
 	c.entry = entry{rest[:keyLength], cell{rest[keyLength:end], length == 0}}
 	c.rest = rest[end:]

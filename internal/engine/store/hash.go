@@ -1,4 +1,4 @@
-package engine
+package store
 
 import (
 	"encoding/binary"
@@ -41,8 +41,8 @@ func (t *hashTable) size() int64 { return int64(t.bytes + hashOverhead*t.count) 
 func (t *hashTable) isFull() bool { return len(t.chunks) == maxChunks }
 
 func cutEntry(data string) (key, value, rest string) {
-	keyLength, data := uvarint(data)
-	length, data := uvarint(data)
+	keyLength, data := Uvarint(data)
+	length, data := Uvarint(data)
 	return data[:keyLength], data[keyLength : keyLength+length], data[keyLength+length:]
 }
 

@@ -1,4 +1,4 @@
-package engine
+package store
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ func (s *scratchStore) ReverseScan(from, to string, f func(key, value string) (b
 		page = append(page, entry{key, cell{value: value}})
 		return true, nil
 	}
-	for n := firstPage; from < to; n = min(pageGrowth*n, maxPage) {
+	for n := FirstPage; from < to; n = min(pageGrowth*n, MaxPage) {
 		start, err := s.pageBefore(to, n)
 		if err != nil {
 			return err
@@ -72,19 +72,4 @@ func (r *run) blockBefore(to string) (key string, err error) {
 		key = startOf(above - 1)
 	}
 	return key, err
-}
-
-func (p *prefixed) ReverseScan(from, to string, f func(key, value string) (bool, error)) error {
-	if p.err != nil {
-		return p.err
-	}
-	return p.store.ReverseScan(p.prefix+from, p.prefix+to, func(key, value string) (bool, error) {
-		return f(key[len(p.prefix):], value)
-	})
-}
-
-func (s *stamped) ReverseScan(from, to string, f func(key, value string) (bool, error)) error {
-	return s.store.ReverseScan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
-		return f(string(key), s.stamp(value, t))
-	})
 }

@@ -1,4 +1,4 @@
-package engine
+package store
 
 // Budget is the memory that the state of a query may use. Caches get at most half of it, in equal
 // shares, and the stores get the rest.
@@ -24,27 +24,30 @@ func (b *Budget) raised() bool { return b.raise != nil && b.raise() }
 // ForStores returns the number of bytes that the caches currently leave to the stores.
 func (b *Budget) ForStores() int64 { return b.limit - min(b.cached, b.limit/2) }
 
-// share is the part of a budget that one cache uses.
-type share struct {
+// Share is the part of a budget that one cache uses.
+type Share struct {
 	budget *Budget
 	used   int64
 }
 
-func (b *Budget) share() *share {
+func (b *Budget) NewShare() *Share {
 	b.shares++
-	return &share{budget: b}
+	return &Share{budget: b}
 }
 
-func (s *share) grow(n int) {
+// NewTransientShare returns a share for a cache that is used only briefly. It does not make the other shares smaller.
+func (b *Budget) NewTransientShare() *Share { return &Share{budget: b} }
+
+func (s *Share) Grow(n int) {
 	s.used += int64(n)
 	s.budget.cached += int64(n)
 }
 
-// full reports whether the cache must be emptied.
-func (s *share) full() bool { return s.exceeds(1) }
+// Full reports whether the cache must be emptied.
+func (s *Share) Full() bool { return s.Exceeds(1) }
 
-// exceeds reports whether the cache uses more than its share divided by divisor.
-func (s *share) exceeds(divisor int64) bool {
+// Exceeds reports whether the cache uses more than its share divided by divisor.
+func (s *Share) Exceeds(divisor int64) bool {
 	for s.used*divisor*s.budget.shares > s.budget.limit/2 {
 		if !s.budget.raised() {
 			return true
@@ -53,4 +56,4 @@ func (s *share) exceeds(divisor int64) bool {
 	return false
 }
 
-func (s *share) release() { s.grow(int(-s.used)) }
+func (s *Share) Release() { s.Grow(int(-s.used)) }
