@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -120,13 +120,13 @@ type port[K, V any] struct {
 	keys    Serde[K]
 	values  Serde[V]
 	rekeyed bool // the records may not be in the partitions of their keys
-	readers []func(*graph.Task) engine.Flow[K, V]
+	readers []func(*graph.Task) event.Flow[K, V]
 }
 
 // flow returns the input of all readers of the port in a task, or nil if there are none.
-func (p *port[K, V]) flow(t *graph.Task) engine.Flow[K, V] {
-	return graph.Once(t, p, func() engine.Flow[K, V] {
-		var flows []engine.Flow[K, V]
+func (p *port[K, V]) flow(t *graph.Task) event.Flow[K, V] {
+	return graph.Once(t, p, func() event.Flow[K, V] {
+		var flows []event.Flow[K, V]
 		for _, open := range p.readers {
 			if f := open(t); f != nil {
 				flows = append(flows, f)
@@ -138,7 +138,7 @@ func (p *port[K, V]) flow(t *graph.Task) engine.Flow[K, V] {
 		case 1:
 			return flows[0]
 		}
-		return func(batch []engine.Event[K, V]) error {
+		return func(batch []event.Event[K, V]) error {
 			for _, f := range flows {
 				if err := f(batch); err != nil {
 					return err
@@ -149,7 +149,7 @@ func (p *port[K, V]) flow(t *graph.Task) engine.Flow[K, V] {
 	})
 }
 
-func (p *port[K, V]) read(open func(*graph.Task) engine.Flow[K, V]) {
+func (p *port[K, V]) read(open func(*graph.Task) event.Flow[K, V]) {
 	p.readers = append(p.readers, open)
 }
 
@@ -176,11 +176,11 @@ func withKeys[K2, V2, K, V any](in *port[K, V], n *graph.Node) *port[K2, V2] {
 
 // connect makes f the step between two ports, and returns the second.
 func connect[K, V, K2, V2 any](
-	in *port[K, V], out *port[K2, V2], f func(*graph.Task, *engine.Event[K, V], *engine.Outlet[K2, V2]) error,
+	in *port[K, V], out *port[K2, V2], f func(*graph.Task, *event.Event[K, V], *event.Outlet[K2, V2]) error,
 ) *port[K2, V2] {
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		o := engine.NewOutlet(t.Scope, out.flow(t))
-		return engine.Each(o, func(e *engine.Event[K, V]) error { return f(t, e, o) })
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		o := event.NewOutlet(t.Scope, out.flow(t))
+		return event.Each(o, func(e *event.Event[K, V]) error { return f(t, e, o) })
 	})
 	return out
 }
@@ -194,7 +194,7 @@ func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V
 		in.read(out.flow)
 		return out
 	}
-	return connect(in, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+	return connect(in, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V]) error {
 		bare := *e
 		if !keepKey {
 			bare.RawKey = nil
@@ -207,16 +207,16 @@ func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V
 }
 
 // plainStores claims the names of key-value stores, and returns the function for Node.Stores.
-func plainStores(b *Builder, names ...string) func(engine.Policy) []topology.StoreSpec {
+func plainStores(b *Builder, names ...string) func(event.Policy) []topology.StoreSpec {
 	var specs []topology.StoreSpec
 	for _, name := range names {
 		specs = append(specs, topology.StoreSpec{Name: name})
 	}
-	return claimStores(b, func(engine.Policy) []topology.StoreSpec { return specs })
+	return claimStores(b, func(event.Policy) []topology.StoreSpec { return specs })
 }
 
-func claimStores(b *Builder, stores func(engine.Policy) []topology.StoreSpec) func(engine.Policy) []topology.StoreSpec {
-	for _, spec := range stores(engine.Policy{}) {
+func claimStores(b *Builder, stores func(event.Policy) []topology.StoreSpec) func(event.Policy) []topology.StoreSpec {
+	for _, spec := range stores(event.Policy{}) {
 		b.graph().Claim("store", spec.Name)
 	}
 	return stores

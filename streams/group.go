@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -28,14 +28,14 @@ func GroupBy[K, V, K2 any](s Stream[K, V], name string, key func(K, V) K2) Group
 
 // folding is an aggregation whose serde may not be known yet.
 type folding[V, A any] struct {
-	engine.Fold[V, A]
+	event.Fold[V, A]
 	step      string
 	serde     Serde[A]
 	functions []any // the caller's
 }
 
 func counting[V any]() folding[V, int64] {
-	return folding[V, int64]{step: "Count", serde: Int64, Fold: engine.Fold[V, int64]{
+	return folding[V, int64]{step: "Count", serde: Int64, Fold: event.Fold[V, int64]{
 		Add:        func(n int64, _ bool, _ V) int64 { return n + 1 },
 		Merge:      func(a, b int64) int64 { return a + b },
 		Tombstones: true,
@@ -53,12 +53,12 @@ func reducing[V any](serde Serde[V], reduce func(V, V) V) folding[V, V] {
 		step:      "Reduce",
 		serde:     serde,
 		functions: []any{reduce},
-		Fold:      engine.Fold[V, V]{Add: add, Merge: reduce, Aliases: true},
+		Fold:      event.Fold[V, V]{Add: add, Merge: reduce, Aliases: true},
 	}
 }
 
 func aggregating[V, A any](serde Serde[V], add func(A, V) A) folding[V, A] {
-	return folding[V, A]{step: "Aggregate", serde: inherit[A](serde), functions: []any{add}, Fold: engine.Fold[V, A]{
+	return folding[V, A]{step: "Aggregate", serde: inherit[A](serde), functions: []any{add}, Fold: event.Fold[V, A]{
 		Add: func(acc A, _ bool, v V) A { return add(acc, v) }, Aliases: mutable(reflect.TypeFor[V]()),
 	}}
 }
@@ -83,8 +83,8 @@ func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[
 	out.values = f.serde
 	table, rows := stored(out, name)
 	f.Format = formatOf(out.values)
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		return engine.AggregateByKey(t.Scope, rows(t), formatOf(in.keys), f.Fold, out.flow(t))
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		return event.AggregateByKey(t.Scope, rows(t), formatOf(in.keys), f.Fold, out.flow(t))
 	})
 	return table
 }
@@ -119,12 +119,12 @@ func Cogroup[K, V, A any](g Grouped[K, V], add func(acc A, value V) A) Cogrouped
 	part := func(name string, keys Serde[K]) *port[K, func(A) A] {
 		in := partitioned(g.port, name, keys)
 		out := withValues[func(A) A](in, in.add(graph.Node{Step: "Cogroup"}, add))
-		return connect(in, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, func(A) A]) error {
+		return connect(in, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, func(A) A]) error {
 			if e.Null {
 				return nil
 			}
 			v := e.Value
-			return o.Add(engine.Event[K, func(A) A]{
+			return o.Add(event.Event[K, func(A) A]{
 				Key:   e.Key,
 				Value: func(acc A) A { return add(acc, v) },
 				Meta:  e.Derived(),
@@ -193,19 +193,19 @@ func GroupTableBy[K, V, K2 any](t Table[K, V], name string, key func(K, V) K2) G
 	out := withKeys[K2, V](t.port, t.port.add(graph.Node{Step: "GroupTableBy", ReadsOld: true}, key))
 	out.keys = serdeOr(out.b, out.keys)
 	keys := formatOf(out.keys)
-	t.port.read(func(task *graph.Task) engine.Flow[K, V] {
-		o := engine.NewOutlet(task.Scope, out.flow(task))
+	t.port.read(func(task *graph.Task) event.Flow[K, V] {
+		o := event.NewOutlet(task.Scope, out.flow(task))
 		var oldBuf, newBuf []byte
-		return engine.Each(o, func(e *engine.Event[K, V]) error {
+		return event.Each(o, func(e *event.Event[K, V]) error {
 			if e.Stale {
 				return nil
 			}
-			added := engine.Event[K2, V]{Value: e.Value, Meta: e.Rekeyed()}
+			added := event.Event[K2, V]{Value: e.Value, Meta: e.Rekeyed()}
 			if !e.Null {
 				added.Key = key(e.Key, e.Value)
 			}
 			if e.Old != nil {
-				removed := engine.Event[K2, V]{Key: key(e.Key, *e.Old), Meta: added.Meta}
+				removed := event.Event[K2, V]{Key: key(e.Key, *e.Old), Meta: added.Meta}
 				// A key that cannot be encoded fails when it is written.
 				before, errOld := keys.Bytes(&oldBuf, nil, removed.Key)
 				if !e.Null && errOld == nil {

@@ -3,7 +3,7 @@ package streams
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -24,7 +24,7 @@ func Between(before, after, grace time.Duration) JoinWindow { return JoinWindow{
 func Join[K, L, R, V any](
 	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, R) V,
 ) Stream[K, V] {
-	return joinStreams(left.port, right.port, "Join", name, w, engine.Sides{}, join, func(l *L, r *R) V {
+	return joinStreams(left.port, right.port, "Join", name, w, event.Sides{}, join, func(l *L, r *R) V {
 		return join(*l, *r)
 	})
 }
@@ -35,7 +35,7 @@ func Join[K, L, R, V any](
 func LeftJoin[K, L, R, V any](
 	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(L, *R) V,
 ) Stream[K, V] {
-	return joinStreams(left.port, right.port, "LeftJoin", name, w, engine.Sides{Left: true}, join, func(l *L, r *R) V {
+	return joinStreams(left.port, right.port, "LeftJoin", name, w, event.Sides{Left: true}, join, func(l *L, r *R) V {
 		return join(*l, r)
 	})
 }
@@ -44,11 +44,11 @@ func LeftJoin[K, L, R, V any](
 func OuterJoin[K, L, R, V any](
 	left Stream[K, L], right Stream[K, R], name string, w JoinWindow, join func(*L, *R) V,
 ) Stream[K, V] {
-	return joinStreams(left.port, right.port, "OuterJoin", name, w, engine.Sides{Left: true, Right: true}, join, join)
+	return joinStreams(left.port, right.port, "OuterJoin", name, w, event.Sides{Left: true, Right: true}, join, join)
 }
 
 func joinStreams[K, L, R, V any](
-	left *port[K, L], right *port[K, R], step, name string, w JoinWindow, outer engine.Sides, given any,
+	left *port[K, L], right *port[K, R], step, name string, w JoinWindow, outer event.Sides, given any,
 	combine func(*L, *R) V,
 ) Stream[K, V] {
 	b := left.b
@@ -56,8 +56,8 @@ func joinStreams[K, L, R, V any](
 	b.graph().CheckName("step", name)
 	left = partitioned(left, name+"-left", keys)
 	right = partitioned(right, name+"-right", keys)
-	spec := engine.StreamJoin[K, L, R, V]{
-		JoinWindow: engine.JoinWindow{
+	spec := event.StreamJoin[K, L, R, V]{
+		JoinWindow: event.JoinWindow{
 			Name:   name,
 			Outer:  outer,
 			Before: millis(b, "join window", w.before, 0),
@@ -84,19 +84,19 @@ func joinStreams[K, L, R, V any](
 	}
 	out := withValues[V](left, n)
 	type inputs struct {
-		left  engine.Flow[K, L]
-		right engine.Flow[K, R]
+		left  event.Flow[K, L]
+		right event.Flow[K, R]
 	}
 	open := func(t *graph.Task) inputs {
 		return graph.Once(t, n, func() inputs {
-			l, r, advance, err := engine.JoinStreams(t.Scope, spec, out.flow(t))
+			l, r, advance, err := event.JoinStreams(t.Scope, spec, out.flow(t))
 			t.Hooks(n).Advance = advance
 			t.Check(err)
 			return inputs{l, r}
 		})
 	}
-	left.read(func(t *graph.Task) engine.Flow[K, L] { return open(t).left })
-	right.read(func(t *graph.Task) engine.Flow[K, R] { return open(t).right })
+	left.read(func(t *graph.Task) event.Flow[K, L] { return open(t).left })
+	right.read(func(t *graph.Task) event.Flow[K, R] { return open(t).right })
 	return Stream[K, V]{out}
 }
 
@@ -125,9 +125,9 @@ func joinTable[K, V, R, Out any](
 	out := withValues[Out](
 		in, in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given),
 	)
-	key := func(e *engine.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		return engine.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
+	key := func(e *event.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		return event.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
 	})
 	return Stream[K, Out]{out}
 }
@@ -163,9 +163,9 @@ func joinGlobal[K, V, GK, R, Out any](
 		in.b.graph().Errorf("%s: the inputs belong to different builders", step)
 	}
 	out := withValues[Out](in, in.add(graph.Node{Step: step, Global: table.topic.Name}, key, given))
-	rowKey := func(e *engine.Event[K, V]) (GK, []byte, bool) { return key(e.Key, e.Value), nil, true }
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		return engine.JoinLookup(t.Scope, rowKey, table.lookup(t), left, combine, out.flow(t))
+	rowKey := func(e *event.Event[K, V]) (GK, []byte, bool) { return key(e.Key, e.Value), nil, true }
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		return event.JoinLookup(t.Scope, rowKey, table.lookup(t), left, combine, out.flow(t))
 	})
 	return Stream[K, Out]{out}
 }
@@ -177,40 +177,40 @@ func joinGlobal[K, V, GK, R, Out any](
 // [Table.Materialize] on the result before [GroupTableBy] or [JoinForeignKey]. They would otherwise retract
 // rows that the result never had.
 func JoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(L, R) V) Table[K, V] {
-	return joinTables(left, right, "JoinTables", engine.Sides{}, join, func(l *L, r *R) V { return join(*l, *r) })
+	return joinTables(left, right, "JoinTables", event.Sides{}, join, func(l *L, r *R) V { return join(*l, *r) })
 }
 
 // LeftJoinTables is like [JoinTables], but has a row for each key of the left table. A missing row is nil.
 func LeftJoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(L, *R) V) Table[K, V] {
-	return joinTables(left, right, "LeftJoinTables", engine.Sides{Left: true}, join, func(l *L, r *R) V {
+	return joinTables(left, right, "LeftJoinTables", event.Sides{Left: true}, join, func(l *L, r *R) V {
 		return join(*l, r)
 	})
 }
 
 // OuterJoinTables is like [JoinTables], but has a row for each key of either table. A missing row is nil.
 func OuterJoinTables[K, L, R, V any](left Table[K, L], right Table[K, R], join func(*L, *R) V) Table[K, V] {
-	return joinTables(left, right, "OuterJoinTables", engine.Sides{Left: true, Right: true}, join, join)
+	return joinTables(left, right, "OuterJoinTables", event.Sides{Left: true, Right: true}, join, join)
 }
 
 func joinTables[K, L, R, V any](
-	left Table[K, L], right Table[K, R], step string, outer engine.Sides, given any, combine func(*L, *R) V,
+	left Table[K, L], right Table[K, R], step string, outer event.Sides, given any, combine func(*L, *R) V,
 ) Table[K, V] {
 	keys := left.port.keys
 	checkKeys(left.port, right.port, step)
 	out := withValues[V](
 		left.port, left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given),
 	)
-	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
-		return engine.JoinChanges(t.Scope, right.lookup(t, keys), outer, combine, out.flow(t))
+	left.port.read(func(t *graph.Task) event.Flow[K, L] {
+		return event.JoinChanges(t.Scope, right.lookup(t, keys), outer, combine, out.flow(t))
 	})
-	recode(right.port, keys, right.port.values).read(func(t *graph.Task) engine.Flow[K, R] {
+	recode(right.port, keys, right.port.values).read(func(t *graph.Task) event.Flow[K, R] {
 		flipped := func(r *R, l *L) V { return combine(l, r) }
-		return engine.JoinChanges(
-			t.Scope, left.open(t), engine.Sides{Left: outer.Right, Right: outer.Left}, flipped, out.flow(t),
+		return event.JoinChanges(
+			t.Scope, left.open(t), event.Sides{Left: outer.Right, Right: outer.Left}, flipped, out.flow(t),
 		)
 	})
-	return Table[K, V]{port: out, open: func(t *graph.Task) engine.Lookup[K, V] {
-		return engine.LookupJoin(left.open(t), right.lookup(t, keys), outer, combine)
+	return Table[K, V]{port: out, open: func(t *graph.Task) event.Lookup[K, V] {
+		return event.LookupJoin(left.open(t), right.lookup(t, keys), outer, combine)
 	}}
 }
 
@@ -223,7 +223,7 @@ func joinTables[K, L, R, V any](
 func JoinForeignKey[K, L, F, R, V any](
 	left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, R) V,
 ) Table[K, V] {
-	spec := &engine.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: func(l L, r *R) V { return join(l, *r) }}
+	spec := &event.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: func(l L, r *R) V { return join(l, *r) }}
 	return joinForeignKey(left, right, "JoinForeignKey", name, join, spec)
 }
 
@@ -233,12 +233,12 @@ func LeftJoinForeignKey[K, L, F, R, V any](
 ) Table[K, V] {
 	return joinForeignKey(
 		left, right, "LeftJoinForeignKey", name, join,
-		&engine.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true},
+		&event.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true},
 	)
 }
 
 func joinForeignKey[K, L, F, R, V any](
-	left Table[K, L], right Table[F, R], step, name string, given any, j *engine.ForeignJoin[K, L, F, R, V],
+	left Table[K, L], right Table[F, R], step, name string, given any, j *event.ForeignJoin[K, L, F, R, V],
 ) Table[K, V] {
 	b := left.port.b
 	g := left.port.b.graph()
@@ -253,12 +253,12 @@ func joinForeignKey[K, L, F, R, V any](
 
 	subscriber := graph.Node{Step: "Subscribe", Name: name, Sink: &subscriptions, ReadsOld: true}
 	direct := withValues[V](left.port, left.port.add(subscriber, j.ForeignKey, given))
-	left.port.read(func(t *graph.Task) engine.Flow[K, L] {
+	left.port.read(func(t *graph.Task) event.Flow[K, L] {
 		return j.Subscriber(t.Scope, t.Output(subscriptions), direct.flow(t))
 	})
 
 	store := name + "-subscription-store"
-	responder := func(t *graph.Task) (func(*topology.Record) error, engine.Flow[F, R]) {
+	responder := func(t *graph.Task) (func(*topology.Record) error, event.Flow[F, R]) {
 		return j.Responder(t.Scope, store, right.open(t), t.Output(responses))
 	}
 	from := g.Add(&graph.Node{
@@ -276,7 +276,7 @@ func joinForeignKey[K, L, F, R, V any](
 		Stores:  plainStores(b, store),
 		Sink:    &responses,
 	})
-	right.port.read(func(t *graph.Task) engine.Flow[F, R] {
+	right.port.read(func(t *graph.Task) event.Flow[F, R] {
 		_, changes := responder(t)
 		return changes
 	})
@@ -289,7 +289,7 @@ func joinForeignKey[K, L, F, R, V any](
 		Keyed: true,
 		Source: rawSource(responses,
 			func(t *graph.Task) (func(*topology.Record) error, func() error) {
-				out := engine.NewOutlet(t.Scope, resolved.flow(t))
+				out := event.NewOutlet(t.Scope, resolved.flow(t))
 				return j.Resolver(left.open(t), out), out.Flush
 			}),
 	})

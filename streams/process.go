@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -52,8 +53,8 @@ func process[K, V, K2, V2 any](
 	in *port[K, V], n *graph.Node, open func(*Context[K2, V2]) func(Record[K, V]) error, uses []*declaration,
 ) *port[K2, V2] {
 	out := withKeys[K2, V2](in, n)
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		c := &Context[K2, V2]{p: &processor{task: t, node: n, uses: uses}, out: engine.NewOutlet(t.Scope, out.flow(t))}
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		c := &Context[K2, V2]{p: &processor{task: t, node: n, uses: uses}, out: event.NewOutlet(t.Scope, out.flow(t))}
 		p := c.p
 		p.flush = c.out.Flush
 		if n.Name != "" {
@@ -65,7 +66,7 @@ func process[K, V, K2, V2 any](
 			t.Check(fmt.Errorf("%s: %s: open returned nil", n.At, n.Step))
 		}
 		t.Check(p.fatal)
-		return engine.Each(c.out, func(e *engine.Event[K, V]) error {
+		return event.Each(c.out, func(e *event.Event[K, V]) error {
 			r := Record[K, V]{Key: e.Key, Value: e.Value, NullKey: e.NullKey, Tombstone: e.Null, Time: timeOf(e.Time)}
 			for _, h := range e.Headers {
 				r.Headers = append(r.Headers, Header{h.Key, slices.Clone(h.Value)})
@@ -92,7 +93,7 @@ type processor struct {
 	node    *graph.Node
 	uses    []*declaration
 	flush   func() error
-	clock   engine.StreamClock
+	clock   event.StreamClock
 	highest *int64 // the highest time of a record or a finite watermark
 	source  *topology.Record
 	time    int64 // of the current record or timer
@@ -205,7 +206,7 @@ func (p *processor) newPeriodic(interval time.Duration, f func(time.Time) error)
 // A Context connects a processor to its task. K and V are the types of the records that it forwards.
 type Context[K, V any] struct {
 	p   *processor
-	out *engine.Outlet[K, V]
+	out *event.Outlet[K, V]
 }
 
 // A Task is a [Context] of any types.
@@ -223,10 +224,10 @@ func (c *Context[K, V]) Forward(r Record[K, V]) {
 	if p.fatal != nil {
 		return
 	}
-	e := engine.Event[K, V]{
+	e := event.Event[K, V]{
 		Key:   r.Key,
 		Value: r.Value,
-		Meta:  engine.Meta{Time: p.time, Source: p.source, NullKey: r.NullKey, Null: r.Tombstone},
+		Meta:  event.Meta{Time: p.time, Source: p.source, NullKey: r.NullKey, Null: r.Tombstone},
 	}
 	if !r.Time.IsZero() {
 		e.Time = r.Time.UnixMilli()

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/streams/internal/graph"
 )
 
@@ -222,7 +222,7 @@ func unboxed[T any](serde Serde[T]) Serde[T] {
 	return serde
 }
 
-func formatOf[T any](serde Serde[T]) engine.Format[T] {
+func formatOf[T any](serde Serde[T]) event.Format[T] {
 	// Stores pass their own header in dst, and a serde that drops it would corrupt them.
 	encode := func(dst []byte, v T) ([]byte, error) {
 		data, err := serde.Append(dst, v)
@@ -231,7 +231,7 @@ func formatOf[T any](serde Serde[T]) engine.Format[T] {
 		}
 		return data, err
 	}
-	return engine.Format[T]{Append: encode, Decode: serde.Decode, Mutable: mutable(reflect.TypeFor[T]())}
+	return event.Format[T]{Append: encode, Decode: serde.Decode, Mutable: mutable(reflect.TypeFor[T]())}
 }
 
 // mutable reports whether copies of a value can share memory that can be modified.

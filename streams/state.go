@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -67,7 +68,7 @@ func (r reading[K, V]) get(s *State, key K) (value V, found bool, err error) {
 	err = r.at(s, key, func(store topology.Reader, raw []byte) error {
 		values := formatOf(r.values)
 		if r.versioned {
-			row, err := engine.ReadVersion(store, &values, raw, engine.End)
+			row, err := event.ReadVersion(store, &values, raw, engine.End)
 			value = row.Value
 			found = row.OK
 			return err
@@ -109,7 +110,7 @@ func (r reading[K, V]) scan(s *State, f func(K, V) bool) (err error) {
 	for ; more && partition < end; partition++ {
 		err := s.stores().Read(r.store, partition, func(store topology.Reader) error {
 			if r.versioned {
-				return engine.ScanVersions(store, visit)
+				return event.ScanVersions(store, visit)
 			}
 			return store.Scan(nil, nil, visit)
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/streams/internal/graph"
 )
 
@@ -67,7 +68,7 @@ func (s Store[K, V]) Open(t Task) *TaskStore[K, V] {
 		return &TaskStore[K, V]{p: p}
 	}
 	values := formatOf(s.values)
-	rows := graph.Once(p.task, s.d, func() *engine.Rows[V] { return engine.NewRows(p.task.Scope, s.d.name, values) })
+	rows := graph.Once(p.task, s.d, func() *event.Rows[V] { return event.NewRows(p.task.Scope, s.d.name, values) })
 	return &TaskStore[K, V]{p: p, rows: rows, keys: formatOf(s.keys), values: values}
 }
 
@@ -75,9 +76,9 @@ func (s Store[K, V]) Open(t Task) *TaskStore[K, V] {
 // their bytes. If the disk fails, the application stops regardless of the [ErrorPolicy].
 type TaskStore[K, V any] struct {
 	p      *processor
-	rows   *engine.Rows[V]
-	keys   engine.Format[K]
-	values engine.Format[V]
+	rows   *event.Rows[V]
+	keys   event.Format[K]
+	values event.Format[V]
 	buf    []byte
 }
 
@@ -164,7 +165,7 @@ func (t Timers[K]) Open(task Task, fire func(key K, at time.Time) error) *TaskTi
 	if t.d.listedBy(p) != nil {
 		return &TaskTimers[K]{p: p}
 	}
-	timers := &TaskTimers[K]{p: p, keys: formatOf(t.keys), timers: engine.NewTimers(p.task.Scope, t.d.name)}
+	timers := &TaskTimers[K]{p: p, keys: formatOf(t.keys), timers: event.NewTimers(p.task.Scope, t.d.name)}
 	if graph.Once(p.task, t.d, func() any { return timers }) != any(timers) || fire == nil {
 		_ = p.check(fmt.Errorf("%s: timers %q must be opened once, with a function", graph.Caller(), t.d.name))
 	}
@@ -189,8 +190,8 @@ func (t Timers[K]) Open(task Task, fire func(key K, at time.Time) error) *TaskTi
 // TaskTimers is one task's part of [Timers].
 type TaskTimers[K any] struct {
 	p      *processor
-	keys   engine.Format[K]
-	timers engine.Timers
+	keys   event.Format[K]
+	timers event.Timers
 	buf    []byte
 }
 

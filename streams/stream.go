@@ -3,7 +3,7 @@ package streams
 import (
 	"math"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -25,20 +25,20 @@ func (s Stream[K, V]) To(topic Topic[K, V]) {
 
 // Filter returns the records for which keep returns true, and all tombstones.
 func (s Stream[K, V]) Filter(keep func(K, V) bool) Stream[K, V] {
-	return s.where(s.port.add(graph.Node{Step: "Filter"}, keep), func(e *engine.Event[K, V]) bool {
+	return s.where(s.port.add(graph.Node{Step: "Filter"}, keep), func(e *event.Event[K, V]) bool {
 		return e.Null || keep(e.Key, e.Value)
 	})
 }
 
 // DropTombstones returns the records whose values are not null.
 func (s Stream[K, V]) DropTombstones() Stream[K, V] {
-	return s.where(s.port.add(graph.Node{Step: "DropTombstones"}), func(e *engine.Event[K, V]) bool { return !e.Null })
+	return s.where(s.port.add(graph.Node{Step: "DropTombstones"}), func(e *event.Event[K, V]) bool { return !e.Null })
 }
 
 // Peek calls f for each record but tombstones, and returns the same records. Exactly-once processing
 // does not cover what f does.
 func (s Stream[K, V]) Peek(f func(K, V)) Stream[K, V] {
-	return s.where(s.port.add(graph.Node{Step: "Peek"}, f), func(e *engine.Event[K, V]) bool {
+	return s.where(s.port.add(graph.Node{Step: "Peek"}, f), func(e *event.Event[K, V]) bool {
 		if !e.Null {
 			f(e.Key, e.Value)
 		}
@@ -46,12 +46,12 @@ func (s Stream[K, V]) Peek(f func(K, V)) Stream[K, V] {
 	})
 }
 
-func (s Stream[K, V]) where(n *graph.Node, keep func(*engine.Event[K, V]) bool) Stream[K, V] {
+func (s Stream[K, V]) where(n *graph.Node, keep func(*event.Event[K, V]) bool) Stream[K, V] {
 	return Stream[K, V]{
 		connect(
 			s.port,
 			withValues[V](s.port, n),
-			func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+			func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V]) error {
 				if !keep(e) {
 					return nil
 				}
@@ -67,16 +67,16 @@ func (s Stream[K, V]) Branch(match func(K, V) bool) (matching, rest Stream[K, V]
 	n := s.port.add(graph.Node{Step: "Branch"}, match)
 	yes := withValues[V](s.port, n)
 	no := withValues[V](s.port, n)
-	s.port.read(func(t *graph.Task) engine.Flow[K, V] {
-		first := engine.NewOutlet(t.Scope, yes.flow(t))
-		second := engine.NewOutlet(t.Scope, no.flow(t))
-		each := engine.Each(first, func(e *engine.Event[K, V]) error {
+	s.port.read(func(t *graph.Task) event.Flow[K, V] {
+		first := event.NewOutlet(t.Scope, yes.flow(t))
+		second := event.NewOutlet(t.Scope, no.flow(t))
+		each := event.Each(first, func(e *event.Event[K, V]) error {
 			if !e.Null && match(e.Key, e.Value) {
 				return first.Add(*e)
 			}
 			return second.Add(*e)
 		})
-		return func(batch []engine.Event[K, V]) error {
+		return func(batch []event.Event[K, V]) error {
 			if err := each(batch); err != nil {
 				return err
 			}
@@ -149,15 +149,15 @@ func mapValues[K, V, V2 any](s Stream[K, V], n *graph.Node, f func(V) (V2, error
 		connect(
 			s.port,
 			withValues[V2](s.port, n),
-			func(t *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
+			func(t *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V2]) error {
 				if e.Null {
-					return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
+					return o.Add(event.Event[K, V2]{Key: e.Key, Meta: e.Meta})
 				}
 				v, err := f(e.Value)
 				if err != nil {
 					return fail(t, n, e.Source, err)
 				}
-				return o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()})
+				return o.Add(event.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()})
 			},
 		),
 	}
@@ -167,12 +167,12 @@ func mapValues[K, V, V2 any](s Stream[K, V], n *graph.Node, f func(V) (V2, error
 func FlatMapValues[K, V, V2 any](s Stream[K, V], f func(V) []V2) Stream[K, V2] {
 	out := withValues[V2](s.port, s.port.add(graph.Node{Step: "FlatMapValues"}, f))
 	return Stream[K, V2]{
-		connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
+		connect(s.port, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V2]) error {
 			if e.Null {
-				return o.Add(engine.Event[K, V2]{Key: e.Key, Meta: e.Meta})
+				return o.Add(event.Event[K, V2]{Key: e.Key, Meta: e.Meta})
 			}
 			for _, v := range f(e.Value) {
-				if err := o.Add(engine.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()}); err != nil {
+				if err := o.Add(event.Event[K, V2]{Key: e.Key, Value: v, Meta: e.Derived()}); err != nil {
 					return err
 				}
 			}
@@ -185,12 +185,12 @@ func FlatMapValues[K, V, V2 any](s Stream[K, V], f func(V) []V2) Stream[K, V2] {
 func Map[K, V, K2, V2 any](s Stream[K, V], f func(K, V) (K2, V2)) Stream[K2, V2] {
 	out := withKeys[K2, V2](s.port, s.port.add(graph.Node{Step: "Map"}, f))
 	return Stream[K2, V2]{
-		connect(s.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K2, V2]) error {
+		connect(s.port, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V2]) error {
 			if e.Null {
 				return nil
 			}
 			k, v := f(e.Key, e.Value)
-			return o.Add(engine.Event[K2, V2]{Key: k, Value: v, Meta: e.Rekeyed()})
+			return o.Add(event.Event[K2, V2]{Key: k, Value: v, Meta: e.Rekeyed()})
 		}),
 	}
 }
@@ -202,11 +202,11 @@ func SelectKey[K, V, K2 any](s Stream[K, V], f func(K, V) K2) Stream[K2, V] {
 
 func selectKey[K, V, K2 any](in *port[K, V], step string, f func(K, V) K2) *port[K2, V] {
 	out := withKeys[K2, V](in, in.add(graph.Node{Step: step}, f))
-	return connect(in, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K2, V]) error {
+	return connect(in, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V]) error {
 		if e.Null {
 			return nil
 		}
-		keyed := engine.Event[K2, V]{Key: f(e.Key, e.Value), Value: e.Value, Meta: e.Rekeyed()}
+		keyed := event.Event[K2, V]{Key: f(e.Key, e.Value), Value: e.Value, Meta: e.Rekeyed()}
 		keyed.RawValue = e.RawValue
 		return o.Add(keyed)
 	})
@@ -216,16 +216,16 @@ func selectKey[K, V, K2 any](in *port[K, V], step string, f func(K, V) K2) *port
 // drops tombstones.
 func FlatMap[K, V, K2, V2 any](s Stream[K, V], f func(key K, value V, emit func(K2, V2))) Stream[K2, V2] {
 	out := withKeys[K2, V2](s.port, s.port.add(graph.Node{Step: "FlatMap"}, f))
-	s.port.read(func(t *graph.Task) engine.Flow[K, V] {
-		o := engine.NewOutlet(t.Scope, out.flow(t))
-		var meta engine.Meta
+	s.port.read(func(t *graph.Task) event.Flow[K, V] {
+		o := event.NewOutlet(t.Scope, out.flow(t))
+		var meta event.Meta
 		var err error
 		emit := func(k K2, v V2) {
 			if err == nil {
-				err = o.Add(engine.Event[K2, V2]{Key: k, Value: v, Meta: meta})
+				err = o.Add(event.Event[K2, V2]{Key: k, Value: v, Meta: meta})
 			}
 		}
-		return engine.Each(o, func(e *engine.Event[K, V]) error {
+		return event.Each(o, func(e *event.Event[K, V]) error {
 			meta = e.Rekeyed()
 			if !e.Null {
 				f(e.Key, e.Value, emit)

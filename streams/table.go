@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -14,18 +14,18 @@ import (
 type Table[K, V any] struct {
 	port *port[K, V] // its key serde is known
 	// open returns the Lookup for keys in the port's serde.
-	open      func(*graph.Task) engine.Lookup[K, V]
+	open      func(*graph.Task) event.Lookup[K, V]
 	store     string // empty if the rows are computed from those of other tables
 	versioned bool
 }
 
 // lookup returns the Lookup of the table in a task, for events with the given key serde.
-func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) engine.Lookup[K, V] {
+func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) event.Lookup[K, V] {
 	find := t.open(task)
 	if sameSerde(keys, t.port.keys) {
 		return find
 	}
-	return func(key K, _ []byte, asOf int64) (engine.Found[V], error) { return find(key, nil, asOf) }
+	return func(key K, _ []byte, asOf int64) (event.Found[V], error) { return find(key, nil, asOf) }
 }
 
 // TableOf returns the table of a topic. Its store has the name of the topic. A record replaces the row
@@ -48,15 +48,15 @@ func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Dura
 		Stores: plainStores(b, topic.Name),
 	}))
 	retention := millis(b, "history", history, 0)
-	versions := func(t *graph.Task) *engine.Versions[K, V] {
-		return graph.Once(t, out.node, func() *engine.Versions[K, V] {
-			return engine.NewVersions(t.Scope, topic.Name, formatOf(in.keys), formatOf(in.values), retention)
+	versions := func(t *graph.Task) *event.Versions[K, V] {
+		return graph.Once(t, out.node, func() *event.Versions[K, V] {
+			return event.NewVersions(t.Scope, topic.Name, formatOf(in.keys), formatOf(in.values), retention)
 		})
 	}
-	in.read(func(t *graph.Task) engine.Flow[K, V] { return versions(t).Writer(out.flow(t)) })
+	in.read(func(t *graph.Task) event.Flow[K, V] { return versions(t).Writer(out.flow(t)) })
 	return Table[K, V]{
 		port:      out,
-		open:      func(t *graph.Task) engine.Lookup[K, V] { return versions(t).Lookup },
+		open:      func(t *graph.Task) event.Lookup[K, V] { return versions(t).Lookup },
 		store:     topic.Name,
 		versioned: true,
 	}
@@ -68,14 +68,14 @@ func (s Stream[K, V]) ToTable(name string) Table[K, V] {
 }
 
 // stored returns the table whose changes are the events of a port, and the function that opens its rows.
-func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Task) *engine.Rows[V]) {
+func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Task) *event.Rows[V]) {
 	out.values = serdeOr(out.b, out.values)
-	rows := func(t *graph.Task) *engine.Rows[V] {
-		return graph.Once(t, out.node, func() *engine.Rows[V] {
-			return engine.NewRows(t.Scope, name, formatOf(out.values))
+	rows := func(t *graph.Task) *event.Rows[V] {
+		return graph.Once(t, out.node, func() *event.Rows[V] {
+			return event.NewRows(t.Scope, name, formatOf(out.values))
 		})
 	}
-	open := func(t *graph.Task) engine.Lookup[K, V] { return engine.LookupRows(rows(t), formatOf(out.keys)) }
+	open := func(t *graph.Task) event.Lookup[K, V] { return event.LookupRows(rows(t), formatOf(out.keys)) }
 	return Table[K, V]{port: out, open: open, store: name}, rows
 }
 
@@ -84,9 +84,9 @@ func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[
 		withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})),
 		name,
 	)
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		options := engine.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
-		return engine.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		options := event.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
+		return event.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))
 	})
 	return table
 }
@@ -106,7 +106,7 @@ func (t Table[K, V]) Stream() Stream[K, V] {
 		connect(
 			t.port,
 			withValues[V](t.port, t.port.node),
-			func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+			func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V]) error {
 				change := *e
 				change.Stale = false
 				return o.Add(change)
@@ -118,10 +118,10 @@ func (t Table[K, V]) Stream() Stream[K, V] {
 // Filter returns the table with the rows for which keep returns true.
 func (t Table[K, V]) Filter(keep func(K, V) bool) Table[K, V] {
 	out := withValues[V](t.port, t.port.add(graph.Node{Step: "Filter", ReadsOld: true}, keep))
-	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V]) error {
+	connect(t.port, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V]) error {
 		change := *e
 		if !e.Null && !keep(e.Key, e.Value) {
-			change = engine.Event[K, V]{Key: e.Key, Old: e.Old, Meta: e.Derived()}
+			change = event.Event[K, V]{Key: e.Key, Old: e.Old, Meta: e.Derived()}
 			change.Null = true
 		}
 		if e.Old != nil && !keep(e.Key, *e.Old) {
@@ -138,8 +138,8 @@ func (t Table[K, V]) Filter(keep func(K, V) bool) Table[K, V] {
 // MapTableValues returns the table with the result of f for each value.
 func MapTableValues[K, V, V2 any](t Table[K, V], f func(V) V2) Table[K, V2] {
 	out := withValues[V2](t.port, t.port.add(graph.Node{Step: "MapTableValues"}, f))
-	connect(t.port, out, func(_ *graph.Task, e *engine.Event[K, V], o *engine.Outlet[K, V2]) error {
-		change := engine.Event[K, V2]{Key: e.Key, Meta: e.Meta}
+	connect(t.port, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, V2]) error {
+		change := event.Event[K, V2]{Key: e.Key, Meta: e.Meta}
 		if !e.Null {
 			change.Value = f(e.Value)
 			change.RawValue = nil
@@ -154,15 +154,15 @@ func MapTableValues[K, V, V2 any](t Table[K, V], f func(V) V2) Table[K, V2] {
 
 // view returns a table whose rows are computed from those of t.
 func view[K, V, V2 any](t Table[K, V], out *port[K, V2], row func(K, V) (V2, bool)) Table[K, V2] {
-	return Table[K, V2]{port: out, versioned: t.versioned, open: func(task *graph.Task) engine.Lookup[K, V2] {
+	return Table[K, V2]{port: out, versioned: t.versioned, open: func(task *graph.Task) event.Lookup[K, V2] {
 		find := t.open(task)
-		return func(key K, raw []byte, asOf int64) (engine.Found[V2], error) {
+		return func(key K, raw []byte, asOf int64) (event.Found[V2], error) {
 			found, err := find(key, raw, asOf)
 			if err != nil || !found.OK {
-				return engine.Found[V2]{}, err
+				return event.Found[V2]{}, err
 			}
 			v, ok := row(key, found.Value)
-			return engine.Found[V2]{Value: v, Time: found.Time, OK: ok}, nil
+			return event.Found[V2]{Value: v, Time: found.Time, OK: ok}, nil
 		}
 	}}
 }
@@ -174,12 +174,12 @@ func (t Table[K, V]) Suppress(name string, wait time.Duration) Table[K, V] {
 	out, open := suppress(t.port, name, wait)
 	return Table[K, V]{
 		port: out,
-		open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
+		open: func(task *graph.Task) event.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
 	}
 }
 
 func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (
-	*port[K, V], func(*graph.Task) *engine.Suppressor[K, V],
+	*port[K, V], func(*graph.Task) *event.Suppressor[K, V],
 ) {
 	store := name + "-store"
 	ms := millis(in.b, "wait", wait, 0)
@@ -190,14 +190,14 @@ func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (
 		Name:     name,
 		Delay:    ms,
 		ReadsOld: true,
-		Stores:   plainStores(in.b, store, engine.TimersOf(store)),
+		Stores:   plainStores(in.b, store, event.TimersOf(store)),
 	}))
-	open := func(t *graph.Task) *engine.Suppressor[K, V] {
-		return graph.Once(t, out.node, func() *engine.Suppressor[K, V] {
-			return engine.NewSuppressor(t.Scope, store, formatOf(in.keys), formatOf(values), ms)
+	open := func(t *graph.Task) *event.Suppressor[K, V] {
+		return graph.Once(t, out.node, func() *event.Suppressor[K, V] {
+			return event.NewSuppressor(t.Scope, store, formatOf(in.keys), formatOf(values), ms)
 		})
 	}
-	in.read(func(t *graph.Task) (push engine.Flow[K, V]) {
+	in.read(func(t *graph.Task) (push event.Flow[K, V]) {
 		push, t.Hooks(out.node).Advance = open(t).Operator(out.flow(t))
 		return push
 	})
@@ -212,18 +212,18 @@ func (t Table[K, V]) Coalesce() Table[K, V] {
 	out, open := coalesce(t.port)
 	return Table[K, V]{
 		port: out,
-		open: func(task *graph.Task) engine.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
+		open: func(task *graph.Task) event.Lookup[K, V] { return open(task).Lookup(t.open(task)) },
 	}
 }
 
-func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *engine.Coalescer[K, V]) {
+func coalesce[K, V any](in *port[K, V]) (*port[K, V], func(*graph.Task) *event.Coalescer[K, V]) {
 	out := withValues[V](in, in.add(graph.Node{Step: "Coalesce", ReadsOld: true}))
-	open := func(t *graph.Task) *engine.Coalescer[K, V] {
-		return graph.Once(t, out.node, func() *engine.Coalescer[K, V] {
-			return engine.NewCoalescer[K, V](t.Scope, formatOf(in.keys))
+	open := func(t *graph.Task) *event.Coalescer[K, V] {
+		return graph.Once(t, out.node, func() *event.Coalescer[K, V] {
+			return event.NewCoalescer[K, V](t.Scope, formatOf(in.keys))
 		})
 	}
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
+	in.read(func(t *graph.Task) event.Flow[K, V] {
 		push, flush := open(t).Operator(out.flow(t))
 		t.Hooks(out.node).Flush = flush
 		t.Hooks(out.node).Advance = func(int64) error { return flush() } // or the changes would be late
@@ -246,22 +246,22 @@ func GlobalTableOf[K, V any](b *Builder, topic Topic[K, V]) GlobalTable[K, V] {
 }
 
 // lookup decodes a row at each use, so that an invalid one fails only the records that need it.
-func (g GlobalTable[K, V]) lookup(t *graph.Task) engine.Lookup[K, V] {
+func (g GlobalTable[K, V]) lookup(t *graph.Task) event.Lookup[K, V] {
 	store := t.Context.Store(g.topic.Name)
 	keys := formatOf(g.topic.Key)
 	values := formatOf(g.topic.Value)
 	var buf []byte
-	return func(key K, _ []byte, _ int64) (found engine.Found[V], err error) {
+	return func(key K, _ []byte, _ int64) (found event.Found[V], err error) {
 		raw, err := keys.Bytes(&buf, nil, key)
 		if err != nil {
-			return found, fmt.Errorf("%w in global table %s: %w", engine.ErrBadRow, g.topic.Name, err)
+			return found, fmt.Errorf("%w in global table %s: %w", event.ErrBadRow, g.topic.Name, err)
 		}
 		data, _, ok, err := store.Get(raw)
 		if err != nil || !ok {
 			return found, err
 		}
 		if found.Value, err = values.Parse(data); err != nil {
-			return found, fmt.Errorf("%w for key %v in global table %s: %w", engine.ErrBadRow, key, g.topic.Name, err)
+			return found, fmt.Errorf("%w for key %v in global table %s: %w", event.ErrBadRow, key, g.topic.Name, err)
 		}
 		found.OK = true
 		return found, nil

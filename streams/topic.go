@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -73,8 +73,8 @@ func checkTime(ms int64) error {
 
 // decode sets all fields of e, which is the zero value. If changes is set, the value is a change of a
 // regrouped table.
-func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *engine.Event[K, V]) error {
-	e.Meta = engine.Meta{
+func (t *Topic[K, V]) decode(r *topology.Record, changes *event.Format[V], e *event.Event[K, V]) error {
+	e.Meta = event.Meta{
 		Time:     r.Timestamp,
 		RawKey:   r.Key,
 		RawValue: r.Value,
@@ -91,7 +91,7 @@ func (t *Topic[K, V]) decode(r *topology.Record, changes *engine.Format[V], e *e
 	var err error
 	if changes != nil {
 		e.RawValue = nil
-		err = engine.DecodeChange(r.Value, changes, e)
+		err = event.DecodeChange(r.Value, changes, e)
 	} else if !e.Null {
 		err = decodePart(t.Value, r, false, &e.Value)
 	}
@@ -121,7 +121,7 @@ func decodePart[T any](serde Serde[T], r *topology.Record, isKey bool, v *T) err
 
 // source adds a node that reads a topic.
 func source[K, V any](
-	b *Builder, step string, topic Topic[K, V], in topology.Input, changes *engine.Format[V],
+	b *Builder, step string, topic Topic[K, V], in topology.Input, changes *event.Format[V],
 ) *port[K, V] {
 	out := &port[K, V]{b: b, keys: topic.Key, values: topic.Value}
 	in.Topic = topic.Name
@@ -132,7 +132,7 @@ func source[K, V any](
 					ms = -1
 				}
 			}()
-			var e engine.Event[K, V]
+			var e event.Event[K, V]
 			if topic.decode(r, nil, &e) != nil {
 				return -1
 			}
@@ -141,7 +141,7 @@ func source[K, V any](
 	}
 	open := func(t *graph.Task) func([]topology.Record) error {
 		next := out.flow(t)
-		var batch []engine.Event[K, V]
+		var batch []event.Event[K, V]
 		emit := func() (err error) {
 			if next != nil && len(batch) > 0 {
 				err = next(batch)
@@ -152,7 +152,7 @@ func source[K, V any](
 		}
 		return func(records []topology.Record) error {
 			for i := range records {
-				batch = append(batch, engine.Event[K, V]{})
+				batch = append(batch, event.Event[K, V]{})
 				e := &batch[len(batch)-1]
 				bad := topic.decode(&records[i], changes, e)
 				if bad == nil {
@@ -184,11 +184,11 @@ func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, ch
 	keys := formatOf(topic.Key)
 	values := formatOf(topic.Value)
 	suffix := graph.WindowBytes(topic.Key)
-	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) engine.Flow[K, V] {
+	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) event.Flow[K, V] {
 		index := t.Output(output)
 		var r topology.Record
 		var keyBuf, valueBuf []byte
-		return engine.Each(engine.NewOutlet[K, V](t.Scope, nil), func(e *engine.Event[K, V]) (err error) {
+		return event.Each(event.NewOutlet[K, V](t.Scope, nil), func(e *event.Event[K, V]) (err error) {
 			r = (topology.Record{Headers: e.Headers, Time: e.Time})
 			if !e.NullKey {
 				r.Key, err = keys.Bytes(&keyBuf, e.RawKey, e.Key)
@@ -196,7 +196,7 @@ func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, ch
 			switch {
 			case err != nil:
 			case changes:
-				valueBuf, err = engine.AppendChange(valueBuf[:0], &values, e)
+				valueBuf, err = event.AppendChange(valueBuf[:0], &values, e)
 				r.Value = valueBuf
 			case !e.Null:
 				r.Value, err = values.Bytes(&valueBuf, e.RawValue, e.Value)
@@ -217,7 +217,7 @@ func repartition[K, V any](in *port[K, V], spec topology.Repartition, keys Serde
 	topic := NewTopic(spec.Name, keys, serdeOr(in.b, in.values))
 	in.b.graph().AddRepartition(spec)
 	sink(in, "Repartition", topic, true, changes)
-	var format *engine.Format[V]
+	var format *event.Format[V]
 	if changes {
 		format = new(formatOf(topic.Value))
 	}

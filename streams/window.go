@@ -3,7 +3,7 @@ package streams
 import (
 	"time"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 )
@@ -11,7 +11,7 @@ import (
 // Windows describes windows of a fixed size. The grace period is how long after its end a window
 // accepts records that are out of order. All durations are whole milliseconds.
 type Windows struct {
-	kind                         engine.WindowKind
+	kind                         event.WindowKind
 	size, advance, grace, retain time.Duration
 }
 
@@ -21,13 +21,13 @@ func Tumbling(size, grace time.Duration) Windows { return Hopping(size, size, gr
 // Hopping returns overlapping windows [start, end) whose starts are multiples of advance since the
 // epoch. A record updates each window that contains it.
 func Hopping(size, advance, grace time.Duration) Windows {
-	return Windows{kind: engine.HoppingWindows, size: size, advance: advance, grace: grace}
+	return Windows{kind: event.HoppingWindows, size: size, advance: advance, grace: grace}
 }
 
 // Sliding returns one window [start, end] for each distinct set of a key's records that are at most size
 // apart: one ends at each record, and one starts just after it if it would contain a record.
 func Sliding(size, grace time.Duration) Windows {
-	return Windows{kind: engine.SlidingWindows, size: size, advance: size, grace: grace}
+	return Windows{kind: event.SlidingWindows, size: size, advance: size, grace: grace}
 }
 
 // Retain returns the same windows, which [WindowedTable.Fetch] finds for at least d of stream time after
@@ -44,7 +44,7 @@ type Sessions struct{ windows Windows }
 // extends or connects sessions deletes them, and creates a new one. A session closes when the stream time
 // is more than gap and grace after its last record.
 func Session(gap, grace time.Duration) Sessions {
-	return Sessions{Windows{kind: engine.SessionWindows, size: gap, advance: gap, grace: grace}}
+	return Sessions{Windows{kind: event.SessionWindows, size: gap, advance: gap, grace: grace}}
 }
 
 // Retain is like [Windows.Retain].
@@ -53,8 +53,8 @@ func (s Sessions) Retain(d time.Duration) Sessions { return Sessions{s.windows.R
 // maxWindows is the maximum number of hopping windows that contain one record.
 const maxWindows = 100_000
 
-func (w Windows) checked(b *Builder) engine.Windows {
-	c := engine.Windows{
+func (w Windows) checked(b *Builder) event.Windows {
+	c := event.Windows{
 		Kind:   w.kind,
 		Size:   millis(b, "window size", w.size, 1),
 		Grace:  millis(b, "grace period", w.grace, 0),
@@ -136,7 +136,7 @@ type WindowedTable[K, V any] struct {
 // windowStore is the aggregation from which a WindowedTable is derived.
 type windowStore[K, V any] struct {
 	name    string
-	windows engine.Windows
+	windows event.Windows
 	keys    Serde[K]
 	updates *port[Windowed[K], V]
 	finals  *port[Windowed[K], V] // nil until Final is called
@@ -147,15 +147,15 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 	w := windows.checked(in.b)
 	in = partitioned(in, name, serdeOr(b, in.keys))
 	store := &windowStore[K, A]{name: name, windows: w, keys: in.keys}
-	stores := claimStores(b, func(p engine.Policy) []topology.StoreSpec {
+	stores := claimStores(b, func(p event.Policy) []topology.StoreSpec {
 		return w.Stores(name, p, store.finals != nil)
 	})
 	n := in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: stores}, f.functions...)
-	keys := windowSerde[K]{key: in.keys, size: w.Size, session: w.Kind == engine.SessionWindows}
+	keys := windowSerde[K]{key: in.keys, size: w.Size, session: w.Kind == event.SessionWindows}
 	store.updates = &port[Windowed[K], A]{b: b, node: n, keys: keys, values: serdeOr(b, f.serde)}
 	f.Format = formatOf(store.updates.values)
-	in.read(func(t *graph.Task) engine.Flow[K, V] {
-		spec := engine.Windowing[K, Windowed[K], V, A]{
+	in.read(func(t *graph.Task) event.Flow[K, V] {
+		spec := event.Windowing[K, Windowed[K], V, A]{
 			Windows: w,
 			Name:    name,
 			Keys:    formatOf(in.keys),
@@ -166,7 +166,7 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 		if store.finals != nil {
 			spec.Finals = store.finals.flow(t)
 		}
-		push, advance, err := engine.AggregateByWindow(t.Scope, spec)
+		push, advance, err := event.AggregateByWindow(t.Scope, spec)
 		t.Hooks(n).Advance = advance
 		t.Check(err)
 		return push
@@ -182,8 +182,8 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 func (t WindowedTable[K, V]) Final() WindowedTable[K, V] {
 	s := t.store
 	if s.finals == nil {
-		if s.windows.Kind == engine.SlidingWindows {
-			t.port.b.graph().Claim("store", engine.TimersOf(s.name))
+		if s.windows.Kind == event.SlidingWindows {
+			t.port.b.graph().Claim("store", event.TimersOf(s.name))
 		}
 		s.finals = withValues[V](s.updates, s.updates.add(graph.Node{Step: "Final", Delay: s.windows.Delay()}))
 	}

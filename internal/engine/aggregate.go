@@ -65,7 +65,7 @@ type aggregate[In, Acc, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	cache     *store.Cache[group[Acc]]
-	groups    schedule // closing time, key → number of records, accumulator
+	groups    Schedule // closing time, key → number of records, accumulator
 	sets      Sets
 	late      lateOutlet
 	closed    *closedGroups[In, Acc, Out] // nil if results are final
@@ -95,7 +95,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			continue
 		}
 
-		a.groups.expect(closes)
+		a.groups.Expect(closes)
 		a.latest = max(a.latest, closes)
 		a.key = a.Key(store.AppendTime(a.key[:0], closes), c.Value)
 		a.sets.group = a.key
@@ -181,7 +181,7 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 			return err
 		}
 	}
-	if a.Closes != nil && watermark >= a.groups.next {
+	if a.Closes != nil && watermark >= a.groups.Next {
 		if err := a.close(); err != nil {
 			return err
 		}
@@ -208,7 +208,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		return cached, err
 	}
 
-	err = a.groups.drain(a.watermark, func(key, data string) error {
+	err = a.groups.Drain(a.watermark, func(key, data string) error {
 		if cached, err := emitUpTo(key); cached || err != nil {
 			return err
 		}
@@ -224,7 +224,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		}
 		return a.emitFinal(key, acc, len(data))
 	})
-	a.groups.expect(next) // drain saw only the stored groups
+	a.groups.Expect(next) // drain saw only the stored groups
 	if err == nil && len(due) > 0 {
 		_, err = emitUpTo(due[len(due)-1].Key)
 	}
@@ -252,7 +252,7 @@ func (a *aggregate[In, Acc, Out]) takeDue() (due []*store.CacheEntry[group[Acc]]
 // Sets are the ordered multisets of the group that is being updated, for state that grows with the
 // input, such as the distinct values of a column. Each set has a number.
 type Sets struct {
-	entries schedule // closing time, group, set, member → count, payload
+	entries Schedule // closing time, group, set, member → count, payload
 	group   []byte   // the closing time and key of the group that is being updated
 	closes  int64
 	buf     []byte
@@ -283,7 +283,7 @@ func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored str
 	default:
 		count = 1
 		stored = string(payload)
-		s.entries.expect(s.closes)
+		s.entries.Expect(s.closes)
 	}
 	s.buf = append(binary.AppendUvarint(s.buf[:0], count), stored...)
 	return stored, !found, s.entries.Put(key, string(s.buf))

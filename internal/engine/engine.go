@@ -12,25 +12,20 @@
 // bytes, and no key of an operator may be a prefix of another. All stores and caches of a query
 // share one Budget.
 //
-// The files named event*.go have the operators of package streams. They take Events, keep their state
-// in the stores of a task, and differ in when they emit: an update for each input, as Kafka Streams does.
+// The operators of package streams, which emit an update for each input, are in package event. The files here are:
 //
-// Two families of operators therefore share this package:
-//
-//	             by watermark (Sink)                      for each event (Flow)
-//	basics       engine.go, stateless.go, watermark.go    event.go
-//	state        store*.go, run.go, durable.go            event_store.go, event_layout.go
-//	aggregation  aggregate*.go, merging.go, combine.go    event_table.go, event_suppress.go
-//	windows      window.go, pane.go, session_fold.go      event_window.go, event_sliding.go
-//	joins        join*.go                                 event_join.go, event_foreign.go
+//	basics       engine.go, stateless.go, watermark.go
+//	state        durable.go, timeline.go
+//	aggregation  aggregate*.go, merging.go, combine.go
+//	windows      window.go, pane.go, session_fold.go
+//	joins        join*.go
 //	ordering     sort.go, top.go, latest.go, unique.go
 //	other rows   over*.go, repeat.go
 //	wall time    wallclock.go
 //	corrections  late*.go
 //	tables       table*.go
 //
-// Both use budget.go, cache.go and timeline.go. A comment of the form "a, b → c" on a store lists the parts of
-// its keys and of its values.
+// A comment of the form "a, b → c" on a store lists the parts of its keys and of its values.
 //
 // One goroutine drives all operators of a query. The output does not depend on the size of the
 // batches or of the budget, except for the order in which partial aggregates are merged, and for the
@@ -148,11 +143,11 @@ func Add(t, d int64) int64 {
 	if t == Start || t == End {
 		return t
 	}
-	return saturate(t, d)
+	return Saturate(t, d)
 }
 
-// saturate returns t+d, or Start or End if the sum overflows. Unlike Add, it treats t as an ordinary number.
-func saturate(t, d int64) int64 {
+// Saturate returns t+d, or Start or End if the sum overflows. Unlike Add, it treats t as an ordinary number.
+func Saturate(t, d int64) int64 {
 	switch sum := t + d; {
 	case d > 0 && sum < t:
 		return End
@@ -163,34 +158,34 @@ func saturate(t, d int64) int64 {
 	}
 }
 
-// schedule is a store whose keys start with the time at which the entry is due.
-type schedule struct {
+// Schedule is a store whose keys start with the time at which the entry is due.
+type Schedule struct {
 	store.Store
-	// next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
+	// Next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
 	// pass without a scan, and lets a scan start after the deletions of earlier drains.
-	next int64
+	Next int64
 }
 
-func newSchedule(env *Env) schedule {
+func newSchedule(env *Env) Schedule {
 	if env.Durable { // it may have entries
-		return schedule{env.Open(), Start}
+		return Schedule{env.Open(), Start}
 	}
-	return schedule{env.Open(), End}
+	return Schedule{env.Open(), End}
 }
 
-// expect must be called with the time of every entry that is added.
-func (s *schedule) expect(due int64) { s.next = min(s.next, due) }
+// Expect must be called with the time of every entry that is added.
+func (s *Schedule) Expect(due int64) { s.Next = min(s.Next, due) }
 
-// drain removes the entries that are due at the watermark, and calls f for each in key order.
-func (s *schedule) drain(watermark int64, f func(key, value string) error) error {
-	if watermark < s.next {
+// Drain removes the entries that are due at the watermark, and calls f for each in key order.
+func (s *Schedule) Drain(watermark int64, f func(key, value string) error) error {
+	if watermark < s.Next {
 		return nil
 	}
-	from := store.TimeKey("", s.next)
-	s.next = End
+	from := store.TimeKey("", s.Next)
+	s.Next = End
 	err := s.Scan(from, "", func(key, value string) (bool, error) {
 		if due := store.ReadTime(key); due > watermark {
-			s.expect(due)
+			s.Expect(due)
 			return false, nil
 		}
 		if watermark != End { // at End, one Clear replaces the deletions

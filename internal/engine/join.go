@@ -46,12 +46,12 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 	e := newEmitter(env, out)
 	left := &joinInput[L, R, Out]{
 		JoinSide: spec.Left, env: env, out: &e, combine: spec.Combine, lower: spec.Lower, upper: spec.Upper,
-		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
+		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 	}
 	right := &joinInput[R, L, Out]{
 		JoinSide: spec.Right, env: env, out: &e, lower: negate(spec.Upper), upper: negate(spec.Lower),
 		combine: func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
-		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
+		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
 	if env.Bounded && spec.Lower == Start && spec.Upper == End && !spec.Left.Retracts && !spec.Right.Retracts {
@@ -78,8 +78,8 @@ type joinInput[T, Other, Out any] struct {
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
 	lower, upper int64       // of the other side's time − this side's time
-	records      timeline    // key, time, hash (if it Retracts), sequence → whether it matched, record
-	timers       schedule    // expiry, key in records
+	records      Timeline    // key, time, hash (if it Retracts), sequence → whether it matched, record
+	timers       Schedule    // expiry, key in records
 	counts       store.Store // nil unless the join is by lookup; see addByLookup
 	watermark    int64
 	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
@@ -98,7 +98,7 @@ func bound(t, d int64) int64 {
 	if d == Start || d == End {
 		return d
 	}
-	return saturate(t, d)
+	return Saturate(t, d)
 }
 
 func (j *joinInput[T, Other, Out]) Push(batch []Change[T]) error {
@@ -128,7 +128,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 			}
 		}
 	}
-	first, last := matchRange(t, j.lower, j.upper)
+	first, last := MatchRange(t, j.lower, j.upper)
 	state, err := j.probe(v, string(buf), first, last, retract)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	if err := j.records.Put(stored, string(j.buf)); err != nil || j.env.Bounded || expires == End {
 		return err
 	}
-	j.timers.expect(expires)
+	j.timers.Expect(expires)
 	return j.timers.Put(store.TimeKey("", expires)+stored, "")
 }
 
@@ -178,7 +178,7 @@ func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
 // partners of an outer side as matched, so that they are not emitted alone when they expire.
 func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, retract bool) (state string, err error) {
 	state = unmatched
-	err = j.other.records.between(joinKey, from, to, func(key, data string) (bool, error) {
+	err = j.other.records.Between(joinKey, from, to, func(key, data string) (bool, error) {
 		paired, err := j.pair(v, key, data, retract)
 		if paired {
 			state = matched
@@ -234,7 +234,7 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 		}
 		return err
 	}
-	return j.timers.drain(watermark, func(timer, _ string) error {
+	return j.timers.Drain(watermark, func(timer, _ string) error {
 		if j.Outer {
 			data, _, err := j.records.Get(timer[store.TimeSize:])
 			if err == nil {

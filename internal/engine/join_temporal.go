@@ -47,8 +47,8 @@ type temporalJoin[L, R, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	versions  store.Store // key, inverted time → version; so the newest comes first
-	begins    schedule    // time, key → nothing; at the horizon, a version makes the older ones expire
-	waiting   schedule    // time, left record → copies
+	begins    Schedule    // time, key → nothing; at the horizon, a version makes the older ones expire
+	waiting   Schedule    // time, left record → copies
 	partners  store.Store // left record → copies, version; if it may be retracted
 	retention *retention
 
@@ -97,7 +97,7 @@ func (j *temporalJoin[L, R, Out]) addVersion(v R) error {
 	if err := j.versions.Put(versionKey(key, t), version); err != nil || j.spec.Keep == 0 {
 		return err
 	}
-	j.begins.expect(t)
+	j.begins.Expect(t)
 	return j.begins.Put(store.TimeKey("", t)+key, "")
 }
 
@@ -111,7 +111,7 @@ func reportLate[T any](env *Env, side JoinSide[T], v T, watermark int64) error {
 
 func (j temporalRight[L, R, Out]) Advance(watermark int64) error {
 	j.rightWatermark = watermark
-	err := j.waiting.drain(Add(watermark, -1), func(entry, data string) error {
+	err := j.waiting.Drain(Add(watermark, -1), func(entry, data string) error {
 		v, err := j.spec.Left.Codec.Decode(entry[store.TimeSize:])
 		copies, _ := store.Uvarint(data)
 		for ; copies > 0 && err == nil; copies-- {
@@ -171,7 +171,7 @@ func (j *temporalJoin[L, R, Out]) wait(c Change[L], t int64) error {
 	default:
 		copies--
 	}
-	j.waiting.expect(t)
+	j.waiting.Expect(t)
 	return j.waiting.Put(entry, string(binary.AppendUvarint(nil, copies)))
 }
 
@@ -259,7 +259,7 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 			}
 			horizon = j.retention.horizon
 		}
-		err := j.begins.drain(horizon, func(entry, _ string) error {
+		err := j.begins.Drain(horizon, func(entry, _ string) error {
 			return j.expireBefore(entry[store.TimeSize:], store.ReadTime(entry))
 		})
 		if err != nil {

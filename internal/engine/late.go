@@ -37,7 +37,7 @@ func (e *Env) lateOutlet() lateOutlet {
 type retention struct {
 	Correction
 	env     *Env
-	marks   schedule // wall time → the watermark that becomes the horizon then
+	marks   Schedule // wall time → the watermark that becomes the horizon then
 	horizon int64
 	noted   int64 // the last watermark in marks
 }
@@ -54,7 +54,7 @@ func newRetention(env *Env, c Correction) *retention {
 // advance notes a watermark, and moves the horizon.
 func (r *retention) advance(watermark int64) error {
 	now := r.env.Now()
-	err := r.marks.drain(now, func(_, stored string) error {
+	err := r.marks.Drain(now, func(_, stored string) error {
 		r.horizon = max(r.horizon, store.ReadTime(stored))
 		return nil
 	})
@@ -63,8 +63,8 @@ func (r *retention) advance(watermark int64) error {
 	}
 	r.noted = watermark
 	step := max(r.Keep/marksPerKeep, 1)
-	due := floor(now+r.Keep, step) + step
-	r.marks.expect(due)
+	due := Floor(now+r.Keep, step) + step
+	r.marks.Expect(due)
 	return r.marks.Put(store.TimeKey("", due), store.TimeKey("", watermark))
 }
 
@@ -82,9 +82,9 @@ const maxExpired = 8192
 var errPause = errors.New("enough entries have expired for now")
 
 // expire deletes entries up to the horizon, and calls f for each unless it is nil.
-func (r *retention) expire(s *schedule, f func(key, value string) error) error {
+func (r *retention) expire(s *Schedule, f func(key, value string) error) error {
 	deleted := 0
-	err := s.drain(r.horizon, func(key, value string) error {
+	err := s.Drain(r.horizon, func(key, value string) error {
 		if f != nil {
 			if err := f(key, value); err != nil {
 				return err
@@ -92,7 +92,7 @@ func (r *retention) expire(s *schedule, f func(key, value string) error) error {
 		}
 		deleted++
 		if deleted == maxExpired {
-			s.expect(store.ReadTime(key))
+			s.Expect(store.ReadTime(key))
 			return errPause
 		}
 		return nil

@@ -85,8 +85,8 @@ func (c *closedGroups[In, Acc, Out]) advanceTo(watermark int64, sets *Sets) erro
 // so that a closed window costs one write for hundreds of groups. Keys start with a time.
 type archive struct {
 	store.Store          // nil; a cache uses only Get, Put and Delete
-	blocks      schedule // the last key of a block → for each entry, its key and its value, each after its length
-	changed     schedule // key → the value that replaces the one in a block; empty if the entry was deleted
+	blocks      Schedule // the last key of a block → for each entry, its key and its value, each after its length
+	changed     Schedule // key → the value that replaces the one in a block; empty if the entry was deleted
 	block       []byte
 	lastKey     string
 }
@@ -125,7 +125,7 @@ func (a *archive) seal() error {
 	}
 	block := string(a.block)
 	a.block = a.block[:0]
-	a.blocks.expect(store.ReadTime(a.lastKey))
+	a.blocks.Expect(store.ReadTime(a.lastKey))
 	return a.blocks.Put(a.lastKey, block)
 }
 
@@ -150,7 +150,7 @@ func (a *archive) Get(key string) (value string, found bool, err error) {
 }
 
 func (a *archive) Put(key, value string) error {
-	a.changed.expect(store.ReadTime(key))
+	a.changed.Expect(store.ReadTime(key))
 	return a.changed.Put(key, value)
 }
 

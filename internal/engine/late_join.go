@@ -50,7 +50,7 @@ type correctedSide[T, Other, Out any] struct {
 	JoinSide[T]
 	other     *correctedSide[Other, T, Out]
 	combine   func(*T, *Other) (Out, bool)
-	records   schedule // time, key, hash of the record (if it Retracts), sequence → record
+	records   Schedule // time, key, hash of the record (if it Retracts), sequence → record
 	watermark int64
 }
 
@@ -95,7 +95,7 @@ func (j *correctedSide[T, Other, Out]) apply(v *T, retract bool) error {
 	}
 	data := j.Codec.Append(nil, *v)
 	j.sequence++
-	j.records.expect(t)
+	j.records.Expect(t)
 	key := binary.BigEndian.AppendUint64(j.identify(prefix, data), uint64(j.sequence))
 	return j.records.Put(string(key), string(data))
 }

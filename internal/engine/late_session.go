@@ -12,8 +12,8 @@ import (
 type closedSessions struct {
 	*retention
 	gap    int64
-	spans  timeline // key, last time → first time, the record of a folded session
-	expiry schedule // closing time, key
+	spans  Timeline // key, last time → first time, the record of a folded session
+	expiry Schedule // closing time, key
 }
 
 // newClosedSessions returns nil if results are final.
@@ -21,14 +21,14 @@ func newClosedSessions(env *Env, gap int64, c Correction) *closedSessions {
 	if c.Keep == 0 {
 		return nil
 	}
-	s := &closedSessions{gap: gap, spans: timeline{Store: env.Open()}, expiry: newSchedule(env)}
+	s := &closedSessions{gap: gap, spans: Timeline{Store: env.Open()}, expiry: newSchedule(env)}
 	s.retention = newRetention(env, c)
 	return s
 }
 
 func (s *closedSessions) put(key string, closed span) error {
-	closes := sessionCloses(closed.last, s.gap)
-	s.expiry.expect(closes)
+	closes := SessionCloses(closed.last, s.gap)
+	s.expiry.Expect(closes)
 	return errors.Join(
 		s.spans.Put(store.TimeKey(key, closed.last), store.TimeKey("", closed.first)+closed.data),
 		s.expiry.Put(store.TimeKey("", closes)+key, ""),
@@ -41,7 +41,7 @@ func (s *closedSessions) tooLate(t int64) bool { return t < s.horizon }
 // take removes the sessions of a key that are within a gap of a record's time, and returns them in order. It counts
 // the record if that corrects a result.
 func (s *closedSessions) take(key string, t, watermark int64) (near []span, err error) {
-	err = s.spans.between(key, t-s.gap, End, func(stored, data string) (bool, error) {
+	err = s.spans.Between(key, t-s.gap, End, func(stored, data string) (bool, error) {
 		closed := span{
 			first: store.ReadTime(data),
 			last:  store.ReadTime(stored[len(key):]),
@@ -51,10 +51,10 @@ func (s *closedSessions) take(key string, t, watermark int64) (near []span, err 
 			return false, nil
 		}
 		near = append(near, closed)
-		timer := store.TimeKey("", sessionCloses(closed.last, s.gap)) + key
+		timer := store.TimeKey("", SessionCloses(closed.last, s.gap)) + key
 		return true, errors.Join(s.spans.Delete(stored), s.expiry.Delete(timer))
 	})
-	if len(near) > 0 || sessionCloses(t, s.gap) <= watermark {
+	if len(near) > 0 || SessionCloses(t, s.gap) <= watermark {
 		s.count()
 	}
 	return near, err
@@ -132,12 +132,12 @@ func (s *session[In, Out]) correct(key string, v In, t int64) error {
 	if err := s.setTimer(key, t); err != nil {
 		return err
 	}
-	return s.timers.drain(s.watermark, s.fire)
+	return s.timers.Drain(s.watermark, s.fire)
 }
 
 // reopen retracts the records of a closed session, and makes it open again.
 func (s *session[In, Out]) reopen(key string, closed span) error {
-	err := s.keptRecords.between(key, closed.first, closed.last, func(stored, data string) (bool, error) {
+	err := s.keptRecords.Between(key, closed.first, closed.last, func(stored, data string) (bool, error) {
 		v, err := s.Codec.Decode(data)
 		if err != nil {
 			return false, err
@@ -153,7 +153,7 @@ func (s *session[In, Out]) reopen(key string, closed span) error {
 
 // forgetRecords deletes the records of a key's closed sessions up to a time.
 func (s *session[In, Out]) forgetRecords(key string, last int64) error {
-	return s.keptRecords.between(key, Start, last, func(stored, _ string) (bool, error) {
+	return s.keptRecords.Between(key, Start, last, func(stored, _ string) (bool, error) {
 		return true, s.keptRecords.Delete(stored)
 	})
 }

@@ -63,9 +63,9 @@ type correctedSort[T any] struct {
 	open        *sorter[T]
 	top         *top[T]
 
-	journal  schedule         // closing time, sequence → records, each after its length
-	deferred schedule         // closing time, record, sequence: it was retracted while its window was open
-	loaded   schedule         // the records of top
+	journal  Schedule         // closing time, sequence → records, each after its length
+	deferred Schedule         // closing time, record, sequence: it was retracted while its window was open
+	loaded   Schedule         // the records of top
 	blocks   map[int64][]byte // what has not been written to the journal, by closing time
 	buffered int              // the bytes in blocks
 	failure  error            // of a write to the journal
@@ -87,7 +87,7 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 			s.count()
 			s.corrections = append(s.corrections, c)
 		case c.Retract: // Sort cannot take it, so it waits until the window closes
-			s.deferred.expect(closes)
+			s.deferred.Expect(closes)
 			err = s.deferred.Put(s.nextKey(s.codec.Append(store.AppendTime(nil, closes), c.Value)), "")
 		default:
 			open = append(open, c)
@@ -122,7 +122,7 @@ func (s *correctedSort[T]) note(v T) {
 
 func (s *correctedSort[T]) writeJournal() error {
 	for _, closes := range slices.Sorted(maps.Keys(s.blocks)) {
-		s.journal.expect(closes)
+		s.journal.Expect(closes)
 		if err := s.journal.Put(s.nextKey(store.AppendTime(nil, closes)), string(s.blocks[closes])); err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ func (s *correctedSort[T]) correct() error {
 
 // load moves what the journal has of a window into top.
 func (s *correctedSort[T]) load(closes int64) error {
-	s.loaded.expect(closes)
+	s.loaded.Expect(closes)
 	window := store.TimeKey("", closes)
 	return s.journal.Scan(window, store.PrefixEnd(window), func(key, block string) (_ bool, err error) {
 		for block != "" {
@@ -196,7 +196,7 @@ func (t *top[T]) restore(record string) error {
 
 func (s *correctedSort[T]) Advance(watermark int64) error {
 	s.watermark = watermark
-	for watermark >= s.deferred.next && s.deferred.next != End {
+	for watermark >= s.deferred.Next && s.deferred.Next != End {
 		if err := s.applyDeferred(); err != nil {
 			return err
 		}
@@ -211,11 +211,11 @@ func (s *correctedSort[T]) Advance(watermark int64) error {
 // journal, without the retracted records.
 func (s *correctedSort[T]) applyDeferred() error {
 	closes := End
-	err := s.deferred.Scan(store.TimeKey("", s.deferred.next), "", func(key, _ string) (bool, error) {
+	err := s.deferred.Scan(store.TimeKey("", s.deferred.Next), "", func(key, _ string) (bool, error) {
 		closes = store.ReadTime(key)
 		return false, nil
 	})
-	s.deferred.next = closes
+	s.deferred.Next = closes
 	if err != nil || closes == End || closes > s.watermark {
 		return err
 	}

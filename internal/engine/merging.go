@@ -17,7 +17,7 @@ type merging[In, Acc, Out any] struct {
 	out       emitter[Out]
 	table     table[Acc] // by closing time and key
 	next      int64      // no group in the table closes before it
-	partials  schedule   // closing time, key, number of the run → accumulator
+	partials  Schedule   // closing time, key, number of the run → accumulator
 	runs      uint32     // the number of the last run; it makes the keys of a group's partial results distinct
 	watermark int64
 	started   bool // a record has arrived, or the result of Empty was emitted
@@ -78,7 +78,7 @@ func (m *merging[In, Acc, Out]) spill(entries []tableEntry[Acc]) error {
 	}
 	sortEntries(entries)
 	m.runs++
-	m.partials.expect(store.ReadTime(entries[0].key))
+	m.partials.Expect(store.ReadTime(entries[0].key))
 	var buf []byte
 	return store.BulkLoad(m.partials.Store, len(entries), func(i int) (key, value string) {
 		e := entries[i]
@@ -94,7 +94,7 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 	case watermark == End && !m.started && m.Empty != nil:
 		m.started = true
 		err = m.out.add(m.Empty(), false, 0)
-	case m.runs > 0 && watermark >= m.partials.next:
+	case m.runs > 0 && watermark >= m.partials.Next:
 		// A closing group may be partly stored and partly in the table, so the table's part becomes a run too.
 		if err = m.spill(m.takeDue()); err == nil {
 			err = m.mergeRuns()
@@ -142,12 +142,12 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 // mergeRuns emits the stored groups that have closed, in the order of their closing times and keys.
 func (m *merging[In, Acc, Out]) mergeRuns() error {
 	var current tableEntry[Acc]
-	from := store.TimeKey("", m.partials.next)
+	from := store.TimeKey("", m.partials.Next)
 	remaining := false // groups that are still open follow those that were emitted
-	m.partials.next = End
+	m.partials.Next = End
 	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
 		if closes := store.ReadTime(key); closes > m.watermark {
-			m.partials.next = closes
+			m.partials.Next = closes
 			remaining = true
 			return false, nil
 		}

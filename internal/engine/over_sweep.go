@@ -95,7 +95,7 @@ type edge struct {
 
 func (o *over[T]) edgeOf(b FrameBound[T], v T, index int64) edge {
 	if b.Order == nil {
-		return edge{unbounded: b.Unbounded, index: saturate(index, b.Rows)}
+		return edge{unbounded: b.Unbounded, index: Saturate(index, b.Rows)}
 	}
 	o.buf = b.Order(o.buf[:0], v)
 	return edge{byOrder: true, order: string(o.buf)}

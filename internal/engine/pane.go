@@ -39,7 +39,7 @@ type paneHop[In, Out any] struct {
 	out       emitter[Out]
 	cache     *store.Cache[string]
 	late      lateOutlet
-	panes     schedule // start of the pane, key → record
+	panes     Schedule // start of the pane, key → record
 	watermark int64
 	done      int64 // the windows that end up to here have closed
 	latest    int64 // the highest pane so far
@@ -55,13 +55,13 @@ func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
 			continue
 		}
 		// The record is late if its first window has closed, and is still needed if its last window is open.
-		if firstWindow(t, h.Size, h.Slide)+h.Size <= h.watermark {
+		if FirstWindow(t, h.Size, h.Slide)+h.Size <= h.watermark {
 			if err := h.pushLate(c.Value, t); err != nil {
 				return err
 			}
 		}
-		if floor(t, h.Slide)+h.Size > h.watermark {
-			if err := h.add(c.Value, floor(t, h.Width)); err != nil {
+		if Floor(t, h.Slide)+h.Size > h.watermark {
+			if err := h.add(c.Value, Floor(t, h.Width)); err != nil {
 				return err
 			}
 		}
@@ -76,7 +76,7 @@ func (h *paneHop[In, Out]) pushLate(v In, t int64) error {
 		return h.late(v, h.watermark)
 	}
 	data := string(h.Codec.Append(nil, v))
-	for start := firstWindow(t, h.Size, h.Slide); start <= t && start+h.Size <= h.watermark; start += h.Slide {
+	for start := FirstWindow(t, h.Size, h.Slide); start <= t && start+h.Size <= h.watermark; start += h.Slide {
 		own, err := h.Codec.Decode(data) // Assign may extend the record in place
 		if err != nil {
 			return err
@@ -102,7 +102,7 @@ func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 	} else if e.Value, err = h.Merge(e.Value, string(h.buf)); err != nil {
 		return err
 	}
-	h.panes.expect(pane)
+	h.panes.Expect(pane)
 	h.cache.Grow(e, len(e.Value)-e.Size)
 	h.cache.Touch(e, true)
 	h.latest = max(h.latest, pane)
@@ -116,12 +116,12 @@ func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
 	h.watermark = watermark
 	// A durable store may have panes from before a restart. The loop below needs the exact first one.
-	if h.panes.next == Start {
+	if h.panes.Next == Start {
 		err = h.findFirst(Start)
 	}
-	for err == nil && h.panes.next != End {
+	for err == nil && h.panes.Next != End {
 		// Go to the earliest open window that has a pane, which skips any number of empty windows.
-		start := firstWindow(max(h.panes.next, h.done), h.Size, h.Slide)
+		start := FirstWindow(max(h.panes.Next, h.done), h.Size, h.Slide)
 		if start+h.Size > watermark {
 			break
 		}
@@ -138,9 +138,9 @@ func (h *paneHop[In, Out]) findFirst(from int64) error {
 	if err := h.cache.Flush(); err != nil {
 		return err
 	}
-	h.panes.next = End
+	h.panes.Next = End
 	return h.panes.Scan(store.TimeKey("", from), "", func(key, _ string) (bool, error) {
-		h.panes.next = store.ReadTime(key)
+		h.panes.Next = store.ReadTime(key)
 		return false, nil
 	})
 }

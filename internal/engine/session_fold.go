@@ -19,7 +19,7 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 		forgotten: Start,
 	}
 	s.keys = store.NewCache(env.Budget.NewShare(), env.Open(), encodeSessionKey, decodeSessionKey)
-	s.earlier = timeline{Store: env.Open()}
+	s.earlier = Timeline{Store: env.Open()}
 	s.timers = newSchedule(env)
 	env.persist(&s.forgotten)
 	env.OnFlush(s.keys.Flush)
@@ -39,8 +39,8 @@ type foldedSessions[In, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	keys      *store.Cache[sessionKey]
-	earlier   timeline // key, last time → first time, record: the open sessions before a key's newest
-	timers    schedule // sessionKey.timer, key
+	earlier   Timeline // key, last time → first time, record: the open sessions before a key's newest
+	timers    Schedule // sessionKey.timer, key
 	forgotten int64    // the highest end that has expired
 	watermark int64
 	key, buf  []byte
@@ -123,7 +123,7 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	s.buf = s.Codec.Append(s.buf[:0], v)
 	added, err := s.place(e, span{t, t, string(s.buf)})
 	// The timer only ever moves to an earlier time here, so a record that extends a session writes no timer.
-	if closes := sessionCloses(added.last, s.Gap); err == nil && closes < k.timer {
+	if closes := SessionCloses(added.last, s.Gap); err == nil && closes < k.timer {
 		if k.timer != End {
 			err = s.timers.Delete(store.TimeKey("", k.timer) + e.Key)
 		}
@@ -135,7 +135,7 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	s.keys.Grow(e, len(k.newest.data)-e.Size)
 	s.keys.Touch(e, true)
 	if corrects { // the record's session may have closed already
-		err = s.timers.drain(s.watermark, s.fire)
+		err = s.timers.Drain(s.watermark, s.fire)
 	}
 	return errors.Join(err, s.keys.Trim())
 }
@@ -190,7 +190,7 @@ func (s *foldedSessions[In, Out]) eachEarlier(
 	if e.Value.earlier == 0 {
 		return nil
 	}
-	return s.earlier.between(e.Key, from, End, func(stored, data string) (bool, error) {
+	return s.earlier.Between(e.Key, from, End, func(stored, data string) (bool, error) {
 		return f(stored, span{store.ReadTime(data), store.ReadTime(stored[len(e.Key):]), data[store.TimeSize:]})
 	})
 }
@@ -230,13 +230,13 @@ func (s *foldedSessions[In, Out]) overlaps(e *store.CacheEntry[sessionKey], from
 
 func (s *foldedSessions[In, Out]) setTimer(e *store.CacheEntry[sessionKey], due int64) error {
 	e.Value.timer = due
-	s.timers.expect(due)
+	s.timers.Expect(due)
 	return s.timers.Put(store.TimeKey("", due)+e.Key, "")
 }
 
 func (s *foldedSessions[In, Out]) Advance(watermark int64) error {
 	s.watermark = watermark
-	if err := s.timers.drain(watermark, s.fire); err != nil {
+	if err := s.timers.Drain(watermark, s.fire); err != nil {
 		return err
 	}
 	if err := s.kept.advanceTo(watermark, nil); err != nil {
@@ -255,7 +255,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 	k := &e.Value
 	next := End
 	emit := func(open span) (emitted bool, err error) {
-		if closes := sessionCloses(open.last, s.Gap); closes > s.watermark {
+		if closes := SessionCloses(open.last, s.Gap); closes > s.watermark {
 			next = min(next, closes)
 			return false, nil
 		}
@@ -287,7 +287,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 
 	// The end of the last emitted session is remembered for one more gap. With that gone and no session open,
 	// the key is deleted.
-	if expires := sessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
+	if expires := SessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
 		s.forgotten = max(s.forgotten, k.closed)
 		k.closed = Start
 	} else if k.closed != Start {

@@ -35,7 +35,7 @@ func (a *aggregate[In, Acc, Out]) dropSets() error {
 	case a.watermark == End:
 		a.sets.entries.Clear()
 	default:
-		return a.sets.entries.drain(a.watermark, func(string, string) error { return nil })
+		return a.sets.entries.Drain(a.watermark, func(string, string) error { return nil })
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ type sorter[T any] struct {
 	closes  func(T) int64
 	late    lateOutlet
 	out     emitter[T]
-	records schedule // closing time, partition, order, sequence → length up to the order, record
+	records Schedule // closing time, partition, order, sequence → length up to the order, record
 	// best has the lowest Limit keys of each partition, so that other records need not be stored. It
 	// may be forgotten at any time, and is nil if there is no limit.
 	best      map[string]*keyHeap
@@ -112,7 +112,7 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 		s.buf = binary.BigEndian.AppendUint64(s.Order(s.buf, c.Value), uint64(s.sequence))
 		key, err := s.admit(s.buf, split)
 		if key != "" && err == nil {
-			s.records.expect(closes)
+			s.records.Expect(closes)
 			s.buf = s.Codec.Append(binary.AppendUvarint(s.buf[:0], uint64(split)), c.Value)
 			err = s.records.Put(key, string(s.buf))
 		}
@@ -174,12 +174,12 @@ func (s *sorter[T]) forget() {
 
 func (s *sorter[T]) Advance(watermark int64) error {
 	s.watermark = watermark
-	if s.best != nil && watermark >= s.records.next {
+	if s.best != nil && watermark >= s.records.Next {
 		s.forget()
 	}
 	var partition string
 	var r ranker
-	err := s.records.drain(watermark, func(key, data string) error {
+	err := s.records.Drain(watermark, func(key, data string) error {
 		split, data := store.Uvarint(data)
 		if key[:split] != partition {
 			partition = key[:split]

@@ -2,23 +2,23 @@ package engine
 
 import "ottla.dev/ottla/internal/engine/store"
 
-// timeline is a store of entries in the order of their keys and times: the buffer of a join, or the
+// Timeline is a store of entries in the order of their keys and times: the buffer of a join, or the
 // contents of sessions. A stored key is
 //
 //	segment (if there are segments) | key | time | suffix
 //
 // where the suffix distinguishes entries of equal key and time. With segments, entries expire by
 // range and need no timers, but a scan must be bounded in time.
-type timeline struct {
+type Timeline struct {
 	store.Store
-	width int64 // of a segment; 0 if there are none
+	Width int64 // of a segment; 0 if there are none
 }
 
-// at returns the prefix of the entries of a key at a time.
-func (l timeline) at(key string, t int64) string {
+// At returns the prefix of the entries of a key at a time.
+func (l Timeline) At(key string, t int64) string {
 	var buf [64]byte // on the stack, so that a short key costs one allocation
 	prefix := buf[:0]
-	if l.width != 0 {
+	if l.Width != 0 {
 		prefix = store.AppendTime(prefix, l.segment(t))
 	}
 	prefix = append(prefix, key...)
@@ -27,13 +27,13 @@ func (l timeline) at(key string, t int64) string {
 
 // segment returns the last time of the segment that contains t. Keys start with that time, so a segment
 // expires only when all its entries have.
-func (l timeline) segment(t int64) int64 { return saturate(floor(t, l.width), l.width-1) }
+func (l Timeline) segment(t int64) int64 { return Saturate(Floor(t, l.Width), l.Width-1) }
 
-// between calls f for the entries of a key with times in [from, to], in order, until f returns false
+// Between calls f for the entries of a key with times in [from, to], in order, until f returns false
 // or an error.
-func (l timeline) between(key string, from, to int64, f func(stored, data string) (more bool, err error)) error {
-	if l.width == 0 {
-		return l.Scan(l.at(key, from), store.PrefixEnd(l.at(key, to)), f)
+func (l Timeline) Between(key string, from, to int64, f func(stored, data string) (more bool, err error)) error {
+	if l.Width == 0 {
+		return l.Scan(l.At(key, from), store.PrefixEnd(l.At(key, to)), f)
 	}
 	more := from <= to
 	visit := func(stored, data string) (_ bool, err error) {
@@ -42,7 +42,7 @@ func (l timeline) between(key string, from, to int64, f func(stored, data string
 	}
 	for more {
 		last := min(l.segment(from), to)
-		if err := l.Scan(l.at(key, from), store.PrefixEnd(l.at(key, last)), visit); err != nil {
+		if err := l.Scan(l.At(key, from), store.PrefixEnd(l.At(key, last)), visit); err != nil {
 			return err
 		}
 		from = last + 1
@@ -51,14 +51,14 @@ func (l timeline) between(key string, from, to int64, f func(stored, data string
 	return nil
 }
 
-// firstWindow returns the start of the earliest hopping window that contains t. The others follow at
+// FirstWindow returns the start of the earliest hopping window that contains t. The others follow at
 // intervals of slide, up to t.
-func firstWindow(t, size, slide int64) int64 { return floor(t-size, slide) + slide }
+func FirstWindow(t, size, slide int64) int64 { return Floor(t-size, slide) + slide }
 
-// sessionCloses returns the earliest time that no longer extends a session whose last record has the
+// SessionCloses returns the earliest time that no longer extends a session whose last record has the
 // time last.
-func sessionCloses(last, gap int64) int64 { return saturate(last, gap+1) }
+func SessionCloses(last, gap int64) int64 { return Saturate(last, gap+1) }
 
-// matchRange returns the times of the records that a record at t joins, given the bounds of the
+// MatchRange returns the times of the records that a record at t joins, given the bounds of the
 // difference.
-func matchRange(t, lower, upper int64) (from, to int64) { return bound(t, lower), bound(t, upper) }
+func MatchRange(t, lower, upper int64) (from, to int64) { return bound(t, lower), bound(t, upper) }

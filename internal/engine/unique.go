@@ -26,7 +26,7 @@ type Unique[T any] struct {
 	out     emitter[T]
 	shown   store.Store // key → shownRecord
 	others  store.Store // key, record → copies
-	waiting schedule    // number of a round, key → nothing; the keys to settle once that round has ended
+	waiting Schedule    // number of a round, key → nothing; the keys to settle once that round has ended
 	rounds  store.Store // ID → number, ends; the stored form of open
 	open    map[string]openRound
 	last    int64 // the number of the latest round
@@ -179,7 +179,7 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 	switch {
 	case s.records() != 1:
 		s.round = u.last
-		u.waiting.expect(s.round)
+		u.waiting.Expect(s.round)
 		err = u.waiting.Put(store.TimeKey("", s.round)+key, "")
 	case s.retracted:
 		err = u.showOther(key, &s)
@@ -251,7 +251,7 @@ func (u *Unique[T]) settleDue() error {
 	for _, round := range u.open {
 		oldest = min(oldest, round.number)
 	}
-	err := u.waiting.drain(min(oldest-1, u.last), func(entry, _ string) error {
+	err := u.waiting.Drain(min(oldest-1, u.last), func(entry, _ string) error {
 		return u.settle(entry[store.TimeSize:], store.ReadTime(entry))
 	})
 	if err != nil {

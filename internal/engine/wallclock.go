@@ -31,7 +31,7 @@ type aging[T any] struct {
 	Aging[T]
 	out     emitter[T]
 	records store.Store // hash of the record → time of the timer, count, record
-	timers  schedule    // time, hash of the record
+	timers  Schedule    // time, hash of the record
 	// time is one at which all emitted results are right. It moves only when there is work, so that an idle task
 	// has nothing to commit.
 	time int64
@@ -39,7 +39,7 @@ type aging[T any] struct {
 }
 
 func (a *aging[T]) tick() error {
-	if now := a.Now(); now >= a.timers.next {
+	if now := a.Now(); now >= a.timers.Next {
 		if err := a.moveTo(now); err != nil {
 			return err
 		}
@@ -51,7 +51,7 @@ func (a *aging[T]) tick() error {
 func (a *aging[T]) moveTo(now int64) error {
 	before := a.time
 	a.time = max(before, now)
-	return a.timers.drain(a.time, func(timer, _ string) error {
+	return a.timers.Drain(a.time, func(timer, _ string) error {
 		key := timer[store.TimeSize:]
 		data, found, err := a.records.Get(key)
 		if !found {
@@ -80,7 +80,7 @@ func (a *aging[T]) moveTo(now int64) error {
 }
 
 func (a *aging[T]) keep(key string, due int64, count uint64, record string) error {
-	a.timers.expect(due)
+	a.timers.Expect(due)
 	if err := a.timers.Put(store.TimeKey("", due)+key, ""); err != nil {
 		return err
 	}

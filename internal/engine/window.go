@@ -30,7 +30,7 @@ func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 			return nil
 		}
 		late := false
-		for start := firstWindow(t, spec.Size, spec.Slide); start <= t; start += spec.Slide {
+		for start := FirstWindow(t, spec.Size, spec.Slide); start <= t; start += spec.Slide {
 			if start+spec.Size <= h.watermark && !spec.KeepLate {
 				late = true
 			} else if err := emit(spec.Assign(v, start, start+spec.Size)); err != nil {
@@ -55,8 +55,8 @@ func (h *hop[In]) Advance(watermark int64) error {
 	return h.Sink.Advance(watermark)
 }
 
-// floor rounds t down to a multiple of step, also if t is negative, where Go's % rounds toward zero.
-func floor(t, step int64) int64 { return t - (t%step+step)%step }
+// Floor rounds t down to a multiple of step, also if t is negative, where Go's % rounds toward zero.
+func Floor(t, step int64) int64 { return t - (t%step+step)%step }
 
 // Sessions describes session windows: records of one key that are at most Gap apart share a session.
 type Sessions[In, Out any] struct {
@@ -75,14 +75,14 @@ type Sessions[In, Out any] struct {
 func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[In] {
 	s := &session[In, Out]{
 		Sessions: spec, env: env, out: newEmitter(env, out),
-		records: timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
+		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
 	env.persist(&s.sequence, &s.forgotten)
 	s.dropped = env.lateOutlet()
 	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
 	if s.kept != nil {
-		s.keptRecords = timeline{Store: env.Open()}
+		s.keptRecords = Timeline{Store: env.Open()}
 	}
 	return s
 }
@@ -93,10 +93,10 @@ type session[In, Out any] struct {
 	Sessions[In, Out]
 	env       *Env
 	out       emitter[Out]
-	records   timeline    // key, time, sequence → record
-	timers    schedule    // time+Gap+1, key: a session that ends with this record closes
+	records   Timeline    // key, time, sequence → record
+	timers    Schedule    // time+Gap+1, key: a session that ends with this record closes
 	closed    store.Store // key → the end of its last emitted session, for one more gap
-	expiry    schedule    // end+Gap+1, key: of the entries in closed
+	expiry    Schedule    // end+Gap+1, key: of the entries in closed
 	forgotten int64       // the highest end that has expired
 	watermark int64
 	sequence  int64
@@ -104,7 +104,7 @@ type session[In, Out any] struct {
 
 	dropped     lateOutlet
 	kept        *closedSessions // nil if results are final; otherwise it replaces closed
-	keptRecords timeline        // like records, for the sessions in kept
+	keptRecords Timeline        // like records, for the sessions in kept
 }
 
 // sequenceSize is the length of the sequence number that keeps otherwise equal keys apart, in order of
@@ -145,8 +145,8 @@ func (s *session[In, Out]) add(v In, t int64) error {
 
 // setTimer sets the timer of a record at t.
 func (s *session[In, Out]) setTimer(key string, t int64) error {
-	closes := sessionCloses(t, s.Gap)
-	s.timers.expect(closes)
+	closes := SessionCloses(t, s.Gap)
+	s.timers.Expect(closes)
 	return s.timers.Put(store.TimeKey("", closes)+key, "")
 }
 
@@ -180,7 +180,7 @@ func (s *session[In, Out]) remember(key string, end int64) error {
 	if err := s.closed.Put(key, store.TimeKey("", end)); err != nil {
 		return err
 	}
-	s.expiry.expect(end + s.Gap + 1)
+	s.expiry.Expect(end + s.Gap + 1)
 	return s.expiry.Put(store.TimeKey("", end+s.Gap+1)+key, "")
 }
 
@@ -198,7 +198,7 @@ func (s *session[In, Out]) forget(timer, _ string) error {
 
 // hasRecord reports whether a key has a record in [from, to].
 func (s *session[In, Out]) hasRecord(key string, from, to int64) (found bool, err error) {
-	err = s.records.between(key, from, to, func(string, string) (bool, error) {
+	err = s.records.Between(key, from, to, func(string, string) (bool, error) {
 		found = true
 		return false, nil
 	})
@@ -214,9 +214,9 @@ func (s *session[In, Out]) Advance(watermark int64) (err error) {
 		s.closed.Clear()
 		s.expiry.Clear()
 	} else {
-		err = errors.Join(s.timers.drain(watermark, s.fire), s.kept.advanceTo(watermark, s.forgetRecords))
+		err = errors.Join(s.timers.Drain(watermark, s.fire), s.kept.advanceTo(watermark, s.forgetRecords))
 		if err == nil {
-			err = s.expiry.drain(watermark, s.forget)
+			err = s.expiry.Drain(watermark, s.forget)
 		}
 	}
 	if err != nil {
@@ -252,7 +252,7 @@ func (s *session[In, Out]) closeAll() error {
 	last := End // End until the first record
 	err := s.records.Scan("", "", func(stored, _ string) (_ bool, err error) {
 		key, t := splitTimedKey(stored)
-		if last != End && (key != current || t >= sessionCloses(last, s.Gap)) {
+		if last != End && (key != current || t >= SessionCloses(last, s.Gap)) {
 			err = s.emit(current, first, last)
 			first = End
 		}
@@ -271,7 +271,7 @@ func (s *session[In, Out]) closeAll() error {
 func (s *session[In, Out]) emit(key string, from, last int64) error {
 	first := End
 	keep := s.kept != nil && s.watermark != End
-	err := s.records.between(key, from, last, func(stored, data string) (bool, error) {
+	err := s.records.Between(key, from, last, func(stored, data string) (bool, error) {
 		_, t := splitTimedKey(stored)
 		first = min(first, t)
 		v, err := s.Codec.Decode(data)

@@ -19,7 +19,7 @@ var innerLayers = map[string]string{
 	"internal/tier":    "segment < point < restore remote < . backup",
 	"internal/standby": "copier instant settings < checkpoint < .",
 	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
-	"internal/engine":  "store topology < . task < driver runtime",
+	"internal/engine":  "store topology < . task < event driver runtime",
 	"internal/cli":     "output kafkatool < . < services sqlcmd streamscmd",
 }
 

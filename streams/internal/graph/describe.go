@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 )
 
 func topicLabel(topic string, internal bool) string {
@@ -21,7 +21,7 @@ func (n *Node) label() string { return strings.TrimSpace(n.Step + " " + n.Name) 
 func (n *Node) stores() (labels []string) {
 	names := slices.Clone(n.Shares)
 	if n.Stores != nil {
-		for _, s := range n.Stores(engine.Policy{}) {
+		for _, s := range n.Stores(event.Policy{}) {
 			if !slices.Contains(names, s.Name) {
 				names = append(names, s.Name)
 			}

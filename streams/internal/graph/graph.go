@@ -15,7 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -33,7 +33,7 @@ type Node struct {
 	// Delay is how far the times of the node's records can be behind its watermark.
 	Delay int64
 	// Stores returns the stores that the node owns. Shares names those that other nodes may use too.
-	Stores func(engine.Policy) []topology.StoreSpec
+	Stores func(event.Policy) []topology.StoreSpec
 	Shares []string
 	// Global is the global table that the node looks up.
 	Global string

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -21,7 +21,7 @@ type Options struct {
 type plan struct {
 	topology.Subtopology
 	nodes   []*Node
-	policy  engine.Policy
+	policy  event.Policy
 	onError ErrorHandler
 	from    int64
 }
@@ -83,7 +83,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 }
 
 func (p *plan) complete(o Options, batch int) {
-	p.policy = engine.Policy{Batch: batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
+	p.policy = event.Policy{Batch: batch, Watermarks: o.Watermarks, Replay: o.Watermarks || o.Bounded}
 	if p.onError.Topic != "" {
 		p.addOutput(topology.Output{Topic: p.onError.Topic})
 	}

@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
 // Task runs the nodes of a sub-topology for one partition number.
 type Task struct {
-	*engine.Scope
+	*event.Scope
 	plan    *plan
 	sources [][]func([]topology.Record) error // by input
 	hooks   map[*Node]*Hooks
@@ -43,7 +44,7 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 	t.inputs = slices.Repeat([]int64{topology.Start}, len(p.Inputs))
 	policy := p.policy
 	policy.Fail = func(source *topology.Record, cause error) error { return p.onError.Handle(t, source, cause) }
-	if t.Scope, err = engine.NewScope(ctx, policy); err != nil {
+	if t.Scope, err = event.NewScope(ctx, policy); err != nil {
 		return nil, err
 	}
 	for _, n := range p.nodes {

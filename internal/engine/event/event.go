@@ -1,4 +1,5 @@
-package engine
+// Package event has the operators of package streams, which emit an update for each input, as Kafka Streams does.
+package event
 
 import (
 	"encoding/binary"
@@ -8,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -171,7 +173,7 @@ type Scope struct {
 	Policy
 	Context topology.Context
 
-	env      Env
+	env      engine.Env
 	time     int64             // of the record that last changed a store; the timestamp of tombstones
 	saved    map[uint32]int64  // the counters of the last commit, by the CRC-32 of their names
 	counters map[uint32]*int64 // those in use; only they are saved again
@@ -188,7 +190,7 @@ const counterIDSize = 4
 // NewScope returns the scope of a task, with the counters of its last commit.
 func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
-	s.env = Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
+	s.env = engine.Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
 
 	data := ctx.Saved()
 	if len(data) == 0 {
@@ -275,7 +277,7 @@ type StreamClock struct {
 
 // Clock returns the clock of an operator.
 func (s *Scope) Clock(name string) StreamClock {
-	return StreamClock{s.Counter(name+"/time", Start), s.Watermarks}
+	return StreamClock{s.Counter(name+"/time", engine.Start), s.Watermarks}
 }
 
 // Now returns the time, which is Start at first.

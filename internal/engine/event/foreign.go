@@ -1,9 +1,10 @@
-package engine
+package event
 
 import (
 	"bytes"
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -143,7 +144,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		if err != nil {
 			return err
 		}
-		found, err := right(foreign, r.Key, End)
+		found, err := right(foreign, r.Key, engine.End)
 		if err == nil {
 			err = prepare(prefix, found.OK, nil, found.Value)
 		}
@@ -154,7 +155,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 			return err
 		}
 		if !found.OK {
-			found.Time = Start // so that the response has the time of the subscription
+			found.Time = engine.Start // so that the response has the time of the subscription
 		}
 		return respond(key, header, r.Headers, max(r.Time, found.Time))
 	}
@@ -193,7 +194,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 		if err != nil {
 			return err
 		}
-		row, err := left(key, r.Key, End)
+		row, err := left(key, r.Key, engine.End)
 		if err != nil || !row.OK {
 			return err
 		}

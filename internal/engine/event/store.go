@@ -1,10 +1,11 @@
-package engine
+package event
 
 import (
 	"encoding/binary"
 	"fmt"
 	"reflect"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -31,7 +32,9 @@ func (s *Scope) open(name string) *stamped {
 }
 
 // schedule opens a store of timers.
-func (s *Scope) schedule(name string) *schedule { return &schedule{Store: s.open(name), next: Start} }
+func (s *Scope) schedule(name string) *engine.Schedule {
+	return &engine.Schedule{Store: s.open(name), Next: engine.Start}
+}
 
 func (s *stamped) stamp(value []byte, t int64) string {
 	s.value = append(store.AppendTime(s.value[:0], t), value...)
@@ -95,11 +98,11 @@ const minSegment = 60_000
 
 // expire removes the entries whose keys start with a time before t, rounded down to a segment.
 func (s *stamped) expire(t int64) error {
-	if t <= 0 || t == End {
+	if t <= 0 || t == engine.End {
 		return nil
 	}
 	from := s.expired
-	to := store.TimeKey("", floor(t, minSegment))
+	to := store.TimeKey("", engine.Floor(t, minSegment))
 	if to <= from {
 		return nil
 	}
@@ -259,7 +262,7 @@ func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more b
 // Timers is a durable set of keys, each with a time at which it is due.
 type Timers struct {
 	scope    *Scope
-	schedule *schedule
+	schedule *engine.Schedule
 }
 
 // NewTimers opens a store of the task.
@@ -267,7 +270,7 @@ func NewTimers(s *Scope, name string) Timers { return Timers{s, s.schedule(name)
 
 // Set adds a timer.
 func (t Timers) Set(due int64, key string) error {
-	t.schedule.expect(due)
+	t.schedule.Expect(due)
 	// The value is empty, apart from the time that every value of a stamped store starts with.
 	return t.schedule.Put(store.TimeKey("", due)+key, store.TimeKey("", t.scope.time))
 }
@@ -280,10 +283,10 @@ func (t Timers) Cancel(due int64, key string) error {
 // Fire removes the timers that are due, and calls f for each in the order of their times and keys. f
 // must not change the timers.
 func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
-	if now == Start {
+	if now == engine.Start {
 		return nil
 	}
-	return t.schedule.drain(now, func(timer, _ string) error {
+	return t.schedule.Drain(now, func(timer, _ string) error {
 		return f(store.ReadTime(timer), timer[store.TimeSize:])
 	})
 }
@@ -292,15 +295,15 @@ func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
 // between.
 func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	s := t.schedule
-	if now < s.next || now == Start {
+	if now < s.Next || now == engine.Start {
 		return 0, "", false, nil
 	}
-	from := store.TimeKey("", s.next)
-	s.next = End
+	from := store.TimeKey("", s.Next)
+	s.Next = engine.End
 	err = s.Scan(from, "", func(timer, _ string) (bool, error) {
 		due = store.ReadTime(timer)
 		key = timer[store.TimeSize:]
-		s.next = due
+		s.Next = due
 		found = due <= now
 		return false, nil
 	})

@@ -1,8 +1,9 @@
-package engine
+package event
 
 import (
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -211,15 +212,15 @@ const (
 func NewVersions[K, V any](s *Scope, name string, keys Format[K], values Format[V], retention int64) *Versions[K, V] {
 	return &Versions[K, V]{
 		scope: s, store: s.Context.Store(name), keys: keyEncoder[K]{scope: s, format: keys}, values: values,
-		retention: retention, highest: s.Counter(name+"/time", Start),
-		timers: Timers{s, &schedule{Store: store.Prefixed(s.open(name), versionTimers), next: Start}},
+		retention: retention, highest: s.Counter(name+"/time", engine.Start),
+		timers: Timers{s, &engine.Schedule{Store: store.Prefixed(s.open(name), versionTimers), Next: engine.Start}},
 	}
 }
 
 // ReadVersion returns the last version of a key at or before a time. Its Time is set for a tombstone too.
 func ReadVersion[V any](r topology.Reader, f *Format[V], key []byte, asOf int64) (found Found[V], err error) {
 	prefix := delimit(key)
-	found.Time = Start
+	found.Time = engine.Start
 	to := store.PrefixEnd(store.TimeKey(prefix, asOf))
 	err = r.ReverseScan([]byte(prefix), []byte(to), func(_, data []byte, t int64) (_ bool, err error) {
 		if len(data) < 2 || data[0] != formatVersion {
@@ -260,10 +261,10 @@ func (v *Versions[K, V]) Lookup(key K, raw []byte, asOf int64) (Found[V], error)
 	if err != nil {
 		return Found[V]{}, err
 	}
-	if asOf >= Add(*v.highest, -v.retention) {
+	if asOf >= engine.Add(*v.highest, -v.retention) {
 		return ReadVersion(v.store, &v.values, raw, asOf)
 	}
-	found, err := ReadVersion(v.store, &v.values, raw, End)
+	found, err := ReadVersion(v.store, &v.values, raw, engine.End)
 	found.OK = found.OK && found.Time <= asOf
 	return found, err
 }
@@ -278,7 +279,7 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 		if key == nil {
 			return err
 		}
-		if e.Time < Add(*v.highest, -v.retention) {
+		if e.Time < engine.Add(*v.highest, -v.retention) {
 			v.scope.Context.Late(1)
 			return nil
 		}
@@ -292,7 +293,7 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 			data = append(append(data[:1], valueVersion), value...)
 		}
 
-		latest, err := ReadVersion(v.store, &v.values, key, End)
+		latest, err := ReadVersion(v.store, &v.values, key, engine.End)
 		if err != nil {
 			return err
 		}
@@ -310,8 +311,8 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 
 		// Only a tombstone or a second version leaves something to prune. The time is rounded up, so that the
 		// changes of a key within a segment share one timer.
-		if e.Null || latest.Time != Start {
-			err = v.timers.Set(floor(max(e.Time, latest.Time), minSegment)+minSegment, prefix)
+		if e.Null || latest.Time != engine.Start {
+			err = v.timers.Set(engine.Floor(max(e.Time, latest.Time), minSegment)+minSegment, prefix)
 		}
 		if err == nil {
 			err = v.timers.Fire(*v.highest-v.retention, func(_ int64, prefix string) error { return v.prune(prefix) })

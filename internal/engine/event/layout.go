@@ -1,8 +1,9 @@
-package engine
+package event
 
 import (
 	"encoding/binary"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -38,7 +39,7 @@ func expiring(spec topology.StoreSpec, p Policy, retention int64) topology.Store
 	}
 	spec.Retention = max(retention, 1)
 	spec.Expired = func(dst []byte, t int64) []byte {
-		return store.AppendTime(dst, floor(max(saturate(t, -retention), 0), minSegment))
+		return store.AppendTime(dst, engine.Floor(max(engine.Saturate(t, -retention), 0), minSegment))
 	}
 	return spec
 }
@@ -62,8 +63,8 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 }
 
 // segmented returns the timeline of a store whose scans cover about span milliseconds.
-func segmented(s store.Store, span int64) timeline {
-	return timeline{Store: s, width: max(span, minSegment)}
+func segmented(s store.Store, span int64) engine.Timeline {
+	return engine.Timeline{Store: s, Width: max(span, minSegment)}
 }
 
 func segmentedChangelogKey(dst, local []byte) []byte {
@@ -83,7 +84,7 @@ func segmentedStore(name string, p Policy, span, retention int64) topology.Store
 			if n < 0 {
 				return nil, errFormat
 			}
-			dst = append(dst, layout.at(delimit(logged[:n]), plainTime(logged[n:]))...)
+			dst = append(dst, layout.At(delimit(logged[:n]), plainTime(logged[n:]))...)
 			return append(dst, logged[n+store.TimeSize:]...), nil
 		},
 	}, p, retention)
@@ -135,8 +136,8 @@ func (w Windows) Fetch(
 ) error {
 	if w.Kind == SessionWindows {
 		// Sessions are ordered by their ends. One that starts at from or later also ends there or later.
-		sessions := timeline{Store: committed{reader: r}}
-		return sessions.between(delimit(key), from, End, func(stored, data string) (bool, error) {
+		sessions := engine.Timeline{Store: committed{reader: r}}
+		return sessions.Between(delimit(key), from, engine.End, func(stored, data string) (bool, error) {
 			if start, end := sessionBounds(stored); start >= from && start <= to {
 				return true, f(start, end, end, []byte(data[store.TimeSize:]))
 			}
@@ -157,12 +158,12 @@ func (w Windows) Fetch(
 		}
 		if w.Kind == SlidingWindows {
 			l := segmented(committed{reader: r}, 2*w.Size)
-			segmentStart := first - l.width + 1 // a key has the last time of its segment
+			segmentStart := first - l.Width + 1 // a key has the last time of its segment
 			visit := func(stored, data string) (bool, error) {
 				start := store.ReadTime(stored[len(stored)-windowSuffix:])
 				return true, f(start, start+w.Size, store.ReadTime(data), []byte(data[store.TimeSize:]))
 			}
-			err = l.between(delimit(key), max(from, segmentStart), min(to, first), visit)
+			err = l.Between(delimit(key), max(from, segmentStart), min(to, first), visit)
 		} else if first <= to {
 			value, t, found, getErr := r.Get(append(store.AppendTime(nil, first), key...))
 			err = getErr

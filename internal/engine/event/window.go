@@ -1,6 +1,7 @@
-package engine
+package event
 
 import (
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -162,7 +163,7 @@ func newHopper[K, W, V, A any](w *windower[K, W, V, A]) *hopper[K, W, V, A] {
 
 func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	// As in Kafka Streams, no window starts before time 0.
-	first := max(firstWindow(e.Time, h.Size, h.Slide), 0)
+	first := max(engine.FirstWindow(e.Time, h.Size, h.Slide), 0)
 	if first < *h.open {
 		h.scope.Context.Late(1)
 	}
@@ -194,12 +195,12 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 func (h *hopper[K, W, V, A]) close() error {
 	now := h.clock.Now()
 	from := *h.open
-	if from == End || now < saturate(from, h.Size+h.Grace) {
+	if from == engine.End || now < engine.Saturate(from, h.Size+h.Grace) {
 		return nil
 	}
-	*h.open = End
-	if now != End {
-		*h.open = firstWindow(now-h.Grace, h.Size, h.Slide)
+	*h.open = engine.End
+	if now != engine.End {
+		*h.open = engine.FirstWindow(now-h.Grace, h.Size, h.Slide)
 	}
 	if h.Finals == nil {
 		return nil
@@ -224,7 +225,7 @@ func (h *hopper[K, W, V, A]) sweep() error {
 		}
 		h.swept = len(c.Entries)
 	}
-	return h.rows.store.expire(Add(*h.open, -h.Retain))
+	return h.rows.store.expire(engine.Add(*h.open, -h.Retain))
 }
 
 // sessioner aggregates in session windows. Each session has one timer, whose key is the session's
@@ -232,7 +233,7 @@ func (h *hopper[K, W, V, A]) sweep() error {
 type sessioner[K, W, V, A any] struct {
 	*windower[K, W, V, A]
 	store    *stamped
-	sessions timeline
+	sessions engine.Timeline
 	timers   Timers
 }
 
@@ -247,7 +248,7 @@ func newSessioner[K, W, V, A any](w *windower[K, W, V, A]) *sessioner[K, W, V, A
 	return &sessioner[K, W, V, A]{
 		windower: w,
 		store:    store,
-		sessions: timeline{Store: store},
+		sessions: engine.Timeline{Store: store},
 		timers:   NewTimers(w.scope, TimersOf(w.Name)),
 	}
 }
@@ -263,7 +264,9 @@ func closeTimer(stored string) string {
 }
 
 // closes returns the time that closes a session.
-func (s *sessioner[K, W, V, A]) closes(end int64) int64 { return sessionCloses(end, s.Size+s.Grace) }
+func (s *sessioner[K, W, V, A]) closes(end int64) int64 {
+	return engine.SessionCloses(end, s.Size+s.Grace)
+}
 
 // add merges an event with the open sessions within the gap of it. Those sessions are retracted with
 // tombstones, and the merged one is emitted. The event is late only if the merged session would already be
@@ -274,12 +277,12 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	end := e.Time
 	type session struct{ key, value string }
 	var merged []session
-	err := s.sessions.between(key, e.Time-s.Size, End, func(stored, data string) (bool, error) {
+	err := s.sessions.Between(key, e.Time-s.Size, engine.End, func(stored, data string) (bool, error) {
 		first, last := sessionBounds(stored)
 		if s.closes(last) <= s.clock.Now() { // it is retained, and may lie within an open one
 			return true, nil
 		}
-		if first >= sessionCloses(e.Time, s.Size) {
+		if first >= engine.SessionCloses(e.Time, s.Size) {
 			return false, nil
 		}
 		merged = append(merged, session{stored, data})
@@ -315,7 +318,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	}
 	acc = s.Fold.Add(acc, len(merged) == 0, e.Value)
 
-	stored := store.TimeKey(s.sessions.at(key, end), start)
+	stored := store.TimeKey(s.sessions.At(key, end), start)
 	if err := write(s.store, &s.Fold.Format, stored, row[A]{acc, e.Time}); err != nil {
 		return err
 	}
@@ -358,9 +361,9 @@ func (s *sessioner[K, W, V, A]) close() error {
 			err = s.emit(rawKey, stored)
 		}
 		switch {
-		case err != nil || now == End: // the sessions stay readable
+		case err != nil || now == engine.End: // the sessions stay readable
 		case action == closeSession && s.Retain > 0:
-			err = s.timers.Set(saturate(due, s.Retain), id+deleteSession)
+			err = s.timers.Set(engine.Saturate(due, s.Retain), id+deleteSession)
 		default:
 			err = s.store.Delete(stored)
 		}

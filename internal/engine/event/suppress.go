@@ -1,9 +1,10 @@
-package engine
+package event
 
 import (
 	"encoding/binary"
 	"reflect"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 )
 
@@ -97,7 +98,7 @@ func NewSuppressor[K, V any](s *Scope, name string, keys Format[K], values Forma
 func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) error) {
 	out := NewOutlet(p.scope, next)
 	fire := func() error {
-		return p.timers.Fire(Add(p.clock.Now(), -p.wait), func(_ int64, raw string) error {
+		return p.timers.Fire(engine.Add(p.clock.Now(), -p.wait), func(_ int64, raw string) error {
 			key, err := p.keys.format.Parse([]byte(raw))
 			if err != nil {
 				return err
@@ -143,11 +144,11 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 	pending := LookupRows(p.rows, p.keys.format)
 	return func(key K, raw []byte, _ int64) (Found[V], error) {
-		found, err := pending(key, raw, End)
+		found, err := pending(key, raw, engine.End)
 		if err != nil || found.OK {
 			return Found[V]{Value: found.Value.old, OK: found.Value.hasOld}, err
 		}
-		return input(key, raw, End)
+		return input(key, raw, engine.End)
 	}
 }
 
@@ -231,6 +232,6 @@ func (c *Coalescer[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 		if i, known := c.index[string(raw)]; known && i >= c.emitted {
 			return Found[V]{Value: c.pending[i].old, OK: c.pending[i].hasOld}, nil
 		}
-		return input(key, raw, End)
+		return input(key, raw, engine.End)
 	}
 }

@@ -1,8 +1,9 @@
-package engine
+package event
 
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 )
 
@@ -12,7 +13,7 @@ import (
 type slider[K, W, V, A any] struct {
 	*windower[K, W, V, A]
 	store   *stamped
-	windows timeline
+	windows engine.Timeline
 	timers  Timers // of the windows that have not been emitted; unused without Finals
 
 	key   string         // delimited, of the current event
@@ -38,13 +39,15 @@ func newSlider[K, W, V, A any](w *windower[K, W, V, A]) *slider[K, W, V, A] {
 		s.timers = NewTimers(w.scope, TimersOf(w.Name))
 	}
 	w.scope.flushers = append(w.scope.flushers, func() error {
-		return s.store.expire(Add(w.clock.Now(), -w.retention()))
+		return s.store.expire(engine.Add(w.clock.Now(), -w.retention()))
 	})
 	return s
 }
 
 // closes returns the time that closes a window.
-func (s *slider[K, W, V, A]) closes(start int64) int64 { return saturate(start, s.Size+s.Grace+1) }
+func (s *slider[K, W, V, A]) closes(start int64) int64 {
+	return engine.Saturate(start, s.Size+s.Grace+1)
+}
 
 func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	// The event is late once its left window has closed, but later windows that contain it may still be open.
@@ -58,7 +61,7 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	// Read from the earliest window that can overlap the event's left window up to its right window.
 	s.key = delimit(key)
 	s.found = s.found[:0]
-	err := s.windows.between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
+	err := s.windows.Between(s.key, max(e.Time-2*s.Size, 0), e.Time+1, func(stored, data string) (bool, error) {
 		s.found = append(s.found, storedWindow{store.ReadTime(stored[len(stored)-windowSuffix:]), data})
 		return true, nil
 	})
@@ -76,7 +79,7 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 // those that are missing: the right window of the previous event, and the event's own left and right windows.
 func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 	var right, left storedWindow // the last window that contains the event, and the last one that ends before it
-	previous := Start            // the time of the latest event before e
+	previous := engine.Start     // the time of the latest event before e
 	hasLeft := false
 	for _, w := range slices.Backward(s.found) {
 		end := w.start + s.Size
@@ -121,7 +124,7 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 // addEarly adds an event before Size, whose own left window would start before time 0.
 func (s *slider[K, W, V, A]) addEarly(e *Event[K, V]) error {
 	var shared, right storedWindow
-	previous := Start
+	previous := engine.Start
 	for _, w := range s.found {
 		switch {
 		case w.start == 0:
@@ -152,7 +155,7 @@ func (s *slider[K, W, V, A]) exists(start int64) bool {
 
 // addPreviousRight creates the right window of the previous event, if e is its first event.
 func (s *slider[K, W, V, A]) addPreviousRight(e *Event[K, V], previous int64) error {
-	if previous == Start || previous+1+s.Size < e.Time || s.exists(previous+1) {
+	if previous == engine.Start || previous+1+s.Size < e.Time || s.exists(previous+1) {
 		return nil
 	}
 	return s.extend(e, storedWindow{start: previous + 1})
@@ -185,7 +188,7 @@ func (s *slider[K, W, V, A]) extend(e *Event[K, V], w storedWindow) (err error) 
 }
 
 func (s *slider[K, W, V, A]) put(e *Event[K, V], start int64, r row[A]) error {
-	err := write(s.store, &s.Fold.Format, s.windows.at(s.key, start)+noSequence, r)
+	err := write(s.store, &s.Fold.Format, s.windows.At(s.key, start)+noSequence, r)
 	if err == nil && s.Finals != nil && !s.exists(start) {
 		err = s.timers.Set(start, s.key[lengthSize:])
 	}
@@ -199,8 +202,8 @@ func (s *slider[K, W, V, A]) close() error {
 	if s.Finals == nil {
 		return nil
 	}
-	return s.timers.Fire(Add(s.clock.Now(), -s.closes(0)), func(start int64, rawKey string) error {
-		data, found, err := s.store.Get(s.windows.at(delimit([]byte(rawKey)), start) + noSequence)
+	return s.timers.Fire(engine.Add(s.clock.Now(), -s.closes(0)), func(start int64, rawKey string) error {
+		data, found, err := s.store.Get(s.windows.At(delimit([]byte(rawKey)), start) + noSequence)
 		if err != nil || !found {
 			return err
 		}

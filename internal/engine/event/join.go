@@ -1,10 +1,11 @@
-package engine
+package event
 
 import (
 	"encoding/binary"
 	"errors"
 	"math"
 
+	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -73,7 +74,7 @@ type windowJoin[K, V any] struct {
 	clock     StreamClock
 	keys      keyEncoder[K]
 	out       *Outlet[K, V]
-	unmatched *schedule // nil in an inner join
+	unmatched *engine.Schedule // nil in an inner join
 	// alone returns the result for an unmatched value, and is indexed by side. It hides the two value types.
 	alone [2]func(value []byte) (V, error)
 }
@@ -87,7 +88,7 @@ const (
 // joinBuffer holds the events of one input.
 type joinBuffer[T any] struct {
 	store    *stamped
-	events   timeline
+	events   engine.Timeline
 	format   Format[T]
 	side     byte  // leftSide or rightSide
 	lower    int64 // an event matches if lower ≤ the other side's time − this side's time ≤ upper
@@ -101,7 +102,7 @@ type joinBuffer[T any] struct {
 func newJoinBuffer[T any](s *Scope, w JoinWindow, name string, f Format[T]) *joinBuffer[T] {
 	b := &joinBuffer[T]{store: s.open(name), format: f, clock: s.Clock(name), sequence: s.Counter(name+"/sequence", 0)}
 	b.events = segmented(b.store, w.Before+w.After)
-	s.flushers = append(s.flushers, func() error { return b.store.expire(Add(b.clock.Now(), -w.retention())) })
+	s.flushers = append(s.flushers, func() error { return b.store.expire(engine.Add(b.clock.Now(), -w.retention())) })
 	return b
 }
 
@@ -186,7 +187,7 @@ func joinSide[K, T, O, V any](
 		// late event is counted, but still joined with what is stored.
 		if e.Time == j.clock.Now() {
 			err = j.expire()
-		} else if e.Time < Add(j.clock.Now(), -j.Grace) {
+		} else if e.Time < engine.Add(j.clock.Now(), -j.Grace) {
 			j.scope.Context.Late(1)
 		}
 		if err != nil {
@@ -199,17 +200,17 @@ func joinSide[K, T, O, V any](
 			return err
 		}
 		stored, err := this.put(key, value, e.Time)
-		switch last := saturate(e.Time, this.upper); {
+		switch last := engine.Saturate(e.Time, this.upper); {
 		case err != nil || matched || !this.outer:
 			return err
 		// The event's window is already over, so do not wait for a match. Only with watermarks does the grace
 		// period extend the wait.
-		case last < j.clock.Now() && !j.scope.Watermarks, saturate(last, j.Grace) < j.clock.Now():
+		case last < j.clock.Now() && !j.scope.Watermarks, engine.Saturate(last, j.Grace) < j.clock.Now():
 			return alone()
 		}
 
 		id := this.unmatchedKey(stored)
-		j.unmatched.expect(store.ReadTime(id))
+		j.unmatched.Expect(store.ReadTime(id))
 		return j.unmatched.Put(id, store.TimeKey("", e.Time)+string(rune(formatVersion))+string(value))
 	})
 }
@@ -217,7 +218,7 @@ func joinSide[K, T, O, V any](
 // put stores an event, and returns its key in the store.
 func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 	*b.sequence = (*b.sequence + 1) & math.MaxInt32 // it is logged as a non-negative 32-bit integer
-	stored := binary.BigEndian.AppendUint32([]byte(b.events.at(delimit(key), t)), uint32(*b.sequence))
+	stored := binary.BigEndian.AppendUint32([]byte(b.events.At(delimit(key), t)), uint32(*b.sequence))
 	b.store.expired = min(b.store.expired, string(stored[:store.TimeSize])) // a late event must expire too
 	return string(stored), b.store.store.Put(stored, value, t)
 }
@@ -225,7 +226,7 @@ func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 // unmatchedKey returns the key of a stored event among the unmatched ones.
 func (b *joinBuffer[T]) unmatchedKey(stored string) string {
 	t := store.ReadTime(stored[len(stored)-windowSuffix:])
-	id := store.AppendTime(nil, saturate(t, b.upper))
+	id := store.AppendTime(nil, engine.Saturate(t, b.upper))
 	return string(segmentedChangelogKey(append(id, b.side), []byte(stored)))
 }
 
@@ -233,10 +234,10 @@ func (b *joinBuffer[T]) unmatchedKey(stored string) string {
 func probeBuffer[K, T, O, V any](
 	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], key []byte, e *Event[K, T], combine func(*T, *O) V,
 ) (matched bool, err error) {
-	from, to := matchRange(e.Time, this.lower, this.upper)
+	from, to := engine.MatchRange(e.Time, this.lower, this.upper)
 	// Expired events may still be stored, because they are removed by segment and only at commits.
-	from = max(from, 0, Add(other.clock.Now(), 1-j.retention()))
-	err = other.events.between(delimit(key), from, to, func(stored, data string) (bool, error) {
+	from = max(from, 0, engine.Add(other.clock.Now(), 1-j.retention()))
+	err = other.events.Between(delimit(key), from, to, func(stored, data string) (bool, error) {
 		partner, err := unstamp(&other.format, other.store.name, data)
 		if err == nil && other.outer {
 			err = j.forget(other.unmatchedKey(stored))
@@ -262,10 +263,10 @@ func (j *windowJoin[K, V]) forget(id string) error {
 
 // expire emits the unmatched events whose windows have closed.
 func (j *windowJoin[K, V]) expire() error {
-	if j.unmatched == nil || j.clock.Now() == Start {
+	if j.unmatched == nil || j.clock.Now() == engine.Start {
 		return nil
 	}
-	return j.unmatched.drain(Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
+	return j.unmatched.Drain(engine.Add(j.clock.Now(), -j.Grace-1), func(id, data string) error {
 		if len(data) <= store.TimeSize || data[store.TimeSize] != formatVersion ||
 			len(id) <= store.TimeSize+windowSuffix ||
 			id[store.TimeSize] > leftSide {
@@ -338,7 +339,7 @@ func JoinChanges[K, T, O, V any](
 		}
 		// Without a row in the other table, only an outer input has a result, and a tombstone for a row that
 		// did not exist changes nothing.
-		found, err := other(e.Key, e.RawKey, End)
+		found, err := other(e.Key, e.RawKey, engine.End)
 		if err != nil || !found.OK && (!outer.Left || e.Null && e.Old == nil) {
 			return err
 		}
@@ -369,11 +370,11 @@ func LookupJoin[K, L, R, V any](
 	left Lookup[K, L], right Lookup[K, R], outer Sides, combine func(*L, *R) V,
 ) Lookup[K, V] {
 	return func(key K, raw []byte, _ int64) (Found[V], error) {
-		l, err := left(key, raw, End)
+		l, err := left(key, raw, engine.End)
 		if err != nil {
 			return Found[V]{}, err
 		}
-		r, err := right(key, raw, End)
+		r, err := right(key, raw, engine.End)
 		if err != nil || !(l.OK && (r.OK || outer.Left) || r.OK && outer.Right) {
 			return Found[V]{}, err
 		}
