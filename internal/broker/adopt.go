@@ -19,12 +19,12 @@ type Chains interface {
 }
 
 // SetChains gives the broker the catalog of remote segments. It must be called before Load.
-func (b *Broker) SetChains(c Chains) { b.chains = c }
+func (b *Broker) SetChains(c Chains) { b.tiering.chains = c }
 
 // awaitsChain reports whether a replica must not start to lead in a role yet. It then starts the
 // comparison, which applies the role again. The caller holds b.applying.
 func (b *Broker) awaitsChain(p *Partition, r *Role, handover *mirror.Handover) bool {
-	if b.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.comparison.finished == r.Epoch {
+	if b.tiering.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.comparison.finished == r.Epoch {
 		return false
 	}
 	// Nothing shows whether an only replica has lost the end of its log while it was down.
@@ -35,7 +35,7 @@ func (b *Broker) awaitsChain(p *Partition, r *Role, handover *mirror.Handover) b
 		return false
 	}
 	began := time.Now()
-	b.prepare(p, &p.remote.comparison, r.Epoch, preparatoryWork{
+	b.preparer.prepare(p, &p.remote.comparison, r.Epoch, preparatoryWork{
 		what: "compare its log with its remote segments",
 		try:  func() error { return b.continueChain(p, r.Epoch, began) },
 	})
@@ -58,7 +58,7 @@ func (p *Partition) showsLostMarker(handover *mirror.Handover) bool {
 // continueChain restarts the log at the end of its chain, if it ends before that. The transactions that are open there
 // are then open in the log, so they get their markers before it leads.
 func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time) error {
-	stored, err := b.loadChain(p)
+	stored, err := b.tiering.loadChain(p)
 	if err != nil {
 		return err
 	}
@@ -77,13 +77,4 @@ func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time)
 	b.cfg.Log.Warn("the log ends before the records in the object store; continuing after those",
 		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", c.End)
 	return p.restartWith(epoch, c.End, open)
-}
-
-// loadChain reads the committed chain of a partition. It is empty if there is none.
-func (b *Broker) loadChain(p *Partition) (chain.Chain, error) {
-	if _, used := b.Image().Topic(model.TierTopic); !used {
-		return chain.Chain{}, nil
-	}
-	chains, err := b.chains.Get(b.ctx, p.id())
-	return chains[p.id()], err
 }

@@ -146,9 +146,11 @@ type Broker struct {
 	// limits the bytes fetched for the balancer's reassignments.
 	outbound, inbound, balanced *quota
 
-	remoteLogs atomic.Pointer[RemoteLogs] // nil until the broker has an object store, and never again
-	chains     Chains                     // nil without tiered storage
-	deleted    deletedTopics
+	// The features that own their state. wireFeatures builds them.
+	tiering  tiering
+	preparer *preparer
+
+	deleted deletedTopics
 
 	assigns assigner
 	moves   moves
@@ -158,9 +160,6 @@ type Broker struct {
 	repairs  chan struct{}
 	checks   readChecks
 	scrubbed sync.Map
-
-	// tier is nil while the broker has no object store.
-	tier atomic.Pointer[Tier]
 
 	totals totals
 	events events
@@ -247,6 +246,7 @@ func New(cfg Config) *Broker {
 	b.coord.shards = make(map[model.TopicPartition]*shard)
 	b.image.Store(image.Empty())
 	b.topics.Store(new(table))
+	b.wireFeatures()
 	b.registerMetrics()
 	return b
 }

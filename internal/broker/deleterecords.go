@@ -86,7 +86,7 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 func (b *Broker) advanceStart(
 	ctx context.Context, p *Partition, epoch model.Epoch, to model.Offset,
 ) (low model.Offset, err error) {
-	if tier := b.tier.Load(); p.Tiered() && tier != nil {
+	if tier := b.tiering.tier.Load(); p.Tiered() && tier != nil {
 		err := tier.DeleteRecords(ctx, p, epoch, to)
 		return p.StartOffset(), err
 	}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -26,34 +27,42 @@ const (
 	obstacleLogInterval = time.Minute
 )
 
+// preparer runs the preparations of all partitions, each in its own goroutine.
+type preparer struct {
+	env
+
+	applying sync.Locker      // Broker.applying
+	reassess func(*Partition) // applies a partition's role again
+}
+
 // prepare starts the work for an epoch, unless it has been started. The work is retried until it succeeds or the epoch
 // is over, and then the role is applied again. The caller holds b.applying.
-func (b *Broker) prepare(p *Partition, step *preparation, epoch model.Epoch, work preparatoryWork) {
-	if step.started == epoch || b.ctx.Err() != nil {
+func (pr *preparer) prepare(p *Partition, step *preparation, epoch model.Epoch, work preparatoryWork) {
+	if step.started == epoch || pr.ctx.Err() != nil {
 		return
 	}
 	step.started = epoch
-	b.tasks.Go(func() {
-		if !b.retryInEpoch(p, epoch, work) {
+	pr.tasks.Go(func() {
+		if !pr.retryInEpoch(p, epoch, work) {
 			return
 		}
-		b.applying.Lock()
+		pr.applying.Lock()
 		step.finished = max(step.finished, epoch)
-		b.applying.Unlock()
-		b.reassess(p)
+		pr.applying.Unlock()
+		pr.reassess(p)
 	})
 }
 
 // retryInEpoch reports whether the work has succeeded before the end of the epoch.
-func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, work preparatoryWork) bool {
+func (pr *preparer) retryInEpoch(p *Partition, epoch model.Epoch, work preparatoryWork) bool {
 	defer p.obstacle.Store(nil)
 	logAt := time.Now().Add(firstObstacleLog)
 	backoff := retry.Backoff{First: minBackoff, Max: cmp.Or(work.maxPause, maxBackoff)}
 	for {
-		b.applying.Lock() // waits until the image with the role has been applied
+		pr.applying.Lock() // waits until the image with the role has been applied
 		role := p.Role()
-		b.applying.Unlock()
-		if role.Dead != nil || role.Epoch != epoch || b.ctx.Err() != nil {
+		pr.applying.Unlock()
+		if role.Dead != nil || role.Epoch != epoch || pr.ctx.Err() != nil {
 			return false
 		}
 		err := work.try()
@@ -63,9 +72,9 @@ func (b *Broker) retryInEpoch(p *Partition, epoch model.Epoch, work preparatoryW
 		p.obstacle.Store(&err)
 		if time.Now().After(logAt) {
 			logAt = time.Now().Add(obstacleLogInterval)
-			b.cfg.Log.Error("the replica is offline until it can "+work.what,
+			pr.logger.Error("the replica is offline until it can "+work.what,
 				"partition", p.Name().String(), "error", err)
 		}
-		_ = backoff.Wait(b.ctx)
+		_ = backoff.Wait(pr.ctx)
 	}
 }

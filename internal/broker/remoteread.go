@@ -86,15 +86,7 @@ func (p *Pending) Failure(idle bool) error {
 }
 
 // SetRemoteLogs enables reads from the object store. It may be called at any time.
-func (b *Broker) SetRemoteLogs(r RemoteLogs) { b.remoteLogs.Store(&r) }
-
-// remote returns the reader of the object store, or nil.
-func (b *Broker) remote() RemoteLogs {
-	if r := b.remoteLogs.Load(); r != nil {
-		return *r
-	}
-	return nil
-}
+func (b *Broker) SetRemoteLogs(r RemoteLogs) { b.tiering.remoteLogs.Store(&r) }
 
 // LogDirs returns the log directories that were opened at startup.
 func (b *Broker) LogDirs() []*storage.LogDir { return b.cfg.LogDirs }
@@ -112,7 +104,7 @@ func (p *Partition) exactChain() *chain.Chain {
 
 // awaitChain returns the state of a read that the given chain, which may be nil, cannot serve.
 func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
-	if p.isrs.b.remote() == nil {
+	if p.isrs.b.tiering.remote() == nil {
 		return &Pending{chain: seen, Err: errNoStore}
 	}
 	return &Pending{chain: seen}
@@ -120,7 +112,7 @@ func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
 
 // readRemote reads from the chain. The slice is empty if the read is pending.
 func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
-	logs := p.isrs.b.remote()
+	logs := p.isrs.b.tiering.remote()
 	seen := p.Chain()
 	c := p.exactChain()
 	if logs == nil || c == nil || r.From < c.Start || r.From >= c.End {

@@ -19,7 +19,7 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	start := p.StartOffset()
 	// The local start proves nothing: the previous leader may have committed and reported a deletion that
 	// no follower has heard of.
-	if !known && (start < p.Log().StartOffset() || p.isrs.b.hasCatalog()) {
+	if !known && (start < p.Log().StartOffset() || p.isrs.b.tiering.hasCatalog()) {
 		return model.NoOffset, ErrChainUnknown
 	}
 	c := p.Chain()
@@ -28,12 +28,6 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	}
 	// The local start follows the chain's with a delay, such as on a new leader that missed a deletion.
 	return min(c.Start, p.Log().EndOffset()), nil
-}
-
-// hasCatalog reports whether any partition can have a chain.
-func (b *Broker) hasCatalog() bool {
-	_, exists := b.Image().Topic(model.TierTopic)
-	return exists && b.chains != nil
 }
 
 // EpochOf returns the leader epoch in which an offset was written, or NoEpoch.
@@ -115,7 +109,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Off
 			return storage.OffsetTime{}, false, err
 		}
 		if c != nil {
-			found, ok, err := p.isrs.b.remote().OffsetForTime(ctx, c, ts, min(local, limit))
+			found, ok, err := p.isrs.b.tiering.remote().OffsetForTime(ctx, c, ts, min(local, limit))
 			if p.expiredMeanwhile(c, err) {
 				continue
 			}
@@ -148,7 +142,7 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 	if ok {
 		least = found.Timestamp
 	}
-	earlier, better, err := p.isrs.b.remote().MaxTimestamp(ctx, c, least, min(local, limit))
+	earlier, better, err := p.isrs.b.tiering.remote().MaxTimestamp(ctx, c, least, min(local, limit))
 	if p.expiredMeanwhile(c, err) {
 		return p.MaxTimestamp(ctx, limit)
 	}
@@ -201,7 +195,7 @@ func (p *Partition) chainBelow(local model.Offset) (*chain.Chain, error) {
 	if !p.Tiered() || p.StartOffset() >= local {
 		return nil, nil
 	}
-	if p.isrs.b.remote() == nil {
+	if p.isrs.b.tiering.remote() == nil {
 		return nil, errNoStore
 	}
 	c := p.exactChain()

@@ -19,13 +19,13 @@ const storeReadTimeout = 10 * time.Second
 // fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending
 // means that the store has lost records of this log, or may have, so their loss must not be accepted.
 func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
-	if r.b.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
+	if r.b.tiering.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
 		return false, false, nil
 	}
 	if r.b.eligibleInMissingDir(part) { // the missing log goes on after the uploaded records
 		return false, false, nil
 	}
-	c, err := r.b.loadChain(r.p)
+	c, err := r.b.tiering.loadChain(r.p)
 	if err != nil {
 		return false, true, err
 	}
@@ -63,7 +63,7 @@ func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
 // the store. It is for a hole that cannot be filled, because its bounds cannot be verified or the leader
 // too has its records only in the store.
 func (r *repair) skipUploaded(log *storage.Log) error {
-	c, err := r.b.loadChain(r.p)
+	c, err := r.b.tiering.loadChain(r.p)
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 
 // secureIntact returns an error unless the store has the records before the first hole, which go with it.
 func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
-	tier := r.b.tier.Load()
+	tier := r.b.tiering.tier.Load()
 	if tier == nil {
 		return errNoStore
 	}
@@ -102,7 +102,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	if _, ok := c.Find(from); !ok {
 		return nil, storage.ErrMisfit
 	}
-	if r.b.remote() == nil {
+	if r.b.tiering.remote() == nil {
 		return nil, errNoStore
 	}
 	ctx, cancel := context.WithTimeout(r.b.ctx, storeReadTimeout)
@@ -110,7 +110,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	read := RemoteRead{Partition: r.p.Name()}
 	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
 	for {
-		got := r.b.remote().Read(c, read)
+		got := r.b.tiering.remote().Read(c, read)
 		if got.Err != nil {
 			return nil, got.Err
 		}

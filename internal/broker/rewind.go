@@ -48,7 +48,7 @@ func (b *Broker) awaitsRewind(p *Partition, r *Role) bool {
 	if p.rewinds.finished == r.Epoch || p.rewinds.order.Load() == nil && !inProgress {
 		return false
 	}
-	b.prepare(p, &p.rewinds.preparation, r.Epoch, preparatoryWork{
+	b.preparer.prepare(p, &p.rewinds.preparation, r.Epoch, preparatoryWork{
 		what: "rewind its log",
 		try:  func() error { return b.rewind(p, r) },
 	})

@@ -45,7 +45,7 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 		}
 		return b.sealTxns(p, *h, copied, r.Epoch)
 	}
-	b.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
+	b.preparer.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
 	return true
 }
 

@@ -1,11 +1,13 @@
 package broker
 
 import (
+	"context"
 	"iter"
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // remote is what a replica knows about the part of its log that is in the object store. The log in
@@ -82,4 +84,37 @@ func (p *Partition) StartOffset() model.Offset {
 		start = max(start, c.Start)
 	}
 	return min(start, local)
+}
+
+// tiering is the broker's access to tiered storage. Package tier imports this package, so its parts are set after New.
+type tiering struct {
+	ctx   context.Context
+	image func() *image.Image
+
+	chains     Chains                     // nil without tiered storage
+	remoteLogs atomic.Pointer[RemoteLogs] // nil until the broker has an object store, and never again
+	tier       atomic.Pointer[Tier]       // nil while the broker has no object store
+}
+
+// remote returns the reader of the object store, or nil.
+func (t *tiering) remote() RemoteLogs {
+	if r := t.remoteLogs.Load(); r != nil {
+		return *r
+	}
+	return nil
+}
+
+// hasCatalog reports whether any partition can have a chain.
+func (t *tiering) hasCatalog() bool {
+	_, exists := t.image().Topic(model.TierTopic)
+	return exists && t.chains != nil
+}
+
+// loadChain reads the committed chain of a partition. It is empty if there is none.
+func (t *tiering) loadChain(p *Partition) (chain.Chain, error) {
+	if _, used := t.image().Topic(model.TierTopic); !used {
+		return chain.Chain{}, nil
+	}
+	chains, err := t.chains.Get(t.ctx, p.id())
+	return chains[p.id()], err
 }

@@ -19,7 +19,7 @@ type Tier struct {
 }
 
 // SetTier connects the broker to tiered storage, or disconnects it for nil. It may be called at any time.
-func (b *Broker) SetTier(t *Tier) { b.tier.Store(t) }
+func (b *Broker) SetTier(t *Tier) { b.tiering.tier.Store(t) }
 
 // Expires reports whether retention raises the topic's log start offsets. A mirror's usually follow the source. A
 // read-only topic keeps what another cluster may still need, and a rehearsal keeps the whole copy.

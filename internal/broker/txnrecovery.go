@@ -51,7 +51,7 @@ func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
 		return false
 	}
 	began := time.Now()
-	b.prepare(p, &p.txns, r.Epoch, preparatoryWork{
+	b.preparer.prepare(p, &p.txns, r.Epoch, preparatoryWork{
 		what:     "resolve its open transactions",
 		maxPause: maxBackoff / 4, // coordinators are often still loading
 		try: func() error {

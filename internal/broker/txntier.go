@@ -30,7 +30,7 @@ func (b *Broker) awaitsTieredMarkers(p *Partition, r *Role) bool {
 		return false
 	}
 	began := time.Now()
-	b.prepare(p, step, r.Epoch, preparatoryWork{
+	b.preparer.prepare(p, step, r.Epoch, preparatoryWork{
 		what: "resolve its tiered transactions",
 		try:  func() error { return b.endTieredTxns(p, c, r.Epoch, began) },
 	})
@@ -140,7 +140,7 @@ func (b *Broker) askStore(p *Partition, began time.Time, query func(context.Cont
 		defer cancel()
 	}
 	err := errNoStore
-	if logs := b.remote(); logs != nil {
+	if logs := b.tiering.remote(); logs != nil {
 		err = query(ctx, logs)
 	}
 	if err == nil || b.ctx.Err() != nil {

@@ -13,13 +13,13 @@ import "ottla.dev/ottla/internal/kafka/model"
 // switchingOff reports whether a partition whose topic is not tiered may still have remote segments.
 func (p *Partition) switchingOff() bool {
 	if c := p.Chain(); c != nil {
-		return len(c.Entries) > 0 && p.isrs.b.tier.Load() != nil
+		return len(c.Entries) > 0 && p.isrs.b.tiering.tier.Load() != nil
 	}
 	if !p.Topic.Settings().RemoteDelete || p.remote.noChain.Load() || model.InternalTopic(p.Topic.Name) {
 		return false
 	}
 	_, hasCatalog := p.isrs.b.Image().Topic(model.TierTopic)
-	return hasCatalog && p.isrs.b.tier.Load() != nil
+	return hasCatalog && p.isrs.b.tiering.tier.Load() != nil
 }
 
 // WhollyLocal reports whether the topic is not tiered, and this replica's disk has the log from its start.
