@@ -70,7 +70,7 @@ func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time)
 	if c.End <= p.Log().EndOffset() {
 		return nil
 	}
-	open, err := b.txnsAtEnd(p, c, began)
+	open, err := b.txnRecovery.txnsAtEnd(p, c, began)
 	if err != nil {
 		return err
 	}

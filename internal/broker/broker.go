@@ -130,9 +130,8 @@ type Broker struct {
 	isrs     isrs
 	fetchers fetchers
 
-	unhurried      unhurried
-	outcomeQueries outcomeQueries
-	orders         pendingOrders
+	unhurried unhurried
+	orders    pendingOrders
 
 	// settings is cfg.Settings with this broker's dynamic configs applied. The metadata goroutine
 	// replaces it.
@@ -147,8 +146,9 @@ type Broker struct {
 	outbound, inbound, balanced *quota
 
 	// The features that own their state. wireFeatures builds them.
-	tiering  tiering
-	preparer *preparer
+	tiering     tiering
+	preparer    *preparer
+	txnRecovery *txnRecovery
 
 	deleted deletedTopics
 

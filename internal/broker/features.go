@@ -6,6 +6,10 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/clock"
 )
 
@@ -23,6 +27,23 @@ type env struct {
 	events *events
 }
 
+// metadataView is read-only access to the cluster's metadata and to the replicas on this node. No method takes a lock.
+type metadataView interface {
+	Image() *image.Image
+	TopicByID(id model.UUID) *Topic
+	partition(tp model.TopicPartition) *Partition
+	current(p *Partition) (*image.Partition, bool)
+	reportsDirs() bool
+}
+
+// logOwner is for the features that rewrite a partition's log. replaced and reassess take Broker.applying, so their
+// callers must not hold it.
+type logOwner interface {
+	logOptions(p *Partition, part *image.Partition) storage.LogOptions
+	replaced(p *Partition)
+	reassess(p *Partition)
+}
+
 // wireFeatures builds the features, each after the features that it uses. It starts no goroutine.
 func (b *Broker) wireFeatures() {
 	shared := env{
@@ -35,4 +56,17 @@ func (b *Broker) wireFeatures() {
 	}
 	b.tiering = tiering{ctx: b.ctx, image: b.Image}
 	b.preparer = &preparer{env: shared, applying: &b.applying, reassess: b.reassess}
+	b.txnRecovery = &txnRecovery{
+		env:      shared,
+		meta:     b,
+		logs:     b,
+		preparer: b.preparer,
+		tiering:  &b.tiering,
+		outcomes: outcomeQueries{env: shared, cluster: b},
+	}
+}
+
+// ServeFeatures adds the operations with which the features of other brokers query this broker.
+func (b *Broker) ServeFeatures(table *operation.Table) {
+	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serveOutcomes)
 }

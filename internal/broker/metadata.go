@@ -316,11 +316,11 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 
 // mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.
 func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
-	if b.awaitsSeal(p, r, handover) || b.awaitsTieredMarkers(p, r) {
+	if b.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
 		return false
 	}
 	b.endDeletedTxns(p, r.Epoch)
-	return !b.awaitsOutcomes(p, r)
+	return !b.txnRecovery.awaitsOutcomes(p, r)
 }
 
 // drop removes a deleted topic, and deletes its logs or returns the partitions whose logs are to be kept.

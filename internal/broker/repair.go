@@ -342,7 +342,7 @@ func (b *Broker) acceptLoss(p *Partition, reason string) error {
 			return err
 		}
 	}
-	if err := b.restoreLostMarkers(p, part); err != nil {
+	if err := b.txnRecovery.restoreLostMarkers(p, part); err != nil {
 		return err
 	}
 	if err := p.skipLost(part); err != nil {

@@ -39,7 +39,7 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 			return err
 		}
 		if mayLackMarkers {
-			if err := b.endTieredTxns(p, c, r.Epoch, began); err != nil {
+			if err := b.txnRecovery.endTieredTxns(p, c, r.Epoch, began); err != nil {
 				return err
 			}
 		}
@@ -94,7 +94,7 @@ func (b *Broker) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, 
 		}
 		outcome := sealedOutcome(h, copied, t)
 		if outcome == txn.Unknown {
-			b.reportOutcome(p, t, outcome)
+			b.txnRecovery.reportOutcome(p, t, outcome)
 		}
 		markers = append(markers, &storage.Append{Batch: t.marker(outcome == txn.Committed, now), Epoch: epoch})
 	}

@@ -22,7 +22,7 @@ import (
 // it would share the outcome of its producer's next transaction. So its marker is first put into the lost offsets.
 
 // restoreLostMarkers must precede the acceptance of a log's holes.
-func (b *Broker) restoreLostMarkers(p *Partition, part *image.Partition) error {
+func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) error {
 	p.patching.Lock()
 	defer p.patching.Unlock()
 	loss := p.Log().Loss()
@@ -30,8 +30,8 @@ func (b *Broker) restoreLostMarkers(p *Partition, part *image.Partition) error {
 		return nil
 	}
 	for i := range loss.Holes {
-		if err := b.restoreMarkersIn(p, part, loss.Holes[i:]); err != nil {
-			b.cfg.Log.Error("cannot accept the loss yet", "partition", p.Name().String(), "error", err)
+		if err := tr.restoreMarkersIn(p, part, loss.Holes[i:]); err != nil {
+			tr.logger.Error("cannot accept the loss yet", "partition", p.Name().String(), "error", err)
 			return err
 		}
 	}
@@ -39,7 +39,7 @@ func (b *Broker) restoreLostMarkers(p *Partition, part *image.Partition) error {
 }
 
 // restoreMarkersIn restores the markers in the first of holes.
-func (b *Broker) restoreMarkersIn(p *Partition, part *image.Partition, holes []storage.Hole) error {
+func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, holes []storage.Hole) error {
 	hole := holes[0]
 	if hole.From <= p.Log().StartOffset() { // no records precede it
 		return nil
@@ -53,11 +53,11 @@ func (b *Broker) restoreMarkersIn(p *Partition, part *image.Partition, holes []s
 		return err
 	}
 	broken = slices.DeleteFunc(broken, p.endsBeforeLeading)
-	found, err := b.awaitOutcomes(p, broken)
+	found, err := tr.awaitOutcomes(p, broken)
 	if err != nil {
 		return err
 	}
-	plan := markerPlan{b: b, p: p, free: hole, recreated: aborted}
+	plan := markerPlan{recovery: tr, p: p, free: hole, recreated: aborted}
 	for _, t := range broken { // the markers of known outcomes get their offsets first
 		if outcome := found[t.Producer.ID]; outcome == txn.Committed {
 			plan.commit(t)
@@ -69,7 +69,7 @@ func (b *Broker) restoreMarkersIn(p *Partition, part *image.Partition, holes []s
 		switch outcome := cmp.Or(found[t.Producer.ID], txn.Unknown); outcome {
 		case txn.Committed, txn.Aborted:
 		case txn.Ongoing, txn.CommittedOrOngoing:
-			b.reportOutcome(p, t.open(), outcome)
+			tr.reportOutcome(p, t.open(), outcome)
 		default:
 			plan.abort(t, outcome)
 		}
@@ -87,7 +87,7 @@ func (p *Partition) endsBeforeLeading(t *brokenTxn) bool {
 }
 
 // awaitOutcomes retries askOutcomes for outcomeGrace.
-func (b *Broker) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, error) {
+func (tr *txnRecovery) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, error) {
 	var doubts []txn.Doubt
 	for _, t := range broken {
 		doubts = append(doubts, txn.Doubt{
@@ -100,12 +100,12 @@ func (b *Broker) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, 
 	began := time.Now()
 	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
 	for {
-		found, err := b.askOutcomes(p, doubts)
+		found, err := tr.outcomes.askOutcomes(p, doubts)
 		overdue := time.Since(began) >= outcomeGrace
 		if err == nil || overdue && p.Topic.Settings().UncleanElection {
 			return found, nil
 		}
-		if overdue || backoff.Wait(b.ctx) != nil {
+		if overdue || backoff.Wait(tr.ctx) != nil {
 			return nil, fmt.Errorf("%w: %w", coordinatorNeeded(err), kerr.CoordinatorNotAvailable)
 		}
 	}
@@ -113,7 +113,7 @@ func (b *Broker) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, 
 
 // markerPlan collects the batches that restore the markers of one hole.
 type markerPlan struct {
-	b         *Broker
+	recovery  *txnRecovery
 	p         *Partition
 	free      storage.Hole        // the offsets that are not used yet
 	recreated []format.AbortedTxn // recovery has put these markers back, if they were in the hole
@@ -129,12 +129,12 @@ func (m *markerPlan) commit(t *brokenTxn) {
 		m.abort(t, txn.Unknown)
 		return
 	}
-	m.b.reportOutcome(m.p, t.open(), txn.Committed)
+	m.recovery.reportOutcome(m.p, t.open(), txn.Committed)
 	m.add(t.open().marker(true, t.Timestamp), at)
 }
 
 func (m *markerPlan) abort(t *brokenTxn, outcome txn.Outcome) {
-	m.b.reportOutcome(m.p, t.open(), outcome)
+	m.recovery.reportOutcome(m.p, t.open(), outcome)
 	if t.inherits == txn.Aborted {
 		return
 	}
@@ -148,7 +148,7 @@ func (m *markerPlan) abort(t *brokenTxn, outcome txn.Outcome) {
 		return
 	}
 	first := t.LastOffset - model.Offset(t.OffsetDelta)
-	m.b.cfg.Log.Warn("records are lost: an abort marker replaces the last batch of its transaction",
+	m.recovery.logger.Warn("records are lost: an abort marker replaces the last batch of its transaction",
 		"partition", m.p.Name().String(), "from_offset", first, "to_offset", t.LastOffset)
 	if first < t.LastOffset {
 		m.add(storage.Placeholder(first, t.LastOffset, model.NoEpoch), first)
@@ -192,9 +192,9 @@ func (m *markerPlan) apply(part *image.Partition) error {
 	if err := m.p.addSkip(log, m.batches[0].BaseOffset(), m.free.To); err != nil {
 		return err
 	}
-	if err := patch.Apply(m.b.logOptions(m.p, part), m.p.log.Store); err != nil {
+	if err := patch.Apply(m.recovery.logs.logOptions(m.p, part), m.p.log.Store); err != nil {
 		return err
 	}
-	m.b.replaced(m.p)
+	m.recovery.logs.replaced(m.p)
 	return nil
 }

@@ -14,8 +14,8 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -76,16 +76,11 @@ func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, 
 	return all
 }
 
-// ServeOutcomes adds the operation with which other brokers query this one's transaction coordinators.
-func (b *Broker) ServeOutcomes(table *operation.Table) {
-	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.serveOutcomes)
-}
-
-func (b *Broker) serveOutcomes(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
+func (q *outcomeQueries) serveOutcomes(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
 	var failure error
 	var doubts []txn.Doubt
 	for _, d := range req.Doubts {
-		if b.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
+		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
 			doubts = append(doubts, d.Doubt)
 		} else { // the marker of an open transaction could still go to the old leader
 			failure = fmt.Errorf("%s: %w", d.Partition, ErrUnknownEpoch)
@@ -93,7 +88,7 @@ func (b *Broker) serveOutcomes(ctx context.Context, _ operation.Caller, req outc
 	}
 	results := make(chan outcomesResult, len(req.Coordinators))
 	for _, index := range req.Coordinators {
-		b.resolve(model.TopicPartition{Topic: model.TxnTopic, Partition: index}, doubts, results)
+		q.resolve(model.TopicPartition{Topic: model.TxnTopic, Partition: index}, doubts, results)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -110,8 +105,8 @@ func (b *Broker) serveOutcomes(ctx context.Context, _ operation.Caller, req outc
 }
 
 // resolve sends the result of one local coordinator to results, which must not block.
-func (b *Broker) resolve(coordinator model.TopicPartition, doubts []txn.Doubt, results chan<- outcomesResult) {
-	shard, err := b.CoordinatorOf(coordinator)
+func (q *outcomeQueries) resolve(coordinator model.TopicPartition, doubts []txn.Doubt, results chan<- outcomesResult) {
+	shard, err := q.cluster.CoordinatorOf(coordinator)
 	Decide(shard, err, &txn.Resolve{Doubts: doubts}, coord.Client{}, func(resp kmsg.Response, err error) {
 		if err != nil {
 			results <- outcomesResult{err: fmt.Errorf("%s: %w", coordinator, err)}
@@ -121,8 +116,8 @@ func (b *Broker) resolve(coordinator model.TopicPartition, doubts []txn.Doubt, r
 	})
 }
 
-func (b *Broker) knowsLeaderEpoch(tp model.TopicPartition, epoch model.Epoch) bool {
-	topic, ok := b.Image().Topic(tp.Topic)
+func (q *outcomeQueries) knowsLeaderEpoch(tp model.TopicPartition, epoch model.Epoch) bool {
+	topic, ok := q.cluster.Image().Topic(tp.Topic)
 	if !ok {
 		return false
 	}
@@ -130,8 +125,19 @@ func (b *Broker) knowsLeaderEpoch(tp model.TopicPartition, epoch model.Epoch) bo
 	return ok && part.LeaderEpoch >= epoch
 }
 
+// coordinatorLocator finds the transaction coordinators, on this broker and on others.
+type coordinatorLocator interface {
+	Image() *image.Image
+	Peer(node model.NodeID) kmsg.Requestor
+	CoordinatorOf(tp model.TopicPartition) (*coord.Shard, error)
+}
+
 // outcomeQueries holds the partitions that wait for a round. A goroutine runs only while there are any.
 type outcomeQueries struct {
+	env
+
+	cluster coordinatorLocator
+
 	mu      sync.Mutex
 	waiting []outcomeQuery
 	running bool
@@ -144,7 +150,7 @@ type outcomeQuery struct {
 
 // askOutcomes returns the outcomes that the coordinators know. It also returns an error if one is missing and a
 // coordinator, which a retry may reach, has not responded.
-func (b *Broker) askOutcomes(p *Partition, doubts []txn.Doubt) (txnOutcomes, error) {
+func (q *outcomeQueries) askOutcomes(p *Partition, doubts []txn.Doubt) (txnOutcomes, error) {
 	found := make(txnOutcomes)
 	if len(doubts) == 0 {
 		return found, nil
@@ -153,12 +159,12 @@ func (b *Broker) askOutcomes(p *Partition, doubts []txn.Doubt) (txnOutcomes, err
 	for _, d := range doubts {
 		query.doubts = append(query.doubts, leaderDoubt{d, p.Role().Epoch})
 	}
-	b.enqueueOutcomeQuery(query)
+	q.enqueueOutcomeQuery(query)
 	var round outcomesResult
 	select {
 	case round = <-query.done:
-	case <-b.ctx.Done():
-		return found, b.ctx.Err()
+	case <-q.ctx.Done():
+		return found, q.ctx.Err()
 	}
 	for _, d := range doubts {
 		if outcome, ok := round.outcomes[d]; ok {
@@ -171,24 +177,23 @@ func (b *Broker) askOutcomes(p *Partition, doubts []txn.Doubt) (txnOutcomes, err
 	return found, round.err
 }
 
-func (b *Broker) enqueueOutcomeQuery(query outcomeQuery) {
-	q := &b.outcomeQueries
+func (q *outcomeQueries) enqueueOutcomeQuery(query outcomeQuery) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, query)
-	if !q.running && b.ctx.Err() == nil {
+	if !q.running && q.ctx.Err() == nil {
 		q.running = true
-		b.tasks.Go(b.runOutcomeRounds)
+		q.tasks.Go(q.runOutcomeRounds)
 	}
 }
 
-func (b *Broker) runOutcomeRounds() {
-	for retry.Sleep(b.ctx, roundPause) == nil {
-		queries, doubts := b.outcomeQueries.nextRound()
+func (q *outcomeQueries) runOutcomeRounds() {
+	for retry.Sleep(q.ctx, roundPause) == nil {
+		queries, doubts := q.nextRound()
 		if len(queries) == 0 {
 			return
 		}
-		result := b.askCoordinators(doubts)
+		result := q.askCoordinators(doubts)
 		for _, query := range queries {
 			query.done <- result
 		}
@@ -209,8 +214,8 @@ func (q *outcomeQueries) nextRound() (queries []outcomeQuery, doubts []leaderDou
 }
 
 // askCoordinators runs one round.
-func (b *Broker) askCoordinators(doubts []leaderDoubt) outcomesResult {
-	topic, ok := b.Image().Topic(model.TxnTopic)
+func (q *outcomeQueries) askCoordinators(doubts []leaderDoubt) outcomesResult {
+	topic, ok := q.cluster.Image().Topic(model.TxnTopic)
 	if !ok {
 		return outcomesResult{}
 	}
@@ -218,20 +223,20 @@ func (b *Broker) askCoordinators(doubts []leaderDoubt) outcomesResult {
 	for index, part := range topic.Partitions() {
 		byLeader[part.Leader] = append(byLeader[part.Leader], index)
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, outcomesTimeout)
+	ctx, cancel := context.WithTimeout(q.ctx, outcomesTimeout)
 	defer cancel()
 	results := make(chan outcomesResult, len(byLeader))
 	for leader, coordinators := range byLeader {
-		go func() { results <- b.askBroker(ctx, leader, outcomesRequest{coordinators, doubts}) }()
+		go func() { results <- q.askBroker(ctx, leader, outcomesRequest{coordinators, doubts}) }()
 	}
-	return collectOutcomes(b.ctx, results, len(byLeader), len(doubts)) // after ctx, each result names its broker
+	return collectOutcomes(q.ctx, results, len(byLeader), len(doubts)) // after ctx, each result names its broker
 }
 
-func (b *Broker) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
+func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
 	if leader == model.NoNode {
 		return outcomesResult{err: fmt.Errorf("%s-%d has no leader", model.TxnTopic, req.Coordinators[0])}
 	}
-	resp, err := operation.Call[outcomesResponse](ctx, b.Peer(leader), outcomesOperation, req)
+	resp, err := operation.Call[outcomesResponse](ctx, q.cluster.Peer(leader), outcomesOperation, req)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
 		return outcomesResult{}

@@ -22,6 +22,19 @@ import (
 // for the object store.
 const outcomeGrace = 5 * time.Second
 
+// txnRecovery writes the transaction markers that a log has lost. A marker may be missing at the end of the log (this
+// file), after records that are in the object store (txntier.go), or within lost offsets (txnholes.go).
+type txnRecovery struct {
+	env
+
+	meta     metadataView
+	logs     logOwner
+	preparer *preparer
+	tiering  *tiering
+
+	outcomes outcomeQueries
+}
+
 // openTxn is a transaction that has records in a log, and may have lost its marker.
 type openTxn struct {
 	by               model.Producer
@@ -36,27 +49,27 @@ func (t openTxn) marker(commit bool, timestamp int64) batch.Batch {
 
 // awaitsOutcomes reports whether a replica must not start to lead in a role yet. It then starts to end the log's
 // open transactions, which applies the role again. The caller holds b.applying, and has fenced the log.
-func (b *Broker) awaitsOutcomes(p *Partition, r *Role) bool {
+func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 	switch {
 	case p.txns.finished == r.Epoch, !r.Recovering && !p.justAcceptedLoss():
 		return false
-	case p.txns.started == r.Epoch || b.ctx.Err() != nil:
+	case p.txns.started == r.Epoch || tr.ctx.Err() != nil:
 		return true
 	}
 	if r.Recovering {
-		b.cfg.Log.Warn("unclean leader election: any records from this replica's end offset on are lost",
+		tr.logger.Warn("unclean leader election: any records from this replica's end offset on are lost",
 			"partition", p.Name().String(), "end_offset", p.Log().EndOffset())
 	}
 	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() { // a mirror gets its markers from the source
 		return false
 	}
 	began := time.Now()
-	b.preparer.prepare(p, &p.txns, r.Epoch, preparatoryWork{
+	tr.preparer.prepare(p, &p.txns, r.Epoch, preparatoryWork{
 		what:     "resolve its open transactions",
 		maxPause: maxBackoff / 4, // coordinators are often still loading
 		try: func() error {
 			overdue := time.Since(began) >= outcomeGrace
-			return b.endOpenTxns(p, r.Epoch, overdue && p.Topic.Settings().UncleanElection)
+			return tr.endOpenTxns(p, r.Epoch, overdue && p.Topic.Settings().UncleanElection)
 		},
 	})
 	return true
@@ -76,17 +89,17 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 
 // endOpenTxns durably ends the log's open transactions, except those that are open at their coordinators too. With
 // force, it does not wait for a coordinator that is unavailable.
-func (b *Broker) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
+func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
 	open := p.openTxns()
 	var doubts []txn.Doubt
 	for _, t := range open {
 		doubts = append(doubts, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
 	}
-	found, err := b.askOutcomes(p, doubts)
-	if err != nil && (!force || b.ctx.Err() != nil) { // a shutdown says nothing about the coordinators
+	found, err := tr.outcomes.askOutcomes(p, doubts)
+	if err != nil && (!force || tr.ctx.Err() != nil) { // a shutdown says nothing about the coordinators
 		return coordinatorNeeded(err)
 	}
-	return b.writeLostMarkers(p, epoch, open, found)
+	return tr.writeLostMarkers(p, epoch, open, found)
 }
 
 // openTxns waits for the log's writer.
@@ -100,20 +113,20 @@ func (p *Partition) openTxns() (open []openTxn) {
 }
 
 // writeLostMarkers durably gives transactions their outcomes. It aborts those that have none.
-func (b *Broker) writeLostMarkers(p *Partition, epoch model.Epoch, open []openTxn, found txnOutcomes) error {
+func (tr *txnRecovery) writeLostMarkers(p *Partition, epoch model.Epoch, open []openTxn, found txnOutcomes) error {
 	log := p.Log()
 	for _, t := range open {
 		outcome := cmp.Or(found[t.by.ID], txn.Unknown)
-		b.reportOutcome(p, t, outcome) // first, so that a crash cannot hide a loss
+		tr.reportOutcome(p, t, outcome) // first, so that a crash cannot hide a loss
 		if outcome == txn.Ongoing || outcome == txn.CommittedOrOngoing {
 			continue
 		}
-		marker := t.marker(outcome == txn.Committed, b.cfg.Clock.Read().Steady.UnixMilli())
+		marker := t.marker(outcome == txn.Committed, tr.clock.Read().Steady.UnixMilli())
 		if err := appendAndWait(log, &storage.Append{Batch: marker, Epoch: epoch}); err != nil {
 			return fmt.Errorf("writing a lost transaction marker: %w", err)
 		}
 	}
-	return log.Sync(b.ctx)
+	return log.Sync(tr.ctx)
 }
 
 // coordinatorNeeded explains an error of askOutcomes. It keeps only the text, because the error's code is not about
@@ -124,17 +137,17 @@ func coordinatorNeeded(err error) error {
 }
 
 // reportOutcome logs what becomes of a transaction, and counts it if committed records may be lost.
-func (b *Broker) reportOutcome(p *Partition, t openTxn, outcome txn.Outcome) {
-	log := b.cfg.Log.With("partition", p.Name().String(), "producer_id", t.by.ID, "first_offset", t.first)
+func (tr *txnRecovery) reportOutcome(p *Partition, t openTxn, outcome txn.Outcome) {
+	log := tr.logger.With("partition", p.Name().String(), "producer_id", t.by.ID, "first_offset", t.first)
 	switch outcome {
 	case txn.Ongoing:
 	case txn.Committed, txn.Aborted:
 		log.Info("restoring a lost transaction marker", "outcome", outcome)
 	case txn.CommittedOrOngoing:
-		b.events.unresolved.Add(1)
+		tr.events.unresolved.Add(1)
 		log.Error("committed records may be lost: they share the outcome of their producer's open transaction")
 	default:
-		b.events.unresolved.Add(1)
+		tr.events.unresolved.Add(1)
 		log.Error("committed records may be lost: aborting a transaction whose outcome cannot be proved")
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 // awaitsTieredMarkers reports whether a replica must not start to lead in a role yet. It then starts to write those
 // markers, which applies the role again. The caller holds b.applying, and has fenced the log.
-func (b *Broker) awaitsTieredMarkers(p *Partition, r *Role) bool {
+func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *Role) bool {
 	step := &p.remote.markers
 	if step.finished == r.Epoch {
 		return false
@@ -30,9 +30,9 @@ func (b *Broker) awaitsTieredMarkers(p *Partition, r *Role) bool {
 		return false
 	}
 	began := time.Now()
-	b.preparer.prepare(p, step, r.Epoch, preparatoryWork{
+	tr.preparer.prepare(p, step, r.Epoch, preparatoryWork{
 		what: "resolve its tiered transactions",
-		try:  func() error { return b.endTieredTxns(p, c, r.Epoch, began) },
+		try:  func() error { return tr.endTieredTxns(p, c, r.Epoch, began) },
 	})
 	return true
 }
@@ -52,13 +52,13 @@ func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found 
 
 // endTieredTxns durably ends the log's open transactions whose outcomes a chain has. began is the time of the first
 // attempt.
-func (b *Broker) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, began time.Time) error {
+func (tr *txnRecovery) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, began time.Time) error {
 	open := slices.DeleteFunc(p.openTxns(), func(t openTxn) bool { return !p.sharesOffset(c, max(t.first, c.Start)) })
 	if len(open) == 0 {
 		return nil
 	}
 	found := make(txnOutcomes)
-	err := b.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+	err := tr.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
 		for _, t := range open {
 			outcome, err := tieredOutcome(ctx, logs, &c, t)
 			if err != nil {
@@ -72,7 +72,7 @@ func (b *Broker) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, b
 		return err
 	}
 	proved := slices.DeleteFunc(open, func(t openTxn) bool { return found[t.by.ID] == "" })
-	return b.writeLostMarkers(p, epoch, proved, found)
+	return tr.writeLostMarkers(p, epoch, proved, found)
 }
 
 // sharesOffset reports whether a chain has the same records as the log up to and including an offset.
@@ -114,11 +114,11 @@ func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openT
 }
 
 // txnsAtEnd returns the state of the producers whose transactions are open at the end of a chain.
-func (b *Broker) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (open []format.ProducerEntry, _ error) {
+func (tr *txnRecovery) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (open []format.ProducerEntry, _ error) {
 	if len(c.Entries) == 0 {
 		return nil, nil
 	}
-	err := b.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+	err := tr.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
 		found, err := logs.OpenTxnsAt(ctx, &c, c.End)
 		if err == nil {
 			open = found
@@ -130,9 +130,9 @@ func (b *Broker) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (open [
 
 // askStore runs a query for a replica that has been preparing to lead since began. If the replica must do without the
 // result, because an object is lost or the store has had its grace period, it reports that and returns nil.
-func (b *Broker) askStore(p *Partition, began time.Time, query func(context.Context, RemoteLogs) error) error {
-	ctx := b.ctx
-	mayHaveTxns := b.mayHaveTxns(p)
+func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(context.Context, RemoteLogs) error) error {
+	ctx := tr.ctx
+	mayHaveTxns := tr.mayHaveTxns(p)
 	isOptional := p.Topic.Settings().UncleanElection || !mayHaveTxns
 	if isOptional {
 		var cancel context.CancelFunc
@@ -140,10 +140,10 @@ func (b *Broker) askStore(p *Partition, began time.Time, query func(context.Cont
 		defer cancel()
 	}
 	err := errNoStore
-	if logs := b.tiering.remote(); logs != nil {
+	if logs := tr.tiering.remote(); logs != nil {
 		err = query(ctx, logs)
 	}
-	if err == nil || b.ctx.Err() != nil {
+	if err == nil || tr.ctx.Err() != nil {
 		return err
 	}
 	isOverdue := isOptional && time.Since(began) >= outcomeGrace
@@ -152,16 +152,16 @@ func (b *Broker) askStore(p *Partition, began time.Time, query func(context.Cont
 			"unclean.leader.election.enable=true on the topic to do without it", err)
 	}
 	if mayHaveTxns {
-		b.events.unresolved.Add(1)
-		b.cfg.Log.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
+		tr.events.unresolved.Add(1)
+		tr.logger.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
 			"partition", p.Name().String(), "error", err)
 	}
 	return nil
 }
 
 // mayHaveTxns reports whether this cluster has ever had a transactional producer, or has copied the partition.
-func (b *Broker) mayHaveTxns(p *Partition) bool {
-	img := b.Image()
+func (tr *txnRecovery) mayHaveTxns(p *Partition) bool {
+	img := tr.meta.Image()
 	_, hasCoordinators := img.Topic(model.TxnTopic)
 	return hasCoordinators || p.Topic.isMirror() || mirror.OfPartition(img, p.id()).Handover != nil
 }

@@ -26,7 +26,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.authority = n.newAuthority(n.Image)
 	lease := link.NewLease(leaseTerm(n.cfg.Settings))
 	n.broker = n.newBroker(lease)
-	n.broker.ServeOutcomes(&n.operations)
+	n.broker.ServeFeatures(&n.operations)
 	n.queue = n.newQueue()
 	n.kafkaNames.SetBroker(n.broker)
 	n.newTier()
