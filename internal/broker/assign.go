@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -176,4 +177,10 @@ func (a *assigner) request(batch map[model.TopicIDPartition]model.UUID) *kmsg.As
 		req.Directories[i].Topics = append(req.Directories[i].Topics, t)
 	}
 	return req
+}
+
+// reportsDirs reports whether the cluster's metadata.version supports log directory assignments
+// (KIP-858).
+func (b *Broker) reportsDirs() bool {
+	return b.Image().Feature(feature.MetadataVersion) >= feature.MetadataDirs
 }

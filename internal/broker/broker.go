@@ -149,16 +149,15 @@ type Broker struct {
 	tiering     tiering
 	preparer    *preparer
 	txnRecovery *txnRecovery
+	repairer    *repairer
 
 	deleted deletedTopics
 
 	assigns assigner
 	moves   moves
 
-	// repairs is a semaphore that limits concurrent replica repairs. scrubbed maps each
-	// *storage.LogDir to the time at which the scrub last completed a pass.
-	repairs  chan struct{}
-	checks   readChecks
+	checks readChecks
+	// scrubbed maps each *storage.LogDir to the time at which the scrub last completed a pass.
 	scrubbed sync.Map
 
 	totals totals
@@ -234,7 +233,6 @@ func New(cfg Config) *Broker {
 	b.settings.Store(cfg.Settings)
 	b.assigns = assigner{b: b, want: make(map[model.TopicIDPartition]model.UUID)}
 	b.moves = newMoves(b)
-	b.repairs = make(chan struct{}, repairsAtOnce)
 	b.stuck = make(map[*storage.LogDir]int)
 	b.dirHealth = make(map[*storage.LogDir]*dirHealth)
 	b.dirRewinds = make(map[*storage.LogDir]*dirRewinds)

@@ -49,7 +49,7 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 		from := log.EndOffset()
 		err = errors.Join(err, r.extend(log, source, role.Epoch))
 		if end := log.EndOffset(); end > from {
-			r.b.cfg.Log.Info("copied newer records from an incomplete replica",
+			r.logger.Info("copied newer records from an incomplete replica",
 				"partition", r.p.Name().String(), "source", source, "from", from, "end", end)
 			return true, err
 		}
@@ -68,7 +68,7 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 		}
 		lastEpoch = model.NoEpoch
 	}
-	rule := catchUpRule{maxEpoch: epoch, gaps: r.b.tombstonesKeptFor(r.p)}
+	rule := catchUpRule{maxEpoch: epoch, gaps: r.host.tombstonesKeptFor(r.p)}
 	rule.minEpoch, _ = log.LatestEpoch()
 	if err := r.verifyRest(source, end, rule); err != nil {
 		return err

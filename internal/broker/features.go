@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -44,6 +46,12 @@ type logOwner interface {
 	reassess(p *Partition)
 }
 
+// peerCaller sends Kafka requests to other brokers.
+type peerCaller interface {
+	serves(node model.NodeID) bool
+	call(node model.NodeID, req kmsg.Request) (kmsg.Response, error)
+}
+
 // wireFeatures builds the features, each after the features that it uses. It starts no goroutine.
 func (b *Broker) wireFeatures() {
 	shared := env{
@@ -64,9 +72,20 @@ func (b *Broker) wireFeatures() {
 		tiering:  &b.tiering,
 		outcomes: outcomeQueries{env: shared, cluster: b},
 	}
+	b.repairer = &repairer{
+		env:         shared,
+		meta:        b,
+		logs:        b,
+		host:        b,
+		peers:       &b.peers,
+		tiering:     &b.tiering,
+		txnRecovery: b.txnRecovery,
+		slots:       make(chan struct{}, repairsAtOnce),
+	}
 }
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
 func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serveOutcomes)
+	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 }

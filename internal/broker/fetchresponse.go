@@ -88,7 +88,7 @@ func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) err
 	case errors.Is(err, storage.ErrFull):
 		f.followOffsets(it, rp) // only a higher log start offset lets retention free space on a follower
 	case errors.Is(err, kerr.IneligibleReplica):
-		f.b.demandComparison(p)
+		f.b.repairer.demandComparison(p)
 	case errors.Is(err, errMissedTombstones):
 		err = f.startOver(it, model.Offset(rp.LogStartOffset))
 	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):

@@ -289,7 +289,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		b.watchOrder(p)
 	}
 	if p.needsRepair() {
-		b.repair(p)
+		b.repairer.start(p)
 	}
 	if ready && !p.hasHoles() && !p.mustCompareSkips() {
 		b.fetchers.follow(p)
@@ -402,5 +402,32 @@ func (b *Broker) forgetMissing() {
 			p := b.partition(tp)
 			return p != nil && p.Topic.ID == id && p.Log() == nil
 		})
+	}
+}
+
+// logOptions returns the options for opening the partition's log.
+func (b *Broker) logOptions(p *Partition, part *image.Partition) storage.LogOptions {
+	return storage.LogOptions{
+		Config:     b.logConfig(p.Topic.Settings().Topic),
+		Notify:     p,
+		EpochLimit: max(part.LeaderEpoch, p.Role().Epoch) + 1,
+	}
+}
+
+// replaced updates a partition after its log has been reopened.
+func (b *Broker) replaced(p *Partition) {
+	p.Log().SetConfigLater(b.logConfig(p.Topic.Settings().Topic)) // the topic's config may have changed meanwhile
+	p.advance()
+	b.reassess(p)
+}
+
+// reassess applies the partition's role again after its log has lost records or become complete.
+func (b *Broker) reassess(p *Partition) {
+	b.applying.Lock()
+	defer b.applying.Unlock()
+	if part, ok := b.current(p); ok && b.ctx.Err() == nil {
+		b.assume(p, part)
+		b.assigns.check(p, part)
+		b.coordinateDue()
 	}
 }

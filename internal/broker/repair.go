@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -47,9 +47,31 @@ const (
 	waitingEvery = 5 * time.Minute
 )
 
+// repairer starts the repairs of this node's replicas, and limits how many of them run at a time.
+type repairer struct {
+	env
+
+	meta        metadataView
+	logs        logOwner
+	host        repairHost
+	peers       peerCaller
+	tiering     *tiering
+	txnRecovery *txnRecovery
+
+	slots chan struct{} // a semaphore with the capacity repairsAtOnce
+}
+
+// repairHost lists the other methods of Broker that a repair calls.
+type repairHost interface {
+	Epoch() model.BrokerEpoch
+	Peer(node model.NodeID) kmsg.Requestor
+	tombstonesKeptFor(p *Partition) bool
+	eligibleInMissingDir(part *image.Partition) bool
+}
+
 // Corrupt implements storage.CorruptionNotify. It is called when the log is found to be corrupt and
 // needs recovery.
-func (p *Partition) Corrupt(*storage.Log) { p.isrs.b.repair(p) }
+func (p *Partition) Corrupt(*storage.Log) { p.isrs.b.repairer.start(p) }
 
 // sole reports whether the local replica is effectively the partition's only replica, in which case
 // lost records cannot be restored from another. A replica that a reassignment is adding counts only
@@ -78,17 +100,18 @@ func (p *Partition) hasHoles() bool {
 	return x != nil && len(x.Holes) > 0
 }
 
-// repair starts the replica's repair unless it is running.
-func (b *Broker) repair(p *Partition) {
-	if b.ctx.Err() == nil && p.repairing.CompareAndSwap(false, true) {
-		r := &repair{b: b, p: p, since: time.Now(), copyable: make(map[model.NodeID]*verified)}
-		b.tasks.Go(r.run)
+// start starts the replica's repair unless it is running.
+func (rp *repairer) start(p *Partition) {
+	if rp.ctx.Err() == nil && p.repairing.CompareAndSwap(false, true) {
+		r := &repair{repairer: rp, p: p, since: time.Now(), copyable: make(map[model.NodeID]*verified)}
+		rp.tasks.Go(r.run)
 	}
 }
 
 // repair is the state of one replica's repair.
 type repair struct {
-	b *Broker
+	*repairer
+
 	p *Partition
 
 	since  time.Time // time of the last progress, or when another replica was last seen leading
@@ -101,7 +124,6 @@ type repair struct {
 }
 
 func (r *repair) run() {
-	b := r.b
 	p := r.p
 	damaged := p.damaged()
 	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
@@ -109,7 +131,7 @@ func (r *repair) run() {
 		damaged = damaged || p.damaged()
 		progress, err := r.attempt()
 		if err != nil {
-			b.cfg.Log.Debug("repair of a replica failed; retrying", "partition", p.Name().String(), "error", err)
+			r.logger.Debug("repair of a replica failed; retrying", "partition", p.Name().String(), "error", err)
 		}
 		if progress {
 			r.since = time.Now()
@@ -121,17 +143,17 @@ func (r *repair) run() {
 		if p.damaged() {
 			r.explain(err)
 		}
-		if backoff.Wait(b.ctx) != nil {
+		if backoff.Wait(r.ctx) != nil {
 			return
 		}
 	}
-	b.reassess(p)
+	r.logs.reassess(p)
 	if r.lost && p.Role().Dead == nil {
-		b.cfg.Log.Info("replica is complete again", "partition", p.Name().String())
+		r.logger.Info("replica is complete again", "partition", p.Name().String())
 	}
 	p.repairing.Store(false)
 	if p.Role().Dead == nil && p.needsRepair() { // it may catch up now, or new corruption was found
-		b.repair(p)
+		r.start(p)
 	}
 }
 
@@ -147,11 +169,11 @@ func (r *repair) attempt() (progress bool, err error) {
 // inTurn runs work as one of the repairsAtOnce.
 func (r *repair) inTurn(work func() (bool, error)) (progress bool, err error) {
 	select {
-	case r.b.repairs <- struct{}{}:
-	case <-r.b.ctx.Done():
-		return false, r.b.ctx.Err()
+	case r.slots <- struct{}{}:
+	case <-r.ctx.Done():
+		return false, r.ctx.Err()
 	}
-	defer func() { <-r.b.repairs }()
+	defer func() { <-r.slots }()
 	return work()
 }
 
@@ -162,14 +184,13 @@ func (p *Partition) damaged() bool { return p.Log().Repair().Suspect() || p.Log(
 
 // step makes one repair attempt and reports whether the log has changed.
 func (r *repair) step() (progress bool, err error) {
-	b := r.b
 	p := r.p
-	part, ok := b.current(p)
+	part, ok := r.meta.current(p)
 	if !ok { // the image that adds the partition is still being applied
 		return false, nil
 	}
 	if p.Log().Repair().Suspect() {
-		return true, b.recoverLog(p, part)
+		return true, r.recoverLog(p, part)
 	}
 	log := p.Log()
 	if err := log.Repair().Refilled(noEnd); err != nil {
@@ -188,7 +209,7 @@ func (r *repair) step() (progress bool, err error) {
 	led := part.Leader != model.NoNode && part.Leader != p.self
 	switch {
 	case p.sole(part) && loss.Refill > 0: // the other replicas were removed, so the records still to be refetched are lost
-		return true, b.recoverLog(p, part)
+		return true, r.recoverLog(p, part)
 	case led:
 		r.since = time.Now()
 		progress, err = r.fromLeader(log, part)
@@ -198,7 +219,7 @@ func (r *repair) step() (progress bool, err error) {
 		}
 		return progress, err
 	case p.sole(part):
-	case p.Role().Leading && b.reportsDirs(): // the controller is about to move the leadership
+	case p.Role().Leading && r.meta.reportsDirs(): // the controller is about to move the leadership
 		return false, nil
 	default:
 		if progress, err = r.fromPeers(log, part); progress {
@@ -209,27 +230,21 @@ func (r *repair) step() (progress bool, err error) {
 		return false, storeErr
 	}
 	if p.Topic.Settings().UncleanElection && (p.sole(part) || time.Since(r.since) >= uncleanGrace) {
-		return true, b.acceptLoss(p, "unclean.leader.election.enable=true")
+		return true, r.acceptLoss(p, "unclean.leader.election.enable=true")
 	}
 	return false, err
-}
-
-// reportsDirs reports whether the cluster's metadata.version supports log directory assignments
-// (KIP-858).
-func (b *Broker) reportsDirs() bool {
-	return b.Image().Feature(feature.MetadataVersion) >= feature.MetadataDirs
 }
 
 // explain periodically logs why the replica is still incomplete and what the operator can do.
 func (r *repair) explain(err error) {
 	p := r.p
-	part, ok := r.b.current(p)
+	part, ok := r.meta.current(p)
 	if !ok || time.Since(r.logged) < waitingEvery ||
 		time.Since(r.since) < waitingFirst && !errors.Is(err, storage.ErrFull) {
 		return
 	}
 	r.logged = time.Now()
-	log := r.b.cfg.Log.With("partition", p.Name().String())
+	log := r.logger.With("partition", p.Name().String())
 	command := fmt.Sprintf("ottla topic accept-loss %s", p.Name())
 	switch x := p.Log().Loss(); {
 	case x == nil || errors.Is(err, storage.ErrFull):
@@ -272,40 +287,13 @@ func describeLoss(x *storage.Loss) string {
 	return fmt.Sprint(text)
 }
 
-// logOptions returns the options for opening the partition's log.
-func (b *Broker) logOptions(p *Partition, part *image.Partition) storage.LogOptions {
-	return storage.LogOptions{
-		Config:     b.logConfig(p.Topic.Settings().Topic),
-		Notify:     p,
-		EpochLimit: max(part.LeaderEpoch, p.Role().Epoch) + 1,
-	}
-}
-
 // recoverLog verifies and salvages the log while it is in use.
-func (b *Broker) recoverLog(p *Partition, part *image.Partition) error {
-	if err := p.Log().Repair().Recover(b.logOptions(p, part), p.log.Store); err != nil {
+func (rp *repairer) recoverLog(p *Partition, part *image.Partition) error {
+	if err := p.Log().Repair().Recover(rp.logs.logOptions(p, part), p.log.Store); err != nil {
 		return err
 	}
-	b.replaced(p)
+	rp.logs.replaced(p)
 	return nil
-}
-
-// replaced updates a partition after its log has been reopened.
-func (b *Broker) replaced(p *Partition) {
-	p.Log().SetConfigLater(b.logConfig(p.Topic.Settings().Topic)) // the topic's config may have changed meanwhile
-	p.advance()
-	b.reassess(p)
-}
-
-// reassess applies the partition's role again after its log has lost records or become complete.
-func (b *Broker) reassess(p *Partition) {
-	b.applying.Lock()
-	defer b.applying.Unlock()
-	if part, ok := b.current(p); ok && b.ctx.Err() == nil {
-		b.assume(p, part)
-		b.assigns.check(p, part)
-		b.coordinateDue()
-	}
 }
 
 // AcceptLoss gives up on the records that a partition's local replica has lost. The replica regains
@@ -324,11 +312,11 @@ func (b *Broker) AcceptLoss(tp model.TopicPartition) error {
 	if err := p.Role().Dead; err != nil {
 		return err
 	}
-	return b.acceptLoss(p, "an administrator's request")
+	return b.repairer.acceptLoss(p, "an administrator's request")
 }
 
-func (b *Broker) acceptLoss(p *Partition, reason string) error {
-	part, ok := b.current(p)
+func (rp *repairer) acceptLoss(p *Partition, reason string) error {
+	part, ok := rp.meta.current(p)
 	x := p.Log().Loss()
 	switch {
 	case !ok:
@@ -338,20 +326,20 @@ func (b *Broker) acceptLoss(p *Partition, reason string) error {
 	case part.Leader != model.NoNode && part.Leader != p.self:
 		return ErrRepairable
 	case x.Refill > p.Log().EndOffset():
-		if err := b.recoverLog(p, part); err != nil {
+		if err := rp.recoverLog(p, part); err != nil {
 			return err
 		}
 	}
-	if err := b.txnRecovery.restoreLostMarkers(p, part); err != nil {
+	if err := rp.txnRecovery.restoreLostMarkers(p, part); err != nil {
 		return err
 	}
 	if err := p.skipLost(part); err != nil {
 		return err
 	}
-	b.events.accepted.Add(1)
-	b.cfg.Log.Error("data loss accepted: readers skip the lost offsets",
+	rp.events.accepted.Add(1)
+	rp.logger.Error("data loss accepted: readers skip the lost offsets",
 		"partition", p.Name().String(), "lost_offsets", describeLoss(x), "reason", reason)
-	b.reassess(p)
+	rp.logs.reassess(p)
 	return nil
 }
 

@@ -48,7 +48,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	}
 	loss := log.Loss()
 	if err != nil || loss == nil || len(loss.Holes) == 0 {
-		r.b.reassess(r.p)
+		r.logs.reassess(r.p)
 		return false, err
 	}
 	from := max(loss.Holes[0].From, log.StartOffset())
@@ -77,12 +77,12 @@ func (r *repair) refill(
 	if err != nil {
 		return err
 	}
-	r.b.cfg.Log.Warn(why,
+	r.logger.Warn(why,
 		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
 	err = log.Repair().Refill(part.LeaderEpoch, from, end)
 	r.verified = verified{}
 	r.p.lowerHigh()
-	r.b.reassess(r.p)
+	r.logs.reassess(r.p)
 	return err
 }
 
@@ -180,13 +180,13 @@ func (r *repair) fromPeers(log *storage.Log, part *image.Partition) (progress bo
 
 // canCopyFrom reports whether another replica can be read although it does not lead.
 func (r *repair) canCopyFrom(id model.NodeID) bool {
-	return id != r.p.self && r.b.peers.serves(id) && r.patchable(id)
+	return id != r.p.self && r.peers.serves(id) && r.patchable(id)
 }
 
 // patchable reports whether a broker runs Ottla. Apache Kafka rejects the special Fetch that reads
 // lost records from any replica.
 func (r *repair) patchable(id model.NodeID) bool {
-	m, ok := r.b.Image().Broker(id)
+	m, ok := r.meta.Image().Broker(id)
 	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Liveness })
 }
 
@@ -233,13 +233,13 @@ func (r *repair) patchFrom(
 	if patch.Len() == 0 {
 		return false, first
 	}
-	if err := patch.Apply(r.b.logOptions(r.p, part), r.p.log.Store); err != nil {
+	if err := patch.Apply(r.logs.logOptions(r.p, part), r.p.log.Store); err != nil {
 		return false, err
 	}
-	r.b.events.restored.Add(patch.Len())
-	r.b.cfg.Log.Info("restored lost records from another copy",
+	r.events.restored.Add(patch.Len())
+	r.logger.Info("restored lost records from another copy",
 		"partition", r.p.Name().String(), "source", name, "bytes", patch.Len())
-	r.b.replaced(r.p)
+	r.logs.replaced(r.p)
 	return true, nil
 }
 
@@ -308,7 +308,7 @@ func (r *repair) fetchPartition(
 	t.TopicID = r.p.Topic.ID
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
-	resp, err := r.b.peers.call(source, req)
+	resp, err := r.peers.call(source, req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: node %d: %w", ErrPeer, source, err)
 	}
@@ -326,7 +326,7 @@ func (r *repair) fetchPartition(
 
 // leaderOffset returns the leader's log end offset (-1) or log start offset (-2).
 func (r *repair) leaderOffset(part *image.Partition, which int64) (model.Offset, error) {
-	resp, err := r.b.peers.call(part.Leader, r.p.offsetRequest(part.LeaderEpoch, which))
+	resp, err := r.peers.call(part.Leader, r.p.offsetRequest(part.LeaderEpoch, which))
 	if err != nil {
 		return model.NoOffset, err
 	}

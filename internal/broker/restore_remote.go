@@ -19,13 +19,13 @@ const storeReadTimeout = 10 * time.Second
 // fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending
 // means that the store has lost records of this log, or may have, so their loss must not be accepted.
 func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
-	if r.b.tiering.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
+	if r.tiering.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
 		return false, false, nil
 	}
-	if r.b.eligibleInMissingDir(part) { // the missing log goes on after the uploaded records
+	if r.host.eligibleInMissingDir(part) { // the missing log goes on after the uploaded records
 		return false, false, nil
 	}
-	c, err := r.b.tiering.loadChain(r.p)
+	c, err := r.tiering.loadChain(r.p)
 	if err != nil {
 		return false, true, err
 	}
@@ -63,7 +63,7 @@ func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
 // the store. It is for a hole that cannot be filled, because its bounds cannot be verified or the leader
 // too has its records only in the store.
 func (r *repair) skipUploaded(log *storage.Log) error {
-	c, err := r.b.tiering.loadChain(r.p)
+	c, err := r.tiering.loadChain(r.p)
 	if err != nil {
 		return err
 	}
@@ -74,18 +74,18 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	if err := r.secureIntact(log, c); err != nil {
 		return err
 	}
-	r.b.cfg.Log.Warn("removing corrupt local records that are in the object store",
+	r.logger.Warn("removing corrupt local records that are in the object store",
 		"partition", r.p.Name().String(), "local_start", start)
 	if err := log.AdvanceStart(start); err != nil {
 		return err
 	}
-	r.b.reassess(r.p)
+	r.logs.reassess(r.p)
 	return nil
 }
 
 // secureIntact returns an error unless the store has the records before the first hole, which go with it.
 func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
-	tier := r.b.tiering.tier.Load()
+	tier := r.tiering.tier.Load()
 	if tier == nil {
 		return errNoStore
 	}
@@ -94,7 +94,7 @@ func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
 		return nil
 	}
 	r.p.SetChain(c)
-	return tier.Secure(r.b.ctx, r.p, loss.Holes[0].From)
+	return tier.Secure(r.ctx, r.p, loss.Holes[0].From)
 }
 
 // readChain reads batches from the object store, starting with the one that has the given offset.
@@ -102,15 +102,15 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	if _, ok := c.Find(from); !ok {
 		return nil, storage.ErrMisfit
 	}
-	if r.b.tiering.remote() == nil {
+	if r.tiering.remote() == nil {
 		return nil, errNoStore
 	}
-	ctx, cancel := context.WithTimeout(r.b.ctx, storeReadTimeout)
+	ctx, cancel := context.WithTimeout(r.ctx, storeReadTimeout)
 	defer cancel()
 	read := RemoteRead{Partition: r.p.Name()}
 	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
 	for {
-		got := r.b.tiering.remote().Read(c, read)
+		got := r.tiering.remote().Read(c, read)
 		if got.Err != nil {
 			return nil, got.Err
 		}

@@ -12,7 +12,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -56,14 +55,9 @@ func (req *skipsRequest) confirms(epoch model.Epoch, skips []storage.Skip) bool 
 	return req != nil && req.Epoch == epoch && slices.Equal(req.Skips, skips)
 }
 
-// ServeSkips adds the handler with which followers compare their skipped offsets with this broker's.
-func (b *Broker) ServeSkips(table *operation.Table) {
-	operation.Handle(table, skipsOperation, acl.ClusterAction, b.serveSkips)
-}
-
-func (b *Broker) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
+func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
 	var p *Partition
-	if t := b.TopicByID(req.Partition.ID); t != nil {
+	if t := rp.meta.TopicByID(req.Partition.ID); t != nil {
 		p = t.Partition(req.Partition.Partition)
 	}
 	if p == nil {
@@ -88,8 +82,8 @@ func (b *Broker) serveSkips(_ context.Context, _ operation.Caller, req skipsRequ
 }
 
 // comparesSkips reports whether a broker takes part. Apache Kafka and earlier releases do not.
-func (b *Broker) comparesSkips(id model.NodeID) bool {
-	m, ok := b.Image().Broker(id)
+func comparesSkips(img *image.Image, id model.NodeID) bool {
+	m, ok := img.Broker(id)
 	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Skips })
 }
 
@@ -99,7 +93,7 @@ func (p *Partition) checkFollower(r *Read, role *Role) error {
 		return ErrNotLeader
 	}
 	skips := p.Log().Repair().Skips()
-	if len(skips) == 0 || !p.isrs.b.comparesSkips(r.Replica) {
+	if len(skips) == 0 || !comparesSkips(p.isrs.b.Image(), r.Replica) {
 		return nil
 	}
 
@@ -114,11 +108,11 @@ func (p *Partition) checkFollower(r *Read, role *Role) error {
 }
 
 // demandComparison handles errSkipsDiffer on a follower.
-func (b *Broker) demandComparison(p *Partition) {
+func (rp *repairer) demandComparison(p *Partition) {
 	p.mu.Lock()
 	p.skips.demanded = true
 	p.mu.Unlock()
-	b.repair(p)
+	rp.start(p)
 }
 
 // mustCompareSkips reports whether the replica is a follower that may not fetch before compareSkips.
@@ -137,7 +131,7 @@ func (p *Partition) mustCompareSkips() bool {
 // If they differed, another attempt must follow, which shows the leader that they no longer do.
 func (r *repair) compareSkips() (progress bool, err error) {
 	p := r.p
-	part, ok := r.b.current(p)
+	part, ok := r.meta.current(p)
 	if !ok || part.Leader == model.NoNode || part.Leader == p.self {
 		return false, nil
 	}
@@ -145,12 +139,12 @@ func (r *repair) compareSkips() (progress bool, err error) {
 	req := &skipsRequest{
 		Partition: p.id(),
 		Replica:   p.self,
-		Broker:    r.b.Epoch(),
+		Broker:    r.host.Epoch(),
 		Epoch:     part.LeaderEpoch,
 		Skips:     log.Repair().Skips(),
 	}
-	if r.b.comparesSkips(part.Leader) {
-		leader, err := operation.Call[skipsResponse](r.b.ctx, r.b.Peer(part.Leader), skipsOperation, req)
+	if comparesSkips(r.meta.Image(), part.Leader) {
+		leader, err := operation.Call[skipsResponse](r.ctx, r.host.Peer(part.Leader), skipsOperation, req)
 		if err != nil {
 			return false, err
 		}
@@ -163,7 +157,7 @@ func (r *repair) compareSkips() (progress bool, err error) {
 	p.skips.matched = req
 	p.skips.demanded = false
 	p.mu.Unlock()
-	r.b.reassess(p)
+	r.logs.reassess(p)
 	return true, nil
 }
 
@@ -180,7 +174,7 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
 		return false, err
 	}
-	r.b.reassess(r.p)
+	r.logs.reassess(r.p)
 	return true, nil
 }
 

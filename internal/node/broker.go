@@ -31,7 +31,6 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.kafkaNames.SetBroker(n.broker)
 	n.newTier()
 	n.serveImports()
-	n.broker.ServeSkips(&n.operations)
 	n.broker.ServePlacement(&n.operations)
 	n.broker.ServeUnread(&n.operations)
 	n.broker.ServeRewinds(&n.operations)
