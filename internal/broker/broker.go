@@ -102,7 +102,8 @@ type Broker struct {
 	cfg Config
 
 	// image is the latest metadata image that has been applied to the partitions.
-	image atomic.Pointer[image.Image]
+	image    atomic.Pointer[image.Image]
+	incoming atomic.Pointer[image.Image] // see incomingImage
 
 	// topics holds the topics that have a replica on this node. The metadata goroutine replaces it;
 	// any goroutine may read it.
@@ -117,9 +118,6 @@ type Broker struct {
 	// dirHealth has an entry for each log directory. The map is immutable after New.
 	dirHealth map[*storage.LogDir]*dirHealth
 
-	// dirRewinds is like dirHealth.
-	dirRewinds map[*storage.LogDir]*dirRewinds
-
 	ids   producerIDs
 	coord coordinators
 
@@ -131,7 +129,6 @@ type Broker struct {
 	fetchers fetchers
 
 	unhurried unhurried
-	orders    pendingOrders
 
 	// settings is cfg.Settings with this broker's dynamic configs applied. The metadata goroutine
 	// replaces it.
@@ -150,6 +147,8 @@ type Broker struct {
 	preparer    *preparer
 	txnRecovery *txnRecovery
 	repairer    *repairer
+	rewinder    *rewinder
+	sealer      *sealer
 
 	deleted deletedTopics
 
@@ -235,10 +234,8 @@ func New(cfg Config) *Broker {
 	b.moves = newMoves(b)
 	b.stuck = make(map[*storage.LogDir]int)
 	b.dirHealth = make(map[*storage.LogDir]*dirHealth)
-	b.dirRewinds = make(map[*storage.LogDir]*dirRewinds)
 	for _, f := range cfg.LogDirs {
 		b.dirHealth[f] = new(dirHealth)
-		b.dirRewinds[f] = newDirRewinds()
 	}
 	b.coord.machines = cfg.Machines
 	b.coord.shards = make(map[model.TopicPartition]*shard)
@@ -251,6 +248,10 @@ func New(cfg Config) *Broker {
 
 // Image returns the latest metadata image that the broker has applied.
 func (b *Broker) Image() *image.Image { return b.image.Load() }
+
+// incomingImage returns the image that is being applied, or else the same as Image. Apply publishes an image only at
+// its end, so code that runs during Apply needs this method to see the change.
+func (b *Broker) incomingImage() *image.Image { return b.incoming.Load() }
 
 // Clock returns the node's clock.
 func (b *Broker) Clock() *clock.Clock { return b.cfg.Clock }

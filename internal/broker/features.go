@@ -32,6 +32,7 @@ type env struct {
 // metadataView is read-only access to the cluster's metadata and to the replicas on this node. No method takes a lock.
 type metadataView interface {
 	Image() *image.Image
+	incomingImage() *image.Image
 	TopicByID(id model.UUID) *Topic
 	partition(tp model.TopicPartition) *Partition
 	current(p *Partition) (*image.Partition, bool)
@@ -82,10 +83,26 @@ func (b *Broker) wireFeatures() {
 		txnRecovery: b.txnRecovery,
 		slots:       make(chan struct{}, repairsAtOnce),
 	}
+	b.rewinder = &rewinder{
+		env:      shared,
+		meta:     b,
+		host:     b,
+		peers:    &b.peers,
+		preparer: b.preparer,
+		dirs:     newDirRewinds(b.cfg.LogDirs),
+	}
+	b.sealer = &sealer{
+		env:          shared,
+		preparer:     b.preparer,
+		txnRecovery:  b.txnRecovery,
+		changeMirror: b.ChangeMirror,
+		dirs:         b.rewinder.dirs,
+	}
 }
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
 func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serveOutcomes)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
+	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 }

@@ -31,6 +31,7 @@ func (b *Broker) Load(img *image.Image) error {
 	b.reconfigured(img)
 	t := new(table)
 	jobs := b.assignedIn(img)
+	b.incoming.Store(img)
 	b.deleted.load(img)
 	b.markStrays(img)
 	parts := make([]*Partition, len(jobs))
@@ -107,6 +108,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 	t := b.topics.Load().clone()
+	b.incoming.Store(img)
 	entries := b.deleted.apply(img, d)
 	var kept []*Partition
 	for id, change := range d.Topics { // deletions first: a new topic may reuse the name
@@ -266,7 +268,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
-	handover := b.noteOrders(p)
+	handover := b.rewinder.noteOrders(p)
 	ready := false
 	err := error(nil)
 	if b.mayFence(p, r, part, handover) {
@@ -286,7 +288,7 @@ func (b *Broker) assume(p *Partition, part *image.Partition) {
 		b.isrs.enqueue(p)
 	}
 	if r.Leading && p.rewinds.order.Load() != nil {
-		b.watchOrder(p)
+		b.rewinder.watchOrder(p)
 	}
 	if p.needsRepair() {
 		b.repairer.start(p)
@@ -305,7 +307,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 	switch {
 	case p.leadsIn(r):
 		return true
-	case b.awaitsRewind(p, r):
+	case b.rewinder.awaitsRewind(p, r):
 		return false
 	case r.Leader != b.cfg.NodeID:
 		return true
@@ -316,7 +318,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 
 // mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.
 func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
-	if b.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
+	if b.sealer.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
 		return false
 	}
 	b.endDeletedTxns(p, r.Epoch)

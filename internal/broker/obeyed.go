@@ -27,8 +27,8 @@ type pendingOrders struct {
 }
 
 // watchOrder has the controller remove a leader's order once all replicas have obeyed it.
-func (b *Broker) watchOrder(p *Partition) {
-	o := &b.orders
+func (rw *rewinder) watchOrder(p *Partition) {
+	o := &rw.orders
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.parts == nil {
@@ -37,18 +37,18 @@ func (b *Broker) watchOrder(p *Partition) {
 	_, known := o.parts[p]
 	o.added = o.added || !known
 	o.parts[p] = struct{}{}
-	if !o.running && b.ctx.Err() == nil {
+	if !o.running && rw.ctx.Err() == nil {
 		o.running = true
-		b.tasks.Go(b.reportObeyed)
+		rw.tasks.Go(rw.reportObeyed)
 	}
 }
 
 // reportObeyed polls, so that a follower's fetch need not look for orders. A report is repeated until the metadata
 // shows its effect.
-func (b *Broker) reportObeyed() {
+func (rw *rewinder) reportObeyed() {
 	backoff := retry.Backoff{First: obeyedPause, Max: maxBackoff}
-	for backoff.Wait(b.ctx) == nil {
-		obeyed, added, more := b.orders.nextRound()
+	for backoff.Wait(rw.ctx) == nil {
+		obeyed, added, more := rw.orders.nextRound()
 		if !more {
 			return
 		}
@@ -58,9 +58,9 @@ func (b *Broker) reportObeyed() {
 		if added || len(obeyed) == 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)
-		if err := b.ChangeMirror(ctx, mirror.Change{Obeyed: obeyed}); err != nil {
-			b.cfg.Log.Debug("cannot report that rewinds are done; retrying", "partitions", len(obeyed), "error", err)
+		ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
+		if err := rw.host.ChangeMirror(ctx, mirror.Change{Obeyed: obeyed}); err != nil {
+			rw.logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(obeyed), "error", err)
 		}
 		cancel()
 	}

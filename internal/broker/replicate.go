@@ -126,7 +126,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 
 func (p *Partition) appendInTurn(appends []*storage.Append) {
 	log := p.Log()
-	defer p.isrs.b.dirRewinds[log.LogDir()].takeTurn()()
+	defer p.isrs.b.rewinder.dirs[log.LogDir()].takeTurn()()
 	log.AppendAll(appends...)
 }
 

@@ -1,9 +1,13 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/coord/chain"
@@ -16,6 +20,26 @@ import (
 // While a partition has a mirror.Rewind, each replica checks its log against it in every leader epoch, before it leads
 // or fetches. So a record of the order's epoch or a later one proves that the log has obeyed, and a fetch proves it to
 // the leader (obeyed.go).
+
+// rewinder applies rewind orders to this node's replicas, and reports to the controller when an order is done.
+type rewinder struct {
+	env
+
+	meta     metadataView
+	host     rewindHost
+	peers    peerCaller
+	preparer *preparer
+
+	dirs   map[*storage.LogDir]*dirRewinds // immutable, with an entry for each log directory
+	orders pendingOrders
+}
+
+// rewindHost lists the other methods of Broker that a rewind calls.
+type rewindHost interface {
+	Peer(node model.NodeID) kmsg.Requestor
+	ChangeMirror(ctx context.Context, change mirror.Change) error
+	highWatermarks(dir *storage.LogDir) iter.Seq2[model.TopicPartition, model.Offset]
+}
 
 // rewinds is a replica's state of the orders.
 type rewinds struct {
@@ -35,34 +59,34 @@ var errRewindAwaitsRepair = errors.New("the log must get its lost records back b
 
 // noteOrders takes the partition's order from the image that is being applied, and returns its handover or nil. The
 // caller holds b.applying.
-func (b *Broker) noteOrders(p *Partition) *mirror.Handover {
-	stored := mirror.OfPartition(b.deleted.latest.Load(), p.id())
+func (rw *rewinder) noteOrders(p *Partition) *mirror.Handover {
+	stored := mirror.OfPartition(rw.meta.incomingImage(), p.id())
 	p.rewinds.order.Store(stored.Rewind)
 	return stored.Handover
 }
 
 // awaitsRewind reports whether a replica must not act in a role yet. It then starts to obey the order, which applies
 // the role again. The caller holds b.applying.
-func (b *Broker) awaitsRewind(p *Partition, r *Role) bool {
+func (rw *rewinder) awaitsRewind(p *Partition, r *Role) bool {
 	inProgress := p.rewinds.started == r.Epoch // its order may have been removed since
 	if p.rewinds.finished == r.Epoch || p.rewinds.order.Load() == nil && !inProgress {
 		return false
 	}
-	b.preparer.prepare(p, &p.rewinds.preparation, r.Epoch, preparatoryWork{
+	rw.preparer.prepare(p, &p.rewinds.preparation, r.Epoch, preparatoryWork{
 		what: "rewind its log",
-		try:  func() error { return b.rewind(p, r) },
+		try:  func() error { return rw.rewind(p, r) },
 	})
 	return true
 }
 
 // rewind makes one attempt to obey the partition's order before a role.
-func (b *Broker) rewind(p *Partition, r *Role) error {
+func (rw *rewinder) rewind(p *Partition, r *Role) error {
 	log := p.Log()
 	if err := log.SetFollowerEpoch(r.Epoch); err != nil { // also on a leader, whose epoch must begin at the new end
 		return err
 	}
 	order := p.rewinds.order.Load()
-	part, hosted := b.current(p)
+	part, hosted := rw.meta.current(p)
 	if order == nil || !hosted || order.Epoch > r.Epoch {
 		return nil
 	}
@@ -76,16 +100,16 @@ func (b *Broker) rewind(p *Partition, r *Role) error {
 		if step == replication.CopyAgain && r.Leader == model.NoNode { // what to do depends on who is elected
 			return nil
 		}
-		if err := b.takeStep(p, r, step, o.Offset); err != nil {
+		if err := rw.takeStep(p, r, step, o.Offset); err != nil {
 			return fmt.Errorf("rewinding the log to offset %d: %w", o.Offset, err)
 		}
 	}
 	if log.EndOffset() != end {
-		b.cfg.Log.Info("rewound the log", "partition", p.Name().String(), "from", end, "to", log.EndOffset())
+		rw.logger.Info("rewound the log", "partition", p.Name().String(), "from", end, "to", log.EndOffset())
 	}
 	p.clampHigh(r.Epoch)
 	p.rewinds.obeyed.Store(int32(order.Epoch))
-	b.checkpointHighs(log.LogDir())
+	rw.checkpointHighs(log.LogDir())
 	return nil
 }
 
@@ -106,35 +130,35 @@ func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 	return r
 }
 
-func (b *Broker) takeStep(p *Partition, r *Role, step replication.RewindStep, to model.Offset) error {
+func (rw *rewinder) takeStep(p *Partition, r *Role, step replication.RewindStep, to model.Offset) error {
 	switch step {
 	case replication.Truncate:
-		defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
+		defer rw.dirs[p.Log().LogDir()].takeTurn()()
 		return p.Log().Truncate(r.Epoch, to)
 	case replication.Restart:
-		defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
+		defer rw.dirs[p.Log().LogDir()].takeTurn()()
 		return p.Log().Restart(r.Epoch, to)
 	case replication.CopyAgain:
-		return b.copyAgain(p, r, to)
+		return rw.copyAgain(p, r, to)
 	}
 	return nil
 }
 
 // copyAgain empties a log that cannot return to an offset, so that it is filled from another replica or the source.
-func (b *Broker) copyAgain(p *Partition, r *Role, to model.Offset) error {
+func (rw *rewinder) copyAgain(p *Partition, r *Role, to model.Offset) error {
 	log := p.Log()
 	isMirror := p.Topic.isMirror()
 	if !isMirror {
-		found, err := b.hasBetterReplica(p, r, to)
+		found, err := rw.hasBetterReplica(p, r, to)
 		if err != nil {
 			return err
 		}
 		if !found {
-			return b.rewindInexactly(p, r, to)
+			return rw.rewindInexactly(p, r, to)
 		}
 	}
 
-	b.cfg.Log.Warn("copying the log again, because compaction or local retention has passed the offset of a rewind",
+	rw.logger.Warn("copying the log again, because compaction or local retention has passed the offset of a rewind",
 		"partition", p.Name().String(), "offset", to)
 	start := min(to, p.StartOffset())
 	if r.Leader != p.self || !isMirror { // it must not lead before it has the records again
@@ -167,8 +191,12 @@ type dirRewinds struct {
 	mu    iolock.Mutex // held during such a write
 }
 
-func newDirRewinds() *dirRewinds {
-	return &dirRewinds{turns: make(chan struct{}, turnsAtOnce)}
+func newDirRewinds(logDirs []*storage.LogDir) map[*storage.LogDir]*dirRewinds {
+	dirs := make(map[*storage.LogDir]*dirRewinds)
+	for _, dir := range logDirs {
+		dirs[dir] = &dirRewinds{turns: make(chan struct{}, turnsAtOnce)}
+	}
+	return dirs
 }
 
 // takeTurn waits until another log may be truncated, or get a gap.
@@ -179,16 +207,16 @@ func (d *dirRewinds) takeTurn() (release func()) {
 
 // checkpointHighs saves the high watermarks of a log directory. After a crash, one from before a rewind would make
 // new records count as committed.
-func (b *Broker) checkpointHighs(f *storage.LogDir) {
-	c := b.dirRewinds[f]
+func (rw *rewinder) checkpointHighs(f *storage.LogDir) {
+	c := rw.dirs[f]
 	before := c.begun.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.begun.CompareAndSwap(before, before+1) { // another write has begun and ended since the call
 		return
 	}
-	if err := f.CheckpointHighWatermarks(b.highWatermarks(f)); err != nil { // a full disk must not stop a failover
-		b.cfg.Log.Warn("cannot checkpoint high watermarks", "log_dir", f.Path(), "error", err)
+	if err := f.CheckpointHighWatermarks(rw.host.highWatermarks(f)); err != nil { // a full disk must not stop a failover
+		rw.logger.Warn("cannot checkpoint high watermarks", "log_dir", f.Path(), "error", err)
 	}
 }
 

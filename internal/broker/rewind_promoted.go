@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -31,16 +30,11 @@ type (
 	}
 )
 
-// ServeRewinds adds the handler with which a leader learns whether this broker's replica can take its place.
-func (b *Broker) ServeRewinds(table *operation.Table) {
-	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.serveRewindable)
-}
-
-func (b *Broker) serveRewindable(
+func (rw *rewinder) serveRewindable(
 	_ context.Context, _ operation.Caller, req rewindableRequest,
 ) (rewindableResponse, error) {
 	var p *Partition
-	if t := b.TopicByID(req.Partition.ID); t != nil {
+	if t := rw.meta.TopicByID(req.Partition.ID); t != nil {
 		p = t.Partition(req.Partition.Partition)
 	}
 	if p == nil || p.Log() == nil {
@@ -53,9 +47,9 @@ func (b *Broker) serveRewindable(
 
 // hasBetterReplica reports whether a replica of a promoted partition can be refilled from another. A follower can once
 // its leader serves. After an error, that is not known yet.
-func (b *Broker) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found bool, failure error) {
+func (rw *rewinder) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found bool, failure error) {
 	if r.Leader != p.self {
-		resp, err := b.peers.call(r.Leader, p.offsetRequest(r.Epoch, -1))
+		resp, err := rw.peers.call(r.Leader, p.offsetRequest(r.Epoch, -1))
 		if err == nil {
 			_, err = listedOffset(resp)
 		}
@@ -64,7 +58,7 @@ func (b *Broker) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found
 		}
 		return true, nil
 	}
-	if !b.reportsDirs() { // the controller would not learn that it must elect another
+	if !rw.meta.reportsDirs() { // the controller would not learn that it must elect another
 		return false, nil
 	}
 	req := rewindableRequest{Partition: p.id(), Offset: to}
@@ -72,7 +66,7 @@ func (b *Broker) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found
 		if id == p.self {
 			continue
 		}
-		resp, err := operation.Call[rewindableResponse](b.ctx, b.Peer(id), rewindableOperation, req)
+		resp, err := operation.Call[rewindableResponse](rw.ctx, rw.host.Peer(id), rewindableOperation, req)
 		if err != nil {
 			failure = errors.Join(failure, fmt.Errorf("asking broker %d whether it can lead instead: %w", id, err))
 		} else if resp.Exact {
@@ -84,13 +78,13 @@ func (b *Broker) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found
 
 // rewindInexactly rewinds a leader's log although it cannot return to its state at the offset. It records that first,
 // because the log will not show it afterwards.
-func (b *Broker) rewindInexactly(p *Partition, r *Role, to model.Offset) error {
-	ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)
+func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) error {
+	ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
 	defer cancel()
-	if err := b.ChangeMirror(ctx, mirror.Change{Inexact: []model.TopicIDPartition{p.id()}}); err != nil {
+	if err := rw.host.ChangeMirror(ctx, mirror.Change{Inexact: []model.TopicIDPartition{p.id()}}); err != nil {
 		return fmt.Errorf("recording that no replica can return to it: %w", err)
 	}
-	b.cfg.Log.Error("compaction or local retention has passed the offset of a promotion on all replicas in the ISR; "+
+	rw.logger.Error("compaction or local retention has passed the offset of a promotion on all replicas in the ISR; "+
 		"keys that were written again after it may be lost", "partition", p.Name().String(), "offset", to)
 	if p.Log().StartOffset() > to {
 		return p.Log().Restart(r.Epoch, to)

@@ -18,9 +18,19 @@ import (
 // Handover.End is open. Every leader makes that true before it serves. No client can undo it, because each later
 // record has an offset of at least Next. So only a log that has lost the seal is sealed again.
 
+// sealer seals the logs of the promoted partitions that this node is about to lead.
+type sealer struct {
+	env
+
+	preparer     *preparer
+	txnRecovery  *txnRecovery
+	changeMirror func(context.Context, mirror.Change) error
+	dirs         map[*storage.LogDir]*dirRewinds // shared with the rewinder, for its limit on concurrent disk work
+}
+
 // awaitsSeal reports whether a replica must not start to lead in a role yet. It then starts to seal the log, which
 // applies the role again. The caller holds b.applying, and has fenced the log.
-func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
+func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	if h == nil || p.sealing.finished == r.Epoch {
 		return false
 	}
@@ -32,35 +42,35 @@ func (b *Broker) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	copied := min(p.Log().EndOffset(), h.LostRange().First)
 	began := time.Now()
 	seal := func() error {
-		if err := b.recordLoss(p, *h, r.Epoch); err != nil {
+		if err := s.recordLoss(p, *h, r.Epoch); err != nil {
 			return err
 		}
-		if err := b.sealGap(p.Log(), *h, r.Epoch); err != nil {
+		if err := s.sealGap(p.Log(), *h, r.Epoch); err != nil {
 			return err
 		}
 		if mayLackMarkers {
-			if err := b.txnRecovery.endTieredTxns(p, c, r.Epoch, began); err != nil {
+			if err := s.txnRecovery.endTieredTxns(p, c, r.Epoch, began); err != nil {
 				return err
 			}
 		}
-		return b.sealTxns(p, *h, copied, r.Epoch)
+		return s.sealTxns(p, *h, copied, r.Epoch)
 	}
-	b.preparer.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
+	s.preparer.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
 	return true
 }
 
 // recordLoss has the controller store that a leader's log lacks the end of its copy. The former source may have the only
 // copy of those records, and the sealed log of a compacted topic does not show that they are missing.
-func (b *Broker) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) error {
+func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) error {
 	end := p.Log().EndOffset()
 	if end >= h.LostRange().First {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, alterTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, alterTimeout)
 	defer cancel()
 	leader := mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: epoch}
 	change := mirror.Change{Lost: []mirror.PartitionLoss{{PartitionEpoch: leader, From: end}}}
-	if err := b.ChangeMirror(ctx, change); err != nil {
+	if err := s.changeMirror(ctx, change); err != nil {
 		return fmt.Errorf("recording that it lacks the copied offsets from %d on: %w", end, err)
 	}
 	return nil
@@ -68,8 +78,8 @@ func (b *Broker) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 
 // sealGap appends what a leader's log lacks of its gap. A seal needs no sync: the batches are replicated and committed
 // like any others, ahead of the first new record.
-func (b *Broker) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
-	defer b.dirRewinds[log.LogDir()].takeTurn()()
+func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
+	defer s.dirs[log.LogDir()].takeTurn()()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
@@ -84,9 +94,9 @@ func (b *Broker) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 }
 
 // sealTxns ends the copied transactions that are open in a log which has had the copy up to an offset.
-func (b *Broker) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
-	defer b.dirRewinds[p.Log().LogDir()].takeTurn()()
-	now := b.cfg.Clock.Read().Steady.UnixMilli()
+func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
+	defer s.dirs[p.Log().LogDir()].takeTurn()()
+	now := s.clock.Read().Steady.UnixMilli()
 	var markers []*storage.Append
 	for _, t := range p.openTxns() {
 		if t.first >= h.End {
@@ -94,7 +104,7 @@ func (b *Broker) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, 
 		}
 		outcome := sealedOutcome(h, copied, t)
 		if outcome == txn.Unknown {
-			b.txnRecovery.reportOutcome(p, t, outcome)
+			s.txnRecovery.reportOutcome(p, t, outcome)
 		}
 		markers = append(markers, &storage.Append{Batch: t.marker(outcome == txn.Committed, now), Epoch: epoch})
 	}

@@ -107,7 +107,7 @@ func (b *Broker) revive(p *Partition, f *storage.LogDir) error {
 	if !f.Trash().Keeps(id, p.Index) || b.holds(f, p.Name(), id) {
 		return nil
 	}
-	topic, ok := b.deleted.latest.Load().TopicByID(id)
+	topic, ok := b.incomingImage().TopicByID(id)
 	if !ok {
 		return ErrTopicDeleted
 	}

@@ -16,8 +16,6 @@ import (
 // deletedTopics indexes the metadata's entries of deleted topics. It is updated before an image is applied,
 // so it is never behind Broker.Image.
 type deletedTopics struct {
-	// latest is the image that is being applied, or else the one that was applied last.
-	latest atomic.Pointer[image.Image]
 	// any is set while there are entries. It keeps transaction markers from taking mu.
 	any atomic.Bool
 
@@ -29,7 +27,6 @@ type deletedTopics struct {
 
 // apply updates the index, and returns the topics whose entries have changed.
 func (x *deletedTopics) apply(img *image.Image, d *image.Delta) (changed []model.UUID) {
-	x.latest.Store(img)
 	for res := range d.Configs {
 		if id, ok := trash.IDOf(res); ok {
 			x.update(d.From, img, id)
@@ -41,7 +38,6 @@ func (x *deletedTopics) apply(img *image.Image, d *image.Delta) (changed []model
 
 // load builds the index from the first image.
 func (x *deletedTopics) load(img *image.Image) {
-	x.latest.Store(img)
 	empty := image.Empty()
 	for e := range trash.All(img) {
 		x.update(empty, img, e.ID)

@@ -87,7 +87,7 @@ func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	if _, open := log.UnstableOffset(); !open {
 		return
 	}
-	entry, _ := trash.Find(b.deleted.latest.Load(), p.Topic.ID)
+	entry, _ := trash.Find(b.incomingImage(), p.Topic.ID)
 	for _, state := range log.Producers() {
 		outcome, ended := entry.Outcome(state.Producer.ID)
 		if isCopied(state.Producer.ID) { // the topic was deleted as a mirror, and no coordinator knows the transaction
