@@ -149,8 +149,7 @@ type Broker struct {
 	repairer    *repairer
 	rewinder    *rewinder
 	sealer      *sealer
-
-	deleted deletedTopics
+	trash       *Trash
 
 	assigns assigner
 	moves   moves

@@ -98,6 +98,7 @@ func (b *Broker) wireFeatures() {
 		changeMirror: b.ChangeMirror,
 		dirs:         b.rewinder.dirs,
 	}
+	b.trash = &Trash{env: shared, meta: b, host: b, logDirs: b.cfg.LogDirs}
 }
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
@@ -106,3 +107,6 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 }
+
+// Trash returns the feature that keeps the logs of deleted topics.
+func (b *Broker) Trash() *Trash { return b.trash }

@@ -137,7 +137,7 @@ func (b *Broker) assigned(part *image.Partition) (id model.UUID, ok bool) {
 // locate returns the log directories that contain a partition's log or, if none does, the directory
 // in which to create it. It does no I/O.
 func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir, error) {
-	keeper := b.keeper(p) // first, because opening another partition may revive this one's log meanwhile
+	keeper := b.trash.keeper(p) // first, because opening another partition may revive this one's log meanwhile
 	have, err := b.dirsContaining(p, part)
 	if err != nil || len(have) > 0 {
 		return have, err
@@ -170,10 +170,10 @@ func (b *Broker) openIn(p *Partition, part *image.Partition, logDirs []*storage.
 	o := b.logOptions(p, part)
 	o.Incomplete = b.startsIncomplete(p, part)
 	if len(logDirs) == 1 {
-		if err := b.revive(p, logDirs[0]); err != nil {
+		if err := b.trash.revive(p, logDirs[0]); err != nil {
 			return nil, err
 		}
-		o.Incomplete = o.Incomplete || b.lostKeptLog(p, part, logDirs[0]) || b.mayHaveMoved(p, part, logDirs[0])
+		o.Incomplete = o.Incomplete || b.trash.lostKeptLog(p, part, logDirs[0]) || b.mayHaveMoved(p, part, logDirs[0])
 		log, err := logDirs[0].Open(p.Name(), p.Topic.ID, o)
 		if err != nil && logDirs[0].Failed() != nil {
 			if other, lost := b.locate(p, part); lost == nil { // a new log can be created in another directory

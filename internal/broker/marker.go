@@ -29,13 +29,13 @@ func (b *Broker) WriteMarker(tp model.TopicPartition, m coord.Marker, done func(
 	}
 	// The coordinator may not know yet that this partition has replaced a deleted one of the same name. The
 	// image is at least as recent as the partition.
-	ids := b.awaitingOutcome(b.incomingImage(), []model.TopicPartition{tp}, m.Producer.ID, b.cfg.Clock.Earliest())
+	ids := b.trash.awaitingOutcome(b.incomingImage(), []model.TopicPartition{tp}, m.Producer.ID, b.cfg.Clock.Earliest())
 	if len(ids) == 0 {
 		p.writeMarker(m, done)
 		return
 	}
 	go func() {
-		if err := b.recordOutcome(ids, m); err != nil {
+		if err := b.trash.recordOutcome(ids, m); err != nil {
 			done(err)
 			return
 		}

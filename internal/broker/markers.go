@@ -109,8 +109,8 @@ func (m *markers) write(e *ending, list []model.TopicPartition) {
 		CoordinatorEpoch: int32(e.epoch),
 		Version:          e.txn.Version,
 	}
-	if ids := m.b.awaitingOutcome(img, list, marker.Producer.ID, time.UnixMilli(e.txn.Started)); len(ids) > 0 {
-		if err := m.b.recordOutcome(ids, marker); err != nil {
+	if ids := m.b.trash.awaitingOutcome(img, list, marker.Producer.ID, time.UnixMilli(e.txn.Started)); len(ids) > 0 {
+		if err := m.b.trash.recordOutcome(ids, marker); err != nil {
 			for _, tp := range list {
 				m.written(e, tp, err)
 			}

@@ -32,7 +32,7 @@ func (b *Broker) Load(img *image.Image) error {
 	t := new(table)
 	jobs := b.assignedIn(img)
 	b.incoming.Store(img)
-	b.deleted.load(img)
+	b.trash.index.load(img)
 	b.markStrays(img)
 	parts := make([]*Partition, len(jobs))
 	topics := make([]*Topic, len(jobs))
@@ -76,7 +76,7 @@ func (b *Broker) Load(img *image.Image) error {
 	}
 	b.topics.Store(t)
 	b.forgetMissing()
-	b.reviewKept(img)
+	b.trash.reviewKept(img)
 	b.moves.resume(img)
 	b.coordinateDue()
 	b.applied(img, nil)
@@ -109,7 +109,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	defer b.applying.Unlock()
 	t := b.topics.Load().clone()
 	b.incoming.Store(img)
-	entries := b.deleted.apply(img, d)
+	entries := b.trash.index.apply(img, d)
 	var kept []*Partition
 	for id, change := range d.Topics { // deletions first: a new topic may reuse the name
 		// A delta can span a deletion and an undeletion under another name.
@@ -117,7 +117,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 			kept = append(kept, b.drop(t, hosted, !trash.Gone(img, id))...)
 		}
 	}
-	b.keepLogs(kept) // of all topics together, so that small topics share disk syncs too
+	b.trash.keepLogs(kept) // of all topics together, so that small topics share disk syncs too
 	related := t.withMirrorChanges(d)
 	for _, topic := range related {
 		b.restrict(topic, img)
@@ -152,8 +152,8 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	}
 	b.topics.Store(t)
 	b.image.Store(img)
-	b.endLateTxns(entries)
-	b.eraseUnneeded(img, entries)
+	b.trash.endLateTxns(entries)
+	b.trash.eraseUnneeded(img, entries)
 	b.coordinateDue()
 	b.notifyCoordinators(d)
 	b.fetchers.changed(d)
@@ -321,7 +321,7 @@ func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool 
 	if b.sealer.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
 		return false
 	}
-	b.endDeletedTxns(p, r.Epoch)
+	b.trash.endDeletedTxns(p, r.Epoch)
 	return !b.txnRecovery.awaitsOutcomes(p, r)
 }
 
@@ -360,7 +360,7 @@ func (b *Broker) markStrays(img *image.Image) {
 			if d.Stray || strings.HasPrefix(d.TopicPartition.Topic, model.MetadataTopic) {
 				continue
 			}
-			if b.ours(img, d) || b.reidentify(img, f, d) || b.keepFound(img, f, d) {
+			if b.ours(img, d) || b.reidentify(img, f, d) || b.trash.keepFound(img, f, d) {
 				continue
 			}
 			b.cfg.Log.Warn("found the log of a partition that is not assigned to this broker; keeping it as a stray",

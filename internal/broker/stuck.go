@@ -141,7 +141,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 			b.assigns.check(p, part)
 		case log != nil && trash.Kept(b.Image(), p.Topic.ID):
 			p.log.Store(log)
-			b.keepLogs([]*Partition{p})
+			b.trash.keepLogs([]*Partition{p})
 		case log != nil: // deleted meanwhile
 			p.log.Store(log)
 			b.deleteLog(p)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -20,29 +21,50 @@ import (
 // keptAtOnce is how many logs of deleted topics are closed concurrently, so that they share disk syncs.
 const keptAtOnce = 64
 
+// Trash keeps this node's logs of deleted topics, and brings them back if a topic is undeleted.
+type Trash struct {
+	env
+
+	meta    metadataView
+	host    trashHost
+	logDirs []*storage.LogDir
+
+	index deletedTopics
+}
+
+// trashHost lists the other methods of Broker that the Trash calls.
+type trashHost interface {
+	Settings() *config.Config
+	effective(img *image.Image, topic string) config.Topic
+	logConfig(topic config.Topic) storage.LogConfig
+	within(dir *storage.LogDir, work, late func()) bool
+	openBlocked(name model.TopicPartition)
+	askController(ctx context.Context, tag uint32, request, response any) error
+}
+
 // keepLogs sets the logs of deleted topics' stopped partitions aside. The caller must hold b.applying.
-func (b *Broker) keepLogs(parts []*Partition) {
+func (t *Trash) keepLogs(parts []*Partition) {
 	byDir := make(map[*storage.LogDir][]*Partition)
 	for _, p := range parts {
 		if log := p.Log(); log != nil {
 			byDir[log.LogDir()] = append(byDir[log.LogDir()], p)
 		}
 	}
-	for _, f := range b.cfg.LogDirs {
+	for _, f := range t.logDirs {
 		for group := range slices.Chunk(byDir[f], keptAtOnce) {
-			b.within(f, func() {
+			t.host.within(f, func() {
 				var wg sync.WaitGroup
 				for _, p := range group {
-					wg.Go(func() { b.keepLog(p.Log(), p.High(), false) })
+					wg.Go(func() { t.keepLog(p.Log(), p.High(), false) })
 				}
 				wg.Wait()
 			}, func() {
 				var ids []model.UUID
 				for _, p := range group {
-					b.openBlocked(p.Name())
+					t.host.openBlocked(p.Name())
 					ids = append(ids, p.Topic.ID)
 				}
-				b.eraseUnneeded(b.Image(), slices.Compact(ids))
+				t.eraseUnneeded(t.meta.Image(), slices.Compact(ids))
 			})
 		}
 	}
@@ -50,50 +72,50 @@ func (b *Broker) keepLogs(parts []*Partition) {
 
 // keepLog keeps a log, or the one that has replaced it in a move to another log directory. If that fails,
 // it deletes the log, whose name may be needed at once.
-func (b *Broker) keepLog(log *storage.Log, high model.Offset, suspect bool) {
+func (t *Trash) keepLog(log *storage.Log, high model.Offset, suspect bool) {
 	err := log.LogDir().Trash().Keep(log, high, suspect)
 	if err == nil {
 		return
 	}
 	if next := log.Successor(); next != nil {
-		b.keepLog(next, high, suspect)
+		t.keepLog(next, high, suspect)
 		return
 	}
 	name := log.TopicPartition().String()
-	b.cfg.Log.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
+	t.logger.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
 		"partition", name, "error", err)
 	if err := log.LogDir().Delete(log); err != nil && !errors.Is(err, storage.ErrClosed) {
-		b.cfg.Log.Error("cannot delete the log", "partition", name, "error", err)
+		t.logger.Error("cannot delete the log", "partition", name, "error", err)
 	}
 }
 
 // keepFound keeps a log at startup if its topic was deleted while the broker was down, and reports whether
 // the log is out of the way. That includes a topic that has since come back under another name.
-func (b *Broker) keepFound(img *image.Image, f *storage.LogDir, d storage.PartitionDir) bool {
+func (t *Trash) keepFound(img *image.Image, f *storage.LogDir, d storage.PartitionDir) bool {
 	entry, _ := trash.Find(img, d.TopicID)
 	topic, exists := img.TopicByID(d.TopicID)
 	if trash.Gone(img, d.TopicID) || exists && topic.Name == d.TopicPartition.Topic {
 		return false
 	}
-	settings := b.Settings().Topic(entry.Configs())
+	settings := t.host.Settings().Topic(entry.Configs())
 	if exists {
-		settings = b.effective(img, topic.Name)
+		settings = t.host.effective(img, topic.Name)
 	}
 	// Opening the log recovers it after a crash, and finds out whether it has lost records.
-	log, err := f.Open(d.TopicPartition, d.TopicID, storage.LogOptions{Config: b.logConfig(settings)})
+	log, err := f.Open(d.TopicPartition, d.TopicID, storage.LogOptions{Config: t.host.logConfig(settings)})
 	if err != nil {
-		b.cfg.Log.Warn("cannot open the log of a deleted topic", "log", d.Path, "error", err)
+		t.logger.Warn("cannot open the log of a deleted topic", "log", d.Path, "error", err)
 		return false
 	}
 	high, _ := f.TakeHighWatermark(d.TopicPartition)
 	complete, _ := f.Complete()
-	b.keepLog(log, high, !complete)
+	t.keepLog(log, high, !complete)
 	return true
 }
 
 // keeper returns the log directory that has a kept log of the partition, or nil.
-func (b *Broker) keeper(p *Partition) *storage.LogDir {
-	for _, f := range b.cfg.LogDirs {
+func (t *Trash) keeper(p *Partition) *storage.LogDir {
+	for _, f := range t.logDirs {
 		if f.Trash().Keeps(p.Topic.ID, p.Index) {
 			return f
 		}
@@ -102,19 +124,19 @@ func (b *Broker) keeper(p *Partition) *storage.LogDir {
 }
 
 // revive brings back the logs that f keeps of the partition's topic, if the partition's is among them.
-func (b *Broker) revive(p *Partition, f *storage.LogDir) error {
+func (t *Trash) revive(p *Partition, f *storage.LogDir) error {
 	id := p.Topic.ID
-	if !f.Trash().Keeps(id, p.Index) || b.holds(f, p.Name(), id) {
+	if !f.Trash().Keeps(id, p.Index) || holdsLog(f, p.Name(), id) {
 		return nil
 	}
-	topic, ok := b.incomingImage().TopicByID(id)
+	topic, ok := t.meta.incomingImage().TopicByID(id)
 	if !ok {
 		return ErrTopicDeleted
 	}
 	err := f.Trash().Revive(id, p.Topic.Name, func(index int32) bool {
 		tp := model.TopicPartition{Topic: p.Topic.Name, Partition: index}
-		replaced := slices.ContainsFunc(b.cfg.LogDirs, func(dir *storage.LogDir) bool { return b.holds(dir, tp, id) })
-		return b.replicates(topic, index) && !replaced
+		replaced := slices.ContainsFunc(t.logDirs, func(dir *storage.LogDir) bool { return holdsLog(dir, tp, id) })
+		return t.replicates(topic, index) && !replaced
 	})
 	if err == nil && f.Trash().Keeps(id, p.Index) {
 		err = fmt.Errorf("undeleting log %s: the log of another topic with this name is still being removed", p.Name())
@@ -122,52 +144,52 @@ func (b *Broker) revive(p *Partition, f *storage.LogDir) error {
 	return err
 }
 
-// holds reports whether a log directory has a current log of a topic's partition.
-func (b *Broker) holds(f *storage.LogDir, tp model.TopicPartition, topic model.UUID) bool {
+// holdsLog reports whether a log directory has a current log of a topic's partition.
+func holdsLog(f *storage.LogDir, tp model.TopicPartition, topic model.UUID) bool {
 	d, ok := f.Partition(tp)
 	return ok && d.TopicID == topic
 }
 
 // replicates reports whether the metadata assigns a partition to this broker.
-func (b *Broker) replicates(topic *image.Topic, index int32) bool {
+func (t *Trash) replicates(topic *image.Topic, index int32) bool {
 	part, ok := topic.Partition(index)
-	return ok && contains(part.Replicas, b.cfg.NodeID)
+	return ok && contains(part.Replicas, t.self)
 }
 
 // lostKeptLog reports whether an undeleted partition counts on a log that this broker no longer has,
 // because it was erased between the broker's report and the undeletion. An empty log must not take its
 // place unnoticed.
-func (b *Broker) lostKeptLog(p *Partition, part *image.Partition, f *storage.LogDir) bool {
-	return int(p.Index) < len(b.deleted.restoredPartitions(p.Topic.ID)) && !f.Has(p.Name()) &&
+func (t *Trash) lostKeptLog(p *Partition, part *image.Partition, f *storage.LogDir) bool {
+	return int(p.Index) < len(t.index.restoredPartitions(p.Topic.ID)) && !f.Has(p.Name()) &&
 		(contains(part.ISR, p.self) || contains(part.ELR, p.self))
 }
 
 // reviewKept deals with the kept logs that remain at startup, after all partitions have been opened.
-func (b *Broker) reviewKept(img *image.Image) {
+func (t *Trash) reviewKept(img *image.Image) {
 	var ids []model.UUID
-	for _, f := range b.cfg.LogDirs {
+	for _, f := range t.logDirs {
 		for _, id := range f.Trash().KeptTopics() {
 			f.Trash().Hold(id, false) // a log directory holds what it finds, in case it is about to be revived
 			ids = append(ids, id)
 		}
 	}
-	b.eraseUnneeded(img, ids)
+	t.eraseUnneeded(img, ids)
 }
 
 // eraseUnneeded erases, in the background, the kept logs of these topics that cannot come back any more.
-func (b *Broker) eraseUnneeded(img *image.Image, ids []model.UUID) {
+func (t *Trash) eraseUnneeded(img *image.Image, ids []model.UUID) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id model.UUID) bool { return trash.Kept(img, id) })
-	if len(ids) == 0 || b.ctx.Err() != nil {
+	if len(ids) == 0 || t.ctx.Err() != nil {
 		return
 	}
-	for _, f := range b.cfg.LogDirs {
+	for _, f := range t.logDirs {
 		unneeded := make(map[model.UUID]func(int32) bool)
 		for _, id := range ids {
-			unneeded[id] = b.unneeded(img, f, id)
+			unneeded[id] = t.unneeded(img, f, id)
 		}
-		b.tasks.Go(func() {
+		t.tasks.Go(func() {
 			for _, id := range ids {
-				if b.ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
+				if t.ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
 					f.Trash().Erase(id, unneeded[id])
 				}
 			}
@@ -177,15 +199,15 @@ func (b *Broker) eraseUnneeded(img *image.Image, ids []model.UUID) {
 
 // unneeded selects the logs that f should stop keeping, of a topic that is gone or has come back. It decides
 // now, because the topic may have been deleted again when the logs are erased.
-func (b *Broker) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) func(int32) bool {
+func (t *Trash) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) func(int32) bool {
 	topic, exists := img.TopicByID(id)
 	if !exists {
 		return func(int32) bool { return true }
 	}
 	selected := make(map[int32]bool)
 	for index := range topic.Partitions() {
-		p := b.partition(model.TopicPartition{Topic: topic.Name, Partition: index})
-		waiting := b.replicates(topic, index) && (p == nil || p.Log() == nil)
+		p := t.meta.partition(model.TopicPartition{Topic: topic.Name, Partition: index})
+		waiting := t.replicates(topic, index) && (p == nil || p.Log() == nil)
 		selected[index] = !waiting && f.Trash().Keeps(id, index)
 	}
 	return func(index int32) bool { return selected[index] }
@@ -193,8 +215,8 @@ func (b *Broker) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) fu
 
 // KeptCopies reports the logs that this broker keeps of a deleted topic. It skips the log directories
 // that have failed or do not respond.
-func (b *Broker) KeptCopies(topic model.UUID) (copies []trash.Copy) {
-	for _, f := range b.cfg.LogDirs {
+func (t *Trash) KeptCopies(topic model.UUID) (copies []trash.Copy) {
+	for _, f := range t.logDirs {
 		if f.Failed() != nil || f.Stalled() > 0 {
 			continue
 		}
@@ -211,17 +233,17 @@ func (b *Broker) KeptCopies(topic model.UUID) (copies []trash.Copy) {
 	return copies
 }
 
-// HoldDeleted announces that a topic is about to be undeleted, or that the attempt has ended. In between,
+// Hold announces that a topic is about to be undeleted, or that the attempt has ended. In between,
 // for at most storage.KeptHold, its logs are not erased for space and Undeleting is true.
-func (b *Broker) HoldDeleted(topic model.UUID, held bool) {
-	b.deleted.hold(topic, held)
-	for _, f := range b.cfg.LogDirs {
+func (t *Trash) Hold(topic model.UUID, held bool) {
+	t.index.hold(topic, held)
+	for _, f := range t.logDirs {
 		f.Trash().Hold(topic, held)
 	}
 }
 
-// ChangeTrash sends a change of a deleted topic's entry to the controller.
-func (b *Broker) ChangeTrash(ctx context.Context, change trash.Change) (result trash.ChangeResult, err error) {
-	err = b.askController(ctx, trash.ChangeTag, change, &result)
+// Change sends a change of a deleted topic's entry to the controller.
+func (t *Trash) Change(ctx context.Context, change trash.Change) (result trash.ChangeResult, err error) {
+	err = t.host.askController(ctx, trash.ChangeTag, change, &result)
 	return result, err
 }

@@ -104,8 +104,8 @@ func (x *deletedTopics) hold(id model.UUID, held bool) {
 
 // Undeleting reports whether a deleted topic may be back although this broker's metadata does not show it
 // yet. It is safe to call from any goroutine.
-func (b *Broker) Undeleting(topic model.UUID) bool {
-	b.deleted.mu.Lock()
-	defer b.deleted.mu.Unlock()
-	return time.Now().Before(b.deleted.held[topic])
+func (t *Trash) Undeleting(topic model.UUID) bool {
+	t.index.mu.Lock()
+	defer t.index.mu.Unlock()
+	return time.Now().Before(t.index.held[topic])
 }

@@ -32,11 +32,11 @@ const (
 
 // awaitingOutcome returns the deleted topics that need the outcome of a transaction, which involves the given
 // partitions and began no later than started.
-func (b *Broker) awaitingOutcome(
+func (t *Trash) awaitingOutcome(
 	img *image.Image, list []model.TopicPartition, producer int64, started time.Time,
 ) (ids []model.UUID) {
 	for _, tp := range list {
-		for _, id := range b.deleted.named(tp.Topic) {
+		for _, id := range t.index.named(tp.Topic) {
 			e, ok := trash.Find(img, id)
 			spans := ok && started.Before(e.Deleted.Add(outcomeSkew))
 			if spans && e.AwaitsOutcome(producer) && !slices.Contains(ids, id) {
@@ -48,8 +48,8 @@ func (b *Broker) awaitingOutcome(
 }
 
 // recordOutcome has the controller store a marker in the entries of deleted topics.
-func (b *Broker) recordOutcome(ids []model.UUID, m coord.Marker) error {
-	ctx, cancel := context.WithTimeout(b.ctx, outcomeTimeout)
+func (t *Trash) recordOutcome(ids []model.UUID, m coord.Marker) error {
+	ctx, cancel := context.WithTimeout(t.ctx, outcomeTimeout)
 	defer cancel()
 	ended := &trash.Ended{
 		Producer: m.Producer.ID,
@@ -61,10 +61,10 @@ func (b *Broker) recordOutcome(ids []model.UUID, m coord.Marker) error {
 		},
 	}
 	for _, id := range ids {
-		result, err := b.ChangeTrash(ctx, trash.Change{ID: id, Ended: ended})
+		result, err := t.Change(ctx, trash.Change{ID: id, Ended: ended})
 		switch {
 		case errors.Is(err, ErrOldController): // waiting for an upgrade would block the producer
-			b.cfg.Log.Warn("cannot record the end of a transaction; it will hang if its deleted topic is undeleted",
+			t.logger.Warn("cannot record the end of a transaction; it will hang if its deleted topic is undeleted",
 				"topic_id", id.String(), "producer_id", m.Producer.ID, "error", err)
 		case err != nil:
 			// Only the text is passed on, because a marker's error must be one that the coordinator retries.
@@ -78,8 +78,8 @@ func (b *Broker) recordOutcome(ids []model.UUID, m coord.Marker) error {
 
 // endDeletedTxns writes the recorded markers of the transactions that were open in a partition when its
 // topic was deleted. The log must have been fenced for this node's leadership in epoch.
-func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
-	before := b.deleted.restoredPartitions(p.Topic.ID)
+func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
+	before := t.index.restoredPartitions(p.Topic.ID)
 	if int(p.Index) >= len(before) || p.Topic.isMirror() {
 		return
 	}
@@ -87,7 +87,7 @@ func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	if _, open := log.UnstableOffset(); !open {
 		return
 	}
-	entry, _ := trash.Find(b.incomingImage(), p.Topic.ID)
+	entry, _ := trash.Find(t.meta.incomingImage(), p.Topic.ID)
 	for _, state := range log.Producers() {
 		outcome, ended := entry.Outcome(state.Producer.ID)
 		if isCopied(state.Producer.ID) { // the topic was deleted as a mirror, and no coordinator knows the transaction
@@ -102,14 +102,14 @@ func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 			continue // a later transaction of the same producer
 		}
 		by := model.Producer{ID: state.Producer.ID, Epoch: outcome.ProducerEpoch}
-		now := b.cfg.Clock.Read().Steady.UnixMilli()
+		now := t.clock.Read().Steady.UnixMilli()
 		log.Append(&storage.Append{
 			Batch:      batch.EndTxnMarker(by, outcome.Commit, outcome.CoordinatorEpoch, now),
 			Epoch:      epoch,
 			TxnVersion: outcome.TxnVersion,
 			Done: func(a *storage.Append) {
 				if a.Err != nil {
-					b.cfg.Log.Error("cannot end a transaction of an undeleted topic; its next leader tries again",
+					t.logger.Error("cannot end a transaction of an undeleted topic; its next leader tries again",
 						"partition", p.Name().String(), "producer_id", by.ID, "error", a.Err)
 				}
 			},
@@ -118,19 +118,19 @@ func (b *Broker) endDeletedTxns(p *Partition, epoch model.Epoch) {
 }
 
 // endLateTxns writes the markers that were recorded after a topic had come back under another name.
-func (b *Broker) endLateTxns(ids []model.UUID) {
+func (t *Trash) endLateTxns(ids []model.UUID) {
 	for _, id := range ids {
-		topic := b.TopicByID(id)
+		topic := t.meta.TopicByID(id)
 		if topic == nil {
 			continue
 		}
 		// Under its own name the topic gets markers from coordinators, which this must not race with.
-		if e, ok := trash.Find(b.Image(), id); !ok || e.RestoredAs == e.Name {
+		if e, ok := trash.Find(t.meta.Image(), id); !ok || e.RestoredAs == e.Name {
 			continue
 		}
 		for _, p := range *topic.parts.Load() {
 			if p != nil && p.Role().Leading {
-				b.endDeletedTxns(p, p.Role().Epoch)
+				t.endDeletedTxns(p, p.Role().Epoch)
 			}
 		}
 	}

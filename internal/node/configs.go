@@ -215,7 +215,7 @@ func (n *Node) groups() func() coord.Machine {
 		Migration:        migration(s.String(config.GroupConsumerMigrationPolicy)),
 		RegexRefresh:     millis(s.Int(config.GroupConsumerRegexRefreshIntervalMs)),
 		Settings:         n.groupSettings,
-		Undeleting:       func(topic model.UUID) bool { return n.broker.Undeleting(topic) },
+		Undeleting:       func(topic model.UUID) bool { return n.broker.Trash().Undeleting(topic) },
 		Kinds:            []group.Kind{n.shareGroups(), n.streamsGroups()},
 		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
 		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),

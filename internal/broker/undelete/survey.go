@@ -73,7 +73,7 @@ func (s Service) survey(
 func (s Service) report(ctx context.Context, _ operation.Caller, req surveyRequest) (resp surveyResponse, err error) {
 	if req.Mode != look { // before anything that may take long, since coordinators depend on it
 		for _, id := range req.Topics {
-			s.Broker.HoldDeleted(id, req.Mode == hold)
+			s.Broker.Trash().Hold(id, req.Mode == hold)
 		}
 	}
 	if req.Mode == release {
@@ -85,12 +85,12 @@ func (s Service) report(ctx context.Context, _ operation.Caller, req surveyReque
 	}
 	for _, id := range req.Topics {
 		if req.Mode == hold {
-			s.Broker.HoldDeleted(id, true) // the logs may only now have been set aside
+			s.Broker.Trash().Hold(id, true) // the logs may only now have been set aside
 		}
 		resp.Holders = append(resp.Holders, trash.Holder{
 			Broker: s.Broker.NodeID(),
 			Epoch:  s.Broker.Epoch(),
-			Copies: s.Broker.KeptCopies(id),
+			Copies: s.Broker.Trash().KeptCopies(id),
 		})
 	}
 	return resp, nil

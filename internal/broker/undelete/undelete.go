@@ -266,7 +266,7 @@ func (s Service) erase(
 func (s Service) change(ctx context.Context, change trash.Change) (trash.ChangeResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	result, err := s.Broker.ChangeTrash(ctx, change)
+	result, err := s.Broker.Trash().Change(ctx, change)
 	if err != nil {
 		return result, fmt.Errorf("the controller has not confirmed the change: %w", err)
 	}
