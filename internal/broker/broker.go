@@ -150,6 +150,7 @@ type Broker struct {
 	rewinder    *rewinder
 	sealer      *sealer
 	trash       *Trash
+	lag         *LagMeter
 
 	assigns assigner
 	moves   moves
@@ -160,7 +161,6 @@ type Broker struct {
 
 	totals totals
 	events events
-	unread unreadCache
 
 	// failing lists the partitions whose writes are failing. WatchWrites replaces it.
 	failing atomic.Pointer[[]failingPartition]

@@ -99,6 +99,15 @@ func (b *Broker) wireFeatures() {
 		dirs:         b.rewinder.dirs,
 	}
 	b.trash = &Trash{env: shared, meta: b, host: b, logDirs: b.cfg.LogDirs}
+	b.lag = &LagMeter{
+		env:         shared,
+		meta:        b,
+		offsets:     b,
+		peer:        func(node model.NodeID) kmsg.Requestor { return b.peerOn(b.peers.lookups, node) },
+		addProgress: b.cfg.Survey,
+		metrics:     b.cfg.Metrics,
+		codecs:      b.cfg.Codecs,
+	}
 }
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
@@ -106,7 +115,11 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serveOutcomes)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
+	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)
 }
 
 // Trash returns the feature that keeps the logs of deleted topics.
 func (b *Broker) Trash() *Trash { return b.trash }
+
+// Lag returns the feature that computes the lag of groups.
+func (b *Broker) Lag() *LagMeter { return b.lag }

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/sharegroup"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -28,7 +29,27 @@ import (
 // lagTimeout is how long a scrape waits for the coordinators and the leaders in total.
 const lagTimeout = 2 * time.Second
 
-func (b *Broker) registerGroupMetrics(t *metric.Collector) {
+// LagMeter computes the lag of the groups that this broker coordinates.
+type LagMeter struct {
+	env
+
+	meta        metadataView
+	offsets     offsetSource
+	peer        func(model.NodeID) kmsg.Requestor      // the target of unreadOperation
+	addProgress func(context.Context, []group.Summary) // Config.Survey; may be nil
+	metrics     *metric.Registry
+	codecs      *batch.Codecs
+
+	unread unreadCache
+}
+
+// offsetSource provides both ends of a lag: the coordinators have the groups' offsets, and the leaders the logs'.
+type offsetSource interface {
+	Coordinators(topic string) []*coord.Shard
+	listOffsets(ctx context.Context, list []model.TopicPartition, which int64) listedOffsets
+}
+
+func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 	count := t.Gauge("ottla_groups", "Number of groups that this node coordinates.", "type", "state")
 	members := t.Gauge(
 		"ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group",
@@ -50,15 +71,15 @@ func (b *Broker) registerGroupMetrics(t *metric.Collector) {
 		"group", "topic",
 	)
 	t.Register(func(s metric.Scrape) {
-		ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
+		ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
 		defer cancel()
-		groups := b.surveyProgress(ctx)
-		img := b.Image()
-		found := b.lagByTopic(ctx, img, groups)
-		b.emitAges(s, age, img, found)
+		groups := m.surveyProgress(ctx)
+		img := m.meta.Image()
+		found := m.lagByTopic(ctx, img, groups)
+		m.emitAges(s, age, img, found)
 		counts := make(map[[2]string]int)
-		sizes := b.cfg.Metrics.Largest()
-		lags := b.cfg.Metrics.Largest()
+		sizes := m.metrics.Largest()
+		lags := m.metrics.Largest()
 		offsets := make(map[[2]string]float64)
 		for i := range groups {
 			g := &groups[i]
@@ -95,12 +116,12 @@ type GroupOffset struct {
 }
 
 // GroupOffsets returns the offsets of the groups that this broker coordinates. It waits for at most lagTimeout.
-func (b *Broker) GroupOffsets() (all []GroupOffset) {
-	ctx, cancel := context.WithTimeout(b.ctx, lagTimeout)
+func (m *LagMeter) GroupOffsets() (all []GroupOffset) {
+	ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
 	defer cancel()
-	groups := b.surveyGroups(ctx)
-	ends := b.ends(ctx, groups)
-	img := b.Image()
+	groups := m.surveyGroups(ctx)
+	ends := m.ends(ctx, groups)
+	img := m.meta.Image()
 	for _, g := range groups {
 		for _, c := range g.Committed {
 			gaps := gap.OfPartition(img, c.TopicPartition)
@@ -114,12 +135,12 @@ func (b *Broker) GroupOffsets() (all []GroupOffset) {
 
 // GroupLags returns the lag in records of each group that this broker coordinates, unless a part of it is unknown. It
 // waits for at most lagTimeout.
-func (b *Broker) GroupLags(ctx context.Context) map[string]float64 {
+func (m *LagMeter) GroupLags(ctx context.Context) map[string]float64 {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	groups := b.surveyProgress(ctx)
+	groups := m.surveyProgress(ctx)
 	sums := make(map[string]float64)
-	for labels, l := range b.lagByTopic(ctx, b.Image(), groups) {
+	for labels, l := range m.lagByTopic(ctx, m.meta.Image(), groups) {
 		sums[labels[0]] += l.records
 	}
 	maps.DeleteFunc(sums, func(_ string, sum float64) bool { return math.IsInf(sum, 1) })
@@ -127,20 +148,20 @@ func (b *Broker) GroupLags(ctx context.Context) map[string]float64 {
 }
 
 // surveyProgress is like surveyGroups, but includes the positions of share groups.
-func (b *Broker) surveyProgress(ctx context.Context) []group.Summary {
-	groups := b.surveyGroups(ctx)
-	if b.cfg.Survey != nil && len(groups) > 0 {
+func (m *LagMeter) surveyProgress(ctx context.Context) []group.Summary {
+	groups := m.surveyGroups(ctx)
+	if m.addProgress != nil && len(groups) > 0 {
 		// Half the time, so that an unavailable share coordinator does not cost other groups their lag.
 		half, cancel := context.WithTimeout(ctx, lagTimeout/2)
 		defer cancel()
-		b.cfg.Survey(half, groups)
+		m.addProgress(half, groups)
 	}
 	return groups
 }
 
 // surveyGroups returns the groups of all local group coordinators.
-func (b *Broker) surveyGroups(ctx context.Context) (all []group.Summary) {
-	shards := b.Coordinators(model.OffsetsTopic)
+func (m *LagMeter) surveyGroups(ctx context.Context) (all []group.Summary) {
+	shards := m.offsets.Coordinators(model.OffsetsTopic)
 	responses := make(chan []group.Summary, len(shards))
 	for _, s := range shards {
 		s.Do(&group.SummaryRequest{}, coord.Client{}, func(resp kmsg.Response, err error) {
@@ -163,14 +184,14 @@ func (b *Broker) surveyGroups(ctx context.Context) (all []group.Summary) {
 }
 
 // ends returns the high watermarks of the partitions for which the groups have committed offsets.
-func (b *Broker) ends(ctx context.Context, groups []group.Summary) listedOffsets {
+func (m *LagMeter) ends(ctx context.Context, groups []group.Summary) listedOffsets {
 	var list []model.TopicPartition
 	for i := range groups {
 		for _, c := range groups[i].Committed {
 			list = append(list, c.TopicPartition)
 		}
 	}
-	return b.Ends(ctx, list)
+	return m.offsets.listOffsets(ctx, list, latestOffset)
 }
 
 // Ends returns the high watermarks of partitions on any broker. It omits those that it cannot
@@ -299,7 +320,7 @@ func (all topicLags) of(groupID, topic string) *topicLag {
 }
 
 // lagByTopic returns the lag of groups in each of their topics.
-func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []group.Summary) topicLags {
+func (m *LagMeter) lagByTopic(ctx context.Context, img *image.Image, groups []group.Summary) topicLags {
 	positions := make([]map[model.TopicPartition]int64, len(groups))
 	var all, uncommitted []model.TopicPartition
 	for i := range groups {
@@ -315,8 +336,8 @@ func (b *Broker) lagByTopic(ctx context.Context, img *image.Image, groups []grou
 	// In parallel, because a leader that does not respond uses up the time.
 	var starts listedOffsets
 	var listing sync.WaitGroup
-	listing.Go(func() { starts = b.listOffsets(ctx, uncommitted, earliestOffset) })
-	ends := b.listOffsets(ctx, all, latestOffset)
+	listing.Go(func() { starts = m.offsets.listOffsets(ctx, uncommitted, earliestOffset) })
+	ends := m.offsets.listOffsets(ctx, all, latestOffset)
 	listing.Wait()
 
 	lags := make(topicLags)

@@ -21,10 +21,10 @@ const ageTimeout = 2 * unreadTimeout
 
 // emitAges emits the age of the oldest unread record for each pair of a group and a topic. It omits a pair if one of
 // its partitions is unknown, because that partition may have the oldest record.
-func (b *Broker) emitAges(s metric.Scrape, emit metric.Emit, img *image.Image, lags topicLags) {
-	times := b.oldestUnread(img, lags)
+func (m *LagMeter) emitAges(s metric.Scrape, emit metric.Emit, img *image.Image, lags topicLags) {
+	times := m.oldestUnread(img, lags)
 	now := time.Now().UnixMilli()
-	oldest := b.cfg.Metrics.Largest()
+	oldest := m.metrics.Largest()
 	for labels, timestamp := range times {
 		if timestamp >= 0 {
 			age := max(0, now-timestamp) // also 0 for nothingUnread, and if a producer's clock is ahead
@@ -40,7 +40,7 @@ func (b *Broker) emitAges(s metric.Scrape, emit metric.Emit, img *image.Image, l
 
 // oldestUnread returns a result of unreadOperation, over all leaders, for each pair whose lag is known. It is unknownTime
 // if a leader fails, is too slow, or lacks the operation.
-func (b *Broker) oldestUnread(img *image.Image, lags topicLags) map[[2]string]int64 {
+func (m *LagMeter) oldestUnread(img *image.Image, lags topicLags) map[[2]string]int64 {
 	times := make(map[[2]string]int64, len(lags))
 	queries := make(map[model.NodeID][]*unreadQuery)
 	for labels, l := range lags {
@@ -54,13 +54,13 @@ func (b *Broker) oldestUnread(img *image.Image, lags topicLags) map[[2]string]in
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(b.ctx, ageTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, ageTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	for leader, list := range queries {
 		calls.Go(func() {
-			found, err := operation.Call[[]int64](ctx, b.peerOn(b.peers.lookups, leader), unreadOperation, list)
+			found, err := operation.Call[[]int64](ctx, m.peer(leader), unreadOperation, list)
 			if err != nil || len(found) != len(list) {
 				found = slices.Repeat([]int64{unknownTime}, len(list))
 			}

@@ -12,7 +12,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -42,15 +41,10 @@ type unreadQuery struct {
 	group string // known only to the coordinator
 }
 
-// ServeUnread adds the operation with which group coordinators request the timestamps of unread records.
-func (b *Broker) ServeUnread(table *operation.Table) {
-	operation.Handle(table, unreadOperation, acl.ClusterAction, b.serveUnread)
-}
-
-func (b *Broker) serveUnread(ctx context.Context, _ operation.Caller, list []unreadQuery) ([]int64, error) {
+func (m *LagMeter) serveUnread(ctx context.Context, _ operation.Caller, list []unreadQuery) ([]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, unreadTimeout)
 	defer cancel()
-	b.unread.expire(time.Now())
+	m.unread.expire(time.Now())
 
 	times := slices.Repeat([]int64{nothingUnread}, len(list))
 	var remote []func()
@@ -59,8 +53,8 @@ func (b *Broker) serveUnread(ctx context.Context, _ operation.Caller, list []unr
 			return nil, operation.Errorf(kerr.InvalidRequest, "%s needs one offset for each partition", unreadOperation)
 		}
 		for j, from := range query.Offsets {
-			p := b.partition(model.TopicPartition{Topic: query.Topic, Partition: query.Partitions[j]})
-			search := func() { times[i] = min(times[i], b.unreadTime(ctx, p, from)) }
+			p := m.meta.partition(model.TopicPartition{Topic: query.Topic, Partition: query.Partitions[j]})
+			search := func() { times[i] = min(times[i], m.unreadTime(ctx, p, from)) }
 			switch {
 			case p == nil || p.Log() == nil:
 				times[i] = unknownTime
@@ -79,7 +73,7 @@ func (b *Broker) serveUnread(ctx context.Context, _ operation.Caller, list []unr
 }
 
 // unreadTime returns the timestamp of the first record from an offset on, or nothingUnread, or unknownTime.
-func (b *Broker) unreadTime(ctx context.Context, p *Partition, from model.Offset) int64 {
+func (m *LagMeter) unreadTime(ctx context.Context, p *Partition, from model.Offset) int64 {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil || !p.Settled() {
 		return unknownTime
@@ -89,15 +83,15 @@ func (b *Broker) unreadTime(ctx context.Context, p *Partition, from model.Offset
 		return unknownTime
 	}
 	key := unreadKey{topic: p.Topic.ID, partition: p.Index, epoch: role.Epoch, from: max(from, start)}
-	search := b.unread.get(key)
+	search := m.unread.get(key)
 
 	// Compaction can remove the record at any time, so a compacted log is always read again.
 	if !search.final || p.Topic.Settings().Compact {
 		stable := p.Stable() // before the read, during which the record's transaction may be aborted
-		search.run(ctx, p, b.cfg.Codecs)
+		search.run(ctx, p, m.codecs)
 		search.final = search.found && search.next < stable
 	}
-	b.unread.put(key, search)
+	m.unread.put(key, search)
 	return search.timestamp
 }
 

@@ -40,7 +40,7 @@ func (b *Broker) registerMetrics() {
 	b.registerReplicaMetrics(m.NewCollector())
 	b.registerIntegrityMetrics(m.NewCollector())
 	b.registerTopicMetrics(m.NewCollector())
-	b.registerGroupMetrics(m.NewCollector())
+	b.lag.registerGroupMetrics(m.NewCollector())
 }
 
 // logDirGauge registers a gauge under two names: the current name, and the deprecated name that

@@ -32,7 +32,6 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.newTier()
 	n.serveImports()
 	n.broker.ServePlacement(&n.operations)
-	n.broker.ServeUnread(&n.operations)
 	n.broker.ServeStaleMarks(&n.operations)
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()

@@ -60,7 +60,7 @@ func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *me
 	values[samples.Key{Kind: samples.ProduceP99}] = produces.QuantileSince(m.produces, 0.99)
 	m.produces = produces
 
-	for group, lag := range b.GroupLags(ctx) {
+	for group, lag := range b.Lag().GroupLags(ctx) {
 		values[samples.Key{Kind: samples.GroupLag, Name: group}] = lag
 	}
 	return values

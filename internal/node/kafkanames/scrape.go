@@ -34,7 +34,7 @@ func (d *Deriver) newScrape(own []*dto.MetricFamily) *scrape {
 		if s.broker == nil {
 			return nil
 		}
-		return s.broker.GroupOffsets()
+		return s.broker.Lag().GroupOffsets()
 	})
 	if metadata := d.controller.Load(); metadata != nil {
 		s.metadata = (*metadata)()
