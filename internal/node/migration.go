@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	mathrand "math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
-	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -32,7 +32,10 @@ import (
 //	guest   a second Node, with only the controller listeners and the metadata log on disk. It is
 //	        closed and built anew for each stage.
 type migrator struct {
-	host       *Node
+	host   migrationHost
+	files  metadataFiles
+	logger *slog.Logger
+
 	leaving    bool           // see migrate.Report.Leaving
 	rand       *mathrand.Rand // owned by run
 	operations operation.Table
@@ -43,7 +46,15 @@ type migrator struct {
 
 	mu     sync.Mutex
 	record migrate.Record
-	guest  *Node // nil between stages; only run replaces it
+	guest  *guestNode // nil between stages; only run replaces it
+}
+
+// migrationHost lists the methods of the host Node that a migrator calls. They can be used only after the host has
+// opened its directories, which is later than the creation of the migrator.
+type migrationHost interface {
+	identity() controllerIdentity
+	voterClient() voterClient
+	newGuest(rand *mathrand.Rand) *guestNode
 }
 
 const (
@@ -64,7 +75,7 @@ func (n *Node) findMigration(context.Context) error {
 		return nil // the directory is new, or the error is reported when it is opened
 	}
 	if !meta.Fenced {
-		return n.rejectKafkaVoter()
+		return n.metadataFiles().rejectKafkaVoter()
 	}
 	record, err := readMigration(n.cfg.FS, n.metaDir)
 	if err != nil {
@@ -74,53 +85,18 @@ func (n *Node) findMigration(context.Context) error {
 	if n.migrated {
 		return nil
 	}
-	n.migration = &migrator{host: n, rand: n.source(), wake: make(chan struct{}, 1)}
+	n.migration = &migrator{
+		host:   n,
+		files:  n.metadataFiles(),
+		logger: n.log(quorumLogger),
+		rand:   n.source(),
+		wake:   make(chan struct{}, 1),
+	}
 	n.migration.registerOperations()
 	if record.Stage.Sealed() {
 		return nil // the log may be in the middle of its replacement
 	}
-	return n.requireMetadata()
-}
-
-// requireMetadata returns an error if a fenced controller has lost its metadata log. Without it, the
-// controller would forget its votes, or hand over an empty cluster.
-func (n *Node) requireMetadata() error {
-	state, err := quorum.HasState(n.cfg.FS, n.metaDir)
-	if err != nil || state {
-		return err
-	}
-	if has, err := quorum.HasLog(n.cfg.FS, n.metaDir); err != nil || has {
-		return err
-	}
-	return fmt.Errorf(
-		"metadata log not found: %s was migrated from Apache Kafka, but its %s-0 is missing or empty. "+
-			"Nothing was changed. Restore it, or replace this controller as one that has lost its disk",
-		n.metaDir, model.MetadataTopic,
-	)
-}
-
-// rejectKafkaVoter returns an error if the metadata log is that of one of several Kafka voters.
-func (n *Node) rejectKafkaVoter() error {
-	// What cannot be read here is reported when the directory is opened.
-	state, _ := quorum.HasState(n.cfg.FS, n.metaDir)
-	started, _ := quorum.HasLog(n.cfg.FS, n.metaDir)
-	if state || !started || storage.Adopted(n.cfg.FS, n.metaDir) {
-		return nil
-	}
-	voters := n.staticVoters()
-	if len(voters) <= 1 {
-		if log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs); err == nil {
-			voters = log.Voters
-		}
-	}
-	if len(voters) <= 1 {
-		return nil
-	}
-	return fmt.Errorf(
-		"%w: %s belongs to an Apache Kafka cluster whose controllers are nodes %v. Nothing was changed. "+
-			"Start Kafka again, and move the cluster with `ottla migrate`; see docs/users/from-kafka.md",
-		quorum.ErrUnsupported, n.metaDir, migrate.VoterIDs(toMigrateVoters(voters)),
-	)
+	return n.metadataFiles().requireMetadata()
 }
 
 // readMigration returns a controller's record. It has no stage if the file does not exist.
@@ -146,32 +122,31 @@ func readMigration(fsys vfs.FS, metaDir string) (r migrate.Record, err error) {
 
 // load reads the record, now that the directory is locked, or creates it.
 func (m *migrator) load() error {
-	n := m.host
-	record, err := readMigration(n.cfg.FS, n.metaDir)
+	record, err := readMigration(m.files.fs, m.files.dir)
 	if err != nil {
 		return err
 	}
 	if record.Stage != "" {
 		m.record = record
-		return migrate.CheckStaticVoters(toMigrateVoters(n.staticVoters()), m.kafkasVoters())
+		return migrate.CheckStaticVoters(toMigrateVoters(m.files.staticVoters), m.kafkasVoters())
 	}
 	// An Ottla voter is prepared for a migration if it has replaced one that lost its disk.
-	ottla, err := quorum.OttlaLedLast(n.cfg.FS, n.metaDir)
+	ottla, err := quorum.OttlaLedLast(m.files.fs, m.files.dir)
 	if err != nil {
 		return err
 	}
 	record.Stage = migrate.OttlaQuorum
 	if !ottla {
 		record.Stage = migrate.Following
-		if record.StaticVoters, err = n.checkKafkaVoters(); err != nil {
+		if record.StaticVoters, err = m.files.checkKafkaVoters(); err != nil {
 			return err
 		}
 	}
-	dir := quorum.HandoverDir(n.metaDir)
-	if err := n.cfg.FS.MkdirAll(dir, 0o755); err != nil {
+	dir := quorum.HandoverDir(m.files.dir)
+	if err := m.files.fs.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	if err := n.cfg.FS.SyncDir(filepath.Dir(dir)); err != nil {
+	if err := m.files.fs.SyncDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
 	return m.update(func(r *migrate.Record) error {
@@ -189,17 +164,6 @@ func (m *migrator) kafkasVoters() []int32 {
 	return nil
 }
 
-// checkKafkaVoters compares controller.quorum.voters with Kafka's files. It returns the IDs that those
-// list, or nil if they list none or the quorum is dynamic.
-func (n *Node) checkKafkaVoters() ([]int32, error) {
-	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
-	if err != nil || log.KRaft > 0 {
-		return nil, err
-	}
-	ids := migrate.VoterIDs(toMigrateVoters(log.Voters))
-	return ids, migrate.CheckStaticVoters(toMigrateVoters(n.staticVoters()), ids)
-}
-
 // update changes the record, durably before anybody else can see the change.
 func (m *migrator) update(change func(*migrate.Record) error) error {
 	m.storing.Lock()
@@ -213,8 +177,8 @@ func (m *migrator) update(change func(*migrate.Record) error) error {
 	if err != nil {
 		return err
 	}
-	name := filepath.Join(quorum.HandoverDir(m.host.metaDir), migrationFile)
-	if err := vfs.WriteFileSync(m.host.cfg.FS, name, text, 0o644); err != nil {
+	name := filepath.Join(quorum.HandoverDir(m.files.dir), migrationFile)
+	if err := vfs.WriteFileSync(m.files.fs, name, text, 0o644); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -233,16 +197,16 @@ func (m *migrator) current() migrate.Record {
 func (m *migrator) report() migrate.Report {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := m.host.plainReport(m.record)
+	r := m.host.identity().report(m.record)
 	r.Leaving = m.leaving
 	switch {
 	case m.record.Seal != nil:
 		r.Voters = m.record.Seal.Voters
 	case m.guest == nil:
 	case m.guest.quorum != nil:
-		m.guest.describeQuorum(&r)
+		describeQuorum(m.guest.quorum, &r)
 		// After a crash the node's broker still leads partitions. They must move while there is a controller.
-		broker, registered := m.guest.quorum.Metadata().Image().Broker(m.host.cfg.Settings.NodeID())
+		broker, registered := m.guest.quorum.Metadata().Image().Broker(m.host.identity().node)
 		r.Leaving = r.Leaving && (!registered || broker.Fenced)
 	case m.guest.witness != nil:
 		r.Voters = toMigrateVoters(m.guest.kafkaVoters())
@@ -251,18 +215,30 @@ func (m *migrator) report() migrate.Report {
 	return r
 }
 
-func (n *Node) describeQuorum(r *migrate.Report) {
-	status := n.quorum.Status()
+func describeQuorum(q *quorum.Quorum, r *migrate.Report) {
+	status := q.Status()
 	r.Voters = toMigrateVoters(status.Voters)
 	r.HasLeader = status.Leader != model.NoNode
 }
 
-func (n *Node) plainReport(record migrate.Record) migrate.Report {
+// controllerIdentity identifies a controller to the other voters.
+type controllerIdentity struct {
+	cluster   model.ClusterID
+	node      model.NodeID
+	directory model.UUID
+}
+
+func (n *Node) identity() controllerIdentity {
+	return controllerIdentity{cluster: n.clusterID, node: n.cfg.Settings.NodeID(), directory: n.meta.ID()}
+}
+
+// report returns a report that lacks the state of the quorum.
+func (id controllerIdentity) report(record migrate.Record) migrate.Report {
 	return migrate.Report{
 		Record:    record,
-		Cluster:   n.clusterID.String(),
-		Node:      int32(n.cfg.Settings.NodeID()),
-		Directory: n.meta.ID().String(),
+		Cluster:   id.cluster.String(),
+		Node:      int32(id.node),
+		Directory: id.directory.String(),
 	}
 }
 
@@ -301,7 +277,7 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterSurve
 			return err
 		}
 		self := m.report()
-		peers := m.host.surveyVoters(ctx, self)
+		peers := m.host.voterClient().surveyVoters(ctx, self)
 		if done != nil && done(self, peers) {
 			return nil
 		}
@@ -360,16 +336,8 @@ func (w *waitLog) note(m *migrator, why string) {
 		return
 	}
 	w.since = now
-	m.host.log(quorumLogger).Warn("no active controller, and the quorum cannot be handed over yet",
+	m.logger.Warn("no active controller, and the quorum cannot be handed over yet",
 		"stage", m.current().Stage, "why", why)
-}
-
-// kafkaVoters returns the voters of the quorum that a guest with a Witness follows.
-func (n *Node) kafkaVoters() []quorum.Voter {
-	if logged := n.witness.Voters(); logged != nil {
-		return logged
-	}
-	return n.staticVoters()
 }
 
 func toMigrateVoters(voters []quorum.Voter) []migrate.Voter {

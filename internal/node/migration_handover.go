@@ -8,11 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/broker/api"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
-	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -42,14 +39,14 @@ func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrat
 
 // readLog reads the log that the controller has in a stage. The guest must not have it open.
 func (m *migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
-	n := m.host
 	if stage == migrate.OttlaQuorum || stage == migrate.SealedForKafka {
-		self := quorum.Voter{ID: n.cfg.Settings.NodeID(), DirectoryID: n.meta.ID()}
-		return quorum.ReadOttlaLog(n.cfg.FS, n.metaDir, self, n.codecs)
+		id := m.host.identity()
+		self := quorum.Voter{ID: id.node, DirectoryID: id.directory}
+		return quorum.ReadOttlaLog(m.files.fs, m.files.dir, self, m.files.codecs)
 	}
-	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
+	log, err := quorum.ReadKafkaLog(m.files.fs, m.files.dir, m.files.codecs)
 	if err == nil && log.KRaft == 0 {
-		log.Voters = n.staticVoters()
+		log.Voters = m.files.staticVoters
 	}
 	return log, err
 }
@@ -62,7 +59,7 @@ func (m *migrator) checkWayBack(self migrate.Report, peers map[int32]migrate.Rep
 		return fmt.Errorf("topic %s is tiered", tiered[0])
 	}
 	if q.Status().KRaft == 0 {
-		configured := toMigrateVoters(m.host.staticVoters())
+		configured := toMigrateVoters(m.files.staticVoters)
 		if err := migrate.CheckStaticVoters(configured, migrate.VoterIDs(self.Voters)); err != nil {
 			return err
 		}
@@ -99,7 +96,6 @@ func (m *migrator) seal(self migrate.Report) error {
 
 // decide writes the snapshot from which all voters continue, and records the Decision.
 func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
-	n := m.host
 	log, err := m.readLog(self.Stage)
 	if err != nil {
 		return err
@@ -108,7 +104,8 @@ func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
 	if err != nil {
 		return err
 	}
-	id, err := log.WriteSnapshot(n.cfg.FS, n.metaDir, voters, model.Epoch(d.Epoch), n.codecs, time.Now().UnixMilli())
+	now := time.Now().UnixMilli()
+	id, err := log.WriteSnapshot(m.files.fs, m.files.dir, voters, model.Epoch(d.Epoch), m.files.codecs, now)
 	if err != nil {
 		return err
 	}
@@ -121,8 +118,8 @@ func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
 // adopt copies another voter's Decision. That voter may be changing its stage, so a failed download is
 // only logged, and repeated in the next round.
 func (m *migrator) adopt(ctx context.Context, move migrate.Move) error {
-	if err := m.host.downloadSnapshot(ctx, move.From, snapshotOf(move.Decision)); err != nil {
-		m.host.log(quorumLogger).Info("cannot copy the snapshot of the hand-over; retrying",
+	if err := m.downloadSnapshot(ctx, move.From, snapshotOf(move.Decision)); err != nil {
+		m.logger.Info("cannot copy the snapshot of the hand-over; retrying",
 			"from", move.From.ID, "error", err)
 		_ = retry.Sleep(ctx, handoverPoll)
 		return nil
@@ -143,7 +140,6 @@ func snapshotOf(d migrate.Decision) quorum.SnapshotID {
 
 // install replaces the log with the snapshot of the recorded Decision, and ends the hand-over.
 func (m *migrator) install(self migrate.Report) error {
-	n := m.host
 	d := *self.Decision
 	voters, err := toQuorumVoters(d.Voters)
 	if err != nil {
@@ -156,10 +152,10 @@ func (m *migrator) install(self migrate.Report) error {
 		Voters:   voters,
 		ToKafka:  self.Stage == migrate.SealedForKafka,
 	}
-	if err := handover.Install(n.cfg.FS, n.metaDir, n.codecs); err != nil {
+	if err := handover.Install(m.files.fs, m.files.dir, m.files.codecs); err != nil {
 		return err
 	}
-	n.log(quorumLogger).Warn("the metadata quorum was handed over",
+	m.logger.Warn("the metadata quorum was handed over",
 		"stage", self.Stage.Next(), "offset", d.SnapshotEnd, "epoch", d.Epoch)
 	return m.update(func(r *migrate.Record) error {
 		r.Stage = r.Stage.Next()
@@ -173,7 +169,7 @@ func (m *migrator) install(self migrate.Report) error {
 
 // openGuest starts the controller for the current stage.
 func (m *migrator) openGuest(ctx context.Context) error {
-	guest := m.newGuest()
+	guest := m.host.newGuest(split(m.rand))
 	steps := []func(context.Context) error{guest.bind}
 	switch stage := m.current().Stage; {
 	case stage == migrate.Following:
@@ -194,32 +190,6 @@ func (m *migrator) openGuest(ctx context.Context) error {
 	return nil
 }
 
-// newGuest returns a Node that shares the host's identity, directories, limits and credentials.
-func (m *migrator) newGuest() *Node {
-	n := m.host
-	return &Node{
-		host:        n,
-		cfg:         n.cfg,
-		rand:        split(m.rand),
-		metrics:     n.metrics.NewPart("guest"),
-		codecs:      n.codecs,
-		clock:       n.clock,
-		clusterID:   n.clusterID,
-		metaDir:     n.metaDir,
-		history:     n.history,
-		shares:      n.shares,
-		ballast:     n.ballast,
-		meta:        n.meta,
-		budget:      n.budget,
-		limits:      n.limits,
-		security:    n.security,
-		files:       n.files,
-		loggers:     n.loggers,
-		auditWriter: n.auditWriter,
-		failed:      make(chan error, cap(n.failed)),
-	}
-}
-
 func (m *migrator) closeGuest() error {
 	m.mu.Lock()
 	guest := m.guest
@@ -233,67 +203,4 @@ func (m *migrator) closeGuest() error {
 		guest.markMetadata()
 	}
 	return err
-}
-
-// startWitness makes a guest a voter in Kafka's quorum.
-func (n *Node) startWitness(context.Context) (err error) {
-	s := n.cfg.Settings
-	n.witness, err = quorum.OpenWitness(quorum.ReplicaConfig{
-		FS:            n.ballast.forMetadata(n.meta),
-		Dir:           n.meta.Path(),
-		SnapshotBytes: s.Long(config.MetadataLogMaxRecordBytesBetweenSnapshots),
-		SegmentBytes:  s.Int(config.MetadataLogSegmentBytes),
-		Codecs:        n.codecs,
-		Metrics:       n.metrics,
-		Log:           n.log(quorumLogger),
-	}, func(w *quorum.Witness) quorum.Upstream {
-		cfg := n.remoteConfig()
-		cfg.Voter = w
-		for _, v := range w.Voters() { // controller.quorum.bootstrap.servers need not list them all
-			if !slices.Contains(cfg.Servers, v.Address()) {
-				cfg.Servers = append(cfg.Servers, v.Address())
-			}
-		}
-		n.remote = link.NewRemote(cfg)
-		return n.remote
-	})
-	if err != nil {
-		return fmt.Errorf("joining Apache Kafka's quorum: %w", err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.stop = cancel
-	n.run(ctx, "metadata log", func(ctx context.Context) error { return n.metadataDirError(n.witness.Run(ctx)) })
-	return nil
-}
-
-// serveWitness starts the controller listeners of a guest that has no quorum.
-func (n *Node) serveWitness(context.Context) error {
-	if err := n.listen(true); err != nil {
-		return err
-	}
-	for _, p := range n.ports {
-		p.start(n, &api.WitnessServer{
-			NodeID:      n.cfg.Settings.NodeID(),
-			ClusterID:   n.clusterID,
-			DirectoryID: n.meta.ID(),
-			Witness:     n.witness,
-			Voters:      n.kafkaVoters,
-			Operations:  n.controllerOperations(),
-			Authorizer:  n.newAuthority(n.host.knownImage),
-			Go:          n.runs.Go,
-		})
-	}
-	return nil
-}
-
-// startDiskMonitor makes a guest resign when its disk stalls. It must follow startQuorum.
-func (n *Node) startDiskMonitor(context.Context) error {
-	ctx, cancel := context.WithCancel(context.Background())
-	stopQuorum := n.stop
-	n.stop = func() {
-		cancel()
-		stopQuorum()
-	}
-	n.run(ctx, "disk monitor", n.watchDisks)
-	return nil
 }

@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -59,7 +61,7 @@ func (m *migrator) serveReport(_ context.Context, _ operation.Caller, req report
 }
 
 func (m *migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snapshotRequest) ([]byte, error) {
-	f, err := quorum.OpenHandoverSnapshot(m.host.cfg.FS, m.host.metaDir, req.ID)
+	f, err := quorum.OpenHandoverSnapshot(m.files.fs, m.files.dir, req.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +97,8 @@ func (n *Node) controllerOperations() *operation.Table {
 	n.logins.serve(table, n.cfg.Settings.Controllers())
 	operation.Handle(table, reportOperation, acl.ClusterAction,
 		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
-			report := n.plainReport(record)
-			n.describeQuorum(&report)
+			report := n.identity().report(record)
+			describeQuorum(n.quorum, &report)
 			return report, nil
 		})
 	return table
@@ -116,10 +118,20 @@ func (c controllerConn) Request(ctx context.Context, req kmsg.Request) (kmsg.Res
 	return c.Do(ctx, req)
 }
 
-func (n *Node) connectController(ctx context.Context, addr string) (controllerConn, error) {
+// voterClient calls the operations of a migration on other controllers.
+type voterClient struct {
+	dial      link.Dial
+	clusterID model.ClusterID
+}
+
+func (n *Node) voterClient() voterClient {
+	return voterClient{dial: n.dialControllers(), clusterID: n.clusterID}
+}
+
+func (c voterClient) connect(ctx context.Context, addr string) (controllerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, migrationCallTimeout)
 	defer cancel()
-	client, err := wire.Dial(ctx, n.dialControllers(), addr, wire.ClientConfig{ClientID: "ottla-controller"})
+	client, err := wire.Dial(ctx, c.dial, addr, wire.ClientConfig{ClientID: "ottla-controller"})
 	return controllerConn{client}, err
 }
 
@@ -127,8 +139,8 @@ func (n *Node) connectController(ctx context.Context, addr string) (controllerCo
 var ErrKafka = errors.New("the controller runs Apache Kafka")
 
 // askReport requests the report of the controller at an address.
-func (n *Node) askReport(ctx context.Context, addr string, own migrate.Stage) (report migrate.Report, err error) {
-	conn, err := n.connectController(ctx, addr)
+func (c voterClient) askReport(ctx context.Context, addr string, own migrate.Stage) (report migrate.Report, err error) {
+	conn, err := c.connect(ctx, addr)
 	if err != nil {
 		return report, err
 	}
@@ -137,8 +149,8 @@ func (n *Node) askReport(ctx context.Context, addr string, own migrate.Stage) (r
 	if errors.Is(err, operation.ErrUnsupported) {
 		return report, ErrKafka
 	}
-	if err == nil && report.Cluster != n.clusterID.String() {
-		err = fmt.Errorf("%s belongs to cluster %s, not to %s", addr, report.Cluster, n.clusterID)
+	if err == nil && report.Cluster != c.clusterID.String() {
+		err = fmt.Errorf("%s belongs to cluster %s, not to %s", addr, report.Cluster, c.clusterID)
 	}
 	return report, err
 }
@@ -149,7 +161,7 @@ type voterSurvey struct {
 	kafka   int                      // the number of those that run Apache Kafka
 }
 
-func (n *Node) surveyVoters(ctx context.Context, self migrate.Report) voterSurvey {
+func (c voterClient) surveyVoters(ctx context.Context, self migrate.Report) voterSurvey {
 	survey := voterSurvey{reports: make(map[int32]migrate.Report)}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -158,7 +170,7 @@ func (n *Node) surveyVoters(ctx context.Context, self migrate.Report) voterSurve
 			continue
 		}
 		wg.Go(func() {
-			report, err := n.askReport(ctx, v.Address(), self.Stage)
+			report, err := c.askReport(ctx, v.Address(), self.Stage)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil && report.Node == v.ID {
@@ -173,8 +185,8 @@ func (n *Node) surveyVoters(ctx context.Context, self migrate.Report) voterSurve
 }
 
 // downloadSnapshot copies the snapshot of a hand-over from another voter.
-func (n *Node) downloadSnapshot(ctx context.Context, from migrate.Voter, id quorum.SnapshotID) error {
-	conn, err := n.connectController(ctx, from.Address())
+func (m *migrator) downloadSnapshot(ctx context.Context, from migrate.Voter, id quorum.SnapshotID) error {
+	conn, err := m.host.voterClient().connect(ctx, from.Address())
 	if err != nil {
 		return err
 	}
@@ -182,7 +194,7 @@ func (n *Node) downloadSnapshot(ctx context.Context, from migrate.Voter, id quor
 	chunks := &chunkReader{next: func(position int64) ([]byte, error) {
 		return operation.Call[[]byte](ctx, conn, snapshotOperation, snapshotRequest{ID: id, Position: position})
 	}}
-	return quorum.ReceiveHandoverSnapshot(n.cfg.FS, n.metaDir, id, chunks, n.codecs)
+	return quorum.ReceiveHandoverSnapshot(m.files.fs, m.files.dir, id, chunks, m.files.codecs)
 }
 
 // chunkReader reads the chunks that next returns, up to an empty one.

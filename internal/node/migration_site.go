@@ -138,7 +138,7 @@ func (s *Site) Obstacles() (found []error) {
 		return append(found, err)
 	}
 	if n.cfg.Settings.IsController() {
-		if _, err := n.checkKafkaVoters(); err != nil {
+		if _, err := n.metadataFiles().checkKafkaVoters(); err != nil {
 			found = append(found, err)
 		}
 	}
@@ -168,12 +168,12 @@ func (s *Site) StaticVoters() []migrate.Voter { return toMigrateVoters(s.n.stati
 
 // Report returns the report of the controller at an address, or ErrKafka.
 func (s *Site) Report(ctx context.Context, addr string) (migrate.Report, error) {
-	return s.n.askReport(ctx, addr, "")
+	return s.n.voterClient().askReport(ctx, addr, "")
 }
 
 // Finish ends the way back on the controller at an address.
 func (s *Site) Finish(ctx context.Context, addr string) error {
-	conn, err := s.n.connectController(ctx, addr)
+	conn, err := s.n.voterClient().connect(ctx, addr)
 	if err != nil {
 		return err
 	}

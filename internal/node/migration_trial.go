@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -65,18 +66,17 @@ func (s *Site) TryPeers(ctx context.Context, voters []migrate.Voter) ([]*PeerErr
 		n.reconfigureSecurity(current)
 	}
 
-	peers := n.peerListeners(log.Image, voters)
+	peers := peerListeners(n.cfg.Settings, log.Image, voters)
 	failures := make([]*PeerError, len(peers))
 	var wg sync.WaitGroup
 	for i, peer := range peers {
-		wg.Go(func() { failures[i] = n.tryPeer(ctx, peer) })
+		wg.Go(func() { failures[i] = s.tryPeer(ctx, peer) })
 	}
 	wg.Wait()
 	return slices.DeleteFunc(failures, func(e *PeerError) bool { return e == nil }), ctx.Err()
 }
 
-func (n *Node) peerListeners(img *image.Image, voters []migrate.Voter) (peers []peerListener) {
-	s := n.cfg.Settings
+func peerListeners(s *config.Config, img *image.Image, voters []migrate.Voter) (peers []peerListener) {
 	for _, v := range voters {
 		peers = append(peers, peerListener{node: v.ID, controller: true, name: s.Controllers(), addr: v.Address()})
 	}
@@ -93,10 +93,10 @@ func (n *Node) peerListeners(img *image.Image, voters []migrate.Voter) (peers []
 	return peers
 }
 
-func (n *Node) tryPeer(ctx context.Context, peer peerListener) *PeerError {
+func (s *Site) tryPeer(ctx context.Context, peer peerListener) *PeerError {
 	ctx, cancel := context.WithTimeout(ctx, peerTrialTimeout)
 	defer cancel()
-	dial, connected := n.trialDial(peer.name)
+	dial, connected := s.n.trialDial(peer.name)
 	// With TLS 1.3, a client learns that its certificate was rejected only when it reads a response.
 	_, err := requestOnce(ctx, dial, peer.addr, kmsg.NewPtrApiVersionsRequest())
 	if err == nil {
