@@ -57,7 +57,7 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 	}
 	// Kafka cannot load a snapshot whose voter has no endpoint.
 	readdress(voters, append([]Voter{cfg.Self}, cfg.Voters...))
-	term := max(st.term, uint64(f.led))
+	term := max(st.term, uint64(f.highestEpoch))
 	if f.end == 0 { // formatted, never started
 		st.term = term
 		st.vote = 0

@@ -46,7 +46,7 @@ func kafkaOn(t testing.TB, fs *vfs.Mem, kraft int16, nodes ...Voter) *kafka {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &kafka{t: t, fs: fs, kraft: kraft, nodes: nodes, at: f.end, w: newBatcher(testCodecs, f.end, f.led+1, 1000)}
+	k := &kafka{t: t, fs: fs, kraft: kraft, nodes: nodes, at: f.end, w: newBatcher(testCodecs, f.end, f.highestEpoch+1, 1000)}
 	list, err := fs.ReadDir(metaDir)
 	if err != nil {
 		t.Fatal(err)
@@ -550,8 +550,8 @@ func FuzzKafkaLog(f *testing.F) {
 			t.Fatal(err)
 		}
 		got, err := readKafkaLog(fs, metaDir, testCodecs)
-		if err == nil && (got.led < got.epoch || got.end > 0 && got.img.Offset() != got.end-1) {
-			t.Fatalf("end %d, image at %d, epoch %d of %d", got.end, got.img.Offset(), got.epoch, got.led)
+		if err == nil && (got.highestEpoch < got.epoch || got.end > 0 && got.img.Offset() != got.end-1) {
+			t.Fatalf("end %d, image at %d, epoch %d of %d", got.end, got.img.Offset(), got.epoch, got.highestEpoch)
 		}
 	})
 }

@@ -60,12 +60,12 @@ func (q *Quorum) applyData(ctx context.Context, term uint64, data []byte, own bo
 	var p *proposal
 	if own {
 		l := c.leading
-		if len(l.flight) == 0 {
+		if len(l.inFlight) == 0 {
 			return fmt.Errorf("BUG: committed entry of this leader's term has no proposal")
 		}
-		p = l.flight[0]
-		l.flight[0] = nil
-		l.flight = l.flight[1:]
+		p = l.inFlight[0]
+		l.inFlight[0] = nil
+		l.inFlight = l.inFlight[1:]
 		l.bytes -= len(p.data)
 		if p.members != nil {
 			l.changing = false

@@ -80,7 +80,7 @@ type Recovered struct {
 func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovered, err error) {
 	cfg := Config{FS: fsys, Dir: metaDir, NodeID: self.ID, DirectoryID: self.DirectoryID}
 	cfg.defaults()
-	s, err := surveyForRecovery(&cfg)
+	s, err := checkForRecovery(&cfg)
 	if err == nil && s != nil {
 		out, err = s.recoverCorrupt(self, commit)
 	}
@@ -121,9 +121,9 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 	return out, file.write(&st, true)
 }
 
-// surveyForRecovery checks a metadata directory for corruption. It returns the findings if the
+// checkForRecovery checks a metadata directory for corruption. It returns the findings if the
 // directory cannot be loaded without a repair, and nil otherwise.
-func surveyForRecovery(cfg *Config) (*survey, error) {
+func checkForRecovery(cfg *Config) (*dirCheck, error) {
 	has, err := HasState(cfg.FS, cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -134,9 +134,9 @@ func surveyForRecovery(cfg *Config) (*survey, error) {
 				err, fmt.Errorf("%s: %w: no controller has used this directory", stateName, fs.ErrNotExist),
 			)
 		}
-		return &survey{cfg: cfg, dir: join(cfg.Dir, metadataDirName), stateLost: true}, nil
+		return &dirCheck{cfg: cfg, dir: join(cfg.Dir, metadataDirName), stateLost: true}, nil
 	}
-	s, err := newSurvey(cfg)
+	s, err := checkDir(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,7 @@ func ReadKafkaLog(fsys vfs.FS, metaDir string, codecs *batch.Codecs) (*ClosedLog
 	return &ClosedLog{
 		Term:   uint64(f.epoch),
 		Index:  uint64(f.end),
-		Epoch:  f.led,
+		Epoch:  f.highestEpoch,
 		KRaft:  f.kraft,
 		Voters: f.voters,
 		Image:  f.img,
@@ -243,7 +243,7 @@ func removeLogs(fsys vfs.FS, dir string) error {
 func OttlaLedLast(fsys vfs.FS, metaDir string) (bool, error) {
 	cfg := Config{FS: fsys, Dir: metaDir}
 	cfg.defaults()
-	s, err := newSurvey(&cfg)
+	s, err := checkDir(&cfg)
 	if err != nil || !s.kafka {
 		return err == nil, err
 	}

@@ -27,11 +27,11 @@ import (
 // With a single voter, every record in the log is committed or will be, because the next leader has
 // all of them. So the whole log is replayed.
 type kafkaLog struct {
-	img   *image.Image // after the last complete batch, or from the snapshot
-	end   model.Offset // the log end offset; 0 if the log is empty
-	epoch model.Epoch  // of the last record
-	last  int64        // timestamp of the last batch, ms
-	led   model.Epoch  // the highest epoch in which any node led or campaigned
+	img          *image.Image // after the last complete batch, or from the snapshot
+	end          model.Offset // the log end offset; 0 if the log is empty
+	epoch        model.Epoch  // of the last record
+	last         int64        // timestamp of the last batch, ms
+	highestEpoch model.Epoch  // the highest epoch in which any node led or campaigned
 
 	// loggedQuorum has the voters listed in the log. At kraft.version 0 only their node IDs are
 	// known.
@@ -97,10 +97,10 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 	if err := checkEnd(fsys, dir, f.end); err != nil {
 		return nil, err
 	}
-	if f.led, err = readKafkaEpoch(fsys, dir); err != nil {
+	if f.highestEpoch, err = readKafkaEpoch(fsys, dir); err != nil {
 		return nil, err
 	}
-	f.led = max(f.led, f.epoch)
+	f.highestEpoch = max(f.highestEpoch, f.epoch)
 	return f, f.supported()
 }
 
@@ -120,7 +120,7 @@ func checkEnd(fsys vfs.FS, dir string, end model.Offset) error {
 		return err
 	}
 	return fmt.Errorf("%w: %s, and valid records follow, from offset %d up to %d",
-		ErrCorrupt, finding{flaw: *f}, end, beyond)
+		ErrCorrupt, finding{damage: *f}, end, beyond)
 }
 
 func (f *kafkaLog) readSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotID) error {

@@ -62,8 +62,8 @@ type leaderState struct {
 
 	// flight holds this term's unapplied proposals, oldest first. Raft commits them in this order,
 	// with no other data entries in between.
-	flight []*proposal
-	bytes  int // total size of the proposals in flight
+	inFlight []*proposal
+	bytes    int // total size of the proposals in flight
 	// changing is set while a membership change is in flight. Raft allows one at a time.
 	changing bool
 	since    time.Time // when this node became leader
@@ -101,12 +101,12 @@ func (p *proposal) send() {
 
 // fail replies with err to every call that waits for a proposal of this term.
 func (l *leaderState) fail(err error) {
-	for _, p := range l.flight {
+	for _, p := range l.inFlight {
 		for _, a := range p.replies {
 			a.call.done <- reply{err: err}
 		}
 	}
-	l.flight = nil
+	l.inFlight = nil
 }
 
 // lead does the leader's pending work. On a follower it fails the waiting calls with a
@@ -117,7 +117,7 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	l := c.leading
 	if c.drained != nil {
 		q.rejectWaiting()
-		if l == nil || len(l.flight) == 0 {
+		if l == nil || len(l.inFlight) == 0 {
 			c.drained()
 		}
 		return nil
@@ -135,7 +135,7 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	for len(c.waiting) > 0 && l.bytes < flightBytes && c.leading == l {
 		first := c.waiting[0]
 		if !first.changesMembers() {
-			if err := q.decide(nil, &c.waiting); err != nil {
+			if err := q.proposeResults(nil, &c.waiting); err != nil {
 				return err
 			}
 			continue
@@ -154,7 +154,7 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	}
 	if t := q.cfg.Controller.Next(); !t.IsZero() && !now.Before(t) {
 		for _, r := range q.cfg.Controller.Tick(q.env()) {
-			if err := q.decide([]controller.Result{r}, nil); err != nil {
+			if err := q.proposeResults([]controller.Result{r}, nil); err != nil {
 				return err
 			}
 			if r.Resign {
@@ -162,8 +162,8 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 			}
 		}
 	}
-	if q.cfg.MaxIdle > 0 && len(l.flight) == 0 && now.Sub(c.moved) >= q.cfg.MaxIdle && q.observed(now, q.observeFor()) {
-		return q.decide([]controller.Result{{Records: []record.Metadata{record.NewNoOpRecord()}}}, nil)
+	if q.cfg.MaxIdle > 0 && len(l.inFlight) == 0 && now.Sub(c.moved) >= q.cfg.MaxIdle && q.observed(now, q.observeFor()) {
+		return q.proposeResults([]controller.Result{{Records: []record.Metadata{record.NewNoOpRecord()}}}, nil)
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func (q *Quorum) announce() error {
 	if err := q.propose(p); err != nil {
 		return err
 	}
-	if len(l.flight) == 0 {
+	if len(l.inFlight) == 0 {
 		return errors.New("BUG: raft dropped the first proposal of a leader")
 	}
 	return nil
@@ -262,18 +262,18 @@ func (q *Quorum) activate() error {
 	l.next = c.end
 	q.meta.setKnown(true)
 	q.publishStatus()
-	return q.decide([]controller.Result{q.cfg.Controller.Activate(q.env())}, nil)
+	return q.proposeResults([]controller.Result{q.cfg.Controller.Activate(q.env())}, nil)
 }
 
 // decide proposes one Raft entry. It contains the given controller results, plus the results of
 // waiting requests, which are handled in order until the entry is full.
-func (q *Quorum) decide(results []controller.Result, calls *[]*call) error {
+func (q *Quorum) proposeResults(results []controller.Result, calls *[]*call) error {
 	l := q.core.leading
 	w := newBatcher(q.cfg.Codecs, l.next, epochOf(l.term), q.cfg.Now().UnixMilli())
 	p := &proposal{base: l.next, img: l.img, last: w.now}
 	var bad *resultError
 	for _, r := range results {
-		if err := q.gather(p, w, r); err != nil && !errors.As(err, &bad) {
+		if err := q.addResult(p, w, r); err != nil && !errors.As(err, &bad) {
 			return err
 		}
 	}
@@ -291,7 +291,7 @@ func (q *Quorum) decide(results []controller.Result, calls *[]*call) error {
 		env := controller.Env{Now: q.cfg.Now(), Image: p.img, Next: w.next, KRaft: q.core.kraft, Rand: q.cfg.Rand}
 		r, err := q.cfg.Controller.Handle(env, next.req, next.requester)
 		if err == nil {
-			err = q.gather(p, w, r)
+			err = q.addResult(p, w, r)
 			if err != nil && !errors.As(err, &bad) {
 				return err
 			}
@@ -317,8 +317,8 @@ func (q *Quorum) decide(results []controller.Result, calls *[]*call) error {
 // replyAfterCommit sends replies that have no records of their own, once every proposal that they
 // may depend on is committed.
 func (q *Quorum) replyAfterCommit(list []pendingReply) {
-	if l := q.core.leading; len(l.flight) > 0 {
-		newest := l.flight[len(l.flight)-1]
+	if l := q.core.leading; len(l.inFlight) > 0 {
+		newest := l.inFlight[len(l.inFlight)-1]
 		newest.replies = append(newest.replies, list...)
 		return
 	}
@@ -336,7 +336,7 @@ func (e *resultError) Unwrap() error { return e.err }
 
 // gather adds one result to a proposal. A *resultError leaves the proposal unchanged; any other
 // error is fatal.
-func (q *Quorum) gather(p *proposal, w *batcher, r controller.Result) error {
+func (q *Quorum) addResult(p *proposal, w *batcher, r controller.Result) error {
 	recs := r.Records
 	if len(recs) == 0 {
 		return nil
@@ -408,7 +408,7 @@ func (q *Quorum) propose(p *proposal) error {
 		}
 		return nil
 	}
-	l.flight = append(l.flight, p)
+	l.inFlight = append(l.inFlight, p)
 	l.bytes += len(p.data)
 	l.img = p.img
 	l.next = p.end

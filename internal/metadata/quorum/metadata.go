@@ -148,7 +148,7 @@ func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 		err = verifyBatches(data, from)
 	}
 	if m.corrupt != nil && (errors.Is(err, batch.ErrCorrupt) || errors.Is(err, batch.ErrInvalid)) {
-		m.corrupt(finding{metadataKind, flaw{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}}, data)
+		m.corrupt(finding{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}}, data)
 		return nil, err
 	}
 	if errors.Is(err, storage.ErrOutOfRange) && from < m.log.StartOffset() {

@@ -47,7 +47,7 @@ func Open(cfg Config) (*Quorum, error) {
 
 func (q *Quorum) open() error {
 	cfg := &q.cfg
-	surveyed, err := repairFiles(cfg)
+	checked, err := repairFiles(cfg)
 	if err != nil {
 		return err
 	}
@@ -65,17 +65,17 @@ func (q *Quorum) open() error {
 		return err
 	}
 	q.writer = &writer{
-		fs:        cfg.FS,
-		dir:       q.dir,
-		file:      file,
-		inbox:     &q.inbox,
-		log:       cfg.Log,
-		send:      q.send,
-		onInstall: q.onInstall,
-		onAdopt:   q.onAdopt,
-		onFull:    q.onFull,
-		ready:     make(chan struct{}, 1),
-		keep:      uint64(cfg.KeepEntries),
+		fs:                 cfg.FS,
+		dir:                q.dir,
+		file:               file,
+		inbox:              &q.inbox,
+		log:                cfg.Log,
+		send:               q.send,
+		onInstall:          q.onInstall,
+		onSnapshotRecorded: q.onSnapshotRecorded,
+		onFull:             q.onFull,
+		ready:              make(chan struct{}, 1),
+		keep:               uint64(cfg.KeepEntries),
 	}
 	var f *kafkaLog
 	if !found {
@@ -97,7 +97,7 @@ func (q *Quorum) open() error {
 	if err := q.openLogs(raftDir); err != nil {
 		return err
 	}
-	if found && surveyed.kafka && q.kafkaLed(&st) {
+	if found && checked.kafka && q.kafkaLed(&st) {
 		if f, err = readKafkaLog(cfg.FS, q.dir, cfg.Codecs); err != nil {
 			return err
 		}

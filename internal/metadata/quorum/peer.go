@@ -120,17 +120,17 @@ func (q *Quorum) Refused(v Voter) {
 		if err := c.node.ForgetLeader(); err != nil {
 			return
 		}
-		turn := 0
+		ahead := 0
 		for _, o := range c.voters {
 			if o.DirectoryID == q.self.DirectoryID {
 				break
 			}
 			if o.DirectoryID != v.DirectoryID {
-				turn++
+				ahead++
 			}
 		}
 		term := c.term
-		time.AfterFunc(time.Duration(turn)*campaignStagger, func() {
+		time.AfterFunc(time.Duration(ahead)*campaignStagger, func() {
 			q.inbox.post(func() {
 				s := c.node.BasicStatus()
 				if s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower &&
@@ -320,7 +320,7 @@ func (q *Quorum) onInstall(id SnapshotID, at position, m members) {
 }
 
 // onAdopt is called once a locally written snapshot is recorded in the state file.
-func (q *Quorum) onAdopt(id SnapshotID) {
+func (q *Quorum) onSnapshotRecorded(id SnapshotID) {
 	s := &q.core.snapshots
 	s.running = false
 	if id.End > s.newest.End {

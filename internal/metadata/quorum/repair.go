@@ -30,8 +30,8 @@ type repair struct {
 
 // repairFiles checks the metadata directory for corruption and repairs it, unless Apache Kafka was
 // the last to write to it.
-func repairFiles(cfg *Config) (*survey, error) {
-	s, err := newSurvey(cfg)
+func repairFiles(cfg *Config) (*dirCheck, error) {
+	s, err := checkDir(cfg)
 	if err != nil || s.kafka {
 		return s, err
 	}
@@ -43,7 +43,7 @@ func repairFiles(cfg *Config) (*survey, error) {
 }
 
 // plan chooses how to repair the corrupt metadata files, without changing anything.
-func (s *survey) plan() (repair, error) {
+func (s *dirCheck) plan() (repair, error) {
 	st := s.file.state
 	if v := st.voters; len(v) == 1 && v[0].ID == s.cfg.NodeID && !s.sole(v) {
 		return repair{}, fmt.Errorf(
@@ -66,7 +66,7 @@ func (s *survey) plan() (repair, error) {
 	if err != nil {
 		return repair{}, err
 	}
-	next := s.successor(&got)
+	next := s.rebuiltState(&got)
 	want, known := s.required()
 	complete := known && got.end >= want && got.end > 0 && !st.refill.active()
 	switch sole := s.sole(next.voters); {
@@ -101,13 +101,13 @@ func (s *survey) plan() (repair, error) {
 }
 
 // lastIndex is the highest Raft index that any file mentions.
-func (s *survey) lastIndex() uint64 {
+func (s *dirCheck) lastIndex() uint64 {
 	st := &s.file.state
 	return max(s.raft.newest.index, st.synced.last.index, st.commit, st.at.index)
 }
 
 // successor returns the term and the members for a rebuilt state file.
-func (s *survey) successor(got *salvaged) state {
+func (s *dirCheck) rebuiltState(got *salvaged) state {
 	st := s.file.state
 	if m := s.raft.members; m != nil && m.changed > st.changed && (s.stateLost || s.sole(st.voters)) {
 		st.members = *m // a sole voter's entries are all committed
@@ -147,7 +147,7 @@ func (st *state) restartAt(at position, id SnapshotID) {
 }
 
 // apply reports the corrupt files and carries out the repair.
-func (s *survey) apply(r repair) error {
+func (s *dirCheck) apply(r repair) error {
 	cfg := s.cfg
 	q := newQuarantine(cfg.FS, s.dir, cfg.Now(), cfg.Log, cfg.Metrics)
 	action := "rebuilding from the intact local files"
@@ -191,11 +191,11 @@ func (s *survey) apply(r repair) error {
 	if r.restart {
 		return q.takeLogs(r.state.snapshot)
 	}
-	return truncateAt(cfg.FS, s.dir, s.meta.flaw)
+	return truncateAt(cfg.FS, s.dir, s.meta.damage)
 }
 
 // truncateAt truncates a log at its first corrupt position, starting with the newest segment.
-func truncateAt(fsys vfs.FS, dir string, f *flaw) error {
+func truncateAt(fsys vfs.FS, dir string, f *damage) error {
 	if f == nil {
 		return nil
 	}
@@ -220,7 +220,7 @@ func truncateAt(fsys vfs.FS, dir string, f *flaw) error {
 
 // recoverCorrupt implements Recover for a metadata directory that cannot be loaded without a
 // repair.
-func (s *survey) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
+func (s *dirCheck) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 	st := &s.file.state
 	got, err := salvage(s.cfg, s.dir, noLimit)
 	if err != nil {
@@ -244,7 +244,7 @@ func (s *survey) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 	if got.end != s.raft.newestEnd || s.raft.gap {
 		last = position{term: uint64(got.img.Epoch())} // the Raft index is unknown, so surviving voters must be compared by metadata offset
 	}
-	next := s.successor(&got)
+	next := s.rebuiltState(&got)
 	out := Recovered{Voters: next.voters, Epoch: epochOf(next.term), End: got.end, Entry: last.index, Term: last.term}
 	if !commit {
 		return out, nil

@@ -35,12 +35,12 @@ type Replica struct {
 	disk *storage.Syncer
 	meta *MetadataLog
 
-	img     *image.Image
-	applied model.Offset // offset after the last record in img
-	last    int64        // timestamp of its last batch, ms
-	logged  loggedQuorum
-	newest  SnapshotID
-	grown   int64 // bytes applied since a snapshot was taken or tried
+	img           *image.Image
+	applied       model.Offset // offset after the last record in img
+	last          int64        // timestamp of its last batch, ms
+	logged        loggedQuorum
+	newest        SnapshotID
+	sinceSnapshot int64 // bytes applied since a snapshot was taken or tried
 
 	// committedQuorum is a copy of logged for other goroutines. It is set before an image is published.
 	committedQuorum atomic.Pointer[loggedQuorum]
@@ -161,7 +161,7 @@ func (r *Replica) loadNewest() error {
 			continue
 		}
 		if err := r.load(id); err != nil {
-			if err := r.quarantine(finding{snapshotKind, flaw{file: snapshotName(r.dir, id), why: err}}); err != nil {
+			if err := r.quarantine(finding{snapshotKind, damage{file: snapshotName(r.dir, id), why: err}}); err != nil {
 				return err
 			}
 			continue
@@ -187,7 +187,7 @@ func (r *Replica) begin(id SnapshotID, img *image.Image, logged loggedQuorum) {
 	r.logged = logged
 	r.applied = id.End
 	r.newest = id
-	r.grown = 0
+	r.sinceSnapshot = 0
 	r.publishQuorum()
 	r.meta.setSnapshot(id)
 	r.meta.publish(img, nil, id.End)
@@ -221,7 +221,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		got, err := r.cfg.Upstream.Fetch(ctx, from, epoch)
 		if err == nil {
 			fetched = true
-			err = r.take(ctx, got)
+			err = r.handleFetch(ctx, got)
 		}
 		var final *finalError
 		switch {
@@ -246,7 +246,7 @@ func (e *finalError) Error() string { return e.err.Error() }
 func (e *finalError) Unwrap() error { return e.err }
 
 // take processes one Fetch response.
-func (r *Replica) take(ctx context.Context, got Fetched) error {
+func (r *Replica) handleFetch(ctx context.Context, got Fetched) error {
 	switch {
 	case got.Snapshot != SnapshotID{}:
 		return r.fetchSnapshot(ctx, got.Snapshot)
@@ -265,7 +265,7 @@ func (r *Replica) take(ctx context.Context, got Fetched) error {
 	if got.HighWatermark >= 0 && r.applied >= got.HighWatermark {
 		r.meta.setKnown(true)
 	}
-	if r.grown >= r.cfg.SnapshotBytes && !r.img.InTransaction() { // a snapshot cannot hold an open transaction
+	if r.sinceSnapshot >= r.cfg.SnapshotBytes && !r.img.InTransaction() { // a snapshot cannot hold an open transaction
 		return r.snapshot()
 	}
 	return nil
@@ -332,7 +332,7 @@ func (r *Replica) apply(high model.Offset) error {
 			sum = sum.Merge(delta)
 			r.applied = b.NextOffset()
 			r.last = b.MaxTimestamp()
-			r.grown += int64(len(b))
+			r.sinceSnapshot += int64(len(b))
 			return nil
 		})
 		if err != nil {
@@ -399,7 +399,7 @@ func (r *Replica) fetchSnapshot(ctx context.Context, id SnapshotID) error {
 // SnapshotBytes have been applied.
 func (r *Replica) snapshot() error {
 	id := SnapshotID{End: r.applied, Epoch: r.img.Epoch()}
-	r.grown = 0
+	r.sinceSnapshot = 0
 	if _, err := writeSnapshot(r.cfg.FS, r.dir, r.cfg.Codecs, &snapshotJob{
 		id:      id,
 		img:     r.img,

@@ -17,8 +17,8 @@ import (
 // This file reads the quorum's files without changing them. Opening a log truncates it at the first
 // invalid batch, so corruption must be detected beforehand.
 
-// A flaw is the first corrupt position in a file.
-type flaw struct {
+// A damage is the first corrupt position in a file.
+type damage struct {
 	file string // "" if the file or a part of a log is missing
 	pos  int64
 	why  error
@@ -46,15 +46,15 @@ func segments(fsys vfs.FS, dir string) (names []string, bases []model.Offset, er
 type placement int8
 
 const (
-	beforeFlaw placement = iota // no corruption precedes it
-	afterFlaw                   // the scanner has found it after corruption
-	stranded                    // it lies in a damaged range, so its base offset and epoch may be wrong
+	beforeDamage placement = iota // no corruption precedes it
+	afterDamage                   // the scanner has found it after corruption
+	stranded                      // it lies in a damaged range, so its base offset and epoch may be wrong
 )
 
 // scanLog calls visit for every batch of a log that has a valid checksum, and returns the first
 // corrupt position. If visit returns an error, the batch counts as corrupt. The batch is valid only
 // until visit returns.
-func scanLog(fsys vfs.FS, dir string, visit func(batch.Batch, placement) error) (first *flaw, err error) {
+func scanLog(fsys vfs.FS, dir string, visit func(batch.Batch, placement) error) (first *damage, err error) {
 	names, bases, err := segments(fsys, dir)
 	if err != nil || len(names) == 0 {
 		return nil, err
@@ -62,14 +62,14 @@ func scanLog(fsys vfs.FS, dir string, visit func(batch.Batch, placement) error) 
 	next := bases[0]
 	for i, name := range names {
 		if first == nil && bases[i] != next {
-			first = &flaw{file: name, why: fmt.Errorf("the segment starts at offset %d, expected %d", bases[i], next)}
+			first = &damage{file: name, why: fmt.Errorf("the segment starts at offset %d, expected %d", bases[i], next)}
 		}
 		file := scan.File{Base: bases[i], Evidence: &scan.Evidence{}}
 		if i+1 < len(bases) {
 			file.Limit = bases[i+1]
 		}
 		first, err = scanFile(fsys, name, file, first, func(b batch.Batch, p placement) error {
-			if p == beforeFlaw && b.BaseOffset() != next { // the quorum's logs are never compacted
+			if p == beforeDamage && b.BaseOffset() != next { // the quorum's logs are never compacted
 				return fmt.Errorf("batch at offset %d, expected %d", b.BaseOffset(), next)
 			}
 			next = b.NextOffset()
@@ -85,8 +85,8 @@ func scanLog(fsys vfs.FS, dir string, visit func(batch.Batch, placement) error) 
 // scanFile is like scanLog for a single file, whose rules are in file. It returns first if that is
 // not nil.
 func scanFile(
-	fsys vfs.FS, name string, file scan.File, first *flaw, visit func(batch.Batch, placement) error,
-) (*flaw, error) {
+	fsys vfs.FS, name string, file scan.File, first *damage, visit func(batch.Batch, placement) error,
+) (*damage, error) {
 	err := format.WithFile(fsys, name, func(f vfs.File, size int64) error {
 		file.Reader = f
 		file.Size = size
@@ -96,16 +96,16 @@ func scanFile(
 			case err != nil:
 				return err
 			case d == nil && first == nil:
-				if why := visit(r.Batch, beforeFlaw); why != nil {
-					first = &flaw{file: name, pos: r.Pos, why: why}
+				if why := visit(r.Batch, beforeDamage); why != nil {
+					first = &damage{file: name, pos: r.Pos, why: why}
 				}
 				continue
 			case d == nil:
 				first.torn = false
-				_ = visit(r.Batch, afterFlaw) // only the first flaw is reported
+				_ = visit(r.Batch, afterDamage) // only the first damage is reported
 				continue
 			case first == nil:
-				first = &flaw{file: name, pos: r.Pos, why: d, torn: d.Kind == scan.Truncated || d.Kind == scan.Zeros}
+				first = &damage{file: name, pos: r.Pos, why: d, torn: d.Kind == scan.Truncated || d.Kind == scan.Zeros}
 			}
 			for b, err := range s.Stranded(r) {
 				if err != nil {
@@ -121,7 +121,7 @@ func scanFile(
 }
 
 // checkSnapshot verifies a snapshot's checksums and its footer.
-func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *flaw, err error) {
+func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *damage, err error) {
 	footer := false
 	unordered := scan.File{Unordered: true} // loading a snapshot ignores its offsets
 	first, err = scanFile(fsys, name, unordered, nil, func(b batch.Batch, _ placement) (err error) {
@@ -133,16 +133,16 @@ func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *flaw,
 	})
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return &flaw{why: fmt.Errorf("%s is missing", name)}, nil
+		return &damage{why: fmt.Errorf("%s is missing", name)}, nil
 	case first == nil && !footer:
-		first = &flaw{file: name, why: errors.New("it has no footer")}
+		first = &damage{file: name, why: errors.New("it has no footer")}
 	}
 	return first, err
 }
 
 // raftScan is the result of scanning the files of the Raft log.
 type raftScan struct {
-	flaw *flaw
+	damage *damage
 	// first and last are the indexes of the first and last entry before any corruption. end is the
 	// metadata log offset after those entries.
 	first, last uint64
@@ -161,8 +161,8 @@ type raftScan struct {
 // scanRaftFiles reads the Raft log. If st is not nil, the terms of the entries are checked against
 // it, because a batch's checksum covers neither its offset nor its epoch.
 func scanRaftFiles(fsys vfs.FS, dir string, codecs *batch.Codecs, st *state) (s raftScan, err error) {
-	s.flaw, err = scanLog(fsys, join(dir, raftDirName), func(b batch.Batch, p placement) error {
-		intact := p == beforeFlaw
+	s.damage, err = scanLog(fsys, join(dir, raftDirName), func(b batch.Batch, p placement) error {
+		intact := p == beforeDamage
 		at, data, m, err := checkEntry(codecs, b)
 		switch {
 		case err != nil:
@@ -247,16 +247,16 @@ func (s *raftScan) epochAt(offset model.Offset) (model.Epoch, bool) {
 
 // metaScan is the result of scanning the files of the metadata log.
 type metaScan struct {
-	flaw  *flaw
-	end   model.Offset // end offset of the batches before any corruption
-	epoch model.Epoch  // leader epoch of the last of those batches
+	damage *damage
+	end    model.Offset // end offset of the batches before any corruption
+	epoch  model.Epoch  // leader epoch of the last of those batches
 }
 
 // scanMetaFiles reads the metadata log. It calls check for every batch with a valid checksum, and
 // check may reject the batch.
 func scanMetaFiles(fsys vfs.FS, dir string, check func(batch.Batch) error) (s metaScan, err error) {
-	s.flaw, err = scanLog(fsys, dir, func(b batch.Batch, p placement) error {
-		if err := check(b); err != nil || p != beforeFlaw {
+	s.damage, err = scanLog(fsys, dir, func(b batch.Batch, p placement) error {
+		if err := check(b); err != nil || p != beforeDamage {
 			return err
 		}
 		if b.LeaderEpoch() < s.epoch {

@@ -87,13 +87,13 @@ func (q *Quorum) onCorrupt(f finding, data []byte) {
 // again.
 func (r *Replica) repairCopy() error {
 	s, err := scanMetaFiles(r.cfg.FS, r.dir, func(batch.Batch) error { return nil })
-	if err != nil || s.flaw == nil || s.flaw.torn {
+	if err != nil || s.damage == nil || s.damage.torn {
 		return err
 	}
-	if err := r.quarantine(finding{metadataKind, *s.flaw}); err != nil {
+	if err := r.quarantine(finding{metadataKind, *s.damage}); err != nil {
 		return err
 	}
-	return truncateAt(r.cfg.FS, r.dir, s.flaw)
+	return truncateAt(r.cfg.FS, r.dir, s.damage)
 }
 
 func (r *Replica) quarantine(f finding) error {

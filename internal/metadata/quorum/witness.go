@@ -69,10 +69,10 @@ func OpenWitness(cfg ReplicaConfig, upstream func(*Witness) Upstream) (*Witness,
 		return nil, fmt.Errorf("metadata log in %s: %w", dir, err)
 	}
 	w := &Witness{opened: f.loggedQuorum, end: f.end}
-	if w.election, err = readElection(cfg.FS, dir, f.led); err != nil {
+	if w.election, err = readElection(cfg.FS, dir, f.highestEpoch); err != nil {
 		return nil, fmt.Errorf("metadata log in %s: %w", dir, err)
 	}
-	cfg.Upstream = acknowledging{upstream(w), w}
+	cfg.Upstream = syncingUpstream{upstream(w), w}
 	if w.replica, err = OpenReplica(cfg); err != nil {
 		return nil, err
 	}
@@ -97,13 +97,13 @@ func readElection(fsys vfs.FS, dir string, least model.Epoch) (election, error) 
 }
 
 // acknowledging is the Upstream of a Witness's Replica.
-type acknowledging struct {
+type syncingUpstream struct {
 	Upstream
 	w *Witness
 }
 
 // Fetch syncs the log (W1), and then fetches.
-func (a acknowledging) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error) {
+func (a syncingUpstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error) {
 	w := a.w
 	log := w.replica.meta.log
 	if err := whileFull(ctx, w.replica.cfg.Log, func() error { return log.Sync(ctx) }); err != nil {

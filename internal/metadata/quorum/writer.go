@@ -51,7 +51,7 @@ type writer struct {
 	// onInstall runs on the loop goroutine after both logs have been reset to a received snapshot.
 	onInstall func(SnapshotID, position, members)
 	// onAdopt runs on the loop goroutine after a local snapshot is recorded in the state file.
-	onAdopt func(SnapshotID)
+	onSnapshotRecorded func(SnapshotID)
 	// onFull runs on the loop goroutine each time an append fails because the disk is full.
 	onFull func()
 
@@ -114,18 +114,18 @@ func (w *writer) do(ctx context.Context, jobs []job) error {
 			group = append(group, j.append)
 			continue
 		}
-		if err := w.group(ctx, group); err != nil {
+		if err := w.writeGroup(ctx, group); err != nil {
 			return err
 		}
 		group = group[:0]
-		if err := w.other(j); err != nil {
+		if err := w.doSingle(j); err != nil {
 			return err
 		}
 	}
-	return w.group(ctx, group)
+	return w.writeGroup(ctx, group)
 }
 
-func (w *writer) other(j job) error {
+func (w *writer) doSingle(j job) error {
 	if j.kafka != nil {
 		if uint64(j.kafka.epoch) > w.st.term {
 			return nil // the state file lacks this term, so writing quorum-state now would suggest that Apache Kafka had been the leader
@@ -153,7 +153,7 @@ func (w *writer) other(j job) error {
 		close(j.done)
 		return nil
 	}
-	if err := w.adopt(j.snapshot); err != nil {
+	if err := w.recordSnapshot(j.snapshot); err != nil {
 		return err
 	}
 	if j.snapshot.replace && j.snapshot.id == w.st.snapshot {
@@ -161,7 +161,7 @@ func (w *writer) other(j job) error {
 			return fmt.Errorf("trimming the metadata log to offset %d: %w", j.snapshot.id.End, err)
 		}
 	}
-	w.inbox.post(func() { w.onAdopt(j.snapshot.id) })
+	w.inbox.post(func() { w.onSnapshotRecorded(j.snapshot.id) })
 	return nil
 }
 
@@ -170,7 +170,7 @@ func (w *writer) other(j job) error {
 // (invariant Q1). The commit index is written last, because it may cover the new entries, whose
 // indexes hold conflicting entries until they are written. A message's snapshot is installed before
 // its entries.
-func (w *writer) group(ctx context.Context, msgs []*pb.Message) error {
+func (w *writer) writeGroup(ctx context.Context, msgs []*pb.Message) error {
 	if len(msgs) == 0 {
 		return nil
 	}
@@ -296,7 +296,7 @@ func whileFull(ctx context.Context, log *slog.Logger, f func() error) error {
 
 // adopt records a locally written snapshot in the state file, then deletes the oldest entries of the
 // Raft and metadata logs and removes obsolete snapshots (invariant Q7).
-func (w *writer) adopt(j *snapshotJob) error {
+func (w *writer) recordSnapshot(j *snapshotJob) error {
 	if j.at.index <= w.st.at.index {
 		return nil
 	}

@@ -82,7 +82,7 @@ func TestCommitIndexNeverCoversReplacedEntries(t *testing.T) {
 			}
 			write := func(m *pb.Message) {
 				t.Helper()
-				if err := q.writer.group(context.Background(), []*pb.Message{m}); err != nil {
+				if err := q.writer.writeGroup(context.Background(), []*pb.Message{m}); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -23,7 +23,7 @@ const (
 // A finding describes corruption in one kind of metadata file.
 type finding struct {
 	kind string
-	flaw
+	damage
 }
 
 func (f finding) String() string {
@@ -33,9 +33,9 @@ func (f finding) String() string {
 	return fmt.Sprintf("%s at byte %d: %v", f.file, f.pos, f.why)
 }
 
-// A survey is the result of checking a controller's files against each other and against the
+// A dirCheck is the result of checking a controller's files against each other and against the
 // durable positions in the state file. The check modifies nothing.
-type survey struct {
+type dirCheck struct {
 	cfg *Config
 	dir string // path of __cluster_metadata-0
 
@@ -50,15 +50,15 @@ type survey struct {
 	kafka bool
 }
 
-func (s *survey) note(kind string, f *flaw, format string, args ...any) {
+func (s *dirCheck) addFinding(kind string, f *damage, format string, args ...any) {
 	if f == nil {
-		f = &flaw{why: fmt.Errorf(format, args...)}
+		f = &damage{why: fmt.Errorf(format, args...)}
 	}
 	s.findings = append(s.findings, finding{kind, *f})
 }
 
-func newSurvey(cfg *Config) (s *survey, err error) {
-	s = &survey{cfg: cfg, dir: join(cfg.Dir, metadataDirName)}
+func checkDir(cfg *Config) (s *dirCheck, err error) {
+	s = &dirCheck{cfg: cfg, dir: join(cfg.Dir, metadataDirName)}
 	if has, err := HasState(cfg.FS, cfg.Dir); err != nil || !has {
 		s.kafka = true
 		return s, err
@@ -80,9 +80,9 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 		return s, err
 	}
 	s.raftLost = s.raftLost || !s.stateLost && s.meta.end > max(s.raft.end, st.snapshot.End)
-	if s.raftLost || s.stateLost && s.raft.flaw != nil {
-		s.note(
-			raftKind, s.raft.flaw,
+	if s.raftLost || s.stateLost && s.raft.damage != nil {
+		s.addFinding(
+			raftKind, s.raft.damage,
 			"the Raft log has entries %d to %d, but %d to %d and metadata offset %d were durable", s.raft.first,
 			s.raft.last, st.trim.index+1, durable, s.meta.end,
 		)
@@ -94,7 +94,7 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 		}
 		s.snapshotLost = f != nil
 		if f != nil {
-			s.note(snapshotKind, f, "")
+			s.addFinding(snapshotKind, f, "")
 		}
 	}
 	if end := max(
@@ -102,23 +102,23 @@ func newSurvey(cfg *Config) (s *survey, err error) {
 	); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
 		end < cfg.Reached.End && (st.term <= uint64(cfg.Reached.Epoch) || end == 0 && s.sole(st.voters)) {
 		s.stateLost = true // the state file is as outdated as the logs
-		s.note(stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
+		s.addFinding(stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
 			s.dir, end, cfg.Reached.End)
 	}
 	return s, nil
 }
 
 // sole reports whether this node is the only voter.
-func (s *survey) sole(voters []Voter) bool {
+func (s *dirCheck) sole(voters []Voter) bool {
 	return len(voters) == 1 && voters[0].DirectoryID == s.cfg.DirectoryID
 }
 
-func (s *survey) readState() error {
+func (s *dirCheck) readState() error {
 	name := join(s.dir, stateName)
 	f, err := s.cfg.FS.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		s.stateLost = true
-		s.note(stateKind, nil, "%s is missing", name)
+		s.addFinding(stateKind, nil, "%s is missing", name)
 		return nil
 	}
 	if err != nil {
@@ -132,17 +132,17 @@ func (s *survey) readState() error {
 		// Older releases, which write no trailer, store the newest vote in only one slot of the
 		// state file, so that vote may be lost.
 		s.stateLost = !r.tracked
-		s.note(stateKind, &flaw{file: name, why: r.bad}, "")
+		s.addFinding(stateKind, &damage{file: name, why: r.bad}, "")
 	}
 	return nil
 }
 
 // readMetadata scans the metadata log, and decides whether Apache Kafka has led since (invariant
 // Q8).
-func (s *survey) readMetadata() (err error) {
+func (s *dirCheck) readMetadata() (err error) {
 	st := &s.file.state
 	written := max(st.trim.term, st.at.term, st.synced.last.term, s.raft.newest.term)
-	if s.raftLost || s.raft.flaw != nil {
+	if s.raftLost || s.raft.damage != nil {
 		written = st.term
 	}
 	// counts batches of a later epoch; a single one may be a corrupt byte
@@ -172,8 +172,8 @@ func (s *survey) readMetadata() (err error) {
 		s.kafka = true
 		return nil
 	}
-	if f := s.meta.flaw; f != nil && !f.torn || max(s.meta.end, st.snapshot.End) < st.synced.closed {
-		s.note(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d",
+	if f := s.meta.damage; f != nil && !f.torn || max(s.meta.end, st.snapshot.End) < st.synced.closed {
+		s.addFinding(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d",
 			s.meta.end, st.synced.closed)
 	}
 	return nil
@@ -181,7 +181,7 @@ func (s *survey) readMetadata() (err error) {
 
 // required returns the metadata log offset after the last entry that was ever durable on this node.
 // known is false if the remaining files cannot establish that offset.
-func (s *survey) required() (end model.Offset, known bool) {
+func (s *dirCheck) required() (end model.Offset, known bool) {
 	st := &s.file.state
 	r := &s.raft
 	end = max(r.newestEnd, st.snapshot.End, st.synced.end)
@@ -190,7 +190,7 @@ func (s *survey) required() (end model.Offset, known bool) {
 	}
 	switch {
 	case s.stateLost:
-		return end, !r.gap && (r.flaw == nil || r.flaw.torn || r.newest.index > r.last)
+		return end, !r.gap && (r.damage == nil || r.damage.torn || r.newest.index > r.last)
 	case s.file.tracked && st.synced.end != model.NoOffset:
 		return end, true
 	}
@@ -199,7 +199,7 @@ func (s *survey) required() (end model.Offset, known bool) {
 
 // cannotRebuild returns the error for a controller that has lost metadata and cannot restore it
 // from any other source.
-func (s *survey) cannotRebuild(have model.Offset) error {
+func (s *dirCheck) cannotRebuild(have model.Offset) error {
 	var found []string
 	for _, f := range s.findings {
 		found = append(found, f.String())
@@ -230,7 +230,7 @@ func (s *survey) cannotRebuild(have model.Offset) error {
 
 // checkKafkaLog rejects a metadata log that has no state file and is shorter than it once was.
 func checkKafkaLog(cfg *Config, f *kafkaLog) error {
-	if f.end >= cfg.Reached.End || f.end > 0 && f.led > cfg.Reached.Epoch {
+	if f.end >= cfg.Reached.End || f.end > 0 && f.highestEpoch > cfg.Reached.Epoch {
 		return nil
 	}
 	return fmt.Errorf(
@@ -262,7 +262,7 @@ func verifyKafkaLog(cfg *Config, dir string) error {
 // changing anything. It uses the fields FS, Dir, NodeID, DirectoryID, Voters and Reached of cfg.
 func Verify(cfg Config) error {
 	cfg.defaults()
-	s, err := newSurvey(&cfg)
+	s, err := checkDir(&cfg)
 	switch {
 	case err != nil:
 	case !s.kafka:
