@@ -6,10 +6,15 @@ import (
 	"slices"
 )
 
+// After a migration, an operator wants evidence that no topic, ACL or committed offset was lost. A baseline is a
+// description of the cluster that is saved beforehand, and `ottla migrate verify` compares the cluster with it. Clients
+// keep working in between, so the two need not be equal: a partition that ended at offset 100 may now end at 150, but
+// not at 90.
+
 // BaselineVersion is the version of Baseline that this release writes and reads.
 const BaselineVersion = 1
 
-// Baseline is what a migration must preserve; docs/formats/migration.md describes the file.
+// Baseline describes the state that a migration must preserve. docs/formats/migration.md describes the file.
 type Baseline struct {
 	Version   int    `json:"version"`
 	ClusterID string `json:"cluster_id"`
@@ -30,9 +35,11 @@ type PartitionState struct {
 	Retained bool `json:"retained,omitempty"`
 	// Sample is nil if the partition is empty, or is compacted, which rewrites its batches.
 	Sample *Sample `json:"sample,omitempty"`
-	// Ages has the timestamps of some batches, from Start on. Earlier releases did not save them.
+	// Ages has the timestamps of some batches, from Start on. They show whether retention explains missing records
+	// (retention.go). The field is optional.
 	Ages []Age `json:"ages,omitempty"`
-	// Gaps is set if some offsets have no record although the topic is not compacted, as when it once was.
+	// Gaps is set if some offsets have no record although the topic is not compacted, for example because it was
+	// compacted in the past.
 	Gaps bool `json:"gaps,omitempty"`
 }
 
@@ -46,7 +53,7 @@ type Sample struct {
 	Checksum string `json:"checksum"`
 }
 
-// Lacks returns those of the topics that the baseline does not have.
+// Lacks returns the given topics that are not in the baseline.
 func (b *Baseline) Lacks(topics []string) []string {
 	has := make(map[string]bool)
 	for _, p := range b.Partitions {
@@ -75,9 +82,10 @@ func Findingf(outcome Outcome, format string, args ...any) Finding {
 	return Finding{outcome, fmt.Sprintf(format, args...)}
 }
 
-// Compare returns how a cluster falls short of its baseline, apart from the records. What was added
-// since is no difference, and offsets may have advanced.
+// Compare returns everything in the baseline was that is missing, changed or set back in now. It does not compare
+// records. Additions are not reported, and offsets may have advanced.
 func (was *Baseline) Compare(now *Baseline) (found []Finding) {
+	// Against another cluster, all further findings would be noise.
 	if was.ClusterID != now.ClusterID {
 		return []Finding{Findingf(Differs, "the cluster ID is %s, but was %s", now.ClusterID, was.ClusterID)}
 	}

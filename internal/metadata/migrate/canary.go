@@ -5,14 +5,19 @@ import (
 	"slices"
 )
 
-// Role is how much a canary broker does. Each role includes those before it.
+// A canary is an Ottla broker that an operator adds to an Apache Kafka cluster to try it on real traffic before
+// migrating. It gets more responsibility step by step. For canary 9 and a partition on brokers [1 2 3], the replicas
+// become [1 2 3 9] as Follower, [9 1 2 3] as Leader, and [1 2 3] again at the end. Kafka's brokers keep all their
+// replicas throughout. This file computes the reassignments, and `ottla migrate canary` submits them.
+
+// Role is how much a canary broker does. Each role includes the roles before it.
 type Role string
 
 // The roles.
 const (
 	NoRole      Role = "none"        // it has no replicas
 	Follower    Role = "follower"    // it has an additional replica of each partition of the chosen topics
-	Leader      Role = "leader"      // it leads those partitions
+	Leader      Role = "leader"      // it leads the partitions of the chosen topics
 	Coordinator Role = "coordinator" // it also leads the first partition of each coordinator's topic
 )
 
@@ -32,13 +37,13 @@ type Placement struct {
 	Replicas  []int32
 }
 
-// coordinates reports whether a partition is one that a canary leads as Coordinator.
+// coordinates reports whether a canary leads this partition in the role Coordinator.
 func (p Placement) coordinates() bool {
 	return p.Partition == 0 && (p.Topic == "__consumer_offsets" || p.Topic == "__transaction_state")
 }
 
-// PlanCanary returns the placements that change when a broker takes a role. The canary's replicas are
-// additional ones, so that the others keep their order, and NoRole restores the original placement.
+// PlanCanary returns the placements that change when a broker takes a role. The canary is only ever added to the
+// existing replicas, which keep their order, so NoRole restores the original placement without any saved state.
 func PlanCanary(all []Placement, canary int32, topics []string, role Role) (changed []Placement, _ error) {
 	for _, topic := range topics {
 		if !slices.ContainsFunc(all, func(p Placement) bool { return p.Topic == topic }) {
@@ -49,6 +54,8 @@ func PlanCanary(all []Placement, canary int32, topics []string, role Role) (chan
 		chosen := slices.Contains(topics, p.Topic)
 		replicas := without(slices.Clone(p.Replicas), canary)
 		switch {
+		// The canary leaves every partition for NoRole, and the coordinators' partitions for any role below
+		// Coordinator.
 		case role == NoRole, role != Coordinator && p.coordinates() && !chosen:
 		case !chosen && !p.coordinates():
 			continue

@@ -8,9 +8,14 @@
 //	voter 2   Kafka ────────────▶ following ──────▶ sealed ─▶ Ottla's quorum
 //	voter 3   Kafka, the leader ─────▶ following ─▶ sealed ─▶ Ottla's quorum
 //
-// An Ottla voter that is following takes part in Kafka's Raft protocol: it replicates, acknowledges and
-// votes, but never campaigns. When the last voter runs Ottla, they hand the quorum over (handover.go).
-// The way back is the same in reverse, and starts with a hand-over.
+// An Ottla voter that is following takes part in Kafka's Raft protocol: it replicates, acknowledges and votes, but
+// never campaigns. When the last voter runs Ottla, all voters switch to Ottla's protocol together. In this hand-over
+// (handover.go), each voter first seals its log: it leaves the quorum and records where the log ends. One voter then
+// makes the Decision, which names the snapshot from which all continue. The way back is the same in reverse, and starts
+// with a hand-over.
+//
+// A directory is fenced by a version in meta.properties that Kafka cannot parse. Without the fence, a service manager
+// could restart Kafka on logs whose newest records are only in Ottla's write-ahead journal.
 //
 // Invariants:
 //
@@ -23,6 +28,6 @@
 //	    ended before the new one starts.
 //	M4  A voter deletes its old log only after it has stored the Decision and its snapshot durably.
 //
-// Plan (plan.go) returns the steps for one node from what can be observed of the cluster and of the
+// PlanForward and PlanBack (plan.go) derive the steps for one node from the observed state of the cluster and of the
 // node's directories. The commands keep no other state, so they can be interrupted and run again.
 package migrate

@@ -9,7 +9,20 @@ import (
 	"strconv"
 )
 
-// Stage is the part that an Ottla controller has in the metadata quorum.
+// Apache Kafka and Ottla replicate metadata with different Raft protocols. If some voters started Ottla's quorum while
+// others could still commit in Kafka's, the cluster would have two histories. In a hand-over, all voters therefore
+// switch together:
+//
+//  1. Each voter seals its log: it leaves the old quorum and durably records where its log ends.
+//  2. When all voters are sealed, the voter with the most up-to-date log writes that log as a snapshot, and records a
+//     Decision.
+//  3. The other voters copy the snapshot and the Decision.
+//  4. Each voter replaces its log with the snapshot, and joins the new quorum.
+//
+// There is no coordinator. Each controller polls the others for their Reports, calls NextMove and performs the move
+// (package node), so it continues in the same way after a crash. The invariants M1 to M4 are in doc.go.
+
+// Stage is how far an Ottla controller has come in a migration.
 type Stage string
 
 // The stages. A hand-over leads from Following to OttlaQuorum, or back, through a sealed stage.
@@ -50,13 +63,13 @@ type Record struct {
 	Seal    *Seal `json:"seal,omitempty"` // set in the sealed stages
 	// StaticVoters are the IDs of the voters that Kafka had at kraft.version 0, if its files list them.
 	StaticVoters []int32 `json:"static_voters,omitempty"`
-	// Decision is that of the latest hand-over. It is kept for voters that have yet to learn of it.
+	// Decision is the result of the latest hand-over. It is kept for voters that have yet to learn of it.
 	Decision *Decision `json:"decision,omitempty"`
 }
 
 // Seal describes a log that no longer changes.
 type Seal struct {
-	Token string `json:"token"` // random, so that a Decision cannot be mistaken for a later one
+	Token string `json:"token"` // random, so that an old Decision cannot end a later hand-over
 	// Term and Index are the end of the log, by which Raft compares logs.
 	Term   uint64  `json:"term"`
 	Index  uint64  `json:"index"`
@@ -88,7 +101,7 @@ type Decision struct {
 	Features      map[string]int16 `json:"features"` // the feature levels in the snapshot
 }
 
-// Report is what a controller tells the others, and the commands, about itself.
+// Report is a controller's description of itself, for the other controllers and for the commands.
 type Report struct {
 	Record
 	Cluster   string  `json:"cluster"`
@@ -129,6 +142,7 @@ type Move struct {
 // NextMove returns the next move of a controller. peers has the reports of the other voters that
 // run Ottla and have responded.
 func NextMove(self Report, peers map[int32]Report) Move {
+	// Once a Decision exists, a voter needs only one copy of it, even if other voters are down or have moved on.
 	if self.Decision.ends(self) {
 		return Move{Kind: Install}
 	}
@@ -140,7 +154,8 @@ func NextMove(self Report, peers map[int32]Report) Move {
 	all, err := voterReports(self, peers)
 	switch {
 	case self.Stage == OttlaQuorum && anyIn(peers, SealedForKafka):
-		// That voter has left the quorum, and cannot return unless this one seals too.
+		// A voter has sealed its log and left the quorum. Only a Decision ends that stage, and the Decision needs this
+		// node's seal too.
 		return Move{Kind: SealLog}
 	case err != nil:
 		return Move{Why: err.Error()}
@@ -154,8 +169,11 @@ func NextMove(self Report, peers map[int32]Report) Move {
 	return Move{}
 }
 
-// leaveKafka starts the hand-over to Ottla, unless a voter is about to be released to Kafka.
+// leaveKafka starts the hand-over to Ottla, unless a voter is about to be released to Kafka. started is set if another
+// voter has already sealed its log, in which case the hand-over must be completed.
 func leaveKafka(self Report, all []Report, started bool) Move {
+	// Right after a hand-over to Kafka, all voters are Following and still run Ottla. Without this check they would
+	// immediately hand the quorum back.
 	leaving := slices.IndexFunc(all, func(r Report) bool { return r.Leaving })
 	if leaving >= 0 && !started {
 		return Move{Why: fmt.Sprintf("node %d is returning to Apache Kafka", all[leaving].Node)}
@@ -186,6 +204,8 @@ func decide(self Report, all []Report) Move {
 		d.Seals[r.Node] = r.Seal.Token
 		d.Epoch = max(d.Epoch, r.Seal.Epoch+1)
 	}
+	// By Raft's election rule, this log has every committed record. The node ID breaks ties, so that all voters choose
+	// the same node.
 	best := slices.MaxFunc(all, func(a, b Report) int {
 		return cmp.Or(
 			cmp.Compare(a.Seal.Term, b.Seal.Term), cmp.Compare(a.Seal.Index, b.Seal.Index), cmp.Compare(a.Node, b.Node),
@@ -241,8 +261,9 @@ func anyIn(peers map[int32]Report, stage Stage) bool {
 	return false
 }
 
-// CheckStaticVoters returns an error unless controller.quorum.voters lists the voters of a static quorum.
-// With fewer, a part of the quorum would take itself for the whole. actual is nil if it is unknown.
+// CheckStaticVoters returns an error unless controller.quorum.voters lists the voters of a static quorum. If the
+// property omitted a voter, the listed voters would complete a hand-over without it. actual is nil if the voters are
+// unknown.
 func CheckStaticVoters(configured []Voter, actual []int32) error {
 	if ids := VoterIDs(configured); actual != nil && !slices.Equal(ids, actual) {
 		return fmt.Errorf("controller.quorum.voters lists the nodes %v, but the voters are %v", ids, actual)
@@ -250,8 +271,9 @@ func CheckStaticVoters(configured []Voter, actual []int32) error {
 	return nil
 }
 
-// CheckFeatures returns an error if a feature level is above the one that Kafka has handed over. A
-// controller that has joined since, and knows of no migration, can have raised it.
+// CheckFeatures returns an error if a feature level is higher than it was when Kafka handed the quorum over, which
+// closes the way back. Migrating controllers reject upgrades, but a controller that has joined since knows of no
+// migration, and can have raised the level.
 func CheckFeatures(levels map[string]int16, self Report, peers map[int32]Report) error {
 	for _, r := range append(slices.Collect(maps.Values(peers)), self) {
 		for _, name := range slices.Sorted(maps.Keys(levels)) {
@@ -263,9 +285,10 @@ func CheckFeatures(levels map[string]int16, self Report, peers map[int32]Report)
 	return nil
 }
 
-// MayRelease reports whether a stopped controller can be given to Kafka without leaving another voter
-// in the middle of a hand-over. A silent voter may still need this one's copy of the Decision.
-// ignoreSilent is for when it cannot: another voter has been released before.
+// MayRelease reports whether a stopped controller can be given to Kafka without leaving another voter in the middle of
+// a hand-over. A voter that does not respond may still need this controller's copy of the Decision. The caller sets
+// ignoreSilent if another voter already runs Kafka, which shows that the hand-over was complete, or if the operator
+// forces the release.
 func MayRelease(self Report, peers map[int32]Report, ignoreSilent bool) bool {
 	for _, r := range peers {
 		if r.Stage != Following {

@@ -7,7 +7,16 @@ import (
 	"strings"
 )
 
-// Program is what runs on a node.
+// This file plans the work of `ottla migrate` on one node. Say the command is interrupted after it has stopped Kafka on
+// broker 4. It keeps no progress file. The next run observes that the directories are fenced (marked so that Kafka
+// cannot start on them) and that no process uses them, and PlanForward returns the remaining steps: start Ottla, wait,
+// and restore the leaderships.
+//
+// The plans also enforce the order of the nodes: brokers first, then controllers, and the active controller last. On
+// the way back the controllers go first. Two kinds of reasons delay a step. A risk endangers the metadata quorum
+// (risks.go) and cannot be forced. An objection is any other reason, and the operator may overrule it.
+
+// Program identifies the software that runs on a node.
 type Program string
 
 // The programs.
@@ -17,14 +26,14 @@ const (
 	Silent Program = "down" // the node does not respond
 )
 
-// Node is a node as the network shows it.
+// Node is the state of a node, as observed through requests to the cluster.
 type Node struct {
 	ID            int32
 	Broker, Voter bool
 	Program       Program
 	Stage         Stage // of a voter that runs Ottla
-	// InSync is set if the node serves clients with all its replicas in sync, and follows the active
-	// controller, as far as it has those roles.
+	// InSync is set if the node has caught up in each of its roles: as a broker it serves clients with all its replicas
+	// in sync, and as a controller it follows the active controller.
 	InSync bool
 	// Lagging is set for a voter that the active controller cannot count on for a majority.
 	Lagging bool
@@ -32,7 +41,7 @@ type Node struct {
 	HasLeader bool
 }
 
-// Cluster is a cluster as the network shows it from one node.
+// Cluster is the state of the cluster, as observed from the local node.
 type Cluster struct {
 	Nodes  []Node // sorted by ID
 	Leader int32  // the active controller, or -1
@@ -47,13 +56,13 @@ type Local struct {
 	Fenced     bool // Kafka cannot start
 	Adopted    bool // Ottla has opened a directory
 	Running    bool // some process uses the directories
-	OutOfTurn  bool // the operator has chosen this node, whichever is next
+	OutOfTurn  bool // the operator wants this node to go now, even if another node is next
 }
 
-// Step is one action on the local node. Each can be interrupted; the next Plan then has the rest.
+// Step is one action on the local node. If a step is interrupted, the next plan contains the remaining steps.
 type Step string
 
-// The steps, with the words that describe them.
+// The steps. Each value is the description that the operator sees.
 const (
 	Fence      Step = "fence the directories, so that Kafka cannot start on them again"
 	Unfence    Step = "remove the fence, which Ottla has not used"
@@ -78,7 +87,7 @@ func (e *NotYetError) Error() string { return strings.Join(e.Reasons, "; ") }
 // ErrFinished is returned for the way back of a finished migration.
 var ErrFinished = errors.New("the migration was finished, so the cluster cannot return to Apache Kafka in place")
 
-// Node returns the node with an ID. One that the cluster does not list is Silent.
+// Node returns the node with an ID. A node that the cluster does not list is reported as Silent.
 func (c Cluster) Node(id int32) Node {
 	for _, n := range c.Nodes {
 		if n.ID == id {
@@ -98,6 +107,7 @@ func (c Cluster) ids(match func(Node) bool) (ids []int32) {
 	return ids
 }
 
+// brokersOn returns the nodes that run p and are not voters. A combined node migrates with the controllers.
 func (c Cluster) brokersOn(p Program) []int32 {
 	return c.ids(func(n Node) bool { return !n.Voter && n.Program == p })
 }
@@ -110,7 +120,8 @@ func (c Cluster) votersIn(stages ...Stage) []int32 {
 	return c.ids(func(n Node) bool { return slices.Contains(stages, n.Stage) })
 }
 
-// finished reports whether the way back has ended, or the cluster has never run Kafka.
+// finished reports whether the migration was finished, or the cluster has never run Kafka. In both cases there is no
+// way back.
 func (c Cluster) finished() bool {
 	unmanaged := c.votersIn(Unmanaged)
 	return len(c.votersIn(Finished)) > 0 || len(unmanaged) > 0 && len(unmanaged) == len(c.votersOn(Ottla))
@@ -138,6 +149,7 @@ func (l Local) running(c Cluster) Program {
 // NotYetError only to protect the quorum.
 func PlanForward(c Cluster, l Local, force bool) ([]Step, error) {
 	var steps []Step
+	// The fence comes before Kafka is stopped, so that a service manager cannot start Kafka again.
 	if !l.Fenced {
 		steps = append(steps, Fence)
 	}
@@ -149,7 +161,8 @@ func PlanForward(c Cluster, l Local, force bool) ([]Step, error) {
 		if c.finished() {
 			return nil, nil
 		}
-		// This controller has replaced one that lost its disk. It must restart to join the migration.
+		// This controller is the replacement for a controller that lost its disk. It must restart to join the
+		// migration.
 		return append(steps, StopOttla, StartOttla, Await, Elect), notYet(c.majorityRisks(l), c.Objections, force)
 	case Kafka:
 		if err := c.checkForward(l, force); err != nil {
@@ -160,6 +173,7 @@ func PlanForward(c Cluster, l Local, force bool) ([]Step, error) {
 		if !l.Fenced && l.Controller && c.finished() {
 			return nil, errors.New("the controllers are not in a migration; start this node as usual")
 		}
+		// A node that is already fenced is resuming an interrupted run, and must not be left stopped.
 		if !l.Fenced {
 			if err := c.checkOrder(l); err != nil {
 				return nil, err
@@ -198,7 +212,9 @@ func (c Cluster) checkForward(l Local, force bool) error {
 	silent := c.silentVoters(l)
 	last := len(without(c.votersOn(Kafka), l.ID)) == 0
 	if last && c.Leader < 0 && len(silent) == 0 && len(c.votersOn(Ottla)) > 0 {
-		return nil // Kafka has no leader, and the hand-over ends that
+		// Kafka's quorum has no leader, so stopping its last voter costs nothing. The hand-over to Ottla then gives the
+		// cluster a leader again.
+		return nil
 	}
 	return notYet(c.forwardRisks(l, last), slices.Concat(silent, c.Objections), force)
 }
@@ -238,6 +254,7 @@ func PlanBack(c Cluster, l Local, force bool) ([]Step, error) {
 		return nil, ErrFinished
 	}
 	running := l.running(c)
+	// If Kafka runs, or Ottla has not opened the directories, there is nothing to release.
 	switch {
 	case running == Kafka && l.Fenced:
 		return []Step{Unfence, Await, Elect}, nil
@@ -253,6 +270,8 @@ func PlanBack(c Cluster, l Local, force bool) ([]Step, error) {
 	}
 	steps := []Step{Release, StartKafka, Await, Elect}
 	var objections []string
+	// A broker goes back only after the quorum has. No voter is seen to run Kafka, and a silent voter may still be in
+	// Ottla's quorum.
 	if !l.Controller && len(c.votersOn(Kafka)) == 0 {
 		objections = c.silentVoters(l)
 	}
@@ -294,7 +313,7 @@ func PlanFinish(c Cluster) ([]int32, error) {
 	return c.votersIn(OttlaQuorum), nil
 }
 
-// Phase describes how far the migration is, and what continues it.
+// Phase describes how far the migration is, and the operator's next action.
 func (c Cluster) Phase() (phase, next string) {
 	brokers := c.brokersOn(Kafka)
 	voters := c.votersOn(Kafka)
@@ -343,7 +362,7 @@ func (c Cluster) HasSteps() bool {
 // backQueue returns the nodes that run Ottla, in the order in which they return to Kafka.
 func (c Cluster) backQueue() []int32 { return slices.Concat(c.votersOn(Ottla), c.brokersOn(Ottla)) }
 
-// NextBack describes what continues the way back.
+// NextBack describes the operator's next action on the way back to Kafka.
 func (c Cluster) NextBack() string {
 	if ids := c.backQueue(); len(ids) > 0 {
 		return fmt.Sprintf("`ottla migrate back` on node %d", ids[0])

@@ -7,23 +7,29 @@ import (
 	"time"
 )
 
+// The baseline that was saved before a migration says that a partition started at offset 0, and `ottla migrate verify`
+// now finds that it starts at 500. Either retention has deleted the records in the meantime, or the migration has lost
+// them. This file tells the cases apart from the topic's limits and the timestamps in the baseline: with a retention of
+// seven days, a missing batch from yesterday is a loss.
+
 // Age is the first offset of a batch, and its newest timestamp in Unix milliseconds.
 type Age struct {
 	Offset    int64 `json:"offset"`
 	Timestamp int64 `json:"timestamp"`
 }
 
-// Retention is what decides whether a broker may delete a partition's oldest records.
+// Retention holds the values that decide whether a broker may delete a partition's oldest records.
 type Retention struct {
 	Millis, Bytes int64 // the limits; negative for none
 	Size          int64 // of the partition now, in bytes
 }
 
-// Shortened reports whether a log that starts at an offset lacks records of the baseline.
+// Shortened reports whether the partition, whose log start offset is now start, lacks records that it had in the
+// baseline.
 func (p PartitionState) Shortened(start int64) bool { return p.Start < min(start, p.End) }
 
-// CompareStart returns a finding if a log that starts at an offset lacks records of the baseline that its retention
-// should have kept.
+// CompareStart returns a finding if the partition, whose log start offset is now start, lacks records of the baseline
+// that its retention should have kept.
 func (p PartitionState) CompareStart(start int64, r Retention, now time.Time) []Finding {
 	// A broker deletes a segment for its size only if the rest still reaches the limit.
 	full := r.Bytes >= 0 && r.Size >= r.Bytes

@@ -5,9 +5,13 @@ import (
 	"slices"
 )
 
-// This file finds the reasons why a step could cost the cluster its quorum. No flag overrules them.
+// Migrating a controller means stopping it for a while. If one of three voters is already down or lagging, stopping a
+// second leaves no majority, and the cluster can elect no partition leaders. The hand-over, in which all voters switch
+// between Kafka's Raft protocol and Ottla's, is stricter still: it needs every voter. This file finds such risks for
+// the plans in plan.go, as messages for the operator. --force does not overrule them.
 
-// forwardRisks returns the risks of stopping Kafka on the local controller. last is set if no other runs Kafka.
+// forwardRisks returns the risks of stopping Kafka on the local controller. last is set if no other voter runs Kafka,
+// so that this step starts the hand-over.
 func (c Cluster) forwardRisks(l Local, last bool) []string {
 	if risks := c.handOverRisks(l); last && len(risks) > 0 {
 		return risks
@@ -19,6 +23,7 @@ func (c Cluster) forwardRisks(l Local, last bool) []string {
 		// Only the active controller knows which of Kafka's voters have caught up.
 		return append([]string{"the state of the quorum is unknown"}, c.Objections...)
 	}
+	// Two controllers that ran these checks at the same time would both pass, so they go in the order of their IDs.
 	return l.waitsFor(without(c.votersOn(Kafka), c.Leader))
 }
 
@@ -31,18 +36,20 @@ func (c Cluster) backRisks(l Local) []string {
 	if risks := c.handOverRisks(l); handsOver && len(risks) > 0 {
 		return risks
 	}
+	// The node is already stopped, so the quorum loses no further voter.
 	if !l.Running {
 		return nil
 	}
 	return slices.Concat(l.waitsFor(c.backQueue()), c.majorityRisks(l))
 }
 
-// kafkaQuorumIsLost reports whether the quorum is Kafka's, and has no leader. That the brokers name none is not
-// enough, because they may merely be unreachable.
+// kafkaQuorumIsLost reports whether the voters use Kafka's protocol and have no leader.
 func (c Cluster) kafkaQuorumIsLost() bool {
 	if c.Leader >= 0 || len(c.votersIn(OttlaQuorum)) > 0 {
 		return false
 	}
+	// An unknown leader is no proof, because the brokers that would name it may merely be unreachable. So consult the
+	// Ottla voters too. They never campaign, so without a Kafka voter there can be no leader.
 	followed := slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.HasLeader })
 	return !followed || len(c.votersOn(Kafka)) == 0
 }
@@ -71,6 +78,7 @@ func (c Cluster) majorityRisks(l Local) []string {
 	for _, id := range without(lagging, l.ID) {
 		risks = append(risks, fmt.Sprintf("controller %d has not caught up", id))
 	}
+	// Each risk so far stands for one other voter that cannot help to commit.
 	remaining := len(voters) - 1 - len(risks)
 	switch {
 	case 2*remaining > len(voters):

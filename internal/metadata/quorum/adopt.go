@@ -11,8 +11,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
-// This file adopts a metadata log that Apache Kafka wrote, either on the first start or after Kafka
-// has run on the directory again.
+// An operator stops Apache Kafka on a cluster's only controller and starts Ottla on the same directory. The directory
+// has all topics and configs in its metadata log, but neither the Raft log nor the state file (state.go) that Ottla
+// needs. Open then calls adopt to create them. The same happens whenever Kafka has run on the directory again.
 //
 // Kafka's log cannot be converted into a Raft log, but a Raft log may start after a snapshot. So
 // the image at the end of Kafka's log becomes a snapshot, the state file records it, and an empty
@@ -38,10 +39,10 @@ import (
 // Until then none of Kafka's data is removed or changed, except for bytes after the last complete
 // batch, which Kafka would also truncate.
 //
-// The epochs show whether Kafka has led since Ottla last ran: each start of Kafka leads in an epoch
-// above those in quorum-state and in the metadata log (invariant Q8). The Raft log is then
-// obsolete. If a power failure had removed records from the metadata log and Kafka continued
-// without them, they are lost, even though the Raft log has them.
+// The epochs show whether Kafka has led since Ottla last ran. At each start, Kafka leads in an epoch above every epoch
+// in quorum-state and in the metadata log (invariant Q8 in quorum.go). The Raft log is then obsolete. If a power
+// failure had removed records from the metadata log and Kafka continued without them, the records are lost, even though
+// the Raft log has them.
 
 // ErrUnsupported is returned when the metadata describes a cluster that this version cannot take
 // over.
@@ -70,6 +71,8 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 			f.end,
 		)
 	}
+
+	// Steps 2 and 3. A snapshot cannot hold an open transaction, so the abort comes first.
 	log := q.meta.log
 	if f.img.InTransaction() {
 		if err := q.abortOpenTransaction(f); err != nil {
@@ -157,6 +160,8 @@ func (q *Quorum) kafkaLed(st *state) bool {
 		q.cfg.Log.Warn("cannot read Kafka's quorum-state file", "error", err)
 		led = 0
 	}
+	// Ottla writes every record to the Raft log first. A metadata batch with an epoch above the Raft log's newest term
+	// therefore comes from Kafka.
 	written := epochOf(max(st.trim.term, st.at.term))
 	if e, ok := q.rlog.log.LatestEpoch(); ok {
 		written = max(written, e)

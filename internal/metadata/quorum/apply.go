@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file is the last stage of every metadata change. Once Raft has committed an entry, such as the records of a
+// CreateTopics request, each controller appends the entry's batches to the metadata log and publishes the resulting
+// image, the in-memory form of the metadata. The leader then sends the response. It reuses the image that it computed
+// for the proposal, whereas a follower decodes and replays the records.
+//
+// Everything here runs on the loop goroutine (loop.go). The numbered invariants are in quorum.go.
+
 // apply applies committed entries, in order, to the metadata log and the image.
 func (q *Quorum) apply(ctx context.Context, entries []*pb.Entry) error {
 	c := &q.core
@@ -21,6 +28,7 @@ func (q *Quorum) apply(ctx context.Context, entries []*pb.Entry) error {
 			return err
 		}
 		l := c.leading
+		// A term has only one leader, so an entry of the term in which this node leads was proposed here.
 		own := l != nil && e.GetTerm() == l.term
 		if m != nil && m.changed <= c.changed {
 			m = nil // already in effect before the restart
@@ -30,6 +38,8 @@ func (q *Quorum) apply(ctx context.Context, entries []*pb.Entry) error {
 				return err
 			}
 		}
+		// The empty entry with which Raft starts a term has no proposal. A membership change does have a proposal, with
+		// replies to send, even if it has no data.
 		if len(data) > 0 || e.GetType() != pb.EntryNormal {
 			if err := q.applyData(ctx, e.GetTerm(), data, own); err != nil {
 				return fmt.Errorf("applying raft entry %d of term %d: %w", e.GetIndex(), e.GetTerm(), err)
@@ -41,6 +51,10 @@ func (q *Quorum) apply(ctx context.Context, entries []*pb.Entry) error {
 			l = c.leading // nil if this node was demoted
 			own = own && l != nil
 		}
+
+		// A leader's first two entries, the empty entry and the LeaderChange batch, each move it one phase toward
+		// serving requests. A follower that has applied an entry of the current term has everything that earlier
+		// leaders committed, so it may report the high watermark (invariant Q6).
 		switch {
 		case own && l.phase == opening:
 			l.phase = opened
@@ -59,6 +73,7 @@ func (q *Quorum) applyData(ctx context.Context, term uint64, data []byte, own bo
 	c := &q.core
 	var p *proposal
 	if own {
+		// Raft commits in the order of proposal, so the entry belongs to the oldest proposal in flight.
 		l := c.leading
 		if len(l.inFlight) == 0 {
 			return fmt.Errorf("BUG: committed entry of this leader's term has no proposal")
@@ -85,6 +100,7 @@ func (q *Quorum) applyData(ctx context.Context, term uint64, data []byte, own bo
 		c.img = p.img
 		q.cfg.Controller.Replay(p.delta)
 		q.meta.publish(p.img, p.delta, c.end)
+		// The replies go last, so that a caller finds its own change in the published image.
 		p.send()
 		return nil
 	}
@@ -124,6 +140,7 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 				return err
 			}
 		}
+		// A crash can leave the first batches of an entry in the metadata log. The whole entry is then applied again.
 		if next <= have {
 			from = at
 			continue
@@ -150,6 +167,7 @@ func (q *Quorum) learnVoters(b batch.Batch) error {
 		return err
 	}
 	m := c.members
+	// Other goroutines read the current slice, so the addresses change in a copy.
 	m.voters = slices.Clone(m.voters)
 	readdress(m.voters, c.logged.voters)
 	if !slices.Equal(m.voters, c.voters) {
@@ -175,6 +193,8 @@ func replay(codecs *batch.Codecs, from *image.Image, data []byte) (*image.Image,
 	return img, sum, err
 }
 
+// replayBatch applies one batch to an image. A control batch has no metadata records, and only advances the image's
+// offset.
 func replayBatch(codecs *batch.Codecs, img *image.Image, b batch.Batch) (*image.Image, *image.Delta, error) {
 	recs, err := decodeBatch(codecs, b)
 	if err != nil {

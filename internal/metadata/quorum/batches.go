@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file encodes and decodes the record batches of the metadata log and its snapshots. The bytes must be exactly in
+// Apache Kafka's format, because Kafka's brokers and tools read them. A data batch holds metadata records, such as
+// TopicRecord. A control batch holds records about the quorum or the file itself, such as the leader of a new epoch or
+// the list of voters.
+
 const (
 	// batchBytes and batchRecords limit the size of a batch of metadata records.
 	batchBytes   = 1 << 20
@@ -18,15 +23,16 @@ const (
 // the voters with their directory IDs (KIP-853).
 const kraftVersion = 1
 
-// A batcher encodes metadata records into Kafka record batches.
+// A batcher encodes metadata records into consecutive Kafka record batches. It starts a new batch when the current
+// batch is full. The caller must call flush before it uses out.
 type batcher struct {
 	b     *batch.Builder
 	epoch model.Epoch
-	now   int64 // ms, the timestamp of all records
-	next  model.Offset
-	open  bool // b has records
-	value []byte
-	out   []byte
+	now   int64        // ms, the timestamp of all records
+	next  model.Offset // offset of the next record
+	open  bool         // b has records
+	value []byte       // reused buffer for one encoded record
+	out   []byte       // the completed batches
 }
 
 func newBatcher(c *batch.Codecs, base model.Offset, epoch model.Epoch, now int64) *batcher {
@@ -54,6 +60,7 @@ func (w *batcher) add(recs []record.Metadata, metadataVersion int16) error {
 
 // controls appends a batch of control records at the next offsets.
 func (w *batcher) controls(recs ...controlRecord) error {
+	// The control flag applies to a whole batch, so metadata records and control records cannot share a batch.
 	if err := w.flush(); err != nil {
 		return err
 	}
@@ -90,6 +97,7 @@ func (w *batcher) flush() error {
 	return nil
 }
 
+// A controlRecord is an encoded control record, with the type that goes into its key.
 type controlRecord struct {
 	typ   batch.ControlType
 	value []byte
@@ -194,6 +202,7 @@ func (m *loggedQuorum) learn(codecs *batch.Codecs, b batch.Batch) error {
 		case batch.KRaftVoters:
 			var v record.VotersRecord
 			err = v.Read(value, 0)
+			// Each Voters record lists the complete set.
 			m.voters = nil
 			for _, voter := range v.Voters {
 				n := Voter{ID: model.NodeID(voter.VoterID), DirectoryID: voter.VoterDirectoryID}

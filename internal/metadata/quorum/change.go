@@ -13,10 +13,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// This file handles requests that change the quorum's membership (KIP-853, KIP-1186). The active
-// controller processes them one at a time, in arrival order, each against the result of the
-// previous one. Kafka responds with REQUEST_TIMED_OUT while another change is in progress; here the
-// request waits.
+// This file handles requests that change the quorum's membership (KIP-853, KIP-1186). To add controller 4 to the voters
+// 1, 2 and 3, an operator starts it, and it joins as a learner, which replicates the log without voting (join.go).
+// AddRaftVoter then promotes it, but only if it has caught up: the majority grows from two to three, and a voter that
+// is far behind cannot help to commit.
+//
+// The active controller processes the requests one at a time, in arrival order, each against the result of the previous
+// change. Kafka responds with REQUEST_TIMED_OUT while another change is in progress; here the request waits.
 
 const (
 	// deadAfter is how long a member must be silent before it is presumed dead.
@@ -66,10 +69,12 @@ func (q *Quorum) change(c *call) error {
 	if a.resp != nil {
 		a.resp.SetVersion(c.req.GetVersion())
 	}
+	// The request was rejected or changes nothing, so it needs no Raft entry.
 	if next == nil {
 		q.replyAfterCommit([]pendingReply{a})
 		return nil
 	}
+	// The client has asked for the response without waiting for the commit.
 	if early {
 		a.send()
 		return q.proposeMembers(next.voters, next)
@@ -83,6 +88,8 @@ func (q *Quorum) proposeMembers(voters []Voter, next *members, replies ...pendin
 	l := q.core.leading
 	w := newBatcher(q.cfg.Codecs, l.next, epochOf(l.term), q.cfg.Now().UnixMilli())
 	p := &proposal{base: l.next, end: l.next, last: w.now, img: l.img, members: next, replies: replies}
+	// The metadata log lists no learners, and at kraft.version 0 no voters either. Such changes are recorded only in
+	// the Raft log.
 	if q.core.kraft > 0 && !slices.Equal(voters, q.core.voters) {
 		if err := w.controls(votersRecord(voters)); err != nil {
 			return err
@@ -108,6 +115,7 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 	resp := kmsg.NewPtrAddRaftVoterResponse()
 	key := voterKey(req.VoterID, req.VoterDirectoryID)
 	v := Voter{ID: model.NodeID(req.VoterID), DirectoryID: req.VoterDirectoryID}
+	// A voter is stored with a single endpoint: the listener with the same name as the leader's own.
 	reach := slices.IndexFunc(req.Listeners, func(l kmsg.AddRaftVoterRequestListener) bool {
 		return l.Name == q.self.Listener
 	})
@@ -116,6 +124,8 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 		v.Host = req.Listeners[reach].Host
 		v.Port = req.Listeners[reach].Port
 	}
+	// Only the node ID is compared. A controller with a new disk can be added after its old directory has been removed
+	// from the voters.
 	known := slices.ContainsFunc(c.voters, func(v Voter) bool { return v.ID == model.NodeID(req.VoterID) })
 	reject := func(e *kerr.Error, why *string) (*kmsg.AddRaftVoterResponse, *members) {
 		resp.ErrorCode = e.Code
@@ -167,6 +177,7 @@ func (q *Quorum) caughtUp(v Voter) (yes bool) {
 	if k := c.contacts[v.raftID()]; !k.caughtUp.IsZero() && q.cfg.Now().Sub(k.caughtUp) <= caughtUpWindow {
 		return true
 	}
+	// Without a recent contact at which the learner had the whole log, fall back to Raft's own progress.
 	committed := c.node.BasicStatus().GetCommit()
 	c.node.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		yes = yes || id == v.raftID() && pr.RecentActive && pr.Match >= committed
@@ -212,6 +223,7 @@ func (q *Quorum) updateVoter(req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaft
 	c := &q.core
 	resp := kmsg.NewPtrUpdateRaftVoterResponse()
 	epoch := int32(epochOf(c.term))
+	// Error responses carry the leader and its epoch too, so that a voter with a stale epoch can retry.
 	resp.CurrentLeader.LeaderID = int32(q.self.ID)
 	resp.CurrentLeader.LeaderEpoch = epoch
 	resp.CurrentLeader.Host = q.self.Host
@@ -237,6 +249,7 @@ func (q *Quorum) updateVoter(req *kmsg.UpdateRaftVoterRequest) (*kmsg.UpdateRaft
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 	default:
 		l := req.Listeners[reach]
+		// Change a copy: the new address takes effect only when its entry is committed.
 		voters := slices.Clone(c.voters)
 		i := find(voters, v.DirectoryID)
 		voters[i].Listener = l.Name
@@ -260,6 +273,7 @@ func (q *Quorum) watchLearners() error {
 	now := q.cfg.Now()
 	for _, v := range c.learners {
 		heard := c.contacts[v.raftID()].lastContact
+		// Only a leader hears from learners, so silence before this node's election does not count.
 		if heard.Before(l.since) {
 			heard = l.since
 		}

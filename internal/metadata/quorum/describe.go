@@ -17,8 +17,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file handles queries about the quorum itself. The active controller processes them in order
-// with other requests, so a response reflects every earlier change.
+// This file serves DescribeQuorum, with which kafka-metadata-quorum.sh shows the leader and each replica's lag. Kafka's
+// voters fetch from the leader, so the response speaks of offsets and fetch times. Ottla's leader pushes Raft entries
+// instead, so this file translates: the time of a member's last response is its fetch time, and the last entry that it
+// acknowledged gives its log end offset.
+//
+// The active controller processes the query in order with other requests, so a response reflects every earlier change.
 
 // contact records when another member last responded.
 type contact struct {
@@ -29,6 +33,7 @@ type contact struct {
 // recordContact records that a message arrived from a member, and whether that member is caught up.
 func (q *Quorum) recordContact(m *pb.Message) {
 	c := &q.core
+	// Only a leader sends these types. StayJoined searches for the leader when they stop arriving.
 	switch m.GetType() {
 	case pb.MsgApp, pb.MsgHeartbeat, pb.MsgSnap:
 		q.leaderContact.Store(q.cfg.Now().UnixNano())
@@ -104,6 +109,7 @@ func (q *Quorum) describe(req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumR
 	return resp
 }
 
+// describeLog fills in the leader and the replication state of every voter and observer.
 func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 	c := &q.core
 	now := q.cfg.Now()
@@ -130,6 +136,7 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		}
 		rp.CurrentVoters = append(rp.CurrentVoters, s)
 	}
+	// Kafka has no learners. Non-voting controllers are listed as observers, together with the brokers.
 	for _, v := range c.learners {
 		s := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 		k := c.contacts[v.raftID()]
@@ -162,9 +169,9 @@ func stamp(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// endAt returns the metadata log end offset of a voter whose Raft log ends at index: the offset
-// after the last batch of the last entry that has data. It returns -1 if the voter lags so far that
-// those entries have been trimmed here.
+// endAt returns the metadata log end offset of a voter whose Raft log ends at index. It searches backward for the last
+// entry that has data, and returns the offset after that entry's last batch. It returns -1 if the voter lags so far
+// that this node has trimmed the entry.
 func (q *Quorum) endAt(index uint64) model.Offset {
 	for ; index > 0; index-- {
 		entries, err := q.rlog.Entries(index, index+1, math.MaxUint64)

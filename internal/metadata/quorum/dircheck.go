@@ -12,6 +12,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A controller starts and finds that its Raft log is unreadable after entry 90. If a crash interrupted the write of
+// entry 91, the entry was never acknowledged and can be dropped. If entries up to 100 had been synced, the node has
+// lost data that the quorum relies on. The log alone cannot tell the two cases apart, so this file compares it with
+// other evidence: the durable position in the state file, the metadata log, and Config.Reached, which the node stores
+// outside this directory.
+//
+// scan.go reads the files, and repair.go acts on the findings.
+
 // The kinds of files, as they appear in logs and in the label of the corruption metric.
 const (
 	stateKind    = "quorum_state"
@@ -50,6 +58,8 @@ type dirCheck struct {
 	kafka bool
 }
 
+// addFinding records the damage f. If f is nil, because data is missing rather than invalid, the formatted message
+// describes the finding.
 func (s *dirCheck) addFinding(kind string, f *damage, format string, args ...any) {
 	if f == nil {
 		f = &damage{why: fmt.Errorf(format, args...)}
@@ -57,8 +67,10 @@ func (s *dirCheck) addFinding(kind string, f *damage, format string, args ...any
 	s.findings = append(s.findings, finding{kind, *f})
 }
 
+// checkDir checks a controller's metadata directory. Corruption is reported in the findings, not as an error.
 func checkDir(cfg *Config) (s *dirCheck, err error) {
 	s = &dirCheck{cfg: cfg, dir: join(cfg.Dir, metadataDirName)}
+	// Without Raft state the directory is Apache Kafka's or new. Open treats both alike.
 	if has, err := HasState(cfg.FS, cfg.Dir); err != nil || !has {
 		s.kafka = true
 		return s, err
@@ -74,11 +86,16 @@ func checkDir(cfg *Config) (s *dirCheck, err error) {
 	if s.raft, err = scanRaftFiles(cfg.FS, s.dir, cfg.Codecs, known); err != nil {
 		return nil, err
 	}
+
+	// The Raft log must have every entry from the trim point to the last durable entry. Damage after that entry is a
+	// torn write.
 	durable := max(st.commit, st.synced.last.index)
 	s.raftLost = !s.stateLost && durable > st.trim.index && (s.raft.first > st.trim.index+1 || s.raft.last < durable)
 	if err := s.readMetadata(); err != nil || s.kafka {
 		return s, err
 	}
+	// A record reaches the metadata log only after its Raft entry is synced, so a longer metadata log also proves a
+	// loss.
 	s.raftLost = s.raftLost || !s.stateLost && s.meta.end > max(s.raft.end, st.snapshot.End)
 	if s.raftLost || s.stateLost && s.raft.damage != nil {
 		s.addFinding(
@@ -97,6 +114,9 @@ func checkDir(cfg *Config) (s *dirCheck, err error) {
 			s.addFinding(snapshotKind, f, "")
 		}
 	}
+
+	// A directory that was replaced by an older copy is consistent in itself, and only cfg.Reached reveals it. A
+	// shorter log is legitimate during a refill or a join, and in a later term, as after `ottla storage recover`.
 	if end := max(
 		s.raft.newestEnd, s.meta.end, st.snapshot.End, st.synced.end,
 	); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
@@ -113,6 +133,7 @@ func (s *dirCheck) sole(voters []Voter) bool {
 	return len(voters) == 1 && voters[0].DirectoryID == s.cfg.DirectoryID
 }
 
+// readState reads the state file, and records a finding if the file is missing or one of its two slots is invalid.
 func (s *dirCheck) readState() error {
 	name := join(s.dir, stateName)
 	f, err := s.cfg.FS.Open(name)
@@ -128,6 +149,7 @@ func (s *dirCheck) readState() error {
 	if s.file, err = readState(f); err != nil {
 		return err
 	}
+	// After the very first write, the second slot is still empty, which is no corruption.
 	if r := &s.file; !r.found || r.bad != nil && r.seq > 1 {
 		// Older releases, which write no trailer, store the newest vote in only one slot of the
 		// state file, so that vote may be lost.
@@ -141,11 +163,15 @@ func (s *dirCheck) readState() error {
 // Q8).
 func (s *dirCheck) readMetadata() (err error) {
 	st := &s.file.state
+	// written is the highest term in which Ottla can have written records. If the Raft log is damaged, the current term
+	// is the only safe bound.
 	written := max(st.trim.term, st.at.term, st.synced.last.term, s.raft.newest.term)
 	if s.raftLost || s.raft.damage != nil {
 		written = st.term
 	}
-	// counts batches of a later epoch; a single one may be a corrupt byte
+	// newer counts the batches of a later epoch than written. No checksum covers the epoch, so a single such batch may
+	// be a corrupt byte. It counts as Kafka's only if it looks like the start of a new leader: a control batch after
+	// all of Ottla's records (appended).
 	newer := 0
 	appended := false
 	s.meta, err = scanMetaFiles(s.cfg.FS, s.dir, func(b batch.Batch) error {
@@ -172,6 +198,7 @@ func (s *dirCheck) readMetadata() (err error) {
 		s.kafka = true
 		return nil
 	}
+	// The metadata log is synced only at a clean stop, so a torn or missing end is normal after a crash.
 	if f := s.meta.damage; f != nil && !f.torn || max(s.meta.end, st.snapshot.End) < st.synced.closed {
 		s.addFinding(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d",
 			s.meta.end, st.synced.closed)
@@ -190,10 +217,13 @@ func (s *dirCheck) required() (end model.Offset, known bool) {
 	}
 	switch {
 	case s.stateLost:
+		// Only the Raft log shows how far it went. Its end can be trusted if any damage is a torn write or is followed
+		// by valid entries.
 		return end, !r.gap && (r.damage == nil || r.damage.torn || r.newest.index > r.last)
 	case s.file.tracked && st.synced.end != model.NoOffset:
 		return end, true
 	}
+	// The state file does not record the offset, so the Raft log must be intact or readable at the commit index.
 	return end, !s.raftLost || !r.gap && r.newest.index >= st.commit
 }
 

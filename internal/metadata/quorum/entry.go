@@ -10,8 +10,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Each Raft log entry is stored as one batch with one record, so the log can be truncated at any
-// index without splitting a batch:
+// This file encodes Raft entries as Kafka record batches, which lets the Raft log reuse the storage engine of ordinary
+// partitions. A new leader may tell a follower to drop everything after entry 7, and the storage engine truncates only
+// between batches. Each entry is therefore stored as one batch with one record:
 //
 //	base offset = index − 1, leader epoch = term
 //	key   null for a normal entry, else one byte: the entry's type
@@ -25,6 +26,7 @@ func appendEntry(dst []byte, b *batch.Builder, e *pb.Entry, now int64) ([]byte, 
 	if e.GetTerm() > 1<<31-1 {
 		return dst, fmt.Errorf("raft term %d is too large for a leader epoch", e.GetTerm())
 	}
+	// Raft counts entries from 1, and a log counts offsets from 0.
 	b.Reset(batch.Plain(model.Offset(e.GetIndex())-1, model.Epoch(e.GetTerm())))
 	var key []byte
 	if e.GetType() != pb.EntryNormal {

@@ -14,6 +14,12 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A new cluster is configured with controller.quorum.voters=1@a:9093,2@b:9093,3@c:9093, and its three controllers start
+// with empty disks. Ottla identifies a voter by the random ID of its directory, which the property does not contain, so
+// the controllers must exchange their IDs before Raft can start. A controller cannot conclude from its own empty disk
+// that the cluster is new: the disk may have been replaced, and a second quorum would then serve empty metadata. A
+// quorum is therefore formed only when all controllers agree, not just a majority.
+
 // ErrNotVoter is returned when the other controllers have a quorum in which this node's directory
 // is not a voter. The node has lost its disk and must be added as a new voter.
 var ErrNotVoter = errors.New("this directory is not a voter in the controller quorum")
@@ -68,10 +74,12 @@ func Find(
 	return form(ctx, d, p, static, false)
 }
 
+// form polls the controllers in static until the voters are known. mayCreate distinguishes Form from Find.
 func form(
 	ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCreate bool,
 ) (voters []Voter, cluster model.ClusterID, err error) {
 	incomplete := time.Now() // when a controller last did not respond
+	// The controllers compare their lists of directory IDs, so all must use the same order.
 	static = slices.Clone(static)
 	slices.SortStableFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
 	notice := time.Now()
@@ -94,6 +102,8 @@ func form(
 		}
 		switch {
 		case mayCreate:
+			// Publish the directory IDs of this round in this node's hello. Find never publishes them, which also keeps
+			// the other controllers from forming a quorum.
 			d.saw(f.seen())
 		case f.seen() == nil:
 			incomplete = time.Now()
@@ -120,6 +130,7 @@ type formRound struct {
 
 // decide returns the voters, or nil if they cannot be determined yet.
 func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
+	// All controllers that already have a cluster ID must have the same ID.
 	var cluster model.ClusterID
 	for i, h := range f.found {
 		if f.why[i] != nil || h.cluster == "" {
@@ -135,6 +146,8 @@ func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
 		}
 		cluster = h.cluster
 	}
+
+	// An existing quorum takes precedence, even if only one controller reports it.
 	for i, h := range f.found {
 		if f.why[i] != nil || !h.state {
 			continue
@@ -145,12 +158,17 @@ func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
 			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d; node %d has the voters %v",
 				ErrNotVoter, f.me.dir, f.me.node, h.node, h.voters)
 		}
+		// The quorum lists this directory, although the directory has no Raft state. That is normal if the others have
+		// just finished forming the quorum with this node. If the directory already had a cluster ID and has agreed to
+		// nothing during this start, it has lost its state.
 		if f.me.cluster != "" && f.me.seen == nil {
 			return nil, h.cluster, fmt.Errorf("%w: directory %s of node %d is a voter according to node %d",
 				ErrForgotten, f.me.dir, f.me.node, h.node)
 		}
 		return h.voters, h.cluster, nil
 	}
+
+	// No quorum exists. Form one if every controller has responded and has seen the same directories.
 	seen := f.seen()
 	if seen == nil {
 		return nil, cluster, nil
@@ -182,6 +200,7 @@ func (f *formRound) seen() []model.UUID {
 	return dirs
 }
 
+// missing describes the controllers that did not respond, for a log line or an error.
 func (f *formRound) missing(static []Voter) string {
 	var out []string
 	for i, err := range f.why {
@@ -195,8 +214,8 @@ func (f *formRound) missing(static []Voter) string {
 	return strings.Join(out, ", ")
 }
 
-// clusterOf derives a cluster ID from the random directory IDs, so that all controllers compute the
-// same one.
+// clusterOf derives a cluster ID from the random directory IDs, so that all controllers compute the same ID without
+// another exchange.
 func clusterOf(dirs []model.UUID) model.ClusterID {
 	sum := sha256.New()
 	for _, d := range dirs {

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file has the operations that commands run on the metadata directory of a stopped controller. Format prepares a
+// new directory for `ottla storage format`. Check predicts whether the controller would start. Recover is the last
+// resort behind `ottla storage recover`: if two of three controllers have lost their disks, the survivor can never win
+// an election, and so cannot remove the lost voters either. Recover rewrites its state file to make it the only voter.
+
 // Format initializes an existing metadata.log.dir that has no metadata. It writes the same file as
 // Kafka 4.4's storage tool: a snapshot at offset 0 with the cluster's initial feature levels,
 // voters and users. voters is empty for a controller that joins an existing quorum or takes its
@@ -35,6 +40,8 @@ func Format(
 	if err := fsys.SyncDir(metaDir); err != nil {
 		return err
 	}
+
+	// A snapshot is written from an image, so apply the initial records to an empty image first.
 	var recs []record.Metadata
 	for _, l := range levels {
 		r := record.NewFeatureLevelRecord()
@@ -50,6 +57,7 @@ func Format(
 		return err
 	}
 	job := &snapshotJob{img: img, members: members{voters: voters}, now: now}
+	// At kraft.version 0 the snapshot gets no Voters record.
 	if len(voters) > 0 {
 		job.kraft = kraftVersion
 	}
@@ -57,8 +65,8 @@ func Format(
 	return err
 }
 
-// epochLeap is how many epochs a recovery skips. It is more than the lost voters can have reached
-// on their own, so a broker that sees both quorums follows the recovered one.
+// epochLeap is how many epochs a recovery skips. It is more than the lost voters can have reached on their own, so a
+// broker that sees both quorums follows the recovered quorum.
 const epochLeap = 1000
 
 // Recovered describes the metadata that Recover found and continues with.
@@ -80,6 +88,7 @@ type Recovered struct {
 func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovered, err error) {
 	cfg := Config{FS: fsys, Dir: metaDir, NodeID: self.ID, DirectoryID: self.DirectoryID}
 	cfg.defaults()
+	// A directory that cannot be loaded as it is goes through a rebuild from its intact parts.
 	s, err := checkForRecovery(&cfg)
 	if err == nil && s != nil {
 		out, err = s.recoverCorrupt(self, commit)
@@ -90,6 +99,8 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 	if s != nil {
 		return out, nil
 	}
+
+	// The files are intact, so only the state file has to change.
 	q, st, err := reopen(cfg)
 	defer func() {
 		if err = errors.Join(err, q.closeFiles()); err != nil {
@@ -112,6 +123,8 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 	if out.Term, err = q.rlog.Term(q.rlog.last); err != nil || !commit {
 		return out, err
 	}
+	// Date the membership at the last entry. Applying the rest of the log then skips any membership change in it, which
+	// would bring the lost voters back.
 	st.members = members{voters: []Voter{self}, changed: q.rlog.last}
 	st.term = st.term + epochLeap
 	st.vote = 0

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file is the server side of the protocol between Ottla's controllers; peers.go is the client. Ottla's Raft
+// messages do not fit Kafka's Vote and Fetch requests, so they travel inside a request with a private API key. They
+// thereby use the controller listener, with its TLS and SASL, and need no port of their own. A frame is one Raft
+// message with a header that names the cluster, the sender and the receiver (peer.go).
+
 // Key is the API key of the requests that controllers exchange on the controller listener. It is
 // far above Kafka's keys. The only version is 0.
 //
@@ -86,6 +91,7 @@ func (h *hello) encode(b []byte) []byte {
 	for _, id := range h.seen {
 		b = append(b, id[:]...)
 	}
+	// Append the text only if the receiver cannot restore it from the 16 bytes.
 	if h.cluster != "" && (cluster == model.ZeroUUID || cluster.String() != string(h.cluster)) {
 		b = append(b, h.cluster...)
 	}
@@ -120,8 +126,8 @@ func parseHello(b []byte) (hello, error) {
 	return h, nil
 }
 
-// PeerHandler serves requests from other controllers. It also works before the quorum exists, so
-// that one can be formed. It is safe for concurrent use.
+// PeerHandler serves requests from other controllers. It responds to hellos even before a Quorum is attached, because
+// Form needs them to create the quorum. It is safe for concurrent use.
 type PeerHandler struct {
 	mu     sync.Mutex
 	me     hello
@@ -153,6 +159,7 @@ func (d *PeerHandler) Refused(v Voter) {
 	}
 }
 
+// hello returns this controller's current hello message.
 func (d *PeerHandler) hello() hello {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -164,6 +171,7 @@ func (d *PeerHandler) hello() hello {
 	return h
 }
 
+// saw sets the directory IDs that this controller reports as hello.seen.
 func (d *PeerHandler) saw(dirs []model.UUID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -179,6 +187,7 @@ func (d *PeerHandler) Serve(body, b []byte) ([]byte, error) {
 	op := body[0]
 	rest := body[1:]
 	if op == opHello {
+		// The sender's hello is only validated. Each controller learns about the others from its own polls.
 		if _, err := parseHello(rest); err != nil {
 			return nil, err
 		}
@@ -193,6 +202,8 @@ func (d *PeerHandler) Serve(body, b []byte) ([]byte, error) {
 	}
 	switch op {
 	case opFrames:
+		// Receive only queues a frame, so the empty response acknowledges nothing to Raft. Raft's responses travel as
+		// separate requests in the other direction.
 		for f := (&fields{b: rest}); len(f.b) > 0; {
 			frame := f.take(int(f.u32()))
 			if f.bad {
@@ -212,9 +223,10 @@ func (d *PeerHandler) Serve(body, b []byte) ([]byte, error) {
 	return nil, fmt.Errorf("unknown controller operation %d", op)
 }
 
-// maxChunk limits the snapshot bytes that one request reads.
+// maxChunk limits the snapshot bytes in a single response.
 const maxChunk = 4 << 20
 
+// readSnapshot appends the requested chunk of a snapshot file to b. An empty chunk marks the end of the file.
 func (q *Quorum) readSnapshot(body, b []byte) ([]byte, error) {
 	f := &fields{b: body}
 	id := SnapshotID{End: model.Offset(f.u64()), Epoch: model.Epoch(int32(f.u32()))}

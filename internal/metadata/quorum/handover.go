@@ -17,9 +17,13 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file has the file operations with which all voters of a quorum change from Apache Kafka's Raft
-// protocol to Ottla's, or back. Package migrate has the protocol. The voter with the most up-to-date log
-// writes it as a snapshot, and every voter replaces its log with that snapshot.
+// Apache Kafka's controllers and Ottla's speak different Raft protocols, so at one point of a migration all voters must
+// switch together. This is the hand-over. Say three voters have stopped with logs that end at offsets 100, 100 and 98
+// of one epoch. A voter with the most up-to-date log writes all 100 records as a snapshot, every voter replaces its own
+// log with that snapshot, and the new quorum starts from identical state. The way back to Kafka works alike.
+//
+// This file has only the file operations. Package migrate decides which voter does which step, and package node calls
+// both.
 
 // HandoverDir returns the directory in which a metadata.log.dir keeps the state of a migration.
 func HandoverDir(metaDir string) string { return join(join(metaDir, metadataDirName), handoverDirName) }
@@ -28,7 +32,8 @@ const handoverDirName = "migration"
 
 // ClosedLog is the log of a voter that is not running, including the records that may be uncommitted.
 type ClosedLog struct {
-	// Term and Index order the logs of one quorum: the highest has every committed record.
+	// Term and Index are the end of the log. Among the logs of one quorum, the log with the highest Term, and then the
+	// highest Index, has every committed record.
 	Term, Index uint64
 	Epoch       model.Epoch // the highest epoch that the voter has seen
 	KRaft       int16
@@ -39,8 +44,8 @@ type ClosedLog struct {
 	last int64 // timestamp of the last batch, ms
 }
 
-// ReadKafkaLog reads a metadata log in the form that Apache Kafka, or a Witness, leaves. It changes
-// nothing. The error wraps ErrUnsupported if the cluster uses something that Ottla lacks.
+// ReadKafkaLog reads a metadata log that was written by Apache Kafka or by a Witness, an Ottla voter in Kafka's quorum.
+// It changes nothing. The error wraps ErrUnsupported if the cluster uses something that Ottla lacks.
 func ReadKafkaLog(fsys vfs.FS, metaDir string, codecs *batch.Codecs) (*ClosedLog, error) {
 	dir := join(metaDir, metadataDirName)
 	f, err := readKafkaLog(fsys, dir, codecs)
@@ -105,7 +110,8 @@ func ReadOttlaLog(fsys vfs.FS, metaDir string, self Voter, codecs *batch.Codecs)
 		end:    SnapshotID{q.core.end, q.core.img.Epoch()},
 		last:   q.core.last,
 	}
-	// A leader may have committed entries that this voter does not know to be committed.
+	// Include the entries that this voter has not applied. The leader may have committed them, and responded to a
+	// client, before this voter heard of the commit.
 	for index := q.core.applied.index + 1; index <= q.rlog.last; index++ {
 		entries, err := q.rlog.Entries(index, index+1, math.MaxUint64)
 		if err != nil {
@@ -183,11 +189,13 @@ type Handover struct {
 	ToKafka  bool // the result is the log of a Witness, not of an Ottla voter
 }
 
-// Install replaces a voter's logs with the snapshot of a hand-over. After a crash it must be repeated
-// before the directory is used. Once the voter has run, it must not be, because the voter would forget
-// its votes (invariant Q2).
+// Install replaces a voter's logs with the snapshot of a hand-over. If a crash interrupts Install, the caller must
+// repeat it before the directory is used. Install must never be repeated after the voter has run, because the voter
+// would forget its votes (invariant Q2 in quorum.go).
 func (h Handover) Install(fsys vfs.FS, metaDir string, codecs *batch.Codecs) error {
 	dir := join(metaDir, metadataDirName)
+	// Open the snapshot before anything is removed. It is copied rather than moved, because a repeated Install and the
+	// other voters may still need it.
 	source, err := OpenHandoverSnapshot(fsys, metaDir, h.Snapshot)
 	if err != nil {
 		return err
@@ -208,6 +216,8 @@ func (h Handover) Install(fsys vfs.FS, metaDir string, codecs *batch.Codecs) err
 	if err := cleanSnapshots(fsys, HandoverDir(metaDir), h.Snapshot); err != nil || h.ToKafka {
 		return err
 	}
+	// The files so far are all that Kafka needs. An Ottla voter also needs a state file, in which the snapshot stands
+	// for the first Raft entry.
 	at := position{index: 1, term: uint64(h.Snapshot.Epoch)}
 	return replaceState(fsys, dir, &state{
 		term:     uint64(h.Epoch),
@@ -247,7 +257,8 @@ func OttlaLedLast(fsys vfs.FS, metaDir string) (bool, error) {
 	if err != nil || !s.kafka {
 		return err == nil, err
 	}
-	// The state file goes last: without it, a Raft log would look like the rest of a corrupt voter.
+	// Remove the state file last. After a crash, a Raft log without a state file would be taken for a corrupt Ottla
+	// voter.
 	for _, name := range []string{raftDirName, stateName} {
 		if err := fsys.RemoveAll(join(s.dir, name)); err != nil {
 			return false, err

@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 )
 
+// The Raft node and the controller have no locks: a single goroutine, the loop (loop.go), owns them. Request handlers,
+// the network and the disk writer hand it their work through the inbox. The inbox consists of slices rather than
+// channels, so a sender never waits for a loop that a slow disk holds up, and the loop takes all queued work at once.
+// Under overload, requests fail with ErrBusy and messages from other voters are dropped. The writer's results are never
+// dropped, because nothing would send them again.
+
 const (
 	// maxCalls limits the requests queued for the controller.
 	maxCalls = 10000
@@ -55,6 +61,7 @@ type inbox struct {
 	closed bool
 }
 
+// wake makes the loop run. A signal that is already pending is enough, because the loop takes everything.
 func (b *inbox) wake() {
 	select {
 	case b.ready <- struct{}{}:
@@ -62,6 +69,7 @@ func (b *inbox) wake() {
 	}
 }
 
+// call queues a request, or returns ErrBusy or ErrClosed.
 func (b *inbox) call(c *call) error {
 	b.mu.Lock()
 	switch {
@@ -96,6 +104,7 @@ func (b *inbox) fromWriter(msgs []*pb.Message, events ...func()) {
 	b.wake()
 }
 
+// post schedules f to run on the loop goroutine.
 func (b *inbox) post(f func()) { b.fromWriter(nil, f) }
 
 // inboxItems is the content of the inbox, as returned by take.
@@ -116,7 +125,7 @@ func (b *inbox) take() inboxItems {
 	return m
 }
 
-// close rejects further calls and returns the queued ones.
+// close rejects further calls. It returns the calls that are still queued, which the caller must fail.
 func (b *inbox) close() []*call {
 	b.mu.Lock()
 	defer b.mu.Unlock()

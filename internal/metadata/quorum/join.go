@@ -14,8 +14,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file implements how a non-voting controller joins the quorum. It searches for the leader,
-// which adds it as a learner. AddRaftVoter can then promote it to voter.
+// A controller that is new to a running cluster knows only controller.quorum.bootstrap.servers. Raft's leader sends
+// entries only to members, so the controller would wait forever unless it introduced itself. It therefore sends join
+// requests until it finds the leader, which adds it as a learner: a member that replicates the log but does not vote.
+// AddRaftVoter can then promote it (change.go). This file has both sides of the exchange:
 //
 //	op 3:  | kind 1B | cluster 16B | member, as in the state file |
 //	  ──▶  | status 1B | cluster 16B | reason: length 2B, bytes | voters: count 4B, … | leader, if another node: count 4B, … |
@@ -120,6 +122,8 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 		)
 	case !q.mayChangeVoters():
 		respond(joinRejected, "this cluster has a static voter set (kraft.version 0), so node %d cannot be added", v.ID)
+
+	// Accept without a change: the node is a member already, or its probe has found the directory unknown.
 	case known, j.kind == joinProbe:
 	default:
 		return q.decideNewMember(v, same, out)
@@ -127,9 +131,12 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 	return out, nil
 }
 
-// decideNewMember handles a join request from a directory that is not a member.
+// decideNewMember handles a join request from a directory that is not a member. same matches the members that have v's
+// node ID.
 func (q *Quorum) decideNewMember(v Voter, same func(Voter) bool, out joinResponse) (joinResponse, *members) {
 	c := &q.core
+	// A running voter with this node ID indicates a configuration mistake. A silent voter does not block the join,
+	// because v may be the same node with a new disk.
 	if i := slices.IndexFunc(c.voters, same); i >= 0 && q.alive(c.voters[i]) {
 		out.status = joinDuplicateID
 		out.reason = fmt.Sprintf(
@@ -150,6 +157,7 @@ func (q *Quorum) decideNewMember(v Voter, same func(Voter) bool, out joinRespons
 				v.ID, c.learners[i].DirectoryID, c.learners[i].Address())
 			return out, nil
 		}
+		// An entry changes one member at a time. Remove the dead learner now, and add v when it retries.
 		next := c.withoutLearner(c.learners[i])
 		out.status = joinRetry
 		out.reason = "waiting for the previous controller with this node.id to be removed"
@@ -170,6 +178,8 @@ func (q *Quorum) handleJoin(body []byte) (joinResponse, error) {
 	if err != nil {
 		return joinResponse{}, err
 	}
+	// The call waits while there is no leader. Give up before the sender's own timeout, so that the sender still gets
+	// the list of voters.
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout/2)
 	defer cancel()
 	c := &call{join: j, done: make(chan reply, 1)}
@@ -220,6 +230,8 @@ func (q *Quorum) StayJoined(ctx context.Context, p Joiner, servers []string) err
 			if err != nil {
 				why = err.Error()
 			}
+			// Log each reason once, and only on a node that knows no voters yet. Members also get here during ordinary
+			// elections.
 			if why != lastLogged && ctx.Err() == nil && len(q.Status().Voters) == 0 {
 				q.cfg.Log.Info("searching for the leader of the controller quorum", "why", why)
 				lastLogged = why
@@ -270,10 +282,12 @@ func (q *Quorum) findLeader(ctx context.Context, p Joiner, servers []string) (go
 	err = errors.New("controller.quorum.bootstrap.servers lists no other controller")
 	var voters []Voter
 	for i := 0; i < len(at) && ctx.Err() == nil; i++ {
+		// Try each address once, which also ends a cycle of redirects.
 		if slices.Index(at, at[i]) < i {
 			continue
 		}
 		j := joinRequest{kind: joinAsLearner, cluster: q.cluster, member: q.cfg.Self}
+		// A node with newly created state must first learn that the quorum does not know its directory.
 		if q.blank.Load() {
 			j.kind = joinProbe
 		}
@@ -306,8 +320,8 @@ func (q *Quorum) findLeader(ctx context.Context, p Joiner, servers []string) (go
 	return got, err
 }
 
-// recordJoin records the voters from an accepted join request and allows this node to exchange
-// frames with them.
+// recordJoin records the voters from an accepted join request and allows this node to exchange frames with them.
+// unknown is set if the request was a probe, which has confirmed that this directory is new to the quorum.
 func (q *Quorum) recordJoin(ctx context.Context, got joinResponse, unknown bool) {
 	done := make(chan struct{})
 	q.inbox.post(func() {
@@ -322,6 +336,8 @@ func (q *Quorum) recordJoin(ctx context.Context, got joinResponse, unknown bool)
 			close(done)
 			return
 		}
+		// The job durably clears state.blank. Otherwise a node that crashed after joining would probe again, and be
+		// rejected as a member that has lost its state.
 		q.writer.submit(job{members: &members{}, done: done})
 	})
 	select {

@@ -21,6 +21,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// Before Ottla takes over a directory from Apache Kafka (adopt.go, handover.go), it must know that it can serve the
+// cluster. If a topic uses Kafka's tiered storage, for example, the start has to fail and leave the directory as Kafka
+// wrote it. Opening the log with package storage could already truncate it, so this file reads Kafka's snapshot,
+// segments and quorum-state directly and writes nothing.
+
 // kafkaLog is the result of reading, without modifying, a metadata directory that Apache Kafka
 // wrote.
 //
@@ -69,6 +74,8 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 	if err != nil {
 		return nil, err
 	}
+	// Start from the newest snapshot. A snapshot at offset 0 holds only the records of kafka-storage format, which
+	// Bootstrap reads.
 	var snapshots []SnapshotID
 	for _, e := range list {
 		if id, ok := parseSnapshotName(e.Name()); ok && id.End > 0 {
@@ -97,6 +104,8 @@ func readKafkaLog(fsys vfs.FS, dir string, codecs *batch.Codecs) (*kafkaLog, err
 	if err := checkEnd(fsys, dir, f.end); err != nil {
 		return nil, err
 	}
+
+	// quorum-state can have a higher epoch than the log, because a failed election writes no record.
 	if f.highestEpoch, err = readKafkaEpoch(fsys, dir); err != nil {
 		return nil, err
 	}
@@ -173,6 +182,7 @@ func (f *kafkaLog) apply(codecs *batch.Codecs, b batch.Batch) error {
 	}
 	img, _, err := replayBatch(codecs, f.img, b)
 	if err != nil {
+		// The checksum was valid, so the records are intact but not understood by this version.
 		return fmt.Errorf("%w: %w", ErrUnsupported, err)
 	}
 	f.img = img
@@ -198,6 +208,7 @@ func (f *kafkaLog) control(codecs *batch.Codecs, b batch.Batch) error {
 // leaderChange takes the voters from a LeaderChange record, for a quorum that has no Voters record.
 func (f *kafkaLog) leaderChange(value []byte) error {
 	var m record.LeaderChangeMessage
+	// The message starts with its own version, which is needed to decode the rest.
 	version := int16(0)
 	if len(value) >= 2 {
 		version = int16(value[0])<<8 | int16(value[1])
@@ -325,6 +336,7 @@ func formatted(fsys vfs.FS, metaDir string, codecs *batch.Codecs) (
 	return nil, logged, nil
 }
 
+// readBootstrap reads one bootstrap file, and checks that this version supports its feature levels.
 func readBootstrap(fsys vfs.FS, name string, codecs *batch.Codecs, logged *loggedQuorum) ([]record.Metadata, error) {
 	f, err := fsys.Open(name)
 	if err != nil {

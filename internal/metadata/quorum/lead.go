@@ -17,6 +17,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file is the leader's half of the loop goroutine: it turns requests into Raft entries. Say two clients create the
+// topic "orders" at the same moment. Waiting for the first request to commit before handling the second would cost a
+// disk sync and a round trip per request. Checking both against the committed metadata would create the topic twice.
+// The leader therefore keeps a speculative image, which is the committed metadata plus every record proposed so far,
+// and handles each request against that image. The second client gets TOPIC_ALREADY_EXISTS, but only once the first
+// client's records are committed, because until then they can still be lost.
+//
+// apply.go sends the responses. The numbered invariants are in quorum.go.
+
 const (
 	// entryBytes is the size at which a Raft entry is full and takes the records of no further
 	// requests.
@@ -55,13 +64,13 @@ type leaderState struct {
 	term  uint64
 	phase phase
 
-	// img and next are the speculative image and the offset after it. Invariant: they are those of
-	// the last proposal in flight, or the applied ones if no proposal is in flight.
+	// img is the speculative image, and next is the offset after it. Both come from the last proposal in flight, or
+	// equal the applied image and offset if no proposal is in flight.
 	img  *image.Image
 	next model.Offset
 
-	// flight holds this term's unapplied proposals, oldest first. Raft commits them in this order,
-	// with no other data entries in between.
+	// inFlight holds this term's unapplied proposals, oldest first. Raft commits them in this order, with no other data
+	// entries in between.
 	inFlight []*proposal
 	bytes    int // total size of the proposals in flight
 	// changing is set while a membership change is in flight. Raft allows one at a time.
@@ -123,6 +132,7 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 		return nil
 	}
 	if l == nil {
+		// During an election the calls stay queued: this node may win, and otherwise the error can name the new leader.
 		if c.lead != raft.None {
 			q.rejectWaiting()
 		}
@@ -152,6 +162,8 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	if len(c.waiting) > 0 {
 		return nil // process queued heartbeats before expiring any session
 	}
+
+	// Run the controller's timed work, such as fencing brokers whose sessions have expired.
 	if t := q.cfg.Controller.Next(); !t.IsZero() && !now.Before(t) {
 		for _, r := range q.cfg.Controller.Tick(q.env()) {
 			if err := q.proposeResults([]controller.Result{r}, nil); err != nil {
@@ -162,6 +174,9 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 			}
 		}
 	}
+
+	// Kafka's lag metrics expect the log to keep growing. Each NoOpRecord costs a sync, so write one only while another
+	// node fetches the log.
 	if q.cfg.MaxIdle > 0 && len(l.inFlight) == 0 && now.Sub(c.moved) >= q.cfg.MaxIdle && q.observed(now, q.observeFor()) {
 		return q.proposeResults([]controller.Result{{Records: []record.Metadata{record.NewNoOpRecord()}}}, nil)
 	}
@@ -194,6 +209,7 @@ func (q *Quorum) Drain(ctx context.Context) {
 	}
 }
 
+// env returns the controller's view of the speculative state, for Activate and Tick.
 func (q *Quorum) env() controller.Env {
 	l := q.core.leading
 	env := controller.Env{Now: q.cfg.Now(), Image: l.img, Next: l.next, KRaft: q.core.kraft, Rand: q.cfg.Rand}
@@ -265,18 +281,22 @@ func (q *Quorum) activate() error {
 	return q.proposeResults([]controller.Result{q.cfg.Controller.Activate(q.env())}, nil)
 }
 
-// decide proposes one Raft entry. It contains the given controller results, plus the results of
-// waiting requests, which are handled in order until the entry is full.
+// proposeResults proposes one Raft entry. It contains the given controller results, plus the results of the requests in
+// calls, which are handled and removed in order until the entry is full. calls may be nil.
 func (q *Quorum) proposeResults(results []controller.Result, calls *[]*call) error {
 	l := q.core.leading
 	w := newBatcher(q.cfg.Codecs, l.next, epochOf(l.term), q.cfg.Now().UnixMilli())
 	p := &proposal{base: l.next, img: l.img, last: w.now}
 	var bad *resultError
+	// No caller waits for these results. addResult logs a result that cannot be written, and it is skipped.
 	for _, r := range results {
 		if err := q.addResult(p, w, r); err != nil && !errors.As(err, &bad) {
 			return err
 		}
 	}
+
+	// Each request sees the records of the requests before it in p.img. A membership change ends the entry, because it
+	// needs an entry of its own.
 	for calls != nil && len(*calls) > 0 && w.size() < entryBytes && !(*calls)[0].changesMembers() {
 		next := (*calls)[0]
 		(*calls)[0] = nil
@@ -302,6 +322,8 @@ func (q *Quorum) proposeResults(results []controller.Result, calls *[]*call) err
 		}
 		p.replies = append(p.replies, pendingReply{next, reply{resp: r.Response}})
 	}
+
+	// No request has produced records, so there is nothing to propose.
 	if w.next == p.base {
 		q.replyAfterCommit(p.replies)
 		return nil
@@ -334,13 +356,13 @@ type resultError struct{ err error }
 func (e *resultError) Error() string { return "cannot write the metadata change: " + e.err.Error() }
 func (e *resultError) Unwrap() error { return e.err }
 
-// gather adds one result to a proposal. A *resultError leaves the proposal unchanged; any other
-// error is fatal.
+// addResult adds one result to a proposal. A *resultError leaves the proposal unchanged; any other error is fatal.
 func (q *Quorum) addResult(p *proposal, w *batcher, r controller.Result) error {
 	recs := r.Records
 	if len(recs) == 0 {
 		return nil
 	}
+	// The records may span several batches. A metadata transaction (KIP-868) makes readers see all of them or none.
 	if r.Txn {
 		begin := record.NewBeginTransactionRecord()
 		recs = append(append([]record.Metadata{begin}, recs...), record.NewEndTransactionRecord())
@@ -353,6 +375,8 @@ func (q *Quorum) addResult(p *proposal, w *batcher, r controller.Result) error {
 		q.cfg.Log.Error("cannot write a metadata change", "error", err)
 		return &resultError{err}
 	}
+	// Apply before encoding, because records cannot be taken out of the batcher again. A committed record that does not
+	// apply would stop every controller.
 	img, delta, err := p.img.Apply(w.next, w.epoch, recs)
 	if err != nil {
 		q.cfg.Log.Error("BUG: controller result does not apply to the image it was computed from", "error", err)
@@ -366,8 +390,8 @@ func (q *Quorum) addResult(p *proposal, w *batcher, r controller.Result) error {
 	return nil
 }
 
-// checkRecords verifies that the records can be read back by Kafka, by the other controllers, and
-// by this one after a restart.
+// checkRecords verifies that the records can be read back by Kafka, by the other controllers, and by this controller
+// after a restart.
 func checkRecords(recs []record.Metadata) error {
 	var b []byte
 	size := 0

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// By default the metadata log is in the first of log.dirs. An operator who changes log.dirs from /a to /b,/a would thus
+// point the node at /b, which has no metadata, while the cluster's topics are recorded in /a. A starting node calls
+// Locate to find the log wherever it is.
+
 // Locate returns the directory that holds a node's metadata log. If metadata.log.dir is not set, a
 // new log is placed in the first of log.dirs, but an existing one is used wherever it is, so the
 // order of log.dirs does not matter. Locate changes nothing.
@@ -36,10 +40,12 @@ func Locate(fsys vfs.FS, s *config.Config) (string, error) {
 			others = append(others, dir)
 		}
 	}
+	// A controller prefers a directory with Raft state. A node that is only a broker cannot open such a directory.
 	found := voters
 	if len(found) == 0 || !s.IsController() {
 		found = others
 	}
+	// Only a controller fails on an ambiguity. A broker's log is a copy that it can fetch again.
 	switch {
 	case len(found) == 0, explicit && (!s.IsController() || filepath.Clean(found[0]) == filepath.Clean(configured)):
 		return configured, nil

@@ -16,6 +16,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file is the event loop that drives the Raft library. The library does no I/O and is not safe for concurrent use:
+// it takes messages and ticks, and returns entries to store, entries to apply and messages to send. One goroutine, the
+// loop, makes all of these calls and also runs the controller, so the term cannot change between the handling of a
+// request and the proposal of its records.
+//
+// A sync of the Raft log can take long enough to delay heartbeats, so the loop leaves it to the writer goroutine
+// (writer.go), whose results come back through the inbox. The numbered invariants are in quorum.go.
+
 const (
 	// electionTicks is the election timeout in ticks. The leader sends heartbeats on every tick.
 	electionTicks = 10
@@ -39,7 +47,7 @@ type core struct {
 	role raft.StateType
 	term uint64
 	lead uint64 // Raft ID, 0 if unknown
-	// ticked is the time up to which Raft has had its ticks.
+	// ticked is the time up to which ticks have been delivered to Raft (ticks.go).
 	ticked time.Time
 
 	applied position
@@ -107,6 +115,7 @@ func (q *Quorum) Run(ctx context.Context) error {
 		return err
 	})
 	err := g.Wait()
+	// The loop has ended, so its state may be used here. Fail every call that has no reply yet.
 	for _, c := range append(q.core.waiting, q.inbox.close()...) {
 		c.done <- reply{err: ErrClosed}
 	}
@@ -140,6 +149,8 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 			return err
 		}
 		timer.Reset(q.wait())
+		// A quorum of one needs no heartbeats and no election timeout, so an idle node is not woken by ticks. The
+		// interval depends on whether a leader is known (timeouts.go).
 		var ticks <-chan time.Time
 		if len(c.voters)+len(c.learners) > 1 || c.refilling.active() {
 			if next := q.tickInterval(); !ticking || next != interval {
@@ -156,6 +167,7 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 			return ctx.Err()
 		case <-q.inbox.ready:
 		case <-ticks:
+			// A node that is refetching lost entries must not campaign, which Raft's own tick could make it do.
 			if c.refilling.active() {
 				q.tickRefill()
 			} else {
@@ -175,10 +187,13 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 func (q *Quorum) process(ctx context.Context, g *errgroup.Group) error {
 	c := &q.core
 	m := q.inbox.take()
+	// Events go first. The writer's event for an installed snapshot must replace the image before Raft learns of the
+	// installation and hands out the entries after it.
 	for _, f := range m.events {
 		f()
 	}
 	for _, msg := range m.local {
+		// fetchSnapshot queues the leader's message again as a local message once the file is downloaded.
 		if msg.GetType() == pb.MsgSnap && c.incoming != nil {
 			c.incoming.offered = true
 		}
@@ -204,6 +219,9 @@ func (q *Quorum) process(ctx context.Context, g *errgroup.Group) error {
 		q.recordContact(msg)
 	}
 	c.waiting = append(c.waiting, m.calls...)
+
+	// Applying entries can let the leader propose more, and each proposal gives Raft new work. Repeat until Raft has
+	// nothing left.
 	for {
 		q.campaignIfSoleVoter()
 		q.updateRole()
@@ -228,6 +246,7 @@ func (q *Quorum) process(ctx context.Context, g *errgroup.Group) error {
 // checkRollback returns an error if the leader's heartbeat shows that this node acknowledged
 // entries that its log lacks. Raft would panic on such a message.
 func (q *Quorum) checkRollback(m *pb.Message) error {
+	// A leader never sends a follower a commit index above the last entry that the follower has acknowledged.
 	last, err := q.rlog.LastIndex()
 	if err != nil || m.GetType() != pb.MsgHeartbeat || m.GetTerm() < q.core.term || m.GetCommit() <= last {
 		return err
@@ -295,6 +314,7 @@ func (q *Quorum) campaignIfSoleVoter() {
 
 func (c *core) isVoter(v Voter) bool { return slices.Contains(c.conf.GetVoters(), v.raftID()) }
 
+// nodeOf returns the node ID that belongs to a Raft ID, or model.NoNode. Any goroutine may call it.
 func (q *Quorum) nodeOf(id uint64) model.NodeID {
 	if v, ok := q.addresses.Load().byRaft(id); ok {
 		return v.ID
@@ -344,6 +364,7 @@ func (q *Quorum) ready(ctx context.Context) error {
 		rd := c.node.Ready()
 		holdVotes(rd.Messages)
 		for _, m := range rd.Messages {
+			// With AsyncStorageWrites, Raft expresses local work as messages to two reserved addresses.
 			switch m.GetTo() {
 			case raft.LocalAppendThread:
 				if !raft.IsEmptySnap(m.GetSnapshot()) {
@@ -375,6 +396,8 @@ func (q *Quorum) ready(ctx context.Context) error {
 // holdVotes delays vote requests until their term is durable (invariant Q1). Raft would send them
 // immediately, because it counts its own vote only later.
 func holdVotes(msgs []*pb.Message) {
+	// Raft puts the storage messages at the end of the list. Find the append message, which carries the new term. The
+	// writer sends its Responses after the sync, so the vote requests are moved there.
 	last := len(msgs) - 1
 	for last >= 0 && msgs[last].GetTo() == raft.LocalApplyThread {
 		last--
@@ -390,7 +413,8 @@ func holdVotes(msgs []*pb.Message) {
 	}
 }
 
-// wait returns how long the loop may sleep.
+// wait returns how long the loop may sleep: until the controller's next deadline, the next NoOpRecord or the next timed
+// snapshot.
 func (q *Quorum) wait() time.Duration {
 	c := &q.core
 	now := q.cfg.Now()

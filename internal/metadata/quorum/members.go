@@ -12,9 +12,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Members are added and removed one at a time, each change in its own Raft entry. The entry is a
-// ConfChangeV2 with one change. Its context holds the complete new membership, so a node that
-// starts empty needs no history:
+// This file stores the quorum's membership in Raft entries, and applies such entries. Raft's own configuration change
+// says only "add this Raft ID". A controller that joins with an empty disk would learn neither the addresses from it
+// nor the initial voters, which no entry has added. Each change therefore carries the complete new membership in the
+// context of its ConfChangeV2. An entry adds, promotes, demotes or removes a single member:
 //
 //	+------------+---------------------+-----------------------+----------------------------+
 //	| version 1B | voters: count 4B,   | learners: count 4B,   | data for the metadata log: |
@@ -22,15 +23,15 @@ import (
 //	|            | state file          | state file            | voters, or nothing         |
 //	+------------+---------------------+-----------------------+----------------------------+
 //
-// A learner replicates the log but does not vote. In Kafka's terms it is an observer controller:
-// one that is waiting to be added, or a former voter. The metadata log lists only the voters.
+// A learner replicates the log but does not vote. In Kafka's terms it is an observer: a controller that is waiting to
+// be added, or a former voter. The metadata log lists only the voters.
 const changeVersion = 1
 
 // members is the membership of the quorum. The slices are replaced, never modified.
 type members struct {
 	voters   []Voter
 	learners []Voter
-	// changed is the Raft index of the entry that set this membership, or 0 for the initial one.
+	// changed is the Raft index of the entry that set this membership, or 0 for the initial membership.
 	changed uint64
 }
 
@@ -87,9 +88,9 @@ func (m *members) withoutLearner(v Voter) members {
 	return members{voters: m.voters, learners: without(m.learners, v.DirectoryID)}
 }
 
-// steps returns the changes that take Raft from a configuration to this membership: one on a node
-// that has applied every change, more on a new node. Voters are added first, because Raft always
-// needs at least one.
+// steps returns the changes that take Raft from a configuration to this membership. A node that has applied every
+// earlier change needs a single step, and a new node needs several. Voters are added first, because Raft rejects a
+// configuration without a voter.
 func (m *members) steps(from *pb.ConfState) []*pb.ConfChangeSingle {
 	to := m.conf()
 	var out []*pb.ConfChangeSingle
@@ -166,6 +167,7 @@ func (q *Quorum) persistMembers(ctx context.Context, m *members) error {
 // applyMembers puts a membership change into effect.
 func (q *Quorum) applyMembers(m *members) {
 	c := &q.core
+	// Several steps in one ConfChangeV2 would make Raft enter a joint configuration.
 	for _, s := range m.steps(c.conf) {
 		c.conf = c.node.ApplyConfChange(&pb.ConfChangeV2{Changes: []*pb.ConfChangeSingle{s}})
 	}
@@ -185,6 +187,7 @@ func (q *Quorum) setMembers(m members) {
 		q.self.Host = v.Host
 		q.self.Port = v.Port
 	}
+	// Messages may also go to voters that this node knows only from join responses (findLeader).
 	addresses := members{voters: m.voters, learners: slices.Concat(m.learners, c.discovered)}
 	q.addresses.Store(&addresses)
 	q.rlog.setMembers(&m)

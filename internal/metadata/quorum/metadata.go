@@ -15,6 +15,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file is the read side of the metadata log. It has two kinds of readers. A broker in the same process calls Wait
+// and Next, and gets each committed image (the decoded metadata) with its delta, without reading the disk. A broker
+// elsewhere sends Kafka's Fetch, which Place and Read serve from the files.
+//
+// A newly elected leader may have applied only 90 records when its predecessor had already served 100. If it reported
+// 90 as the high watermark, Kafka's brokers would exit, because a high watermark must never fall. The high watermark is
+// therefore unknown until the new leader has committed an entry of its own (invariant Q6 in quorum.go).
+
 // keepSteps is how many images an in-process reader may lag and still receive deltas.
 const keepSteps = 64
 
@@ -134,10 +142,9 @@ func (m *MetadataLog) Next(img *image.Image, max int64) (next *image.Image, delt
 	return m.img, nil, nil
 }
 
-// Read returns complete, committed batches, starting with the one that contains from: about max
-// bytes, and at least one batch. It returns no data if from is the end, or is past the end while
-// the high watermark is unknown. The error is a *SnapshotError for a trimmed offset, and wraps
-// storage.ErrOutOfRange for an offset past the end.
+// Read returns complete, committed batches, starting with the batch that contains from: about max bytes, and at least
+// one batch. It returns no data if from is the end, or is past the end while the high watermark is unknown. The error
+// is a *SnapshotError for a trimmed offset, and wraps storage.ErrOutOfRange for an offset past the end.
 func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 	end, known := m.endAndKnown()
 	if from == end || from > end && !known {
@@ -147,6 +154,8 @@ func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 	if err == nil {
 		err = verifyBatches(data, from)
 	}
+	// The reader would get the same corrupt bytes on every retry. The callback has a new snapshot written, which
+	// replaces this part of the log (verify.go).
 	if m.corrupt != nil && (errors.Is(err, batch.ErrCorrupt) || errors.Is(err, batch.ErrInvalid)) {
 		m.corrupt(finding{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}}, data)
 		return nil, err
@@ -159,8 +168,8 @@ func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 	return data, err
 }
 
-// A Place describes how a reader's log relates to this one. The zero value means that the logs
-// match and the reader can continue.
+// A Place describes how a reader's log relates to the local log. The zero value means that the logs match and the
+// reader can continue.
 type Place struct {
 	// Snapshot is set if the requested offset has been trimmed. The reader must load this snapshot
 	// first.
@@ -179,6 +188,8 @@ func (m *MetadataLog) Place(from model.Offset, epoch model.Epoch) Place {
 	start := m.log.StartOffset()
 	end, known := m.endAndKnown()
 	snap, _ := m.LatestSnapshot()
+	// If the reader is at the very start of a trimmed log, its last record is no longer here, and only the snapshot's
+	// epoch can confirm that the logs match.
 	switch {
 	case from == 0 && start == 0:
 		return Place{}
@@ -190,6 +201,7 @@ func (m *MetadataLog) Place(from model.Offset, epoch model.Epoch) Place {
 	if !known {
 		return Place{}
 	}
+	// As in KIP-595, the logs match if this log has the reader's epoch, and that epoch reaches at least up to from.
 	at, until := m.log.EpochEnd(epoch)
 	if at == model.NoEpoch { // the reader's epoch is newer than any in this log
 		at = epoch
@@ -266,13 +278,14 @@ func (m *MetadataLog) setSnapshot(id SnapshotID) {
 	m.mu.Unlock()
 }
 
-// publish makes a new end offset and its image visible. delta is nil if the image was not derived
-// from the previous one.
+// publish makes a new end offset and its image visible. delta is nil if the image comes from a snapshot instead of the
+// previous image.
 func (m *MetadataLog) publish(img *image.Image, delta *image.Delta, end model.Offset) {
 	m.mu.Lock()
 	if delta == nil {
 		m.steps = nil
 	} else {
+		// Drop half of the steps at once, so that the slice is not shifted on every publish.
 		if len(m.steps) >= keepSteps {
 			m.steps = append(m.steps[:0], m.steps[keepSteps/2:]...)
 		}

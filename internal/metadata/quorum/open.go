@@ -16,6 +16,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file starts and closes a controller's quorum member. Its state is spread over a snapshot, the metadata log, the
+// Raft log and the state file, and a crash can leave them at different points. After a power failure, for example, the
+// Raft log may have the records up to offset 120, while the metadata log, which is not synced, ends at 100. Open builds
+// the image up to 100, finds the Raft entry that ends there, and tells Raft that this entry was the last applied. The
+// remaining records are then applied again in the ordinary way.
+
 const (
 	metadataDirName = model.MetadataTopic + "-0"
 	failedFile      = ".ottla_metadata_disk_failed" // in metadata.log.dir; see storage.Syncer.Sound
@@ -47,6 +53,7 @@ func Open(cfg Config) (*Quorum, error) {
 
 func (q *Quorum) open() error {
 	cfg := &q.cfg
+	// Check for corruption first. Opening a log truncates it at the first invalid batch, which would hide the loss.
 	checked, err := repairFiles(cfg)
 	if err != nil {
 		return err
@@ -77,6 +84,7 @@ func (q *Quorum) open() error {
 		ready:              make(chan struct{}, 1),
 		keep:               uint64(cfg.KeepEntries),
 	}
+	// f is set if the state must be derived from the metadata log: the directory is new, or Apache Kafka wrote it last.
 	var f *kafkaLog
 	if !found {
 		// Read before opening anything for writing, so that an unsupported directory stays
@@ -121,6 +129,7 @@ func (q *Quorum) open() error {
 	return q.start(&st)
 }
 
+// checkVoters verifies that the voters have distinct Raft IDs, which are derived from the directory IDs.
 func checkVoters(voters []Voter) error {
 	seen := map[uint64]bool{}
 	for _, v := range voters {
@@ -248,7 +257,8 @@ func (q *Quorum) load(st *state) error {
 		)
 	}
 	c.applied = applied
-	// The metadata log contains only committed entries.
+	// The stored commit index is not synced, so it can lag. Raise it to cover the metadata log, which contains only
+	// committed entries.
 	st.commit = min(max(st.commit, applied.index), q.rlog.last)
 	if n := len(q.rlog.terms); n > 0 {
 		st.term = max(st.term, q.rlog.terms[n-1].term)
@@ -270,7 +280,7 @@ func (q *Quorum) load(st *state) error {
 	return nil
 }
 
-// keptSnapshots returns the two newest snapshots. The older one is kept so that the newest can be
+// keptSnapshots returns the two newest snapshots. The older snapshot is kept so that a corrupt newer snapshot can be
 // rebuilt from it and the metadata log.
 func (q *Quorum) keptSnapshots(st *state) []SnapshotID {
 	list, _ := q.cfg.FS.ReadDir(q.dir) // cleanSnapshots reports an error
@@ -297,6 +307,8 @@ func (q *Quorum) loadMetadata(st *state) error {
 		c.img = img
 		c.logged = logged
 	}
+	// A crash can lose the log's unsynced end, or interrupt the installation of a leader's snapshot. The Raft log still
+	// has every record after the snapshot.
 	if log.EndOffset() < c.end || log.StartOffset() > c.end {
 		if err := log.TruncateAll(c.end); err != nil {
 			return err
@@ -322,6 +334,7 @@ func (q *Quorum) loadMetadata(st *state) error {
 			c.snapshots.bytes += int64(len(b))
 			return nil
 		})
+		// A read that makes no progress would otherwise repeat forever.
 		if err == nil && c.end == at {
 			err = fmt.Errorf("%w: no batch at offset %d of the metadata log, which ends at %d",
 				ErrCorrupt, at, log.EndOffset())
@@ -367,6 +380,8 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 				return fmt.Errorf("raft entry %d: %w", e.GetIndex(), err)
 			}
 			dataEnd = max(dataEnd, end)
+			// An entry that the metadata log has only in part does not count as applied. appendMeta later skips the
+			// batches that are already there.
 			if end <= q.core.end && e.GetIndex() > applied.index {
 				applied = position{e.GetIndex(), e.GetTerm()}
 			}
@@ -403,6 +418,8 @@ func (q *Quorum) connectRaft(st *state) error {
 			return err
 		}
 	}
+	// The state file says that the log keeps some entries from before the snapshot. They were durable, so no crash
+	// explains their absence.
 	if at := model.Offset(st.at.index); at > trim && (!connected || end < at) {
 		return fmt.Errorf(
 			"%w: the Raft log has entries %d to %d, but entries %d to %d are required: "+
@@ -414,6 +431,7 @@ func (q *Quorum) connectRaft(st *state) error {
 			at,
 		)
 	}
+	// The state file already starts after a new snapshot, and the entries on disk are left from before it.
 	if !connected {
 		return l.reset(st.trim)
 	}
@@ -448,9 +466,12 @@ func (q *Quorum) start(st *state) error {
 		ID:           q.self.raftID(),
 		ElectionTick: electionTicks, HeartbeatTick: 1,
 		Storage: q.rlog, Applied: c.applied.index,
+		// The writer goroutine stores entries while the loop continues.
 		AsyncStorageWrites: true,
 		MaxSizePerMsg:      1 << 20, MaxCommittedSizePerReady: 16 << 20, MaxInflightMsgs: 256,
 		CheckQuorum: true, PreVote: true,
+		// A proposal is valid only for the image and offsets of the leader that computed it, so it must not reach
+		// another leader (invariant Q4 in quorum.go).
 		DisableProposalForwarding: true, StepDownOnRemoval: true,
 		Logger: raftLogger{q.cfg.Log.With("part", "raft", "node", q.self.ID)},
 	})
@@ -467,6 +488,7 @@ func (q *Quorum) start(st *state) error {
 // registerMetrics registers the quorum's metrics.
 func (q *Quorum) registerMetrics() {
 	m := q.cfg.Metrics
+	// Export the corruption counters as zero before any corruption is found.
 	corruptions(m)
 	m.GaugeFunc(
 		"ottla_quorum_incomplete",
@@ -511,6 +533,7 @@ func (q *Quorum) Close() error {
 	return errors.Join(err, q.closeFiles())
 }
 
+// closeFiles closes the files that are open, which after a failed Open may be only some of them.
 func (q *Quorum) closeFiles() error {
 	var errs []error
 	if q.rlog != nil {
@@ -522,6 +545,8 @@ func (q *Quorum) closeFiles() error {
 	if q.disk != nil {
 		if q.rlog != nil && q.meta != nil && errors.Join(errs...) == nil {
 			errs = append(errs, q.disk.ClearFailure())
+			// Record where the metadata log ends after a clean stop. The next start then knows that a shorter log is
+			// corruption, not a lost unsynced write.
 			if q.core.node != nil && q.disk.Failed() == nil {
 				q.writer.st.synced.closed = q.meta.log.EndOffset()
 				errs = append(errs, q.writer.file.write(&q.writer.st, true))

@@ -16,6 +16,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file has three parts of a controller's dealings with the other voters.
+//
+//   - It wraps Raft messages in frames, and validates the frames that arrive. peers.go carries them over the network.
+//   - It changes the leader early. Raft alone would leave the cluster without an active controller for an election
+//     timeout after the leader stops. Resign hands over before a planned stop, and Refused starts an election as soon
+//     as the leader's port is closed.
+//   - It schedules and transfers snapshots. A voter that was down for long may need entries that the leader has
+//     trimmed. Raft's snapshot message names only the file, so the voter downloads the file before it lets Raft see the
+//     message.
+
 // A frame is one Raft message between controllers:
 //
 //	+------------+---------------+-------------------+-----------------+--------------------+
@@ -31,6 +41,8 @@ const (
 	MaxFrame = 64 << 20
 )
 
+// send passes a Raft message to the transport. A message to an unknown member is dropped, like any lost message. The
+// loop and the writer both call send.
 func (q *Quorum) send(m *pb.Message) {
 	to, ok := q.addresses.Load().byRaft(m.GetTo())
 	if !ok || q.cfg.Transport == nil {
@@ -64,6 +76,8 @@ func (q *Quorum) Receive(frame []byte) error {
 		return fmt.Errorf("invalid raft frame of %d bytes: expected version %d with a header of %d bytes",
 			len(frame), frameVersion, frameHead)
 	}
+	// Until the leader has confirmed that this directory is new, the node could be a voter that has forgotten its votes
+	// (join.go).
 	if q.blank.Load() {
 		return fmt.Errorf("raft frame for directory %s, which has not joined the quorum yet", q.self.DirectoryID)
 	}
@@ -102,8 +116,8 @@ func (q *Quorum) Receive(frame []byte) error {
 	return nil
 }
 
-// campaignStagger separates the campaigns of voters that lose the same leader. It gives the first
-// one time to be elected, which avoids a split vote.
+// campaignStagger separates the campaigns of voters that lose the same leader. It gives the first candidate time to be
+// elected, which avoids a split vote.
 const campaignStagger = 50 * time.Millisecond
 
 // Refused reports that a voter's address refuses connections, which means that its process is down.
@@ -117,6 +131,7 @@ func (q *Quorum) Refused(v Voter) {
 			return
 		}
 		q.cfg.Log.Info("the leader's address refuses connections", "leader", v.ID, "epoch", c.term)
+		// A follower that has recently heard from its leader ignores vote requests, unless it forgets the leader.
 		if err := c.node.ForgetLeader(); err != nil {
 			return
 		}
@@ -132,6 +147,7 @@ func (q *Quorum) Refused(v Voter) {
 		term := c.term
 		time.AfterFunc(time.Duration(ahead)*campaignStagger, func() {
 			q.inbox.post(func() {
+				// Campaign only if no voter ahead of this node has started a new term in the meantime.
 				s := c.node.BasicStatus()
 				if s.Lead == raft.None && s.GetTerm() == term && s.RaftState == raft.StateFollower &&
 					!c.refilling.active() {
@@ -147,7 +163,9 @@ func (q *Quorum) Refused(v Voter) {
 // Resign, the other voters detect the shutdown only by the election timeout or a refused
 // connection.
 func (q *Quorum) Resign(ctx context.Context) {
-	var posted atomic.Bool // an attempt is waiting for the loop goroutine, which its disk may block
+	// posted is set while an attempt waits in the inbox. A hanging disk can block the loop goroutine, and the attempts
+	// must not pile up meanwhile.
+	var posted atomic.Bool
 	for {
 		s := q.Status()
 		if s.Leader != q.self.ID || len(s.Voters) < 2 {
@@ -223,7 +241,11 @@ func (q *Quorum) maybeSnapshot(g *errgroup.Group) {
 	s := &c.snapshots
 	now := q.cfg.Now()
 	due := s.bytes >= q.cfg.SnapshotBytes || s.bytes > 0 && now.Sub(s.at) >= q.cfg.SnapshotInterval
+	// A snapshot may be needed without new records: for a member that joined after the newest snapshot, or to replace a
+	// corrupt file.
 	due = due && c.end > s.newest.End || q.rlog.wantsSnapshot() || s.replace
+	// Writing and downloading exclude each other, because the cleanup after a snapshot removes other snapshot files. A
+	// snapshot also cannot hold an open metadata transaction.
 	if s.running || c.fetching || c.incoming != nil || !due || c.end == 0 || c.img.InTransaction() {
 		return
 	}
@@ -276,6 +298,7 @@ func (q *Quorum) fetchSnapshot(ctx context.Context, g *errgroup.Group, m *pb.Mes
 			c.fetching = false
 			if err == nil {
 				c.incoming = in
+				// The local queue never drops a message, and does not lead back to fetchSnapshot.
 				q.inbox.fromWriter([]*pb.Message{m})
 			}
 		})
@@ -319,7 +342,7 @@ func (q *Quorum) onInstall(id SnapshotID, at position, m members) {
 	q.exposeHighWatermark()
 }
 
-// onAdopt is called once a locally written snapshot is recorded in the state file.
+// onSnapshotRecorded is called once a locally written snapshot is recorded in the state file.
 func (q *Quorum) onSnapshotRecorded(id SnapshotID) {
 	s := &q.core.snapshots
 	s.running = false

@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file is the client side of the protocol between controllers; handler.go is the server. If voter 3 is slow or
+// down, the leader must go on replicating to voter 2. Send therefore only puts a frame, an encoded Raft message, into a
+// queue, and a goroutine for each connection dials and writes. Frames are dropped when the queue is full or the voter
+// is unreachable, which is safe because Raft retransmits.
+
 const (
 	// maxQueuedBytes limits the bytes queued on one connection to a voter. Raft retransmits, so the
 	// excess is dropped.
@@ -92,6 +97,7 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 		l = &peerConn{p: p, wake: make(chan struct{}, 1)}
 		p.conns[k] = l
 	}
+	// A voter's address can change. The next dial uses the newest address.
 	l.to = to
 	p.mu.Unlock()
 	l.mu.Lock()
@@ -123,6 +129,8 @@ func (l *peerConn) run() {
 		client, err := l.p.connect(to)
 		if err != nil {
 			l.drop()
+			// A refusal shows that no process listens on the port, whereas a timeout may be only a slow network. Report
+			// it once per outage, so that a dead leader is replaced without waiting for the election timeout.
 			if errors.Is(err, syscall.ECONNREFUSED) {
 				if refusals++; refusals == refusedAfter && l.p.refused != nil {
 					l.p.refused(to)
@@ -145,8 +153,8 @@ func (l *peerConn) run() {
 	}
 }
 
-// serve sends queued frames until the connection breaks. It detects a broken connection even while
-// idle.
+// serve sends queued frames until the connection breaks. It detects a broken connection even while idle, so that run
+// dials again and notices at once that the voter has stopped.
 func (l *peerConn) serve(client *wire.Client, to Voter) {
 	for {
 		frames := l.take()
@@ -265,6 +273,7 @@ func (r *remoteSnapshot) Read(b []byte) (int, error) {
 			return 0, err
 		}
 		r.at += int64(len(r.buf))
+		// The server marks the end of the file with an empty chunk.
 		r.end = len(r.buf) == 0
 	}
 	if r.end {

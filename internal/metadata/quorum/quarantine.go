@@ -20,6 +20,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A repair of corrupt metadata (repair.go) truncates logs and replaces files. If one byte in the middle of a log is
+// wrong, the truncation also drops every intact batch after it, and these batches may turn out to be the cluster's last
+// copy. A repair therefore first copies or moves the affected data to a directory such as
+// __cluster_metadata-0/quarantine/20260102T150405Z. An operator can examine it there, and Recover reads the moved logs
+// if no other controller can supply their entries.
+
 // quarantineDirName is the directory in __cluster_metadata-0 that keeps corrupt files, in one
 // subdirectory per repair. Ottla never deletes these files.
 const quarantineDirName = "quarantine"
@@ -33,8 +39,7 @@ func Quarantined(fsys vfs.FS, logDir string) string {
 	return dir
 }
 
-// A quarantine is a directory that preserves the corrupt data that one repair would otherwise
-// discard.
+// A quarantine is the directory that preserves the data of a single repair. It is created on first use.
 type quarantine struct {
 	fs      vfs.FS
 	from    string // path of __cluster_metadata-0
@@ -46,6 +51,7 @@ type quarantine struct {
 func newQuarantine(fsys vfs.FS, from string, now time.Time, log *slog.Logger, metrics *metric.Registry) *quarantine {
 	stamp := now.UTC().Format("20060102T150405Z")
 	q := &quarantine{fs: fsys, from: from, name: stamp, log: log, metrics: metrics}
+	// Two repairs within one second must not overwrite each other's files.
 	for i := 2; ; i++ {
 		if _, err := fsys.Stat(q.dir()); err != nil {
 			return q
@@ -77,6 +83,7 @@ func (q *quarantine) announce(f finding, action string) {
 // the whole file or, for a log, everything from the first corrupt position on.
 func (q *quarantine) report(f finding, action string) error {
 	q.announce(f, action)
+	// The finding names no file, for example because the file is missing, so there is nothing to copy.
 	if f.file == "" {
 		return nil
 	}
@@ -94,6 +101,7 @@ func (q *quarantine) report(f finding, action string) error {
 	return err
 }
 
+// copy copies a file into the quarantine, from byte pos to its end.
 func (q *quarantine) copy(kind, name string, pos int64) error {
 	in, err := q.fs.Open(name)
 	if err != nil {
@@ -123,6 +131,7 @@ func (q *quarantine) keep(name string, from io.Reader) error {
 	return q.fs.SyncDir(q.dir())
 }
 
+// mkdir creates a subdirectory of the quarantine, and syncs each parent so that the path survives a crash.
 func (q *quarantine) mkdir(sub string) error {
 	err := q.fs.MkdirAll(join(q.dir(), sub), 0o755)
 	for _, parent := range []string{q.dir(), filepath.Dir(q.dir()), q.from} {
@@ -144,6 +153,7 @@ func (q *quarantine) takeLogs(keep SnapshotID) error {
 	})
 }
 
+// take moves the files that want selects from a subdirectory of __cluster_metadata-0 into the quarantine.
 func (q *quarantine) take(sub string, want func(name string) bool) error {
 	from := join(q.from, sub)
 	to := join(q.dir(), sub)

@@ -2,11 +2,15 @@
 // the leader handles requests with internal/metadata/controller. It is the only package that imports
 // go.etcd.io/raft.
 //
-// There are two logs. The Raft log may be truncated, and is synced before any response is sent. Its
-// committed entries are appended to the metadata log, __cluster_metadata-0, as Kafka record
-// batches. Brokers, observers and Kafka's tools see only the metadata log. It is never truncated
-// and needs no sync of its own, because it can be rebuilt from the newest snapshot and the Raft
-// log.
+// There are two logs. A leader may write a new topic to its Raft log and fail before any other voter has the entry. The
+// next leader then overwrites the entry, so no broker may have acted on it. The Raft log is therefore private to the
+// controllers. It may be truncated, and is synced before any response is sent. Only its committed entries are appended
+// to the metadata log, __cluster_metadata-0, as Kafka record batches. Brokers, observers and Kafka's tools see only the
+// metadata log. It is never truncated and needs no sync of its own, because it can be rebuilt from the newest snapshot
+// and the Raft log.
+//
+// An image is the decoded metadata at one offset. The leader handles requests on a speculative image, which includes
+// its uncommitted records (lead.go):
 //
 //	Do ─▶ calls ─▶ controller.Handle ─▶ Propose ─▶ raft ─▶ writer: Raft log, sync
 //	                 on the speculative               │             │
@@ -151,6 +155,7 @@ func (v Voter) raftID() uint64 {
 	h := fnv.New64a()
 	h.Write(v.DirectoryID[:])
 	id := h.Sum64()
+	// Raft reserves these IDs for "no node" and for its local storage messages.
 	if id == raft.None || raft.IsLocalMsgTarget(id) {
 		return 1 << 63
 	}
@@ -318,6 +323,8 @@ func (s *Status) lag() float64 {
 func (q *Quorum) Status() Status {
 	s := *q.status.Load()
 	s.HighWatermark = q.meta.HighWatermark()
+	// The loop publishes the status, so it is stale if the loop is blocked or the process was paused. A leader that may
+	// have been replaced must not claim to lead (ticks.go, successor.go).
 	s.expireLeadership()
 	q.applySuccessor(&s)
 	return s
@@ -354,6 +361,7 @@ func (q *Quorum) Observe(id model.NodeID, dir model.UUID, offset model.Offset) {
 	q.observersMu.Lock()
 	k := observerKey{id, dir}
 	o, known := q.observers[k]
+	// The map grows only here, so this is where expired observers are removed.
 	if !known {
 		for k, old := range q.observers {
 			if now.Sub(old.Fetched) > observerTimeout {
@@ -419,9 +427,11 @@ func (q *Quorum) await(ctx context.Context, c *call) reply {
 	case a := <-c.done:
 		return a
 	case <-ctx.Done():
+		// The loop skips the call if it has not handled it yet. Otherwise the request may still take effect.
 		c.abandoned.Store(true)
 		return reply{err: fmt.Errorf("waiting for the controller: %w", ctx.Err())}
 	case <-q.done:
+		// If the reply arrived just before the quorum stopped, prefer it to ErrClosed.
 		select {
 		case a := <-c.done:
 			return a

@@ -17,6 +17,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// The Raft library leaves the storage of its log to the application, and this file provides it. Raft asks for the term
+// of an entry for nearly every message, and reads each new entry back to send and apply it. Both come from memory, so
+// that the loop goroutine normally reads the disk only for a voter that has fallen behind. Truncating removes the
+// newest entries, when a new leader replaces them. Trimming removes the oldest entries, once a snapshot covers them.
+
 // cacheBytes limits the data of recent entries kept in memory, which saves reading them back to
 // apply and send them.
 const cacheBytes = 4 << 20
@@ -98,6 +103,7 @@ func (l *raftLog) termLocked(i uint64) (uint64, error) {
 	at, found := slices.BinarySearchFunc(l.terms, i, func(p position, i uint64) int {
 		return int(int64(p.index) - int64(i))
 	})
+	// Entry i does not start a term, so it belongs to the term that starts before it.
 	if !found {
 		at--
 	}
@@ -141,10 +147,12 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 		return nil, raft.ErrUnavailable
 	}
 	if first := l.last + 1 - uint64(len(l.cache)); lo >= first {
+		// Return a copy, because the writer clears elements of the cache when it evicts or truncates.
 		out := slices.Clone(limit(l.cache[lo-first:hi-first], maxSize))
 		l.mu.Unlock()
 		return out, nil
 	}
+	// Read the disk without the lock, so that the writer can go on appending.
 	l.mu.Unlock()
 	out, err := l.readDisk(lo, hi, maxSize)
 	if err != nil {
@@ -160,6 +168,7 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 func limit(list []*pb.Entry, maxSize uint64) []*pb.Entry {
 	var size uint64
 	for i, e := range list {
+		// The constant approximates an entry's other fields, so that empty entries count too.
 		size += uint64(len(e.GetData())) + 32
 		if i > 0 && size > maxSize {
 			return list[:i]
@@ -168,6 +177,7 @@ func limit(list []*pb.Entry, maxSize uint64) []*pb.Entry {
 	return list
 }
 
+// readDisk reads a prefix of the entries in [lo, hi), and at least one entry.
 func (l *raftLog) readDisk(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	var out []*pb.Entry
 	most := int64(min(maxSize, 4<<20))
@@ -198,6 +208,7 @@ func (l *raftLog) append(entries []*pb.Entry) error {
 	if first > last+1 {
 		panic(fmt.Sprintf("BUG: raft entry %d cannot follow %d", first, last))
 	}
+	// A new leader is overwriting entries that were never committed.
 	if first <= last {
 		if err := l.truncate(first - 1); err != nil {
 			return err
@@ -219,6 +230,8 @@ func (l *raftLog) append(entries []*pb.Entry) error {
 	if err := l.log.Sync(context.Background()); err != nil {
 		return fmt.Errorf("raft log: %w", err)
 	}
+
+	// Raft treats every entry in its Storage as durable, so the entries become visible only after the sync.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range entries {
@@ -288,6 +301,7 @@ func (l *raftLog) trimTo(p position) error {
 		return nil
 	}
 	l.trim = p
+	// Keep the term that the first remaining entry belongs to, even if that term started earlier.
 	for len(l.terms) > 1 && l.terms[1].index <= p.index+1 {
 		l.terms = l.terms[1:]
 	}
@@ -338,7 +352,8 @@ func (l *raftLog) failure() error {
 	return l.err
 }
 
-// A Raft snapshot message carries the snapshot ID and the membership, never the snapshot's content:
+// appendOffer encodes the data of a Raft snapshot message. The message carries the snapshot ID and the membership,
+// never the snapshot's content, which the receiver downloads separately:
 //
 //	+-----------+----------+------------------+---------------------+-----------------------+
 //	| end 8B    | epoch 4B | changed at entry | voters: count 4B,   | learners: count 4B,   |

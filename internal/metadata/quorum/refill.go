@@ -7,6 +7,11 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
+// Voters A and B have stored entry 10, which commits it, while C is still at entry 9. Then B's Raft log is corrupted.
+// If B simply restarted with an empty log, it would vote for C, and C would overwrite the committed entry. This file
+// restricts B until it has fetched the log again. repair.go decides at startup that such a refill is needed, and the
+// numbered invariants are in quorum.go.
+
 // A refill is the state of a member that has lost Raft entries that it may have acknowledged, and
 // is fetching them again from a leader (invariant Q9). The member starts with an empty log. Until
 // it has applied an entry from a leader that was elected after the loss:
@@ -47,8 +52,12 @@ func (q *Quorum) admit(m *pb.Message) (bool, error) {
 		r.terms[m.GetFrom()] = max(r.terms[m.GetFrom()], m.GetTerm())
 		return false, q.endPoll()
 	case r.votesLost, t == pb.MsgTimeoutNow:
+		// A node that may have voted in this term takes part in nothing. MsgTimeoutNow, a leadership transfer, would
+		// make the node campaign.
 		return false, nil
 	case t == pb.MsgVote, t == pb.MsgPreVote && m.GetTerm() > q.core.term:
+		// Raft would compare the candidate's log with the emptied log, so compare it with the lost log here. A pre-vote
+		// of a past term is not filtered: it can be the poll of another refilling voter.
 		return position{m.GetIndex(), m.GetLogTerm()}.compare(r.need) >= 0, nil
 	case t == pb.MsgApp, t == pb.MsgHeartbeat:
 		r.silent = 0
@@ -60,7 +69,8 @@ func (q *Quorum) admit(m *pb.Message) (bool, error) {
 func (q *Quorum) unpolled() []Voter {
 	c := &q.core
 	voters := c.voters
-	if len(c.discovered) > 0 { // voters reported by other controllers are more recent than those in this node's log
+	// The voters that other controllers have reported are more recent than the voters in this node's log.
+	if len(c.discovered) > 0 {
 		voters = c.discovered
 	}
 	return slices.DeleteFunc(slices.Clone(voters), func(v Voter) bool {
@@ -84,9 +94,12 @@ func (q *Quorum) endPoll() error {
 	term++
 	r.votesLost = false
 	r.since = term
+	// The end of the lost log is unknown. Only a candidate with an entry of the new term, or of a later term, is
+	// certain to have every committed entry.
 	r.need = position{term: term}
 	q.writer.submit(job{refill: new(r.refill)})
-	// Raft adopts the term of any message that has a higher one.
+	// Raft has no call that sets the term, but it adopts a higher term from a message. A follower otherwise ignores a
+	// heartbeat response.
 	return q.step(&pb.Message{
 		Type: pb.MsgHeartbeatResp.Enum(),
 		From: new(c.voters[0].raftID()),
@@ -134,6 +147,7 @@ func (q *Quorum) tickRefill() {
 // caught up.
 func (q *Quorum) endRefill() {
 	c := &q.core
+	// A leader elected after the loss has every committed entry, and they all precede the entries of its own term.
 	if r := &c.refilling; r.active() && !r.votesLost && c.applied.term >= r.since {
 		*r = refilling{}
 		q.writer.submit(job{refill: &refill{}})

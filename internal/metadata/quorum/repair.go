@@ -8,6 +8,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A controller stores most metadata twice, in the Raft log and in the metadata log, so a corrupt byte rarely has to
+// cost any. If the metadata log is corrupt at offset 50, for example, it is truncated there and filled again from the
+// Raft log. This file chooses and carries out such repairs before Open loads the files. dircheck.go finds the
+// corruption, and salvage.go rebuilds the metadata from the intact parts. Only recoverCorrupt, which an operator must
+// request, ever accepts a loss.
+
 // A repair is the plan with which startup fixes corrupt metadata files. The action depends on which
 // file is corrupt:
 //
@@ -54,6 +60,9 @@ func (s *dirCheck) plan() (repair, error) {
 			s.cfg.DirectoryID,
 		)
 	}
+
+	// With the state file and the Raft log intact, at most the snapshot must be written again. A corrupt metadata log
+	// needs no plan, because apply truncates it.
 	if !s.stateLost && !s.raftLost {
 		if !s.snapshotLost {
 			return repair{}, nil
@@ -62,6 +71,9 @@ func (s *dirCheck) plan() (repair, error) {
 			return repair{snapshot: &got}, err
 		}
 	}
+
+	// The Raft log has to start over. Rebuild as much as possible, and compare the result with the offset that is known
+	// to have been durable.
 	got, err := salvage(s.cfg, s.dir, noLimit)
 	if err != nil {
 		return repair{}, err
@@ -78,18 +90,25 @@ func (s *dirCheck) plan() (repair, error) {
 		next.restartAt(position{s.lastIndex() + 1, next.term}, got.id())
 		return repair{snapshot: &got, state: &next}, nil
 	case sole || len(next.voters) == 0 && s.stateLost:
+		// Metadata is missing, and no other voter is known that could supply it.
 		return repair{}, s.cannotRebuild(got.end)
 	case complete && !s.stateLost && got.end == st.synced.end && st.commit == st.synced.last.index &&
 		s.raft.newest.index <= st.commit:
+		// With other voters, a snapshot may replace the log only if every entry is known to be committed. A leader
+		// could still overwrite an uncommitted entry, but cannot take it out of a snapshot.
 		next.restartAt(st.synced.last, got.id())
 		return repair{snapshot: &got, state: &next}, nil
 	}
+
+	// Otherwise discard the logs and fetch them from the leader, in a new term (refill.go).
 	next.term = next.term + 1
 	next.vote = 0
 	need := later(st.synced.last, s.raft.newest)
 	if s.stateLost || !s.file.tracked || got.end > want {
-		need = position{term: next.term} // the last durable entry is unknown, so only a later leader's log is certain to have all entries
+		// The last durable entry is unknown, so only a later leader's log is certain to have all entries.
+		need = position{term: next.term}
 	}
+	// If an earlier refill is unfinished, its restrictions continue to apply.
 	next.refill = refill{
 		since:      next.term,
 		need:       later(need, st.refill.need),
@@ -106,7 +125,7 @@ func (s *dirCheck) lastIndex() uint64 {
 	return max(s.raft.newest.index, st.synced.last.index, st.commit, st.at.index)
 }
 
-// successor returns the term and the members for a rebuilt state file.
+// rebuiltState returns the term and the members for a rebuilt state file.
 func (s *dirCheck) rebuiltState(got *salvaged) state {
 	st := s.file.state
 	if m := s.raft.members; m != nil && m.changed > st.changed && (s.stateLost || s.sole(st.voters)) {
@@ -155,6 +174,7 @@ func (s *dirCheck) apply(r repair) error {
 	if refilling {
 		action = "refilling from the other controllers; until then this controller does not stand for election"
 	}
+	// Copy the corrupt bytes to the quarantine before any file is overwritten.
 	for _, f := range s.findings {
 		if err := q.report(f, action); err != nil {
 			return err
@@ -177,6 +197,8 @@ func (s *dirCheck) apply(r repair) error {
 			return err
 		}
 	}
+	// Record where the old logs go, so that recoverCorrupt can use them if no leader ever refills this node. A repeated
+	// refill keeps the first directory.
 	if refilling && r.state.refill.quarantine == "" {
 		r.state.refill.quarantine = q.name
 	}
@@ -203,6 +225,8 @@ func truncateAt(fsys vfs.FS, dir string, f *damage) error {
 	if err != nil {
 		return err
 	}
+	// Names sort by base offset, so this selects all later segments and the indexes of the corrupt segment. The corrupt
+	// segment itself is removed only if nothing in it is intact.
 	stem := strings.TrimSuffix(f.file, ".log")
 	for _, e := range slices.Backward(list) {
 		name := join(dir, e.Name())
@@ -242,7 +266,8 @@ func (s *dirCheck) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 			ErrCorrupt, s.dir)
 	}
 	if got.end != s.raft.newestEnd || s.raft.gap {
-		last = position{term: uint64(got.img.Epoch())} // the Raft index is unknown, so surviving voters must be compared by metadata offset
+		// The Raft index is unknown, so the operator must compare the surviving voters by metadata offset.
+		last = position{term: uint64(got.img.Epoch())}
 	}
 	next := s.rebuiltState(&got)
 	out := Recovered{Voters: next.voters, Epoch: epochOf(next.term), End: got.end, Entry: last.index, Term: last.term}
@@ -254,6 +279,7 @@ func (s *dirCheck) recoverCorrupt(self Voter, commit bool) (Recovered, error) {
 		self.Host = next.voters[i].Host
 		self.Port = next.voters[i].Port
 	}
+	// Continue as the only voter, above every term and index that this node's files mention.
 	next = state{term: max(next.term, uint64(got.img.Epoch())) + epochLeap, kraft: next.kraft}
 	next.restartAt(position{max(s.lastIndex(), st.refill.need.index) + 1, next.term}, got.id())
 	next.members = members{voters: []Voter{self}, changed: next.at.index}

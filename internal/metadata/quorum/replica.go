@@ -18,6 +18,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A node with process.roles=broker takes no part in Raft, but must learn of every new topic and leader change. It
+// follows the metadata log with Kafka's Fetch and FetchSnapshot requests, so it works with Ottla's controllers and with
+// Apache Kafka's. It keeps a copy on disk, so that after a restart it fetches only the records that it has missed.
+
 // A Replica is the copy of the metadata log on a broker-only node, which Kafka calls an observer.
 // It fetches the log from the leader and applies it to an image, up to the leader's high watermark.
 // It stores the metadata log and its snapshots, but no Raft state:
@@ -46,15 +50,14 @@ type Replica struct {
 	committedQuorum atomic.Pointer[loggedQuorum]
 }
 
-// ErrOtherCluster is returned when the controllers' cluster ID differs from that of the log
-// directories.
+// ErrOtherCluster is returned when the controllers and this node's log directories have different cluster IDs.
 var ErrOtherCluster = errors.New("the controllers belong to a different cluster than this node's log directories")
 
 // Upstream is the current leader's controller listener.
 type Upstream interface {
-	// Fetch requests batches starting at from. epoch is that of the preceding record, or 0 if there
-	// is none. Fetch may wait for data. Errors are retriable, except for ErrOtherCluster before the
-	// first successful fetch.
+	// Fetch requests batches starting at from. epoch is the leader epoch of the preceding record, or 0 if there is
+	// none. Fetch may wait for data. Errors are retriable, except for ErrOtherCluster before the first successful
+	// fetch.
 	Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error)
 	// Snapshot opens a snapshot whose ID Fetch returned.
 	Snapshot(ctx context.Context, id SnapshotID) (io.ReadCloser, error)
@@ -109,6 +112,7 @@ func (r *Replica) open() error {
 	if err := cfg.FS.MkdirAll(r.dir, 0o755); err != nil {
 		return err
 	}
+	// A Replica trims the log and deletes snapshots, which would destroy files that a controller's state refers to.
 	if _, err := cfg.FS.Stat(join(r.dir, stateName)); err == nil {
 		return fmt.Errorf(
 			"%s exists: this directory holds a controller's metadata log; "+
@@ -140,6 +144,8 @@ func (r *Replica) open() error {
 	if err := r.loadNewest(); err != nil {
 		return err
 	}
+	// The log must continue where the snapshot ends. A crash can break that, because the log is not synced. The
+	// discarded records are fetched again.
 	if log.EndOffset() < r.applied || log.StartOffset() > r.applied {
 		if err := log.TruncateAll(r.applied); err != nil {
 			return err
@@ -212,6 +218,8 @@ const fetchPause = 100 * time.Millisecond
 func (r *Replica) Run(ctx context.Context) error {
 	for fetched := false; ctx.Err() == nil; {
 		from := r.meta.log.EndOffset()
+		// The leader detects divergence from the epoch of the last record. If the log is empty, that record is in the
+		// snapshot.
 		epoch := model.Epoch(0)
 		if e, ok := r.meta.log.LatestEpoch(); ok {
 			epoch = e
@@ -229,6 +237,8 @@ func (r *Replica) Run(ctx context.Context) error {
 		case errors.As(err, &final):
 			return final.err
 		case !fetched && errors.Is(err, ErrOtherCluster):
+			// At startup this is a configuration mistake. Once the node has reached its own cluster, a wrong controller
+			// is retried like any other failure.
 			return err
 		case err != nil:
 			r.cfg.Log.Debug("metadata fetch failed; retrying", "error", err)
@@ -245,7 +255,7 @@ type finalError struct{ err error }
 func (e *finalError) Error() string { return e.err.Error() }
 func (e *finalError) Unwrap() error { return e.err }
 
-// take processes one Fetch response.
+// handleFetch processes one Fetch response.
 func (r *Replica) handleFetch(ctx context.Context, got Fetched) error {
 	switch {
 	case got.Snapshot != SnapshotID{}:
@@ -351,6 +361,7 @@ func (r *Replica) apply(high model.Offset) error {
 // truncate removes the records that diverge from the leader's log. It never removes committed
 // records.
 func (r *Replica) truncate(p Place) error {
+	// The logs agree at most up to where the epoch ends in the shorter of them.
 	end := p.End
 	if own, until := r.meta.log.EpochEnd(p.Epoch); own == p.Epoch {
 		end = min(end, until)

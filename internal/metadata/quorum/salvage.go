@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// A controller has its recent metadata records twice, in the Raft log and in the metadata log. Say offset 40 is corrupt
+// in the Raft log and offset 70 in the metadata log. Neither log can be replayed to its end, but together they have
+// every record. The repairs in repair.go call salvage to combine them.
+
 // salvaged is the metadata that can be rebuilt from the intact parts of a directory.
 type salvaged struct {
 	img  *image.Image
@@ -30,8 +34,11 @@ func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
 	if err != nil {
 		return now, err
 	}
+	// now advances with every batch. whole is the latest state outside a metadata transaction, which is the only kind
+	// of state that a snapshot can hold.
 	whole := now
 	take := func(b batch.Batch) error {
+		// Accept only the batch that directly continues the image, so that the result never has a gap.
 		if b.BaseOffset() != now.end || b.NextOffset() > limit || now.end > 0 && b.LeaderEpoch() < now.img.Epoch() {
 			return nil
 		}
@@ -50,6 +57,8 @@ func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
 		}
 		return nil
 	}
+
+	// Each log can get the replay past a hole in the other, so alternate until a round makes no progress.
 	for before := model.NoOffset; now.end > before; {
 		before = now.end
 		// Try the Raft log first, because its checksums also cover the offsets and epochs of the
@@ -63,6 +72,8 @@ func salvage(cfg *Config, dir string, limit model.Offset) (salvaged, error) {
 		})
 		if err == nil {
 			_, err = scanLog(cfg.FS, dir, func(b batch.Batch, p placement) error {
+				// The batch lies in a damaged range, and no checksum covers its base offset. It could be applied at the
+				// wrong place.
 				if p == stranded {
 					return nil
 				}

@@ -14,10 +14,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file reads the quorum's files without changing them. Opening a log truncates it at the first
-// invalid batch, so corruption must be detected beforehand.
+// This file reads the quorum's files without changing them. Opening a log truncates it at the first invalid batch. That
+// is right for a write that a crash interrupted, but if a byte in entry 5 of 100 has changed, it silently drops 96
+// acknowledged entries. A start therefore scans the logs first. A scan reports the first damage and continues behind
+// it, because valid batches there show how far the log once went. dircheck.go draws the conclusions.
 
-// A damage is the first corrupt position in a file.
+// damage describes the first corrupt position in a file.
 type damage struct {
 	file string // "" if the file or a part of a log is missing
 	pos  int64
@@ -82,8 +84,8 @@ func scanLog(fsys vfs.FS, dir string, visit func(batch.Batch, placement) error) 
 	return first, nil
 }
 
-// scanFile is like scanLog for a single file, whose rules are in file. It returns first if that is
-// not nil.
+// scanFile is like scanLog for a single file. file tells the scanner which offsets to expect. first is the damage found
+// in an earlier segment, if any, and is then also the result.
 func scanFile(
 	fsys vfs.FS, name string, file scan.File, first *damage, visit func(batch.Batch, placement) error,
 ) (*damage, error) {
@@ -101,12 +103,14 @@ func scanFile(
 				}
 				continue
 			case d == nil:
+				// A valid batch follows the damage, so the damage is not just an unfinished last write.
 				first.torn = false
 				_ = visit(r.Batch, afterDamage) // only the first damage is reported
 				continue
 			case first == nil:
 				first = &damage{file: name, pos: r.Pos, why: d, torn: d.Kind == scan.Truncated || d.Kind == scan.Zeros}
 			}
+			// A damaged range can contain batches whose checksums are valid but whose offsets do not fit.
 			for b, err := range s.Stranded(r) {
 				if err != nil {
 					return err
@@ -125,6 +129,7 @@ func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *damag
 	footer := false
 	unordered := scan.File{Unordered: true} // loading a snapshot ignores its offsets
 	first, err = scanFile(fsys, name, unordered, nil, func(b batch.Batch, _ placement) (err error) {
+		// The footer counts only if it is in the last batch.
 		footer = false
 		if b.Control() {
 			_, footer, err = snapshotControls(codecs, b)
@@ -143,8 +148,8 @@ func checkSnapshot(fsys vfs.FS, name string, codecs *batch.Codecs) (first *damag
 // raftScan is the result of scanning the files of the Raft log.
 type raftScan struct {
 	damage *damage
-	// first and last are the indexes of the first and last entry before any corruption. end is the
-	// metadata log offset after those entries.
+	// first and last are the indexes of the first and last entry before any corruption. end is the metadata log offset
+	// after the entry at last.
 	first, last uint64
 	end         model.Offset
 	// epochs holds the metadata log offset at which each term starts, for the entries before any
@@ -154,7 +159,7 @@ type raftScan struct {
 	// The remaining fields also cover the valid entries after the first corrupt position.
 	newest    position
 	newestEnd model.Offset
-	gap       bool     // entries are missing after the last one that has data
+	gap       bool     // entries are missing after the last entry that has data
 	members   *members // from the last membership change
 }
 
@@ -177,6 +182,8 @@ func scanRaftFiles(fsys vfs.FS, dir string, codecs *batch.Codecs, st *state) (s 
 		case at.index <= s.newest.index || at.term < s.newest.term || st != nil && !st.admits(at):
 			return fmt.Errorf("entry %d cannot have term %d", at.index, at.term)
 		}
+		// Missing entries may have held records, so newestEnd may be too low. A later entry with data settles that,
+		// because its batches carry their offsets.
 		s.gap = s.gap || at.index != s.newest.index+1 && (s.newest.index > 0 || !intact)
 		s.newest = at
 		if m != nil {
@@ -249,7 +256,7 @@ func (s *raftScan) epochAt(offset model.Offset) (model.Epoch, bool) {
 type metaScan struct {
 	damage *damage
 	end    model.Offset // end offset of the batches before any corruption
-	epoch  model.Epoch  // leader epoch of the last of those batches
+	epoch  model.Epoch  // leader epoch of the last batch before any corruption
 }
 
 // scanMetaFiles reads the metadata log. It calls check for every batch with a valid checksum, and

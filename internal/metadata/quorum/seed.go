@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A cluster that is restored from an object store (package tier/restore) must start with its topics and configs already
+// in place, although no quorum has ever run on its disks. The restore builds that metadata as an image, and calls Seed
+// for the directory of each controller.
+
 // Seed initializes an existing metadata.log.dir that has no metadata as if the voters had already
 // committed img, whose offset and epoch must be at least 0 and 1. It writes a snapshot and a state
 // file with an empty Raft log after it, as the takeover of a Kafka log does.
@@ -31,7 +35,8 @@ func Seed(fsys vfs.FS, metaDir string, voters []Voter, img *image.Image, now int
 		return err
 	}
 	job := &snapshotJob{
-		id:      SnapshotID{End: img.Offset() + 1, Epoch: img.Epoch()},
+		id: SnapshotID{End: img.Offset() + 1, Epoch: img.Epoch()},
+		// The snapshot stands for Raft entry 1 on every voter, so their logs match from the start.
 		at:      position{index: 1, term: uint64(img.Epoch())},
 		img:     img,
 		members: members{voters: voters},
@@ -42,6 +47,7 @@ func Seed(fsys vfs.FS, metaDir string, voters []Voter, img *image.Image, now int
 	if _, err := writeSnapshot(fsys, dir, batch.NewCodecs(), job); err != nil {
 		return err
 	}
+	// The state file goes last, because it must never refer to a snapshot that does not exist.
 	return replaceState(fsys, dir, &state{
 		term:     job.at.term,
 		commit:   job.at.index,

@@ -19,9 +19,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Snapshots use Kafka's format (KIP-630). Each is a file %020d-%010d.checkpoint in
-// __cluster_metadata-0, named by the offset after the last record that it covers and by that
-// record's epoch.
+// This file writes and reads metadata snapshots. A partition whose leader has changed a thousand times has a thousand
+// records in the metadata log, but only one in a snapshot. With a snapshot, the log before it can be deleted, and a
+// starting node replays only the rest.
+//
+// Snapshots use Kafka's format (KIP-630). Each is a file %020d-%010d.checkpoint in __cluster_metadata-0, named by the
+// offset after the last record that it covers and by that record's epoch.
 //
 //	control batch  SnapshotHeader, KRaftVersion, KRaftVoters
 //	data batches   the image's records, with offsets counted from the start of the file
@@ -66,6 +69,7 @@ func parseSnapshotName(name string) (id SnapshotID, ok bool) {
 		return id, false
 	}
 	id = SnapshotID{model.Offset(end), model.Epoch(epoch)}
+	// Sscanf also accepts other spellings, such as a sign, so compare with the canonical name.
 	return id, id.String() == base
 }
 
@@ -101,6 +105,7 @@ func writeSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, job *snapshotJ
 
 // createPart creates the .part file for the snapshot with the final path name.
 func createPart(fsys vfs.FS, name string) (vfs.File, error) {
+	// A leftover file may already be read-only (see publish), and could then not be opened for writing.
 	if err := removeIfExists(fsys, name+partSuffix); err != nil {
 		return nil, err
 	}
@@ -137,9 +142,12 @@ func removeIfExists(fsys vfs.FS, name string) error {
 	return nil
 }
 
+// writeImage writes the header, the image's records and the footer to f, and returns the number of bytes.
 func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, error) {
 	w := newBatcher(codecs, 0, job.id.Epoch, job.now)
 	var at int64
+	// spill writes the completed batches once they reach least bytes, so that a large image is never encoded in memory
+	// as a whole.
 	spill := func(least int) error {
 		if len(w.out) < least {
 			return nil
@@ -260,6 +268,7 @@ func snapshotRecords(
 				}
 			}
 		}
+		// A file that was cut off between two batches has only valid checksums. The missing footer reveals the loss.
 		if !header || !footer || at != size {
 			*fail = fmt.Errorf("%w: incomplete snapshot: header %t, footer %t, %d of %d bytes read",
 				ErrCorrupt, header, footer, at, size)
@@ -307,8 +316,8 @@ func snapshotControls(codecs *batch.Codecs, b batch.Batch) (header, footer bool,
 	return header, footer, nil
 }
 
-// cleanSnapshots removes leftovers: .part files, and snapshots other than those
-// to keep. It is called when no snapshot is being written.
+// cleanSnapshots removes all .part files, and every snapshot that is not listed in keep. It must not be called while a
+// snapshot is being written.
 func cleanSnapshots(fsys vfs.FS, dir string, keep ...SnapshotID) error {
 	list, err := fsys.ReadDir(dir)
 	if err != nil {

@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A voter that grants its vote in term 7, crashes and forgets the vote could vote again, and term 7 could get two
+// leaders. This file stores the term and vote, together with the commit index, the current snapshot and the members.
+// The commit index changes with almost every entry, so the file is overwritten in place and mostly without a sync. It
+// holds two copies, called slots, so that a torn write never destroys the only copy of a vote.
+
 // stateName is the file that holds Raft's persistent state. Kafka's quorum-state, in the same
 // directory, is not enough because it has no commit index.
 //
@@ -45,7 +50,9 @@ import (
 //	only with flag 2: since 8, need index 8 and term 8, and the quarantine
 //	    name with a 2-byte length
 //
-// Releases that do not support refills reject a body with flag 2, as they must.
+// Flag 2 marks a voter that has lost entries and is fetching them again (refill.go). Releases that do not support
+// refills reject such a body, as they must, because they would let the voter vote without restrictions. The trailer
+// holds the fields of the type synced:
 //
 //	trailer: | index 8B | term 8B | end 8B | closed 8B | CRC-32C 4B of sequence and these |
 //
@@ -92,9 +99,9 @@ type state struct {
 	refill refill
 }
 
-// synced records how much of the logs is known to be durable, so that startup can distinguish
-// corruption from a torn write. The record is written after each sync of the Raft log, and synced
-// within stateSyncDelay, so after a power failure it may lag by that. It is never ahead of the logs.
+// synced records how much of the logs is known to be durable, so that startup can distinguish corruption from a torn
+// write. The record is written after each sync of the Raft log, and is itself synced within stateSyncDelay. After a
+// power failure it may therefore lack the entries of that last interval. It is never ahead of the logs.
 type synced struct {
 	last   position     // the last durable entry of the Raft log
 	end    model.Offset // the metadata offset after that entry; NoOffset if unknown
@@ -181,6 +188,7 @@ func readState(f vfs.File) (stateRead, error) {
 // durable, so it has sent no messages.
 var errNeverWritten = errors.New("never written")
 
+// readSlot validates a slot, and returns its sequence number, its body and the bytes after the body.
 func readSlot(buf []byte, slot int) (seq uint64, body, rest []byte, err error) {
 	if !slices.ContainsFunc(buf, func(b byte) bool { return b != 0 }) {
 		return 0, nil, nil, fmt.Errorf("slot %d is empty: %w", slot, errNeverWritten)
@@ -199,6 +207,7 @@ func readSlot(buf []byte, slot int) (seq uint64, body, rest []byte, err error) {
 }
 
 func appendTrailer(b []byte, seq uint64, y synced) []byte {
+	// The checksum includes the slot's sequence number, so a trailer that is left from an earlier write is invalid.
 	sum := binary.BigEndian.AppendUint64(make([]byte, 0, 5*8), seq)
 	for _, n := range []uint64{y.last.index, y.last.term, uint64(y.end), uint64(y.closed)} {
 		sum = binary.BigEndian.AppendUint64(sum, n)
@@ -239,6 +248,8 @@ func (s *stateFile) write(st *state, durable bool) error {
 	if !durable {
 		return s.writeSlot(st)
 	}
+	// Each sync swaps the roles of the slots. One slot is intact at every moment, and in the end both have the new
+	// vote, so that later corruption of either slot cannot lose it.
 	for range 2 {
 		if err := s.writeSlot(st); err != nil {
 			return err
@@ -342,7 +353,8 @@ func appendVoter(b []byte, v Voter) []byte {
 	return b
 }
 
-// fields decodes consecutive values and records whether the input ran out.
+// fields decodes consecutive values. If the input runs out, it sets bad and returns zeros, so a caller checks for
+// errors only once, at the end.
 type fields struct {
 	b   []byte
 	bad bool
@@ -400,6 +412,7 @@ func parseState(body []byte) (state, error) {
 	st.snapshot.Epoch = model.Epoch(f.u32())
 	st.at = position{f.u64(), f.u64()}
 	st.voters = f.voters()
+	// The remaining fields are optional, because files in an older layout end before them.
 	st.kraft = kraftVersion
 	if len(f.b) > 0 {
 		st.kraft = int16(f.u16())

@@ -8,10 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// The loop goroutine writes the metadata log, so a disk that hangs can block it. The other voters
-// then elect a new leader, but the published Status would go on naming the old one. If that is this
-// node, brokers would keep sending it their heartbeats until the new leader fenced them. Receive
-// therefore notes a newer leader without involving the loop.
+// The loop goroutine (loop.go) both writes the metadata log and publishes the Status. Say the leader's disk hangs and
+// blocks its loop. The other voters elect a new leader, but this node's Status would go on naming this node. Brokers
+// would keep sending their heartbeats here until the new leader fenced them. Receive, which runs on the network's
+// goroutines, therefore records a newer leader without involving the loop, and Quorum.Status corrects its result
+// accordingly.
 
 // successor is a leader from which this node has received a Raft heartbeat.
 type successor struct {
@@ -21,6 +22,8 @@ type successor struct {
 
 // noteSuccessor records the sender of a message if it leads in a later epoch than any known.
 func (q *Quorum) noteSuccessor(m *pb.Message) {
+	// A heartbeat proves that its sender has won the term. The term comes from the network, and epochOf would panic if
+	// it were too large.
 	if m.GetType() != pb.MsgHeartbeat || m.GetTerm() > math.MaxInt32 {
 		return
 	}

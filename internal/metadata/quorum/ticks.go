@@ -8,9 +8,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Raft measures time in ticks, and a ticker drops those that fall into a pause of the process or of the loop. A leader
-// would then go on for two election timeouts after any pause, although it may have been replaced long ago, and would
-// meanwhile confirm to brokers that their metadata is current (link.Lease). So a leader's ticks follow real time.
+// Raft measures time in ticks, and a time.Ticker drops ticks while the process or the loop goroutine is paused. Say the
+// leader's virtual machine is frozen for a minute, and the other voters elect a new leader. When the old leader wakes
+// up, Raft has seen almost no time pass, and would let it lead for up to two more election timeouts. It would meanwhile
+// confirm to brokers that their stale metadata is current (link.Lease).
+//
+// The loop therefore delivers a leader's missed ticks before anything else, which makes it step down. Until the loop
+// runs, Quorum.Status stops reporting the leadership by the clock.
 
 // checkQuorumTicks is the number of ticks within which a leader that hears from no majority steps down.
 const checkQuorumTicks = 2 * electionTicks
@@ -24,18 +28,19 @@ func (q *Quorum) tick() {
 // makeUpTicks gives a leader the ticks that it has missed. It must precede the handling of messages and requests.
 func (q *Quorum) makeUpTicks() {
 	c := &q.core
+	// Only a leader that other voters could have replaced needs its missed ticks.
 	if c.leading == nil || len(c.voters) < 2 {
 		c.ticked = time.Now()
 		return
 	}
-	missed := int(time.Since(c.ticked)/q.tickInterval()) - 1 // the ticker keeps one
+	missed := int(time.Since(c.ticked)/q.tickInterval()) - 1 // the ticker's channel still holds one tick
 	for ; missed > 0 && c.node.BasicStatus().RaftState == raft.StateLeader; missed-- {
 		q.tick()
 	}
 }
 
-// leadsUntil returns when this node's status as the leader is outdated unless the loop runs again, or the zero time
-// if that never happens.
+// leadsUntil returns the time after which this node must no longer be reported as the leader, unless the loop has
+// ticked again. It returns the zero time on a follower and on a sole voter.
 func (q *Quorum) leadsUntil() time.Time {
 	if c := &q.core; c.leading != nil && len(c.voters) > 1 {
 		return c.ticked.Add(checkQuorumTicks * q.tickInterval())

@@ -6,8 +6,12 @@ import (
 	"go.etcd.io/raft/v3"
 )
 
-// Timeouts lengthens the built-in timeouts of the connections to controllers, for slow links. A
-// value below the built-in one, such as zero, has no effect.
+// This file maps Kafka's timeout properties to the quorum. An operator whose controllers are far apart may set
+// controller.quorum.fetch.timeout.ms to 10 s, so that a short stall does not depose the leader. A failed election
+// should still be repeated after the election timeout of 1 s.
+
+// Timeouts lengthens the built-in timeouts of the connections to controllers, for slow links. A value below the
+// built-in timeout, such as zero, has no effect.
 type Timeouts struct {
 	Connect time.Duration // socket.connection.setup.timeout.ms
 	Request time.Duration // controller.quorum.request.timeout.ms

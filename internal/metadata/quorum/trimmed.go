@@ -11,10 +11,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// IgnoreTrimmedEpochs removes a false positive from the result of the offline check of a metadata
-// log. A snapshot advances the log start offset, which trims the leader epoch checkpoint, but no
-// file records that offset. The checker therefore wrongly expects epochs for all batches of the
-// first segment.
+// IgnoreTrimmedEpochs removes a false positive from the result of the offline check of a metadata log.
+//
+// Say the first segment holds offsets 0 to 900, and a snapshot has advanced the log start offset to 500. The leader
+// epoch checkpoint then starts at 500 too. No file records the start offset of the metadata log, so the checker assumes
+// 0, and reports that the checkpoint lacks the epochs of the first 500 records.
 func IgnoreTrimmedEpochs(fsys vfs.FS, l *check.Log) {
 	if l.Topic != model.MetadataTopic {
 		return
@@ -24,6 +25,7 @@ func IgnoreTrimmedEpochs(fsys vfs.FS, l *check.Log) {
 	if err != nil || len(epochs) == 0 {
 		return // the checker has already reported any problem with the checkpoint
 	}
+	// Trimming explains the missing epochs only if a snapshot ends exactly where the checkpoint starts.
 	start := epochs[0].Start
 	list, _ := fsys.ReadDir(l.Dir) // if no snapshot can be listed, the finding is kept
 	if !slices.ContainsFunc(list, func(e fs.DirEntry) bool {
@@ -36,6 +38,8 @@ func IgnoreTrimmedEpochs(fsys vfs.FS, l *check.Log) {
 	l.Findings = slices.DeleteFunc(l.Findings, func(f check.Finding) bool {
 		return f.File == checkpoint && f.Offset >= 0 && f.Offset < start
 	})
+
+	// If the false positive was the only problem, the files that a start would rewrite are no sign of damage either.
 	if len(l.Findings) == found ||
 		slices.ContainsFunc(l.Findings, func(f check.Finding) bool { return f.Severity > check.Note }) {
 		return

@@ -10,8 +10,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A running controller has the metadata in memory, and reads its files only to serve other nodes.
-// If it finds a corrupt file, it writes a new snapshot and serves that instead.
+// A running controller has the metadata in memory, and reads the metadata log and the snapshots only to serve other
+// nodes. If a byte in them changes on disk, a new broker would fetch the same corrupt batch forever. The controller
+// therefore verifies the data that it serves. When it finds corruption, it keeps a copy of the bytes (quarantine.go),
+// writes a new snapshot from memory, and trims the log up to that snapshot, so that the broker's retry gets the
+// snapshot.
+//
+// The end of this file has the counterpart for a broker, which checks its own copy at startup.
 
 // verifyEvery is the minimum interval between verifications of a snapshot, because a reader opens
 // it once per chunk.
@@ -21,7 +26,8 @@ const verifyEvery = 10 * time.Second
 func verifyBatches(data []byte, from model.Offset) error {
 	first := true
 	for b, err := range batch.All(data) {
-		// A reader drops a truncated batch and asks for it again. It is then the first, which Check rejects.
+		// A read may end inside a batch. The reader drops that part and requests the batch again. If the batch is
+		// really cut off, it is then the first of its read, and Check rejects it.
 		truncated := errors.Is(err, batch.ErrShort)
 		if len(b) < batch.HeaderSize || (truncated && !first) {
 			break
@@ -32,6 +38,7 @@ func verifyBatches(data []byte, from model.Offset) error {
 		if err := b.Check(); err != nil {
 			return err
 		}
+		// The checksum does not cover the base offset.
 		if b.BaseOffset() > from || b.NextOffset() <= from {
 			return fmt.Errorf("%w: offsets %d to %d where %d was expected",
 				batch.ErrCorrupt, b.BaseOffset(), b.LastOffset(), from)
@@ -54,6 +61,7 @@ func (m *MetadataLog) verifySnapshot(id SnapshotID) error {
 		return nil
 	}
 	f, err := checkSnapshot(m.fs, snapshotName(m.dir, id), m.codecs)
+	// A snapshot that was superseded during the check may have been deleted, and needs no replacement.
 	if latest, _ := m.LatestSnapshot(); f == nil || err != nil || latest != id {
 		return err
 	}
@@ -87,6 +95,7 @@ func (q *Quorum) onCorrupt(f finding, data []byte) {
 // again.
 func (r *Replica) repairCopy() error {
 	s, err := scanMetaFiles(r.cfg.FS, r.dir, func(batch.Batch) error { return nil })
+	// A torn end is normal after a crash, and opening the log truncates it.
 	if err != nil || s.damage == nil || s.damage.torn {
 		return err
 	}

@@ -13,9 +13,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A Witness is a voter in a quorum that Apache Kafka leads (KIP-595). It replicates the log, counts
-// towards commits and grants votes, but never campaigns. It lets Ottla replace Kafka's controllers one
-// at a time; see package migrate. Its files are those of a Kafka voter, so Kafka can continue with them.
+// During a migration, Kafka's three controllers are replaced by Ottla one at a time. After the second replacement, the
+// remaining Kafka controller can neither commit a record nor win an election unless the Ottla nodes take part in
+// Kafka's Raft protocol. This file implements the follower's half of that protocol. Package migrate describes the whole
+// migration.
+
+// A Witness is an Ottla voter in a quorum that Apache Kafka leads (KIP-595). It stores the whole log, counts towards
+// commits and grants votes, but never campaigns. It writes the same files as a Kafka voter, so Kafka can continue with
+// them.
 //
 // The offset in a Fetch request acknowledges the log before it, to the leader of the request's epoch:
 //
@@ -29,7 +34,7 @@ import (
 type Witness struct {
 	replica *Replica
 	opened  loggedQuorum // the voters at the end of the log when it was opened
-	end     model.Offset // that end
+	end     model.Offset // the log end offset when the log was opened
 
 	mu       sync.Mutex
 	election election
@@ -55,8 +60,8 @@ func newElection(epoch model.Epoch, leader model.NodeID) election {
 	}
 }
 
-// leaderSilence is how long after the last successful Fetch the leader counts as alive. A Fetch waits
-// for at most half of it.
+// leaderSilence is how long after the last successful Fetch the leader counts as alive. A Fetch waits for new records
+// for at most half of this time, so an idle leader still counts.
 const leaderSilence = time.Second
 
 // OpenWitness opens the metadata log of a Kafka voter. upstream returns the connection to the leader,
@@ -79,7 +84,8 @@ func OpenWitness(cfg ReplicaConfig, upstream func(*Witness) Upstream) (*Witness,
 	return w, nil
 }
 
-// readElection reads quorum-state. If its epoch is below least, which the log has, it is outdated.
+// readElection reads quorum-state. least is the highest epoch known from the directory. If the file has a lower epoch,
+// its leader and vote are outdated and are dropped.
 func readElection(fsys vfs.FS, dir string, least model.Epoch) (election, error) {
 	e := newElection(0, model.NoNode)
 	text, err := vfs.ReadFile(fsys, join(dir, kafkaStateName), maxQuorumState)
@@ -96,7 +102,8 @@ func readElection(fsys vfs.FS, dir string, least model.Epoch) (election, error) 
 	return e, nil
 }
 
-// acknowledging is the Upstream of a Witness's Replica.
+// syncingUpstream is the Upstream of a Witness's Replica. A Replica never syncs its log, but a voter's Fetch tells the
+// leader that all earlier records are durable.
 type syncingUpstream struct {
 	Upstream
 	w *Witness
@@ -127,6 +134,8 @@ func (w *Witness) Close() error { return w.replica.Close() }
 
 // Voters returns the voters that the log lists, or nil at kraft.version 0.
 func (w *Witness) Voters() []Voter {
+	// The Replica starts at its snapshot, so its voters may be outdated until it has applied the log that was there at
+	// startup.
 	logged := w.opened
 	if w.replica != nil && w.replica.meta.end() > w.end { // it is nil during OpenWitness
 		logged = *w.replica.committedQuorum.Load()
@@ -209,6 +218,7 @@ type Candidacy struct {
 func (w *Witness) Vote(c Candidacy) (bool, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// Adopt a higher epoch even if the vote is then denied.
 	if err := w.learnLocked(model.NoNode, c.Epoch); err != nil || c.Epoch < w.election.Epoch {
 		return false, err
 	}
@@ -217,10 +227,13 @@ func (w *Witness) Vote(c Candidacy) (bool, error) {
 	e := w.election
 	switch {
 	case c.PreVote:
+		// A pre-vote binds this voter to nothing. Deny it while the leader is alive, so that a candidate with a bad
+		// connection cannot force an election.
 		return upToDate && !w.hasLeaderLocked(), nil
 	case e.Leader != model.NoNode:
 		return false, nil
 	case e.Voted != model.NoNode:
+		// There is one vote per epoch, but the same candidate may ask again.
 		anyDirectory := e.VotedDirectory == model.ZeroUUID.String()
 		return e.Voted == c.Candidate && (anyDirectory || e.VotedDirectory == c.Directory.String()), nil
 	case !upToDate:

@@ -18,6 +18,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// Raft requires a vote or an entry to be on disk before the voter tells another node about it. If the loop goroutine
+// (loop.go) waited for each sync, a disk that takes 10 ms would keep it from sending heartbeats and handling requests
+// for that long. The loop instead submits jobs to the writer goroutine. Raft attaches to each write the messages that
+// depend on it, and the writer sends them after the sync.
+//
+// The order of the writes to the state file (state.go) and the logs is chosen so that a crash between any two of them
+// is safe. The numbered invariants are in quorum.go.
+
 // A job is a unit of work for the writer. Jobs run in submission order.
 type job struct {
 	// append is raft's MsgStorageAppend: entries, term, vote, commit, snapshot.
@@ -50,7 +58,7 @@ type writer struct {
 	log   *slog.Logger
 	// onInstall runs on the loop goroutine after both logs have been reset to a received snapshot.
 	onInstall func(SnapshotID, position, members)
-	// onAdopt runs on the loop goroutine after a local snapshot is recorded in the state file.
+	// onSnapshotRecorded runs on the loop goroutine after a local snapshot is recorded in the state file.
 	onSnapshotRecorded func(SnapshotID)
 	// onFull runs on the loop goroutine each time an append fails because the disk is full.
 	onFull func()
@@ -114,6 +122,7 @@ func (w *writer) do(ctx context.Context, jobs []job) error {
 			group = append(group, j.append)
 			continue
 		}
+		// Any other job may depend on the appends before it, so they are written first.
 		if err := w.writeGroup(ctx, group); err != nil {
 			return err
 		}
@@ -125,11 +134,15 @@ func (w *writer) do(ctx context.Context, jobs []job) error {
 	return w.writeGroup(ctx, group)
 }
 
+// doSingle runs a job that is not a Raft append.
 func (w *writer) doSingle(j job) error {
 	if j.kafka != nil {
 		if uint64(j.kafka.epoch) > w.st.term {
-			return nil // the state file lacks this term, so writing quorum-state now would suggest that Apache Kafka had been the leader
+			// The state file lacks this term. A higher epoch in quorum-state would make the next start conclude that
+			// Apache Kafka had been the leader.
+			return nil
 		}
+		// Raft's safety does not depend on this file, so a failure does not stop the quorum.
 		if err := j.kafka.write(w.fs, w.dir); err != nil {
 			w.log.Warn("cannot write Kafka's quorum-state file", "error", err)
 		}
@@ -156,6 +169,7 @@ func (w *writer) doSingle(j job) error {
 	if err := w.recordSnapshot(j.snapshot); err != nil {
 		return err
 	}
+	// The snapshot replaces corrupt data. Trim the whole log before it, so that readers get the snapshot instead.
 	if j.snapshot.replace && j.snapshot.id == w.st.snapshot {
 		if err := w.meta.log.AdvanceStart(j.snapshot.id.End); err != nil {
 			return fmt.Errorf("trimming the metadata log to offset %d: %w", j.snapshot.id.End, err)
@@ -165,16 +179,14 @@ func (w *writer) doSingle(j job) error {
 	return nil
 }
 
-// group writes a group of MsgStorageAppend messages and then delivers their responses. Term and
-// vote are written first, so the log never has an entry from a term that the state file lacks
-// (invariant Q1). The commit index is written last, because it may cover the new entries, whose
-// indexes hold conflicting entries until they are written. A message's snapshot is installed before
-// its entries.
+// writeGroup writes a group of MsgStorageAppend messages and then delivers their responses.
 func (w *writer) writeGroup(ctx context.Context, msgs []*pb.Message) error {
 	if len(msgs) == 0 {
 		return nil
 	}
 	var entries []*pb.Entry
+	// Write the newest term and vote first, so that the log never has an entry from a term that the state file lacks
+	// (invariant Q1).
 	term := w.st.term
 	vote := w.st.vote
 	commit := w.st.commit
@@ -192,6 +204,9 @@ func (w *writer) writeGroup(ctx context.Context, msgs []*pb.Message) error {
 			return err
 		}
 	}
+
+	// Collect consecutive entries into one append with one sync. A snapshot resets the log, so it is installed after
+	// the entries of earlier messages and before the entries of its own message.
 	var events []func()
 	before := w.st.synced
 	for _, m := range msgs {
@@ -209,6 +224,7 @@ func (w *writer) writeGroup(ctx context.Context, msgs []*pb.Message) error {
 		if len(m.GetEntries()) == 0 {
 			continue
 		}
+		// These entries overwrite some of the collected entries, so they need a separate append.
 		if n := len(entries); n > 0 && entries[n-1].GetIndex()+1 != m.GetEntries()[0].GetIndex() {
 			if err := w.append(ctx, entries); err != nil {
 				return err
@@ -220,12 +236,17 @@ func (w *writer) writeGroup(ctx context.Context, msgs []*pb.Message) error {
 	if err := w.append(ctx, entries); err != nil {
 		return err
 	}
+
+	// Write the commit index last. It may cover the new entries, whose indexes held conflicting entries until now. It
+	// needs no sync, because Raft establishes a lost commit index again.
 	if commit > w.st.commit || w.st.synced != before {
 		w.st.commit = max(w.st.commit, commit)
 		if err := w.file.write(&w.st, false); err != nil {
 			return err
 		}
 	}
+
+	// The votes and entries are durable, so they may be acknowledged.
 	var local []*pb.Message
 	for _, m := range msgs {
 		for _, r := range m.GetResponses() {
@@ -248,7 +269,9 @@ func (w *writer) append(ctx context.Context, entries []*pb.Entry) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if keep := entries[0].GetIndex() - 1; keep < w.st.synced.last.index { // lower the recorded durable position before truncating
+	// If the append truncates the log, lower the recorded durable position first. Otherwise a crash after the
+	// truncation would look like a loss of durable entries.
+	if keep := entries[0].GetIndex() - 1; keep < w.st.synced.last.index {
 		term, err := w.rlog.Term(keep)
 		if err != nil {
 			return err
@@ -294,14 +317,15 @@ func whileFull(ctx context.Context, log *slog.Logger, f func() error) error {
 	}
 }
 
-// adopt records a locally written snapshot in the state file, then deletes the oldest entries of the
-// Raft and metadata logs and removes obsolete snapshots (invariant Q7).
+// recordSnapshot records a locally written snapshot in the state file, then deletes the oldest entries of the Raft and
+// metadata logs and removes obsolete snapshots (invariant Q7).
 func (w *writer) recordSnapshot(j *snapshotJob) error {
 	if j.at.index <= w.st.at.index {
 		return nil
 	}
 	before := w.st.snapshot
 	trim := w.st.trim
+	// Keep some entries before the snapshot, so that a slightly lagging voter does not have to download it.
 	if j.at.index > w.keep {
 		p := position{index: j.at.index - w.keep}
 		term, err := w.rlog.Term(p.index)
@@ -347,6 +371,7 @@ func (w *writer) install(s *pb.Snapshot) (func(), error) {
 	w.st.synced = synced{last: at, end: id.End}
 	w.st.members = m
 	w.st.blank = false
+	// The state file goes first. After a crash, Open resets both logs to match it.
 	if err := w.file.write(&w.st, true); err != nil {
 		return nil, err
 	}
