@@ -46,7 +46,14 @@ func kafkaOn(t testing.TB, fs *vfs.Mem, kraft int16, nodes ...Voter) *kafka {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &kafka{t: t, fs: fs, kraft: kraft, nodes: nodes, at: f.end, w: newBatcher(testCodecs, f.end, f.highestEpoch+1, 1000)}
+	k := &kafka{
+		t:     t,
+		fs:    fs,
+		kraft: kraft,
+		nodes: nodes,
+		at:    f.end,
+		w:     newBatcher(testCodecs, f.end, f.highestEpoch+1, 1000),
+	}
 	list, err := fs.ReadDir(metaDir)
 	if err != nil {
 		t.Fatal(err)

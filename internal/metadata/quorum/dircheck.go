@@ -122,8 +122,10 @@ func checkDir(cfg *Config) (s *dirCheck, err error) {
 	); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
 		end < cfg.Reached.End && (st.term <= uint64(cfg.Reached.Epoch) || end == 0 && s.sole(st.voters)) {
 		s.stateLost = true // the state file is as outdated as the logs
-		s.addFinding(stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
-			s.dir, end, cfg.Reached.End)
+		s.addFinding(
+			stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
+			s.dir, end, cfg.Reached.End,
+		)
 	}
 	return s, nil
 }

@@ -177,7 +177,8 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 
 	// Kafka's lag metrics expect the log to keep growing. Each NoOpRecord costs a sync, so write one only while another
 	// node fetches the log.
-	if q.cfg.MaxIdle > 0 && len(l.inFlight) == 0 && now.Sub(c.moved) >= q.cfg.MaxIdle && q.observed(now, q.observeFor()) {
+	if q.cfg.MaxIdle > 0 && len(l.inFlight) == 0 && now.Sub(c.moved) >= q.cfg.MaxIdle &&
+		q.observed(now, q.observeFor()) {
 		return q.proposeResults([]controller.Result{{Records: []record.Metadata{record.NewNoOpRecord()}}}, nil)
 	}
 	return nil
