@@ -165,8 +165,8 @@ func (l *Log) serve(list *Append) {
 		if a.op != nil {
 			l.commit()
 			a.op(l)
-			if l.passed != nil { // another log has replaced this one
-				l.passOn(list)
+			if l.onForwarded != nil { // another log has replaced this one
+				l.forwardQueue(list)
 				return
 			}
 			continue
@@ -176,13 +176,13 @@ func (l *Log) serve(list *Append) {
 	l.commit()
 }
 
-// passOn forwards the appends in list, and all appends queued after them, to the log that replaces
+// forwardQueue forwards the appends in list, and all appends queued after them, to the log that replaces
 // this one.
-func (l *Log) passOn(list *Append) {
-	l.queue.pass(list, l.next.Load())
-	passed := l.passed
-	l.passed = nil
-	passed()
+func (l *Log) forwardQueue(list *Append) {
+	l.queue.forward(list, l.next.Load())
+	forwarded := l.onForwarded
+	l.onForwarded = nil
+	forwarded()
 }
 
 // stage validates one append and adds it to the pending write.
@@ -241,7 +241,7 @@ func (l *Log) accept(a *Append) error {
 		}
 	}
 	err := l.checkProducer(a)
-	if l.brief && errors.Is(err, producer.ErrSequence) {
+	if l.needsBackfill && errors.Is(err, producer.ErrSequence) {
 		if len(l.writer.staged) > 0 { // the scan for a producer's earlier batches reads the segment file, so write the staged batches first
 			l.commit()
 			l.begin()

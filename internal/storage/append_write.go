@@ -56,7 +56,7 @@ func (l *Log) commit() {
 func (l *Log) write() error {
 	w := l.writer
 	s := l.active()
-	if err := l.disk.admit(w.bytes, l.vital()); err != nil {
+	if err := l.disk.admit(w.bytes, l.mayUseReserve()); err != nil {
 		return err
 	}
 	if s.file.Load() == nil {
@@ -89,11 +89,11 @@ func (l *Log) write() error {
 	return err
 }
 
-// vital reports whether the pending write may use the disk reserve because consumers depend on it:
+// mayUseReserve reports whether the pending write may use the disk reserve because consumers depend on it:
 // it holds coordinator state (group membership and offset commits), transaction markers, or batches
 // that the leader has already accepted. Writes to a future replica, which has no Notify, are not
 // vital, and neither are copied batches, which their source keeps.
-func (l *Log) vital() bool {
+func (l *Log) mayUseReserve() bool {
 	if l.writer.staged[0].Copied {
 		return false
 	}

@@ -177,7 +177,7 @@ func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time)
 		return Dirtiness{}, nil
 	}
 	late, dirty, err := c.lags(l, dirty, p, now)
-	if err != nil && (l.moved(gen) || !l.alive.Load()) {
+	if err != nil && (l.changedSince(gen) || !l.alive.Load()) {
 		return Dirtiness{}, nil
 	}
 	if err != nil {
@@ -329,7 +329,7 @@ func (f *LogDir) firstDirty(l *Log) model.Offset {
 // lowering the compacted offset, so the truncation is ordered entirely before or after setCleaned.
 func (f *LogDir) setCleaned(l *Log, to model.Offset, gen uint32) error {
 	f.mu.Lock()
-	if f.logs[l.tp] != l || l.moved(gen) {
+	if f.logs[l.tp] != l || l.changedSince(gen) {
 		f.mu.Unlock()
 		return errMoved
 	}

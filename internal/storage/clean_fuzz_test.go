@@ -37,12 +37,12 @@ func FuzzCompactionRules(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		codecs := batch.NewCodecs()
 		r := rules{
-			codecs: codecs,
-			keys:   newKeyMap(0, 0),
-			now:    100,
-			delay:  5,
-			upper:  1 << 40,
-			txns:   newTxnRules([]format.AbortedTxn{{Producer: 1, First: 0, Last: 3}}),
+			codecs:          codecs,
+			keys:            newKeyMap(0, 0),
+			now:             100,
+			deleteRetention: 5,
+			upper:           1 << 40,
+			txns:            newTxnRules([]format.AbortedTxn{{Producer: 1, First: 0, Last: 3}}),
 		}
 		w := codecs.NewBuilder(batch.Plain(0, 0))
 		r.keys.put([]byte("a"), 4)
@@ -51,7 +51,7 @@ func FuzzCompactionRules(f *testing.F) {
 			if !ok {
 				continue
 			}
-			v, horizon, err := r.judge(b)
+			v, horizon, err := r.decideBatch(b)
 			if err != nil || v == dropBatch || v == keepBatch {
 				continue
 			}

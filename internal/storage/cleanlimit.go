@@ -67,11 +67,11 @@ const horizonSlack = 24 * time.Hour
 
 // horizon returns the delete horizon for a batch that needs one.
 func (r *rules) horizon() int64 {
-	from := max(r.now, r.stamp)
-	if r.delay >= math.MaxInt64-from {
+	from := max(r.now, r.horizonFrom)
+	if r.deleteRetention >= math.MaxInt64-from {
 		return math.MaxInt64
 	}
-	return from + r.delay
+	return from + r.deleteRetention
 }
 
 // hasHorizon reports whether the batch has a plausible delete horizon.

@@ -28,10 +28,10 @@ type cleaning struct {
 	builder *batch.Builder
 	reader  scan.Scanner
 
-	gen  uint32       // last observed Log.gen
-	mark model.Offset // the log's first dirty offset after this compaction
+	gen       uint32       // last observed Log.gen
+	nextDirty model.Offset // the log's first dirty offset after this compaction
 
-	read, written, unpaid int64 // bytes
+	read, written, uncharged int64 // bytes
 }
 
 func (r *cleaning) do(ctx context.Context) error {
@@ -84,7 +84,7 @@ func (r *cleaning) do(ctx context.Context) error {
 			return fmt.Errorf("second pass, segment %d: %w", g[0].base, err)
 		}
 	}
-	return r.c.f.setCleaned(l, r.mark, r.gen)
+	return r.c.f.setCleaned(l, r.nextDirty, r.gen)
 }
 
 // verifyAborted compares the transaction indexes, which have no checksum, with the markers in
@@ -128,10 +128,10 @@ func (r *cleaning) prepare() error {
 	codecs := r.l.disk.codecs
 	r.rules = rules{
 		codecs: codecs, end: r.to, keys: newKeyMap(r.c.cfg.Memory, r.c.cfg.Load), now: r.now.UnixMilli(),
-		delay: r.p.DeleteRetentionMs, last: make(map[int64]lastOf),
+		deleteRetention: r.p.DeleteRetentionMs, last: make(map[int64]producerTail),
 	}
 	if c := r.c.cfg.Clock; c != nil {
-		r.stamp = c.Latest().UnixMilli()
+		r.horizonFrom = c.Latest().UnixMilli()
 	}
 	r.builder = codecs.NewBuilder(batch.Plain(0, 0))
 	aborted, err := r.l.Aborted(r.from, r.to)
@@ -141,7 +141,7 @@ func (r *cleaning) prepare() error {
 	}
 	return r.l.do(func(l *Log) error {
 		for _, p := range l.producers.Snapshot() {
-			r.last[p.Producer.ID] = lastOf{data: p.LastOffset, epoch: p.Producer.Epoch}
+			r.last[p.Producer.ID] = producerTail{data: p.LastOffset, epoch: p.Producer.Epoch}
 		}
 		return nil
 	})
@@ -165,15 +165,15 @@ func (r *cleaning) within(from, to model.Offset) []*segment {
 // map covers.
 func (r *cleaning) fill(ctx context.Context) error {
 	end := r.from
-	r.mark = r.to
+	r.nextDirty = r.to
 	for _, s := range r.within(r.from, r.to) {
 		full := false
 		err := r.each(ctx, s, func(b batch.Batch) error {
 			if b.LastOffset() < r.from {
 				return nil
 			}
-			idle := r.txns.observe(r.codecs, b)
-			if !idle && !b.Control() {
+			obsolete := r.txns.observe(r.codecs, b)
+			if !obsolete && !b.Control() {
 				for rec, err := range r.codecs.Records(b, 0) {
 					if err != nil {
 						return err
@@ -194,7 +194,7 @@ func (r *cleaning) fill(ctx context.Context) error {
 			return err
 		}
 		if full {
-			r.mark = end
+			r.nextDirty = end
 			break
 		}
 	}
@@ -232,7 +232,7 @@ func (r *cleaning) each(ctx context.Context, s *segment, f func(b batch.Batch) e
 			return r.segmentError(s, fmt.Errorf("segment %d: %w", s.base, err))
 		}
 		r.read += int64(len(b))
-		if err := r.pay(ctx, int64(len(b))); err != nil {
+		if err := r.throttle(ctx, int64(len(b))); err != nil {
 			return err
 		}
 		if err := f(b); errors.Is(err, errStop) {
@@ -249,7 +249,7 @@ func (r *cleaning) readError(err error) error {
 	if !r.l.alive.Load() {
 		return ErrClosed
 	}
-	if r.l.moved(r.gen) {
+	if r.l.changedSince(r.gen) {
 		return errMoved
 	}
 	return r.l.disk.readError(err)
@@ -264,14 +264,14 @@ func (r *cleaning) segmentError(s *segment, err error) error {
 	return err
 }
 
-// pay charges n bytes to the throttle, and returns an error if ctx is canceled.
-func (r *cleaning) pay(ctx context.Context, n int64) error {
+// throttle charges n bytes to the throttle, and returns an error if ctx is canceled.
+func (r *cleaning) throttle(ctx context.Context, n int64) error {
 	const step = 64 << 10
-	if r.unpaid += n; r.unpaid < step {
+	if r.uncharged += n; r.uncharged < step {
 		return nil
 	}
-	n = r.unpaid
-	r.unpaid = 0
+	n = r.uncharged
+	r.uncharged = 0
 	return r.c.cfg.Throttle.take(ctx, n)
 }
 
@@ -332,7 +332,7 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	r.txns.index = func(t format.AbortedTxn) { o.txns = append(o.txns, t) }
 	for _, s := range group {
 		err := r.each(ctx, s, func(b batch.Batch) error {
-			v, horizon, err := r.judge(b)
+			v, horizon, err := r.decideBatch(b)
 			if err != nil || v == dropBatch {
 				changed = true
 				return err
@@ -347,7 +347,7 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 				return r.writeError(err)
 			}
 			r.written += int64(len(b))
-			return r.pay(ctx, int64(len(b)))
+			return r.throttle(ctx, int64(len(b)))
 		})
 		if err != nil {
 			return err

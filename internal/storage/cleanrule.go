@@ -22,28 +22,28 @@ import (
 //     rebuilt from it. The last batch below upper and the last batch of the range are also kept, to
 //     preserve the end offset of the compacted section.
 
-// verdict is the action that compaction takes on a batch.
-type verdict int8
+// batchAction is the action that compaction takes on a batch.
+type batchAction int8
 
 const (
-	dropBatch    verdict = iota // remove the whole batch
-	keepBatch                   // keep the batch unchanged
-	emptyBatch                  // keep only its header
-	rebuildBatch                // keep some of its records, or set a delete horizon
+	dropBatch    batchAction = iota // remove the whole batch
+	keepBatch                       // keep the batch unchanged
+	emptyBatch                      // keep only its header
+	rebuildBatch                    // keep some of its records, or set a delete horizon
 )
 
 // rules decides which batches and records compaction keeps.
 type rules struct {
-	codecs *batch.Codecs
-	keys   *keyMap
-	upper  model.Offset // the key map covers the offsets below this one
-	end    model.Offset // end of the cleanable range, at least upper; may be the log end offset
-	now    int64        // milliseconds; decides which delete horizons have passed
-	stamp  int64        // milliseconds; new delete horizons count from now or stamp, whichever is later
-	limit  removalLimit
-	delay  int64 // delete.retention.ms
-	last   map[int64]lastOf
-	txns   txnRules
+	codecs          *batch.Codecs
+	keys            *keyMap
+	upper           model.Offset // the key map covers the offsets below this one
+	end             model.Offset // end of the cleanable range, at least upper; may be the log end offset
+	now             int64        // milliseconds; decides which delete horizons have passed
+	horizonFrom     int64        // milliseconds; new delete horizons count from now or stamp, whichever is later
+	limit           removalLimit
+	deleteRetention int64 // delete.retention.ms
+	last            map[int64]producerTail
+	txns            txnRules
 
 	keep    []bool // which records of the current batch are kept
 	keyless int64  // records that were dropped because they have no key
@@ -51,33 +51,33 @@ type rules struct {
 	dropped int64  // total number of records dropped
 }
 
-// lastOf identifies the batch from which a producer's state is rebuilt.
-type lastOf struct {
+// producerTail identifies the batch from which a producer's state is rebuilt.
+type producerTail struct {
 	data  model.Offset // last offset of its last batch; NoOffset if there is none in this epoch
 	epoch int16
 }
 
-// judge returns the verdict for the next batch. With rebuildBatch, r.keep marks the records to
+// decideBatch returns the verdict for the next batch. With rebuildBatch, r.keep marks the records to
 // keep.
-func (r *rules) judge(b batch.Batch) (v verdict, newHorizon bool, err error) {
-	idle := r.txns.observe(r.codecs, b) // aborted data, or a marker with no data left
-	gone := idle
+func (r *rules) decideBatch(b batch.Batch) (v batchAction, newHorizon bool, err error) {
+	obsolete := r.txns.observe(r.codecs, b) // aborted data, or a marker with no data left
+	removed := obsolete
 	if b.Control() {
-		gone = idle && r.expired(b)
-		if gone && !r.limit.allows(b) {
-			gone = false
+		removed = obsolete && r.expired(b)
+		if removed && !r.limit.allows(b) {
+			removed = false
 			r.held++
 		}
 	}
 	kept := 0
 	tombstones := false
-	if !gone {
+	if !removed {
 		if kept, tombstones, err = r.records(b); err != nil {
 			return 0, false, err
 		}
 	}
 	r.dropped += int64(b.Count()) - int64(kept)
-	newHorizon = !r.hasHorizon(b) && (tombstones || b.Control() && idle)
+	newHorizon = !r.hasHorizon(b) && (tombstones || b.Control() && obsolete)
 	switch {
 	case kept == 0 && r.needed(b) && b.Count() == 0:
 		return keepBatch, false, nil
@@ -95,25 +95,25 @@ func (r *rules) judge(b batch.Batch) (v verdict, newHorizon bool, err error) {
 func (r *rules) records(b batch.Batch) (kept int, tombstones bool, err error) {
 	r.keep = r.keep[:0]
 	expired := !b.Control() && r.expired(b)
-	dead := expired && r.limit.allows(b) // the batch's tombstones are removed
+	dropTombstones := expired && r.limit.allows(b) // the batch's tombstones are removed
 	for rec, err := range r.codecs.Records(b, 0) {
 		if err != nil {
 			return 0, false, err
 		}
-		stays := b.Control() || r.stays(&rec, dead)
+		stays := b.Control() || r.stays(&rec, dropTombstones)
 		r.keep = append(r.keep, stays)
 		if stays {
 			kept++
 			tombstones = tombstones || rec.Value == nil
 		}
-		if stays && rec.Value == nil && expired && !dead {
+		if stays && rec.Value == nil && expired && !dropTombstones {
 			r.held++
 		}
 	}
 	return kept, tombstones && !b.Control(), nil
 }
 
-func (r *rules) stays(rec *batch.Record, dead bool) bool {
+func (r *rules) stays(rec *batch.Record, dropTombstones bool) bool {
 	switch {
 	case rec.Offset >= r.upper:
 		return true
@@ -123,7 +123,7 @@ func (r *rules) stays(rec *batch.Record, dead bool) bool {
 	case rec.Offset < r.keys.get(rec.Key):
 		return false
 	}
-	return rec.Value != nil || !dead
+	return rec.Value != nil || !dropTombstones
 }
 
 // needed reports whether the batch must be kept even if it has no records.
@@ -143,7 +143,7 @@ func (r *rules) needed(b batch.Batch) bool {
 }
 
 // rebuild builds a batch from the records that judge kept. The result is valid until the next call.
-func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v verdict, newHorizon bool) (batch.Batch, error) {
+func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v batchAction, newHorizon bool) (batch.Batch, error) {
 	o := batch.Like(b)
 	if v == emptyBatch {
 		o.HasHorizon = false
@@ -189,9 +189,9 @@ func newTxnRules(aborted []format.AbortedTxn) txnRules {
 	return txnRules{aborted: aborted, open: make(map[int64]*txnOpen), committed: make(map[int64]struct{})}
 }
 
-// observe processes the next batch. idle is true for data of an aborted transaction and for a
+// observe processes the next batch. obsolete is true for data of an aborted transaction and for a
 // marker whose transaction has no data left.
-func (t *txnRules) observe(c *batch.Codecs, b batch.Batch) (idle bool) {
+func (t *txnRules) observe(c *batch.Codecs, b batch.Batch) (obsolete bool) {
 	for len(t.aborted) > 0 && t.aborted[0].First <= b.LastOffset() {
 		if a := t.aborted[0]; t.open[a.Producer] == nil {
 			t.open[a.Producer] = &txnOpen{AbortedTxn: a}
@@ -212,7 +212,7 @@ func (t *txnRules) observe(c *batch.Codecs, b batch.Batch) (idle bool) {
 	return false
 }
 
-func (t *txnRules) marker(c *batch.Codecs, b batch.Batch, id int64) (idle bool) {
+func (t *txnRules) marker(c *batch.Codecs, b batch.Batch, id int64) (obsolete bool) {
 	if b.Count() == 0 { // emptied by an earlier compaction
 		return true
 	}

@@ -170,7 +170,7 @@ func (o *output) close(drop bool) {
 	if !drop {
 		return
 	}
-	o.s.doom()
+	o.s.closeFiles()
 	for _, suffix := range outputFiles {
 		if err := removeFile(o.l.disk.fs, o.l.name(o.s.base, suffix+format.CleanedSuffix)); err != nil {
 			o.l.disk.log.Warn("cannot remove a temporary compaction file", "log", o.l.dir, "error", err)

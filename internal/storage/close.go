@@ -53,7 +53,7 @@ func (l *Log) releaseIdle() error {
 		spares := l.dropSparesLocked()
 		l.mu.Unlock()
 		closeAll(spares)
-		l.active().doom()
+		l.active().closeFiles()
 		l.disk.changed.Store(true)
 		return nil
 	})
@@ -66,7 +66,7 @@ func (l *Log) writeOut(final bool) error {
 	l.mu.Lock()
 	busy := l.writer != nil || s.dirty != nil || l.sync.synced < l.EndOffset() || l.sync.epochs || len(l.aux) > 0 ||
 		l.sync.trimmed ||
-		l.sync.served < l.sync.asked || // a queued sync job would find the log closed
+		l.sync.completed < l.sync.requested || // a queued sync job would find the log closed
 		final && s.maxTime > s.lastTime
 	l.mu.Unlock()
 	if !busy && (!final || l.noProducers || l.snapshot >= l.EndOffset() || s.size == 0) {
@@ -100,7 +100,7 @@ func (l *Log) retire() {
 	l.disk.unregister(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sync.served = l.sync.asked
+	l.sync.completed = l.sync.requested
 	l.wakeLocked()
 	closeAll(l.dropSparesLocked())
 	for _, a := range l.aux {
@@ -112,7 +112,7 @@ func (l *Log) retire() {
 			s.dirty.unpin()
 			s.dirty = nil
 		}
-		s.doom()
+		s.closeFiles()
 	}
 }
 
@@ -120,18 +120,18 @@ func (l *Log) retire() {
 // log directory has failed.
 func (l *Log) abort() error {
 	return l.doHere(func() error {
-		l.repair.giveUp()
+		l.repair.cancelRetry()
 		if !l.alive.Load() {
 			return errors.Join(ErrClosed)
 		}
 		_ = l.leaveJournal(false) // a stray keeps its records, and a crash may undo a deletion
-		l.quit()
+		l.markClosed()
 		return nil
 	})
 }
 
-// quit marks the log as closed without writing anything. It runs on the log's writer.
-func (l *Log) quit() {
+// markClosed marks the log as closed without writing anything. It runs on the log's writer.
+func (l *Log) markClosed() {
 	l.alive.Store(false)
 	if w := l.writer; w != nil {
 		l.disk.reserved.Add(-w.step)

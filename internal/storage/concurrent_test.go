@@ -87,7 +87,8 @@ func readSomewhere(l *Log, rng *rand.Rand) error {
 	from := start + model.Offset(rng.Int64N(int64(end-start)))
 	c, err := l.Read(from, end, int64(rng.IntN(2000)), true)
 	if err != nil {
-		if errors.Is(err, ErrOutOfRange) && l.moved(gen) || errors.Is(err, ErrOutOfRange) && l.StartOffset() > from {
+		if errors.Is(err, ErrOutOfRange) && l.changedSince(gen) ||
+			errors.Is(err, ErrOutOfRange) && l.StartOffset() > from {
 			return nil
 		}
 		return fmt.Errorf("read at %d of [%d, %d): %w", from, start, end, err)
@@ -96,7 +97,7 @@ func readSomewhere(l *Log, rng *rand.Rand) error {
 	_, err = c.ReadAt(b, 0)
 	c.Close()
 	found, ok, terr := l.OffsetForTime(int64(from), end)
-	if l.moved(gen) || l.StartOffset() > from {
+	if l.changedSince(gen) || l.StartOffset() > from {
 		return nil
 	}
 	if err != nil || terr != nil {

@@ -173,9 +173,9 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	return nil
 }
 
-// retract rewrites .ottla_durable if it records offsets or bytes that the log no longer has
+// lowerExtent rewrites .ottla_durable if it records offsets or bytes that the log no longer has
 // (invariant D10).
-func (l *Log) retract() error {
+func (l *Log) lowerExtent() error {
 	f := l.logDir
 	if f == nil || f.Log(l.tp) != l {
 		return nil

@@ -128,19 +128,19 @@ func (ld *loader) refillEpochs(start, end model.Offset) error {
 // epochCheck detects a corrupt leader epoch checkpoint: two adjacent batches have the same leader
 // epoch, but the checkpoint lists a different one.
 type epochCheck struct {
-	epochs   epochs
-	from, to model.Offset // the offsets that the checkpoint must cover
-	odd      bool         // the last batch contradicted the checkpoint
-	last     model.Epoch
+	epochs     epochs
+	from, to   model.Offset // the offsets that the checkpoint must cover
+	mismatched bool         // the last batch contradicted the checkpoint
+	last       model.Epoch
 }
 
 func (c *epochCheck) contradicted(b batch.Batch) bool {
 	e := b.LeaderEpoch()
 	base := b.BaseOffset()
 	noted, _ := c.epochs.at(base)
-	odd := e >= 0 && e != noted && base >= c.from && base < c.to
-	twice := odd && c.odd && e == c.last
-	c.odd = odd
+	mismatched := e >= 0 && e != noted && base >= c.from && base < c.to
+	twice := mismatched && c.mismatched && e == c.last
+	c.mismatched = mismatched
 	c.last = e
 	return twice
 }

@@ -17,7 +17,7 @@ import (
 // (invariant D5).
 //
 //	state = number of pins, plus these flags:
-//	        doomed: no new pins; the last unpin closes the file
+//	        closing: no new pins; the last unpin closes the file
 //	        closed: the file is closed, or being closed
 type handle struct {
 	f     vfs.File
@@ -30,15 +30,15 @@ type handle struct {
 }
 
 const (
-	doomed = 1 << 40
-	closed = 1 << 41
+	closing = 1 << 40
+	closed  = 1 << 41
 )
 
 // pin keeps the file open until unpin. It fails if the file is being closed.
 func (h *handle) pin() bool {
 	for {
 		n := h.state.Load()
-		if n >= doomed {
+		if n >= closing {
 			return false
 		}
 		if h.state.CompareAndSwap(n, n+1) {
@@ -55,7 +55,7 @@ func (h *handle) unpin() {
 	if n < 0 || n >= closed {
 		panic("BUG: storage: a file handle was unpinned more often than pinned")
 	}
-	if n == doomed && h.state.CompareAndSwap(doomed, doomed|closed) {
+	if n == closing && h.state.CompareAndSwap(closing, closing|closed) {
 		h.close()
 	}
 	if n == 0 && h.files.awaited.Load() > 0 {
@@ -63,14 +63,14 @@ func (h *handle) unpin() {
 	}
 }
 
-// doom closes the file as soon as it is no longer pinned.
-func (h *handle) doom() {
+// closeWhenUnpinned closes the file as soon as it is no longer pinned.
+func (h *handle) closeWhenUnpinned() {
 	for {
 		n := h.state.Load()
-		if n >= doomed {
+		if n >= closing {
 			return
 		}
-		to := n | doomed
+		to := n | closing
 		if n == 0 {
 			to |= closed
 		}
@@ -85,7 +85,7 @@ func (h *handle) doom() {
 
 // evict closes the file if it is not pinned.
 func (h *handle) evict() bool {
-	if !h.state.CompareAndSwap(0, doomed|closed) {
+	if !h.state.CompareAndSwap(0, closing|closed) {
 		return false
 	}
 	h.close()
@@ -140,7 +140,7 @@ func (c *files) acquire(slot *atomic.Pointer[handle], name string, flag int) (*h
 	for {
 		old := slot.Load()
 		if old != nil && old.pin() { // another goroutine opened the file first
-			h.doom()
+			h.closeWhenUnpinned()
 			h.unpin()
 			return old, nil
 		}
@@ -290,7 +290,7 @@ func (c *files) open() int { return int(c.count.Load()) }
 // drop closes the file in slot, if any, as soon as it is unpinned.
 func drop(slot *atomic.Pointer[handle]) {
 	if h := slot.Load(); h != nil {
-		h.doom()
+		h.closeWhenUnpinned()
 	}
 }
 
@@ -305,7 +305,7 @@ func removeFile(fsys vfs.FS, name string) error {
 // share adds a pin (a reference) for another user of the file. The caller already holds a pin, so
 // share cannot fail, even if the file is marked for closing.
 func (h *handle) share() *handle {
-	if n := h.state.Add(1); n&^doomed < 2 || n >= closed {
+	if n := h.state.Add(1); n&^closing < 2 || n >= closed {
 		panic("BUG: storage: a file handle was shared without being pinned")
 	}
 	return h

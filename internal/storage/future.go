@@ -201,7 +201,7 @@ func (c *Future) step() (int64, error) {
 	if n, err := chunk.ReadAt(data, 0); n < len(data) {
 		return 0, c.src.disk.readError(fmt.Errorf("reading %s: %w", c.src.dir, err))
 	}
-	if c.src.moved(c.gen) { // after a truncation, the chunk may not continue the copy
+	if c.src.changedSince(c.gen) { // after a truncation, the chunk may not continue the copy
 		if err := c.align(); err != nil {
 			return 0, err
 		}

@@ -136,13 +136,13 @@ func (f *LogDir) forgetPredecessor(tp model.TopicPartition, id model.UUID) error
 func (f *LogDir) forget(tp model.TopicPartition) error {
 	f.mu.Lock()
 	points := [...]map[model.TopicPartition]model.Offset{f.points.recovery, f.points.start, f.points.cleaned}
-	var said [len(points)]model.Offset
+	var saved [len(points)]model.Offset
 	for i, m := range points {
-		said[i] = m[tp]
+		saved[i] = m[tp]
 		delete(m, tp)
 	}
 	f.mu.Unlock()
-	if said == [len(points)]model.Offset{} {
+	if saved == [len(points)]model.Offset{} {
 		return nil
 	}
 	err := f.writePoints()
@@ -150,8 +150,8 @@ func (f *LogDir) forget(tp model.TopicPartition) error {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		for i, m := range points {
-			if said[i] > 0 {
-				m[tp] = said[i]
+			if saved[i] > 0 {
+				m[tp] = saved[i]
 			}
 		}
 	}

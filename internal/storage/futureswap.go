@@ -34,7 +34,7 @@ func (c *Future) Swap(o LogOptions, max int64, taken func(*Log)) error {
 		if err != nil {
 			return err
 		}
-		l.passed = func() {
+		l.onForwarded = func() {
 			taken(n)
 			close(done)
 		}
@@ -91,7 +91,7 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 		return nil, err
 	}
 	l.next.Store(n) // from here on, a failure of the old log directory is harmless
-	l.quit()        // close the log before the rename, so that a compaction that finds its files missing sees a closed log
+	l.markClosed()  // close the log before the rename, so that a compaction that finds its files missing sees a closed log
 	l.mu.Lock()
 	l.gen++
 	l.raiseLocked(l.EndOffset()) // the copy is on disk

@@ -45,7 +45,7 @@ type incarnation struct {
 type incarnationState struct {
 	incarnationMu iolock.Mutex
 	current       *incarnation // as written to disk; nil before LogDir.Start
-	loose         bool         // a log that does not sync every record has been opened
+	acksUnsynced  bool         // a log that does not sync every record has been opened
 	journaling    bool         // the journal is in use
 }
 
@@ -68,8 +68,8 @@ func readIncarnation(fsys vfs.FS, path string) (*incarnation, error) {
 
 // writeIncarnation writes .ottla_life. The caller holds incarnationMu.
 func (s *Syncer) writeIncarnation() error {
-	s.current.Synced = !s.loose && !s.journaling
-	s.current.Journal = !s.loose && s.journaling
+	s.current.Synced = !s.acksUnsynced && !s.journaling
+	s.current.Journal = !s.acksUnsynced && s.journaling
 	return writeIncarnation(s.fs, s.path, s.current)
 }
 
@@ -78,7 +78,7 @@ func (s *Syncer) noteJournal(inUse bool) error {
 	s.incarnationMu.Lock()
 	defer s.incarnationMu.Unlock()
 	s.journaling = inUse
-	if s.current == nil || s.loose {
+	if s.current == nil || s.acksUnsynced {
 		return nil
 	}
 	return s.writeIncarnation()
@@ -113,8 +113,8 @@ func (s *Syncer) noteFlushPolicy(c LogConfig) {
 		return
 	}
 	s.incarnationMu.Lock()
-	was := s.loose
-	s.loose = true
+	was := s.acksUnsynced
+	s.acksUnsynced = true
 	var err error
 	if !was && s.current != nil {
 		if err = s.writeIncarnation(); err != nil { // removing the file works even on a full disk

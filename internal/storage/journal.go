@@ -75,19 +75,19 @@ type journal struct {
 	checkpointAt func(logs int) int64 // checkpointSize, except in tests
 
 	// mu guards the following fields. It is never held across I/O or while a log is locked.
-	mu       sync.Mutex
-	state    journalState
-	closed   bool
-	demand   demand
-	pending  *frame // entries that wait for the flusher; nil if there are none
-	maxFrame int
-	due      bool // pending must be written now
-	flushing bool // the flusher is running
-	cleaning bool // the file that is not being written awaits its checkpoint
-	blocked  bool // there is no space until the next checkpoint or sweep
-	aged     bool // the flusher must switch files, so that the current one is checkpointed
-	overdue  bool // it could not, and must do so when the running checkpoint ends
-	used     bool // an entry was added since the last sweep
+	mu            sync.Mutex
+	state         journalState
+	closed        bool
+	demand        demand
+	pending       *frame // entries that wait for the flusher; nil if there are none
+	maxFrame      int
+	due           bool // pending must be written now
+	flushing      bool // the flusher is running
+	checkpointing bool // the file that is not being written awaits its checkpoint
+	blocked       bool // there is no space until the next checkpoint or sweep
+	aged          bool // the flusher must switch files, so that the current one is checkpointed
+	overdue       bool // it could not, and must do so when the running checkpoint ends
+	used          bool // an entry was added since the last sweep
 
 	pace checkpointPace // of the latest checkpoint
 
@@ -319,7 +319,7 @@ func (j *journal) sweep() (again bool) {
 	j.used = false
 	j.demand.sinceSweep = 0
 	j.blocked = false
-	idle := j.state == journalOn && !used && !j.closed && !j.flushing && !j.cleaning && j.pending == nil &&
+	idle := j.state == journalOn && !used && !j.closed && !j.flushing && !j.checkpointing && j.pending == nil &&
 		j.current().end == format.JournalBlock && j.disk.Failed() == nil
 	switch {
 	case idle:

@@ -52,7 +52,7 @@ func (j *journal) makeRoom(n int64) bool {
 	// The load may have risen since the checkpoint chose its pace. It must be done before the current file is due.
 	j.pace.advance(end, int64(checkpointShare*float64(limit)))
 	if end > j.capacity {
-		j.blocked = j.cleaning
+		j.blocked = j.checkpointing
 	}
 	return end <= j.capacity
 }
@@ -62,7 +62,7 @@ func (j *journal) makeRoom(n int64) bool {
 func (j *journal) rotate(aged bool) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.cleaning || j.closed {
+	if j.checkpointing || j.closed {
 		j.overdue = j.overdue || aged
 		return false
 	}
@@ -73,7 +73,7 @@ func (j *journal) rotate(aged bool) bool {
 	j.sequence++
 	sequence := j.sequence
 	pace := newCheckpointPace(len(file.logs), span)
-	j.cleaning = true
+	j.checkpointing = true
 	j.pace = pace
 	if j.blocked {
 		j.hurryLocked()
@@ -104,7 +104,7 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpoint
 	if err == nil {
 		j.checkpoints.Inc()
 		j.mu.Lock()
-		j.cleaning = false
+		j.checkpointing = false
 		j.blocked = false
 		if j.overdue {
 			j.aged = true
@@ -134,34 +134,34 @@ func (j *journal) hurryLocked() { j.pace.advance(1, 1) }
 type checkpointPace struct {
 	began    time.Time
 	step     time.Duration
-	turns    []chan struct{} // one for each sync, closed to release it
-	released int             // the number of closed turns
+	starts   []chan struct{} // one for each sync, closed to release it
+	released int             // the number of closed starts
 }
 
 func newCheckpointPace(syncs int, span time.Duration) checkpointPace {
-	turns := make([]chan struct{}, syncs)
-	for i := range turns {
-		turns[i] = make(chan struct{})
+	starts := make([]chan struct{}, syncs)
+	for i := range starts {
+		starts[i] = make(chan struct{})
 	}
 	step := span / time.Duration(max(syncs, 1))
-	return checkpointPace{began: time.Now(), step: step, turns: turns}
+	return checkpointPace{began: time.Now(), step: step, starts: starts}
 }
 
 // await waits until the i-th sync is due.
 func (p *checkpointPace) await(i int) {
 	select {
 	case <-time.After(time.Until(p.began.Add(time.Duration(i) * p.step))):
-	case <-p.turns[i]:
+	case <-p.starts[i]:
 	}
 }
 
 // advance releases the first part/whole of the syncs.
 func (p *checkpointPace) advance(part, whole int64) {
-	due := len(p.turns)
+	due := len(p.starts)
 	if part < whole {
 		due = int(int64(due) * part / whole)
 	}
 	for ; p.released < due; p.released++ {
-		close(p.turns[p.released])
+		close(p.starts[p.released])
 	}
 }

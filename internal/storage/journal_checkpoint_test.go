@@ -93,7 +93,7 @@ func TestAFileOutgrowsItsCheckpointSizeWhileTheOtherIsInUse(t *testing.T) {
 	j := r.f.disk.journal
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if !j.cleaning {
+	if !j.checkpointing {
 		t.Error("no checkpoint has started")
 	}
 }

@@ -37,7 +37,7 @@ func TestTheJournalOnTheOperatingSystemsFiles(t *testing.T) {
 		wait.Until(t, "the journal is idle", func() bool {
 			j.mu.Lock()
 			defer j.mu.Unlock()
-			return !j.flushing && !j.cleaning
+			return !j.flushing && !j.checkpointing
 		})
 	}
 	for i := range 24 { // fills each file more than once

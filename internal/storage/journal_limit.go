@@ -137,8 +137,8 @@ func (t *tuner) next(p diskPeriod) int64 {
 
 	switch {
 	case t.trial != nil:
-		t.judge(p.end)
-	case t.knowsBetter():
+		t.evaluateTrial(p.end)
+	case t.shouldRetryWinner():
 		t.trial = &trial{from: usualLimit, rate: max(t.usualRate, p.rate())}
 		t.use(t.winner)
 	case len(t.recent) < ratePeriods:
@@ -150,10 +150,10 @@ func (t *tuner) next(p diskPeriod) int64 {
 	return t.limit
 }
 
-// knowsBetter reports whether the latest periods look like the saturation that the winner has relieved before, as when a
+// shouldRetryWinner reports whether the latest periods look like the saturation that the winner has relieved before, as when a
 // nightly import starts again. The winner then returns without waiting for nextTrial. It does so on trial, because the
 // volume may have been upgraded. A disk that is busy far below usualRate has stalled, which no limit would help.
-func (t *tuner) knowsBetter() bool {
+func (t *tuner) shouldRetryWinner() bool {
 	if t.limit != usualLimit || t.winner == usualLimit || len(t.recent) < recallPeriods {
 		return false
 	}
@@ -175,8 +175,8 @@ func (t *tuner) due(now time.Time) bool {
 	return !now.Before(t.nextTrial) && now.Truncate(firstPause).Equal(now)
 }
 
-// rest delays the next trial until the next multiple of a pause.
-func (t *tuner) rest(now time.Time, pause time.Duration) {
+// delayTrial delays the next trial until the next multiple of a pause.
+func (t *tuner) delayTrial(now time.Time, pause time.Duration) {
 	t.pause = pause
 	t.nextTrial = now.Add(pause).Truncate(pause)
 }
@@ -202,8 +202,8 @@ func (t *tuner) try() {
 	t.use(other)
 }
 
-// judge ends the trial if its result is known. Producers pay for a slower way, so one period is enough to lose.
-func (t *tuner) judge(now time.Time) {
+// evaluateTrial ends the trial if its result is known. Producers pay for a slower way, so one period is enough to lose.
+func (t *tuner) evaluateTrial(now time.Time) {
 	rate := t.rate()
 	goal := t.trial.rate * winningRatio
 	if t.limit == usualLimit {
@@ -218,7 +218,7 @@ func (t *tuner) judge(now time.Time) {
 	case t.limit != usualLimit:
 		t.usualRate = t.trial.rate
 	}
-	t.rest(now, t.pauseAfterTrial())
+	t.delayTrial(now, t.pauseAfterTrial())
 	t.winner = t.limit
 	t.trial = nil
 }
@@ -248,7 +248,7 @@ func (t *tuner) reset(now time.Time) {
 func (t *tuner) restore(now time.Time, l learned) {
 	t.learned = l
 	if l.winner == usualLimit {
-		t.rest(now, l.pause)
+		t.delayTrial(now, l.pause)
 	}
 }
 

@@ -39,7 +39,7 @@ type LogConfig struct {
 	ProducerExpireMs int64 // producer.id.expiration.ms
 	DeleteDelayMs    int64 // file.delete.delay.ms
 	Compact          bool  // cleanup.policy has compact: offsets may have gaps between segments
-	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see seed.go
+	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see tiered.go
 }
 
 func (c LogConfig) withDefaults() LogConfig {
@@ -216,13 +216,13 @@ type guarded struct {
 // owned holds the fields that only the log's writer, or the goroutine that opens the log, may
 // access.
 type owned struct {
-	writer    *writer // nil while the log is idle
-	producers producer.State
-	leader    model.Epoch  // epoch in which this node may append as leader; -1 = none
-	term      model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
-	snapshot  model.Offset // offset of the newest producer snapshot; -1 = none
-	passed    func()       // set when the log is replaced; called once its queue is forwarded
-	brief     bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
+	writer        *writer // nil while the log is idle
+	producers     producer.State
+	leader        model.Epoch  // epoch in which this node may append as leader; -1 = none
+	term          model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
+	snapshot      model.Offset // offset of the newest producer snapshot; -1 = none
+	onForwarded   func()       // set when the log is replaced; called once its queue is forwarded
+	needsBackfill bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
 
 	noProducers bool // see LogOptions.NoProducers
 	justRolled  bool // a segment was started, and the sync for that has not been requested yet

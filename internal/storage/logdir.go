@@ -401,7 +401,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	f.mu.Unlock()
 	f.disk.changed.Store(true)
 	if d == nil || l.repair.quarantined { // the entry in .ottla_durable may describe a lost directory, or predate a salvage
-		if err := l.retract(); err != nil {
+		if err := l.lowerExtent(); err != nil {
 			f.closeUnused(l)
 			return nil, err
 		}
@@ -457,14 +457,14 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 			logs = append(logs, l)
 		}
 	}
-	sound := true
+	allRecovered := true
 	for tp := range f.dirs {
-		sound = sound && (f.clean || f.logs[tp] != nil)
+		allRecovered = allRecovered && (f.clean || f.logs[tp] != nil)
 	}
 	for _, l := range f.copies {
 		logs = append(logs, l)
 	}
-	sound = sound && (f.clean || len(f.found) == 0)
+	allRecovered = allRecovered && (f.clean || len(f.found) == 0)
 	f.mu.Unlock()
 	f.watch.Close()
 	err := errors.Join(f.closeLogs(logs), f.disk.journal.close())
@@ -479,14 +479,14 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 		err = f.saveExtentsLocked(strconv.FormatInt(int64(epoch), 10))
 		f.writing.Unlock()
 	}
-	if err == nil && sound {
+	if err == nil && allRecovered {
 		err = f.disk.ClearFailure()
 	}
 	f.disk.Close()
-	if err == nil && sound {
+	if err == nil && allRecovered {
 		err = f.writeSummary(logs, epoch)
 	}
-	if err == nil && sound {
+	if err == nil && allRecovered {
 		err = vfs.WriteFileSync(
 			f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644,
 		)

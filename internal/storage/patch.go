@@ -162,7 +162,7 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	q.recorded.bytes = -1
 	q.recorded.syncedEpoch = model.NoEpoch
 	l.compacting.Store(true) // the sizes of its segments are about to change (invariant D10)
-	if err := l.retract(); err != nil {
+	if err := l.lowerExtent(); err != nil {
 		return err
 	}
 
@@ -195,7 +195,7 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 		if src == nil {
 			return os.ErrNotExist
 		}
-		m := merger{w: w, staged: p.file, ranges: ranges, end: s.base, alone: true}
+		m := merger{w: w, staged: p.file, ranges: ranges, end: s.base, onlyEmpty: true}
 		r := scan.New(scan.File{Reader: src, Size: s.size, Base: s.base, Limit: limit, Evidence: &want})
 		for err == nil {
 			var b batch.Batch
@@ -220,12 +220,12 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 
 // merger merges a segment's batches with staged ranges.
 type merger struct {
-	w      io.Writer
-	staged io.ReaderAt
-	ranges []patchRange  // not written yet
-	end    model.Offset  // end offset of the batches written so far
-	alone  bool          // the segment has had only empty placeholder batches so far
-	rest   []batch.Batch // empty placeholder batches after the last staged range, not written yet
+	w         io.Writer
+	staged    io.ReaderAt
+	ranges    []patchRange  // not written yet
+	end       model.Offset  // end offset of the batches written so far
+	onlyEmpty bool          // the segment has had only empty placeholder batches so far
+	rest      []batch.Batch // empty placeholder batches after the last staged range, not written yet
 }
 
 // flush writes the staged ranges that begin at or below an offset.
@@ -242,7 +242,7 @@ func (m *merger) flush(at model.Offset) error {
 
 // take writes the parts of an existing batch that no staged range replaces.
 func (m *merger) take(b batch.Batch) error {
-	m.alone = m.alone && b.Count() == 0
+	m.onlyEmpty = m.onlyEmpty && b.Count() == 0
 	for {
 		if err := m.flush(b.BaseOffset()); err != nil {
 			return err
@@ -263,7 +263,7 @@ func (m *merger) take(b batch.Batch) error {
 		}
 		m.end = to
 		m.rest = append(m.rest, part)
-		if m.alone && len(m.ranges) == 0 {
+		if m.onlyEmpty && len(m.ranges) == 0 {
 			m.rest[len(m.rest)-1] = slices.Clone(part)
 			continue
 		}

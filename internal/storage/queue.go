@@ -42,8 +42,8 @@ func (q *queue) claim() bool {
 	return free
 }
 
-// pass redirects appends to another log: first list, then the queued appends, then all future ones.
-func (q *queue) pass(list *Append, to *Log) {
+// forward redirects appends to another log: first list, then the queued appends, then all future ones.
+func (q *queue) forward(list *Append, to *Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock() // holding the lock orders concurrent pushes after the queued appends
 	q.next = to

@@ -244,11 +244,11 @@ func (l *Log) readFrom(gen uint32, i int, from, limit model.Offset, maxBytes int
 			l.waitTruncation() // the error may come from a concurrent truncation
 		}
 		switch {
-		case err != nil && l.moved(gen):
+		case err != nil && l.changedSince(gen):
 			return Chunk{}, errMoved
 		case err != nil:
 			return Chunk{}, l.readError(v.s, fmt.Errorf("reading %s at %d: %w", l.dir, from, err))
-		case l.moved(gen):
+		case l.changedSince(gen):
 			c.Close()
 			return Chunk{}, errMoved
 		case c.n > 0 || c.more || v.next >= limit:
@@ -259,7 +259,7 @@ func (l *Log) readFrom(gen uint32, i int, from, limit model.Offset, maxBytes int
 	return Chunk{}, nil
 }
 
-func (l *Log) moved(gen uint32) bool {
+func (l *Log) changedSince(gen uint32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.gen != gen

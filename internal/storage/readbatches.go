@@ -88,7 +88,7 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 	}
 	if err != nil {
 		l.waitTruncation()
-		if l.moved(c.gen) {
+		if l.changedSince(c.gen) {
 			return nil, errMoved
 		}
 		return nil, l.readError(c.s, fmt.Errorf("reading %s at %d: %w", l.dir, r.From, err))

@@ -25,7 +25,7 @@ import (
 //  3. Also scan any segment whose index files are missing or corrupt, and any log that is smaller
 //     than its recorded extent (durable.go).
 //  4. Sync the scanned segments, which may be only in the page cache (invariant D3). After a failed
-//     sync that is not enough, so they are rewritten first (suspect.go).
+//     sync that is not enough, so they are rewritten first (failure_marker.go).
 //  5. Load the producer state from the newest snapshot at or below the log end offset, and replay
 //     the batches after it.
 
@@ -72,7 +72,7 @@ func openAfter(
 		}
 
 		if o.partition && attempt < maxAttempts {
-			err = q.learn(l, err)
+			err = q.prepareRetry(l, err)
 		}
 		ld.abandon()
 		if err != nil {
@@ -107,7 +107,7 @@ func (ld *loader) abandon() {
 			s.dirty.unpin()
 			s.dirty = nil
 		}
-		s.doom()
+		s.closeFiles()
 	}
 }
 
@@ -144,12 +144,12 @@ func (ld *loader) open() error {
 		}
 	}
 
-	q.unsure = noLimit
-	q.whole = max(o.RecoveryPoint, o.Start, o.Cleaned)
+	q.unsyncedFrom = noLimit
+	q.gapsUpTo = max(o.RecoveryPoint, o.Start, o.Cleaned)
 	if o.Clean {
-		q.whole = noLimit
+		q.gapsUpTo = noLimit
 	} else if !fresh {
-		q.unsure = l.segments[l.findLocked(o.RecoveryPoint)].base
+		q.unsyncedFrom = l.segments[l.findLocked(o.RecoveryPoint)].base
 	}
 
 	if err := ld.loadEpochs(); err != nil {
@@ -170,7 +170,7 @@ func (ld *loader) open() error {
 	if err != nil {
 		return err
 	}
-	if err := ld.settleOpen(end, scanned, fresh); err != nil {
+	if err := ld.finishOpen(end, scanned, fresh); err != nil {
 		return err
 	}
 
@@ -369,8 +369,8 @@ func (ld *loader) findEnd() (model.Offset, error) {
 
 	// A clean shutdown recorded the exact end, so an end on either side of it is suspect. No CRC covers the
 	// base offset from which this one was computed.
-	_, short := q.judge(l, len(l.segments)-1, intactEnd(end))
-	long := q.guarded && q.Durable > 0 && end > q.Durable
+	_, short := q.actionFor(l, len(l.segments)-1, intactEnd(end))
+	long := q.partition && q.Durable > 0 && end > q.Durable
 	if err != nil || short != nil || long {
 		q.walk[s.base] = true
 	}
@@ -442,7 +442,7 @@ func (ld *loader) recoverSegment(i int, previous model.Offset) (model.Offset, er
 	case err != nil:
 	case act == truncateLog && i+1 < len(l.segments):
 		err = ld.dropFrom(i + 1)
-	case act == truncateSegment && end < ld.check.whole:
+	case act == truncateSegment && end < ld.check.gapsUpTo:
 		l.disk.log.Error(
 			"flushed records are corrupt; this replica has lost them and the rest of the segment, but other replicas may have them",
 			"log", l.dir,
@@ -461,7 +461,7 @@ func (ld *loader) dropDetached(i int, end model.Offset) error {
 	if err := ld.dropFrom(i); err != nil {
 		return err
 	}
-	_, err := ld.check.judge(l, i-1, intactEnd(end)) // the log now ends here, which may be too early
+	_, err := ld.check.actionFor(l, i-1, intactEnd(end)) // the log now ends here, which may be too early
 	return err
 }
 
@@ -495,9 +495,9 @@ func (ld *loader) dropFrom(i int) error {
 	return nil
 }
 
-// settleOpen completes recovery: it makes the start offset, leader epochs and producer state
+// finishOpen completes recovery: it makes the start offset, leader epochs and producer state
 // consistent with the log end offset, and syncs the scanned segments.
-func (ld *loader) settleOpen(end model.Offset, scanned int, fresh bool) error {
+func (ld *loader) finishOpen(end model.Offset, scanned int, fresh bool) error {
 	l := ld.log
 	o := &ld.options
 	start := max(o.Start, l.segments[0].base)
@@ -576,6 +576,6 @@ func (ld *loader) settleOpen(end model.Offset, scanned int, fresh bool) error {
 // startup.
 func (ld *loader) closeSegmentFiles() {
 	for _, s := range ld.log.segments {
-		s.doom()
+		s.closeFiles()
 	}
 }

@@ -22,9 +22,9 @@ var errEpochs = errors.New("leader epoch checkpoint does not match the log")
 type recoveryCheck struct {
 	scan.Evidence
 
-	guarded  bool   // the log belongs to a partition, so its intact batches after corruption are salvaged instead of truncated
-	recorded extent // the log's entry in .ottla_durable; zero if there is none
-	sameBoot bool   // no reboot, so writes cannot have been reordered or torn inside a batch
+	partition bool   // the log belongs to a partition, so its intact batches after corruption are salvaged instead of truncated
+	recorded  extent // the log's entry in .ottla_durable; zero if there is none
+	sameBoot  bool   // no reboot, so writes cannot have been reordered or torn inside a batch
 
 	walk    map[model.Offset]bool // the segments to verify, by base offset
 	all     bool                  // verify every segment
@@ -36,11 +36,11 @@ type recoveryCheck struct {
 	skips    []Skip       // those of the open log that this one replaces
 
 	// The following fields are set by each attempt to open the log.
-	unsure model.Offset // segments with at least this base offset may have been torn by a crash
-	whole  model.Offset // offset gaps are expected before segments with at most this base offset
-	shrunk bool         // the inactive segments are smaller than .ottla_durable records
-	gaps   []format.Gap // marked by the journal's replay
-	marked model.Offset // the segments were synced up to this offset (invariant J6); 0 if unknown
+	unsyncedFrom model.Offset // segments with at least this base offset may have been torn by a crash
+	gapsUpTo     model.Offset // offset gaps are expected before segments with at most this base offset
+	shrunk       bool         // the inactive segments are smaller than .ottla_durable records
+	gaps         []format.Gap // marked by the journal's replay
+	marked       model.Offset // the segments were synced up to this offset (invariant J6); 0 if unknown
 
 	// salvagedEnd is the end of the recorded holes while the journal has markers. A crash during salvage may have
 	// left no other trace of the hole that stands for an unknown end.
@@ -49,11 +49,11 @@ type recoveryCheck struct {
 
 func newRecoveryCheck(o *LogOptions) *recoveryCheck {
 	q := &recoveryCheck{
-		guarded:  o.partition,
-		sameBoot: o.sameBoot,
-		cleaned:  o.Cleaned,
-		refill:   o.recorded.refill,
-		walk:     make(map[model.Offset]bool),
+		partition: o.partition,
+		sameBoot:  o.sameBoot,
+		cleaned:   o.Cleaned,
+		refill:    o.recorded.refill,
+		walk:      make(map[model.Offset]bool),
 	}
 	q.Evidence = scan.Evidence{
 		Exact:      o.Clean,
@@ -79,7 +79,9 @@ func newRecoveryCheck(o *LogOptions) *recoveryCheck {
 }
 
 // walks reports whether a segment is to be verified.
-func (q *recoveryCheck) walks(s *segment) bool { return q.all || s.base >= q.unsure || q.walk[s.base] }
+func (q *recoveryCheck) walks(s *segment) bool {
+	return q.all || s.base >= q.unsyncedFrom || q.walk[s.base]
+}
 
 // compare checks the log's segments and leader epochs against its entry in .ottla_durable.
 func (q *recoveryCheck) compare(l *Log) error {
@@ -113,19 +115,19 @@ func (v decision) interruption() error {
 	}
 }
 
-// about returns the evidence that is the same for every place in the i-th segment.
-func (q *recoveryCheck) about(l *Log, i int) evidence {
+// baseEvidence returns the evidence that is the same for every place in the i-th segment.
+func (q *recoveryCheck) baseEvidence(l *Log, i int) evidence {
 	return evidence{
 		start:       q.recorded.start,
 		durable:     q.Durable,
 		marked:      q.marked,
 		reported:    max(q.refill, q.salvagedEnd),
-		gapsUpTo:    q.whole,
+		gapsUpTo:    q.gapsUpTo,
 		shrunk:      q.shrunk,
-		partition:   q.guarded,
+		partition:   q.partition,
 		compacted:   l.cfg.Compact,
 		syncsOnRoll: l.cfg.FlushMessages == 1,
-		settled:     l.segments[i].base < q.unsure,
+		settled:     l.segments[i].base < q.unsyncedFrom,
 		exact:       q.Exact,
 		sameBoot:    q.sameBoot,
 	}
@@ -133,7 +135,7 @@ func (q *recoveryCheck) about(l *Log, i int) evidence {
 
 // atLogStart returns the evidence from comparing the log's files with its entry in .ottla_durable.
 func (q *recoveryCheck) atLogStart(l *Log) evidence {
-	e := q.about(l, 0)
+	e := q.baseEvidence(l, 0)
 	e.at = logStart
 	e.next = l.segments[0].base
 	e.end = e.next
@@ -150,7 +152,7 @@ func (q *recoveryCheck) atLogStart(l *Log) evidence {
 
 // atSegmentStart returns the evidence about the start of the i-th segment. The batches before it end at end.
 func (q *recoveryCheck) atSegmentStart(l *Log, i int, end model.Offset) evidence {
-	e := q.about(l, i)
+	e := q.baseEvidence(l, i)
 	e.at = segmentStart
 	e.end = end
 	e.next = l.segments[i].base
@@ -159,7 +161,7 @@ func (q *recoveryCheck) atSegmentStart(l *Log, i int, end model.Offset) evidence
 
 // atRange returns the evidence about a damaged range of the i-th segment, or about its intactEnd.
 func (q *recoveryCheck) atRange(l *Log, i int, r scan.Range) (e evidence, err error) {
-	e = q.about(l, i)
+	e = q.baseEvidence(l, i)
 	e.end = r.From
 	e.bridged = q.reachesGap(l.segments[i], r)
 	if r.Damage != nil {
@@ -200,8 +202,8 @@ func nextRange(s *scan.Scanner) (scan.Range, error) {
 	return end, nil
 }
 
-// judge returns the action for a range of the i-th segment, or an error if the log needs to be salvaged.
-func (q *recoveryCheck) judge(l *Log, i int, r scan.Range) (action, error) {
+// actionFor returns the action for a range of the i-th segment, or an error if the log needs to be salvaged.
+func (q *recoveryCheck) actionFor(l *Log, i int, r scan.Range) (action, error) {
 	e, err := q.atRange(l, i, r)
 	if err != nil {
 		return accept, err
@@ -248,9 +250,9 @@ func (q *recoveryCheck) validLater(l *Log, i int) (bool, error) {
 // of corruption.
 const maxAttempts = 6
 
-// learn prepares the next attempt to open a partition's log after l has failed with err. It
+// prepareRetry prepares the next attempt to open a partition's log after l has failed with err. It
 // returns an error if another attempt cannot succeed.
-func (q *recoveryCheck) learn(l *Log, err error) error {
+func (q *recoveryCheck) prepareRetry(l *Log, err error) error {
 	switch {
 	case errors.Is(err, errSalvage):
 		return salvage(l, q)

@@ -29,7 +29,7 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 	done := make(chan struct{})
 	err := l.doHere(func() error {
 		// A stalled log was closed by an earlier attempt, of which this is the retry.
-		if err := l.usable(); err != nil && !(r.stalled && errors.Is(err, ErrClosed)) {
+		if err := l.usable(); err != nil && !(r.needsRetry && errors.Is(err, ErrClosed)) {
 			return err
 		}
 		if err := r.checkRewriteSpace(p); err != nil {
@@ -46,19 +46,19 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 			if !errors.Is(err, ErrFull) {
 				err = l.writeError(fmt.Errorf("recovering %s: %w", l.dir, err))
 			}
-			r.stalled = !errors.Is(err, ErrFailed)
+			r.needsRetry = !errors.Is(err, ErrFailed)
 			// A failed patch may have rewritten any segment, and only a suspect log is recovered again.
 			if p != nil {
-				r.suspicion.Store(&suspicion{all: true})
+				r.findings.Store(&findings{all: true})
 			} else {
-				r.suspicion.CompareAndSwap(nil, &suspicion{all: true})
+				r.findings.CompareAndSwap(nil, &findings{all: true})
 			}
 			return err
 		}
 
-		r.stalled = false
+		r.needsRetry = false
 		l.next.Store(n)
-		l.passed = func() {
+		l.onForwarded = func() {
 			taken(n)
 			close(done)
 		}
@@ -70,8 +70,8 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 	return err
 }
 
-// giveUp prevents a retry of Recover from opening a log that is being deleted. It runs on the writer.
-func (r *Repair) giveUp() { r.stalled = false }
+// cancelRetry prevents a retry of Recover from opening a log that is being deleted. It runs on the writer.
+func (r *Repair) cancelRetry() { r.needsRetry = false }
 
 // checkSegmentSizes reports corruption if a segment file is missing or shorter than the log knows it
 // to be. A patch discards the recorded sizes, after which recovery could not tell such a loss from a
@@ -93,7 +93,7 @@ func (r *Repair) checkSegmentSizes() error {
 		}
 		switch {
 		case err == nil || v.size == 0:
-		case l.moved(gen): // retention or compaction has removed segments meanwhile
+		case l.changedSince(gen): // retention or compaction has removed segments meanwhile
 			return r.checkSegmentSizes()
 		default:
 			return l.readError(v.s, err)
@@ -130,7 +130,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	l := r.log
 	f := l.logDir
 	// If this sync fails, recovery syncs the data.
-	if !r.stalled {
+	if !r.needsRetry {
 		err := l.await(context.Background(), l.wantSync(false))
 		if err != nil && !errors.Is(err, ErrFull) && !errors.Is(err, ErrCorrupt) {
 			return nil, err
@@ -148,7 +148,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	o.partition = true
 	o.recorded = l.extent()
 
-	l.quit()
+	l.markClosed()
 	l.retire()
 	l.mu.Lock()
 	l.gen++
@@ -187,7 +187,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	f.logs[l.tp] = n
 	f.mu.Unlock()
 	f.disk.changed.Store(true)
-	_ = n.retract() // on error, either the log directory has failed or SaveExtents retries
+	_ = n.lowerExtent() // on error, either the log directory has failed or SaveExtents retries
 	return n, nil
 }
 
@@ -205,7 +205,7 @@ func (l *Log) inherit(old *Log, producers bool) {
 	if producers && l.EndOffset() == old.EndOffset() {
 		l.producers = old.producers.Clone()
 		l.done = slices.Clone(old.done)
-		l.brief = old.brief
+		l.needsBackfill = old.needsBackfill
 		l.publishOpenTxns()
 	}
 }

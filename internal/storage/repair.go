@@ -18,15 +18,15 @@ import (
 // of the scrub (scrub.go), recovers the open log (reopen.go), restores lost records or gives them up (patch.go,
 // Refill, AcceptLoss), and lists the losses that were accepted (skipped.go).
 //
-// The log's operations only report to it, with suspect and giveUp. The log's owner calls the exported methods.
+// The log's operations only report to it, with suspect and cancelRetry. The log's owner calls the exported methods.
 // They are safe for concurrent use, because they change the log only on its writer. A log that replaces another
 // has a new Repair.
 type Repair struct {
 	log *Log
 
-	// suspicion is nil unless corruption was found since the log was opened. Any goroutine may report a finding.
+	// findings is nil unless corruption was found since the log was opened. Any goroutine may report a finding.
 	// Each replaces the value, so there is no lock.
-	suspicion atomic.Pointer[suspicion]
+	findings atomic.Pointer[findings]
 
 	// skips lists the losses that were accepted, here or on a leader. Only the log's writer changes it.
 	skips atomic.Pointer[[]Skip]
@@ -34,7 +34,7 @@ type Repair struct {
 	// refills counts the calls of Refill, each of which restarts a future replica.
 	refills atomic.Uint32
 
-	stalled     bool // Recover closed the log but did not finish, and must be retried; owned by the log's writer
+	needsRetry  bool // Recover closed the log but did not finish, and must be retried; owned by the log's writer
 	quarantined bool // the log had a quarantine directory when it was opened
 }
 
@@ -61,16 +61,16 @@ type CorruptionNotify interface {
 	Corrupt(l *Log)
 }
 
-// suspicion lists the parts of an open log that Recover must verify. It is immutable.
-type suspicion struct {
+// findings lists the parts of an open log that Recover must verify. It is immutable.
+type findings struct {
 	segments []model.Offset // by base offset
 	all      bool           // verify all segments, and do not trust the in-memory state
 	epochs   bool           // rebuild the leader epoch checkpoint
 }
 
 // adding returns the findings of x, which may be nil, and one in segment s, or in an unknown segment if s is nil.
-func (x *suspicion) adding(s *segment, cause error) *suspicion {
-	next := *cmp.Or(x, &suspicion{})
+func (x *findings) adding(s *segment, cause error) *findings {
+	next := *cmp.Or(x, &findings{})
 	next.all = next.all || s == nil
 	next.epochs = next.epochs || errors.Is(cause, errEpochs)
 	if s != nil && !slices.Contains(next.segments, s.base) {
@@ -80,7 +80,7 @@ func (x *suspicion) adding(s *segment, cause error) *suspicion {
 }
 
 // Suspect reports whether corruption was found in the log since it was opened.
-func (r *Repair) Suspect() bool { return r.suspicion.Load() != nil }
+func (r *Repair) Suspect() bool { return r.findings.Load() != nil }
 
 // suspect records corruption in segment s, or in an unknown segment if s is nil. It returns the
 // error that the calling operation should return.
@@ -89,9 +89,9 @@ func (r *Repair) suspect(s *segment, cause error) error {
 	if !l.alive.Load() {
 		return ErrClosed
 	}
-	old := r.suspicion.Load()
-	for !r.suspicion.CompareAndSwap(old, old.adding(s, cause)) {
-		old = r.suspicion.Load()
+	old := r.findings.Load()
+	for !r.findings.CompareAndSwap(old, old.adding(s, cause)) {
+		old = r.findings.Load()
 	}
 	if old == nil {
 		l.disk.log.Error("corruption detected in an open log", "log", l.dir, "error", cause)
@@ -103,7 +103,7 @@ func (r *Repair) suspect(s *segment, cause error) error {
 }
 
 // suspected returns the findings so far, which are zero if there are none.
-func (r *Repair) suspected() suspicion { return *cmp.Or(r.suspicion.Load(), &suspicion{}) }
+func (r *Repair) suspected() findings { return *cmp.Or(r.findings.Load(), &findings{}) }
 
 // Quarantine returns the path of the directory that holds the corrupt bytes found in this log and
 // the reports about them, or "" if there are none.
@@ -151,7 +151,7 @@ func (r *Repair) changeLoss(change func(Loss) (Loss, error)) error {
 		if err := l.loss.save(l.disk.fs, l.dir, x); err != nil {
 			return l.writeError(err)
 		}
-		return l.retract()
+		return l.lowerExtent()
 	})
 }
 

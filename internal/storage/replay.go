@@ -85,7 +85,7 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 		return fmt.Errorf("loading producer state: %w", err)
 	}
 	l.producers.Begin()
-	l.brief = l.snapshot != model.NoOffset
+	l.needsBackfill = l.snapshot != model.NoOffset
 	l.publishOpenTxns()
 	return nil
 }
@@ -96,7 +96,7 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 // duplicates. The scan runs at most once, and only when a retry needs it, because most logs never
 // see one.
 func (l *Log) backfillProducers() {
-	l.brief = false
+	l.needsBackfill = false
 	i := len(l.segments) - 1
 	left := int64(backfillBytes)
 	for ; i > 0 && l.segments[i].size < left; i-- {

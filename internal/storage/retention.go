@@ -182,7 +182,7 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 			if err == nil && old && v.size > 0 {
 				err = l.confirmAge(v)
 			}
-			if err != nil && l.moved(p.gen) {
+			if err != nil && l.changedSince(p.gen) {
 				return plan{to: model.NoOffset}, nil
 			}
 			if err != nil {
@@ -222,7 +222,7 @@ func (l *Log) dropBelowStart() (gone int, err error) {
 		if err := l.usable(); err != nil {
 			return err
 		}
-		if err := l.retract(); err != nil {
+		if err := l.lowerExtent(); err != nil {
 			return err
 		}
 		if err := l.keepProducers(); err != nil { // the disk may be full, so the segments must go anyway

@@ -176,7 +176,7 @@ func (l *Log) takeSnapshot(end model.Offset) error {
 	}
 	h := l.disk.files.adopt(f)
 	defer h.unpin()
-	h.doom() // the handle is never looked up, so close it once it is synced
+	h.closeWhenUnpinned() // the handle is never looked up, so close it once it is synced
 	if _, err := f.WriteAt(format.AppendSnapshot(nil, l.snapshotEntries()), 0); err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ import (
 //  4. Replace each corrupt segment with its valid batches, and put empty placeholder batches
 //     between them. Offsets that are missing after a segment's last batch get a separate segment.
 
-// flaw is a run of invalid bytes in a segment, or of missing offsets, or both.
-type flaw struct {
+// logFault is a run of invalid bytes in a segment, or of missing offsets, or both.
+type logFault struct {
 	s         *segment    // nil if the missing offsets precede the first segment
 	pos, size int64       // position and size of the invalid bytes
 	hole      Hole        // the lost offsets; may be empty
@@ -46,16 +46,16 @@ type salvager struct {
 	log   *Log
 	check *recoveryCheck
 
-	flaws []flaw // found so far, in the order of the log
-	last  surveyed
+	faults []logFault // found so far, in the order of the log
+	last   lastIntact
 }
 
 // salvage runs the four steps.
 func salvage(l *Log, q *recoveryCheck) error {
-	sv := salvager{log: l, check: q, last: surveyed{epoch: model.NoEpoch}}
+	sv := salvager{log: l, check: q, last: lastIntact{epoch: model.NoEpoch}}
 	head := q.atLogStart(l)
 	if v := decide(head); v.action == salvageHole {
-		sv.flaws = append(sv.flaws, flaw{
+		sv.faults = append(sv.faults, logFault{
 			hole:     Hole{head.end, v.to, q.epochBefore(v.to)},
 			before:   model.NoEpoch,
 			trailing: true,
@@ -68,31 +68,31 @@ func salvage(l *Log, q *recoveryCheck) error {
 			continue
 		}
 		if decide(q.atSegmentStart(l, i, sv.last.end)).action == quarantineSegment { // the next attempt surveys the rest
-			if err := sv.quarantine(flaw{s: s, size: s.size, cause: errOverlap}); err != nil {
+			if err := sv.quarantine(logFault{s: s, size: s.size, cause: errOverlap}); err != nil {
 				return err
 			}
 			return errors.Join(removeFile(l.disk.fs, l.name(s.base, format.LogSuffix)), l.disk.fs.SyncDir(l.dir))
 		}
-		found, err := sv.survey(i)
+		found, err := sv.findFaults(i)
 		if err != nil {
 			return err
 		}
-		sv.flaws = append(sv.flaws, found...)
+		sv.faults = append(sv.faults, found...)
 	}
 
 	// The holes are recorded first. Once placeholders cover them, the segments are valid and show no loss.
-	if err := sv.recordFlaws(); err != nil {
+	if err := sv.recordFaults(); err != nil {
 		return err
 	}
-	for flaws := sv.flaws; len(flaws) > 0; {
+	for faults := sv.faults; len(faults) > 0; {
 		n := 1
-		for n < len(flaws) && flaws[n].s == flaws[0].s {
+		for n < len(faults) && faults[n].s == faults[0].s {
 			n++
 		}
-		if err := sv.excise(flaws[:n]); err != nil {
+		if err := sv.rewrite(faults[:n]); err != nil {
 			return err
 		}
-		flaws = flaws[n:]
+		faults = faults[n:]
 	}
 
 	// The segments no longer have the recorded size, which the next attempt must not take for another loss.
@@ -109,8 +109,8 @@ var (
 	errEndUnknown = errors.New("the segment has lost its end, and may have had more records than the journal restored")
 )
 
-// surveyed describes the last valid batch that the scan for corruption has found.
-type surveyed struct {
+// lastIntact describes the last valid batch that the scan for corruption has found.
+type lastIntact struct {
 	end   model.Offset
 	epoch model.Epoch
 }
@@ -131,8 +131,8 @@ func (q *recoveryCheck) epochBefore(to model.Offset) model.Epoch {
 	return q.Epoch
 }
 
-// survey lists the invalid byte ranges and missing offsets of the i-th segment.
-func (sv *salvager) survey(i int) (flaws []flaw, err error) {
+// findFaults lists the invalid byte ranges and missing offsets of the i-th segment.
+func (sv *salvager) findFaults(i int) (faults []logFault, err error) {
 	l := sv.log
 	q := sv.check
 	s := l.segments[i]
@@ -153,7 +153,7 @@ func (sv *salvager) survey(i int) (flaws []flaw, err error) {
 			return nil, err
 		}
 		if r.Batch != nil {
-			sv.last = surveyed{r.To, r.Batch.LeaderEpoch()}
+			sv.last = lastIntact{r.To, r.Batch.LeaderEpoch()}
 			continue
 		}
 		if err := oldMessage(h.f, r.Pos, size); err != nil {
@@ -167,18 +167,18 @@ func (sv *salvager) survey(i int) (flaws []flaw, err error) {
 		bridged = bridged || e.bridged // a gap anywhere in the segment puts its end in doubt
 		// Replay does not notice garbage before its entries, and a log with a mark has writes that it cannot restore.
 		// Damage that starts after all that is known to be synced is not such garbage: a power failure explains it.
-		damagesSynced := len(flaws) > 0 && flaws[0].hole.From < max(q.marked, q.Durable)
+		damagesSynced := len(faults) > 0 && faults[0].hole.From < max(q.marked, q.Durable)
 		garbageAroundEntries := q.marked > 0 && damagesSynced && e.invalid
 		e.bridged = bridged || garbageAroundEntries
 
 		atEnd = e.at != midSegment
 		if found := decide(e); found.action == salvageHole { // recovery truncates a torn tail
-			f := flaw{s: s, pos: r.Pos, size: r.Size, before: sv.last.epoch, trailing: atEnd, cause: causeOf(r, e)}
+			f := logFault{s: s, pos: r.Pos, size: r.Size, before: sv.last.epoch, trailing: atEnd, cause: causeOf(r, e)}
 			f.hole = Hole{r.From, found.to, q.holeEpoch(found, v.Header())}
-			flaws = append(flaws, f)
+			faults = append(faults, f)
 		}
 	}
-	return flaws, nil
+	return faults, nil
 }
 
 // causeOf returns the cause that the quarantine's report gives for a range.
@@ -209,16 +209,16 @@ func (q *recoveryCheck) holeEpoch(v decision, next batch.Batch) model.Epoch {
 	return next.LeaderEpoch()
 }
 
-// recordFlaws copies the invalid bytes to the quarantine directory and records the lost offsets
+// recordFaults copies the invalid bytes to the quarantine directory and records the lost offsets
 // (steps 2 and 3 of salvage).
-func (sv *salvager) recordFlaws() error {
+func (sv *salvager) recordFaults() error {
 	l := sv.log
 	q := sv.check
 	var x Loss
 	if old := l.loss.Load(); old != nil {
 		x = *old
 	}
-	for _, f := range sv.flaws {
+	for _, f := range sv.faults {
 		// A log that was being refetched from the leader has already reported the offsets missing
 		// at its end.
 		reported := f.size == 0 && f.hole.To == q.refill && f.hole.From >= q.Durable
@@ -247,7 +247,7 @@ func (sv *salvager) recordFlaws() error {
 
 // quarantine logs one instance of corruption, and saves the invalid bytes and a report in the
 // quarantine directory.
-func (sv *salvager) quarantine(f flaw) error {
+func (sv *salvager) quarantine(f logFault) error {
 	l := sv.log
 	dir := filepath.Join(l.dir, format.QuarantineDir)
 	base := f.hole.From
@@ -303,23 +303,23 @@ func (sv *salvager) quarantine(f flaw) error {
 	return nil
 }
 
-// excise rewrites one segment without its invalid bytes, and covers its lost offsets with empty
+// rewrite rewrites one segment without its invalid bytes, and covers its lost offsets with empty
 // placeholder batches (step 4 of salvage).
-func (sv *salvager) excise(flaws []flaw) error {
+func (sv *salvager) rewrite(faults []logFault) error {
 	l := sv.log
 	q := sv.check
-	s := flaws[0].s
-	last := flaws[len(flaws)-1]
+	s := faults[0].s
+	last := faults[len(faults)-1]
 	var aborted []format.AbortedTxn
 	if s != nil {
 		text, _ := vfs.ReadFile(l.disk.fs, l.name(s.base, format.TxnSuffix), math.MaxInt32)
 		aborted, _ = format.ParseTxns(text) // if the transaction index is missing or corrupt, lost abort markers cannot be restored
 	}
 
-	if s != nil && slices.ContainsFunc(flaws, func(f flaw) bool { return f.size > 0 }) {
+	if s != nil && slices.ContainsFunc(faults, func(f logFault) bool { return f.size > 0 }) {
 		err := rewriteSegment(l.disk.fs, l.dir, s.base, func(w io.Writer, src vfs.File) error {
 			pos := int64(0)
-			for _, f := range flaws {
+			for _, f := range faults {
 				if err := copyRange(w, src, pos, f.pos); err != nil || f.trailing {
 					return err
 				}
@@ -362,7 +362,7 @@ func (sv *salvager) excise(flaws []flaw) error {
 // fill covers a range of lost offsets with empty placeholder batches, one for each leader epoch. If
 // the transaction index lists an abort marker in that range, fill writes the marker again: without
 // it, read_committed consumers would see the aborted records.
-func (q *recoveryCheck) fill(w io.Writer, f flaw, aborted []format.AbortedTxn) error {
+func (q *recoveryCheck) fill(w io.Writer, f logFault, aborted []format.AbortedTxn) error {
 	for from := f.hole.From; from < f.hole.To; {
 		to := f.hole.To
 		epoch, known := scan.EpochAt(q.Epochs, from)

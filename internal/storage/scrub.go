@@ -86,7 +86,7 @@ func (s segmentScrub) run(ctx context.Context) error {
 		if err := l.doHere(l.usable); err != nil {
 			return err
 		}
-		if l.moved(v.gen) {
+		if l.changedSince(v.gen) {
 			return errMoved
 		}
 	}
@@ -322,7 +322,7 @@ func (l *Log) verifySkipped(r *readCheck, gen uint32, offset model.Offset) error
 		return nil
 	}
 	l.waitTruncation()
-	if l.moved(gen) {
+	if l.changedSince(gen) {
 		return nil
 	}
 	return l.readError(v.s, err)
@@ -361,7 +361,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 		b, err := r.Next()
 		if err != nil {
 			l.waitTruncation()
-			if l.moved(c.gen) {
+			if l.changedSince(c.gen) {
 				return l.usable()
 			}
 			return l.readError(v.s, fmt.Errorf("segment %d at byte %d: %w", v.s.base, r.Pos(), err))

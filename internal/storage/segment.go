@@ -85,8 +85,8 @@ func (s *segment) relative(o model.Offset) (int32, bool) {
 	return int32(d), d >= 0 && d <= math.MaxInt32
 }
 
-// doom closes each of the segment's files as soon as it is no longer in use.
-func (s *segment) doom() {
+// closeFiles closes each of the segment's files as soon as it is no longer in use.
+func (s *segment) closeFiles() {
 	drop(&s.file)
 	drop(&s.index.slot)
 	drop(&s.times.slot)

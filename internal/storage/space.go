@@ -39,9 +39,9 @@ func (s *Syncer) Full() bool { return s.full.Load() }
 func (s *Syncer) reserveOf(total int64) int64 { return min(s.reserve, total/2) }
 
 // admit charges a write of n bytes against the free disk space, or returns ErrFull. Writes that
-// consumers depend on (vital) may use half of the disk reserve. The other half is kept for
+// consumers depend on (useReserve) may use half of the disk reserve. The other half is kept for
 // metadata.
-func (s *Syncer) admit(n int64, vital bool) error {
+func (s *Syncer) admit(n int64, useReserve bool) error {
 	if s.space.Add(-n) >= 0 {
 		return nil
 	}
@@ -56,11 +56,11 @@ func (s *Syncer) admit(n int64, vital bool) error {
 	reserve := s.reserveOf(total)
 	free := usable - reserve
 	if free < n && s.reclaim != nil && s.reclaim() {
-		return s.admit(n, vital)
+		return s.admit(n, useReserve)
 	}
 	if free < n {
 		s.markFull(n)
-		if vital && usable-reserve/2 >= n {
+		if useReserve && usable-reserve/2 >= n {
 			return nil
 		}
 		return fmt.Errorf("%w: %d bytes are available in %s, and %d bytes must be kept in reserve",

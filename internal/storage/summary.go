@@ -61,9 +61,9 @@ func stampOf(fsys vfs.FS, dir string, segments []*segment) (stamp int64, ok bool
 	return stamp, true
 }
 
-// tidy does for a closed log what opening it would: it removes the obsolete producer snapshots. It
+// prepareSummary does for a closed log what opening it would: it removes the obsolete producer snapshots. It
 // returns the directory's file names, or nil if opening the log has more to do.
-func (l *Log) tidy() []string {
+func (l *Log) prepareSummary() []string {
 	names, err := vfs.Names(l.disk.fs, l.dir)
 	if err != nil {
 		return nil
@@ -114,7 +114,7 @@ func (l *Log) summarize() []byte {
 		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
 		return nil
 	}
-	names := l.tidy()
+	names := l.prepareSummary()
 	stamp, ok := stampOf(l.disk.fs, l.dir, l.segments)
 	if names == nil || !ok {
 		return nil
@@ -201,7 +201,7 @@ func (ld *loader) restore() bool {
 	l.flushed.Store(int64(x.end))
 	l.sync.synced = x.end
 	cut := l.epochs.cutStart(x.start)
-	l.sync.epochs = l.epochs.cutEnd(x.end) || cut // as in settleOpen
+	l.sync.epochs = l.epochs.cutEnd(x.end) || cut // as in finishOpen
 	if l.Size() == 0 {
 		l.sync.fresh = true
 		l.sync.dir = true
@@ -209,7 +209,7 @@ func (ld *loader) restore() bool {
 	if x.snapshot != model.NoOffset {
 		l.producers.Restore(x.producers)
 		l.snapshot = x.snapshot
-		l.brief = true
+		l.needsBackfill = true
 	}
 	l.producers.Begin()
 	l.publishOpenTxns()

@@ -72,7 +72,7 @@ func openAndDescribe(t *testing.T, fsys vfs.FS) (l *Log, state string, restored 
 	}
 	s := l.active()
 	state = fmt.Sprintln(
-		l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot, l.brief, l.Loss(),
+		l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot, l.needsBackfill, l.Loss(),
 		l.LastStable(l.EndOffset()),
 		s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known, l.sync.fresh, l.Producers(),
 	)

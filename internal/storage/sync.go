@@ -23,9 +23,9 @@ type syncState struct {
 	// are not yet durable (invariant D2), or NoOffset if there is none.
 	rolled model.Offset
 
-	// asked counts sync requests, and served counts the completed ones. A job serves all requests
+	// requested counts sync requests, and served counts the completed ones. A job serves all requests
 	// made before it started (group commit).
-	asked, served uint64
+	requested, completed uint64
 
 	sealed bool // the log was closed cleanly and is fully synced
 
@@ -36,8 +36,8 @@ type syncState struct {
 	// running is the number of jobs in progress. Jobs that sync only the active segment's data run
 	// concurrently, because the file system journal commits them together. A job that does more is
 	// heavy and runs alone.
-	running int
-	heavy   bool
+	running   int
+	exclusive bool
 
 	// metadata means that a running job has yet to sync metadata that new records need (invariant D1).
 	metadata bool
@@ -80,9 +80,9 @@ type syncJob struct {
 	epochs           []format.EpochStart // if not nil, the leader epoch checkpoint to write
 }
 
-// heavy reports whether the job must sync the log's directory or write the leader epoch checkpoint.
+// syncsMetadata reports whether the job must sync the log's directory or write the leader epoch checkpoint.
 // Such a job runs alone.
-func (j *syncJob) heavy() bool { return j.dir || j.epochs != nil }
+func (j *syncJob) syncsMetadata() bool { return j.dir || j.epochs != nil }
 
 // syncFile is a segment file to sync, with its size when the job started.
 type syncFile struct {
@@ -99,8 +99,8 @@ const maxFlight = 4
 // and producer snapshots. It returns a ticket for await.
 func (l *Log) wantSync(full bool) uint64 {
 	l.mu.Lock()
-	l.sync.asked++
-	ticket := l.sync.asked
+	l.sync.requested++
+	ticket := l.sync.requested
 	l.sync.full = l.sync.full || full
 	start := l.startLocked()
 	l.mu.Unlock()
@@ -117,7 +117,7 @@ func (l *Log) startLocked() bool {
 	if y.queued {
 		return false
 	}
-	if y.running > 0 && (y.heavy || l.takenLocked() || l.heavyLocked()) {
+	if y.running > 0 && (y.exclusive || l.takenLocked() || l.exclusiveLocked()) {
 		y.again = true
 		return false
 	}
@@ -129,9 +129,9 @@ func (l *Log) startLocked() bool {
 // takenLocked reports whether all descriptors of the active segment are in use by sync jobs.
 func (l *Log) takenLocked() bool { return l.sync.primary && len(l.sync.spares) == 0 }
 
-// heavyLocked reports whether the next job does more than sync the active
+// exclusiveLocked reports whether the next job does more than sync the active
 // segment's data.
-func (l *Log) heavyLocked() bool {
+func (l *Log) exclusiveLocked() bool {
 	y := &l.sync
 	if y.epochs || y.trimmed || y.dir || y.fresh || y.full {
 		return true
@@ -144,7 +144,7 @@ func (l *Log) heavyLocked() bool {
 func (l *Log) await(ctx context.Context, ticket uint64) error {
 	for {
 		l.mu.Lock()
-		if l.sync.served >= ticket {
+		if l.sync.completed >= ticket {
 			l.mu.Unlock()
 			return l.disk.Failed()
 		}
@@ -181,7 +181,7 @@ func (l *Log) Sync(ctx context.Context) error {
 func (l *Log) wakeWaiters() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.sync.served = l.sync.asked
+	l.sync.completed = l.sync.requested
 	l.wakeLocked()
 }
 
@@ -208,7 +208,7 @@ func (l *Log) runSync() {
 			l.postpone(job, err)
 			l.jobs.RUnlock()
 			return
-		} else if job.heavy() && l.vanished(err) {
+		} else if job.syncsMetadata() && l.vanished(err) {
 			l.postpone(job, l.fail(err))
 			l.jobs.RUnlock()
 			return
@@ -222,7 +222,7 @@ func (l *Log) runSync() {
 		l.disk.meter.noteSync(took)
 		l.disk.noteWriter()
 	}
-	raised := l.settle(job, err)
+	raised := l.recordSync(job, err)
 	l.jobs.RUnlock()
 	if raised && l.notify != nil {
 		l.disk.runBlocking(func() { l.notify.Flushed(l, l.FlushedOffset()) })
@@ -245,20 +245,20 @@ func (l *Log) takeJob(j *syncJob) bool {
 	y := &l.sync
 	y.queued = false
 	if !l.alive.Load() { // the log is closed, and its files may have been renamed
-		y.served = y.asked
+		y.completed = y.requested
 		l.wakeLocked()
 		return false
 	}
-	heavy := l.heavyLocked()
-	if y.running > 0 && (heavy || l.takenLocked()) {
+	exclusive := l.exclusiveLocked()
+	if y.running > 0 && (exclusive || l.takenLocked()) {
 		y.again = true
 		return false
 	}
 	y.running++
-	y.heavy = heavy
+	y.exclusive = exclusive
 	j.gen = l.gen
 	j.end = model.Offset(l.end.Load())
-	j.ticket = y.asked
+	j.ticket = y.requested
 	j.active = l.active().base
 	for i := len(l.segments) - 1; i >= 0; i-- {
 		s := l.segments[i]
@@ -268,7 +268,7 @@ func (l *Log) takeJob(j *syncJob) bool {
 			break // all earlier segments are already synced
 		}
 	}
-	if !heavy && len(j.files) > 0 {
+	if !exclusive && len(j.files) > 0 {
 		l.pickLocked(&j.files[0])
 	}
 	y.metadata = y.epochs || y.dir || y.fresh
@@ -314,7 +314,7 @@ func (l *Log) pickLocked(f *syncFile) {
 func (l *Log) openSpares(j *syncJob) {
 	y := &l.sync
 	l.mu.Lock()
-	want := y.again && !y.heavy && y.running == 1 && l.takenLocked() && l.active().base == j.active
+	want := y.again && !y.exclusive && y.running == 1 && l.takenLocked() && l.active().base == j.active
 	l.mu.Unlock()
 	if !want || !l.disk.files.plenty() {
 		return
@@ -341,7 +341,7 @@ func (l *Log) openSpares(j *syncJob) {
 func (l *Log) putBackLocked(j *syncJob, f *syncFile) (stale vfs.File) {
 	y := &l.sync
 	switch {
-	case y.heavy: // a job that syncs more than segment data runs alone and was assigned no descriptor
+	case y.exclusive: // a job that syncs more than segment data runs alone and was assigned no descriptor
 	case f.spare == nil:
 		y.primary = false
 	case f.s == l.active() && l.alive.Load() && l.gen == j.gen:
@@ -424,8 +424,8 @@ func (l *Log) syncAux(aux []auxFile) error {
 	return nil
 }
 
-// settle records the result of runJob and reports whether the flushed offset advanced.
-func (l *Log) settle(j *syncJob, err error) (raised bool) {
+// recordSync records the result of runJob and reports whether the flushed offset advanced.
+func (l *Log) recordSync(j *syncJob, err error) (raised bool) {
 	var stale vfs.File
 	l.mu.Lock()
 	for i := range j.files {
@@ -480,7 +480,7 @@ func (l *Log) postpone(j *syncJob, err error) {
 		l.aux = append(l.aux, a)
 	}
 	y.running--
-	y.heavy = false
+	y.exclusive = false
 	y.again = false
 	y.stuck = err
 	l.wakeLocked()
@@ -505,9 +505,9 @@ func (l *Log) endJob(j *syncJob, err error) {
 		y.full = true
 		y.again = true
 	}
-	y.served = max(y.served, j.ticket)
+	y.completed = max(y.completed, j.ticket)
 	y.running--
-	y.heavy = false
+	y.exclusive = false
 	start := y.again && l.startLocked()
 	l.wakeLocked()
 	l.mu.Unlock()

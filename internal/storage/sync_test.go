@@ -33,7 +33,7 @@ func TestASyncThatEndsDuringAWriteDoesNotCoverIt(t *testing.T) {
 		if err := l.write(); err != nil {
 			return err
 		}
-		l.settle(job, nil)
+		l.recordSync(job, nil)
 		l.endJob(job, nil)
 		l.publish()
 		l.report()
@@ -74,7 +74,7 @@ func TestASyncDoesNotMissTheFailureOfAnother(t *testing.T) {
 				t.Fatal(err)
 			}
 			l.openSpares(job)
-			l.settle(job, nil)
+			l.recordSync(job, nil)
 			l.endJob(job, nil)
 			if err := l.await(context.Background(), ticket); err != nil {
 				t.Fatal(err)
@@ -98,14 +98,14 @@ func TestASyncDoesNotMissTheFailureOfAnother(t *testing.T) {
 		}
 		if beside {
 			err := l.runJob(b)
-			l.settle(b, err)
+			l.recordSync(b, err)
 			l.endJob(b, err)
 		}
 		if l.sync.synced > durable {
 			t.Errorf("spares %v: synced up to %d, the disk has %d", spares, l.sync.synced, durable)
 		}
 		cause = f.disk.fail(cause)
-		l.settle(a, cause)
+		l.recordSync(a, cause)
 		l.endJob(a, cause)
 		if l.sync.synced > durable {
 			t.Errorf("spares %v: synced up to %d after the failure, the disk has %d", spares, l.sync.synced, durable)
@@ -120,7 +120,7 @@ func TestUnsyncedDataIsBounded(t *testing.T) {
 	asked := func() uint64 {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.sync.asked
+		return l.sync.requested
 	}
 	text := strings.Repeat("x", 1<<20)
 	before := asked()

@@ -52,7 +52,7 @@ type SyncerConfig struct {
 	Failed func(error)
 
 	// Mark is the name of a marker file in Path that records a disk failure until ClearFailure is
-	// called (suspect.go). If it is empty, failures are not recorded.
+	// called (failure_marker.go). If it is empty, failures are not recorded.
 	Mark string
 }
 

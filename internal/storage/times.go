@@ -141,7 +141,7 @@ func (l *Log) search(begin func(), f func(v view) error) error {
 			l.waitTruncation() // a truncation may be the cause
 		}
 		switch {
-		case l.moved(gen):
+		case l.changedSince(gen):
 		case err == nil, errors.Is(err, errStop):
 			return nil
 		default:

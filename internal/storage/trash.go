@@ -266,7 +266,7 @@ func (tr *Trash) Revive(topic model.UUID, name string, selected func(partition i
 	logs := make(map[model.TopicPartition]keptLog)
 	for _, k := range tr.keptLogs(topic) {
 		tp := model.TopicPartition{Topic: name, Partition: k.note.partition}
-		if selected(tp.Partition) && f.announce(tp, k.note) {
+		if selected(tp.Partition) && f.restoreCheckpoints(tp, k.note) {
 			logs[tp] = k
 		}
 	}
@@ -292,8 +292,8 @@ func (tr *Trash) Revive(topic model.UUID, name string, selected func(partition i
 	return nil
 }
 
-// announce enters a kept log in the checkpoints that are in memory, unless another log has the name.
-func (f *LogDir) announce(tp model.TopicPartition, note keptNote) bool {
+// restoreCheckpoints enters a kept log in the checkpoints that are in memory, unless another log has the name.
+func (f *LogDir) restoreCheckpoints(tp model.TopicPartition, note keptNote) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if _, open := f.logs[tp]; open || f.dirs[tp] != nil || f.copies[tp] != nil {

@@ -40,7 +40,7 @@ func (l *Log) truncateTo(off model.Offset) error {
 	}
 	// The first segment is emptied but never removed, because its file name preserves the log's
 	// offset across a crash.
-	return l.finish(l.truncate(max(off, l.segments[0].base)))
+	return l.truncationError(l.truncate(max(off, l.segments[0].base)))
 }
 
 // forgetEmptyEpochs drops the leader epochs that start at the log end offset.
@@ -62,14 +62,14 @@ func (l *Log) truncateAll(start model.Offset) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
-	return l.finish(l.reset(start))
+	return l.truncationError(l.reset(start))
 }
 
-// finish handles an error that left a truncation incomplete. If the error reports corrupt or
+// truncationError handles an error that left a truncation incomplete. If the error reports corrupt or
 // missing data, and the log is in a LogDir and has a CorruptionNotify, finish records the
 // corruption so that Recover can repair the log. Any other error goes to Log.fail, and the
 // log is recovered the next time it is opened.
-func (l *Log) finish(err error) error {
+func (l *Log) truncationError(err error) error {
 	if err == nil || errors.Is(err, ErrFailed) {
 		return err
 	}
@@ -82,7 +82,7 @@ func (l *Log) finish(err error) error {
 func (l *Log) truncate(off model.Offset) error {
 	l.jobs.Lock()
 	defer l.jobs.Unlock()
-	defer l.announce(nil)
+	defer l.setTruncating(nil)
 	end, err := l.truncateFiles(off)
 	if err != nil {
 		return err
@@ -125,8 +125,8 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 
 	// .ottla_durable is lowered before any file shrinks, or a crash would make the truncation look like a loss
 	// (invariant D10).
-	l.announce(new(end))
-	if err := errors.Join(l.retract(), l.release(l.active())); err != nil {
+	l.setTruncating(new(end))
+	if err := errors.Join(l.lowerExtent(), l.release(l.active())); err != nil {
 		return 0, err
 	}
 
@@ -143,9 +143,9 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 	return end, h.f.Sync()
 }
 
-// announce publishes the end offset of a truncation in progress, or nil when it has finished
+// setTruncating publishes the end offset of a truncation in progress, or nil when it has finished
 // (invariant D10).
-func (l *Log) announce(end *model.Offset) {
+func (l *Log) setTruncating(end *model.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.truncating = end
@@ -258,7 +258,7 @@ func (l *Log) discard(s *segment) error {
 	l.mu.Lock()
 	delay := l.cfg.deleteDelay()
 	l.mu.Unlock()
-	s.doom()
+	s.closeFiles()
 	var names []string
 	for _, suffix := range []string{format.LogSuffix, format.IndexSuffix, format.TimeSuffix, format.TxnSuffix} {
 		name := l.name(s.base, suffix)
@@ -464,7 +464,7 @@ func (l *Log) rewind(end model.Offset) error {
 func (l *Log) reset(start model.Offset) error {
 	l.jobs.Lock()
 	defer l.jobs.Unlock()
-	defer l.announce(nil)
+	defer l.setTruncating(nil)
 	if _, err := l.truncateFiles(l.segments[0].base); err != nil {
 		return err
 	}
@@ -504,7 +504,7 @@ func (l *Log) rebase(start model.Offset) error {
 	s.txns.count = 0
 	s.known = true
 	l.dropAux(old)
-	old.doom()
+	old.closeFiles()
 	if start != old.base {
 		if err := l.disk.fs.Rename(l.name(old.base, format.LogSuffix), l.name(start, format.LogSuffix)); err != nil {
 			return err

@@ -57,7 +57,7 @@ func (l *Log) Aborted(from, to model.Offset) ([]format.AbortedTxn, error) {
 		if next := l.next.Load(); next != nil { // the log was replaced, so its indexes may have appeared empty
 			return next.Aborted(from, to)
 		}
-		if !l.moved(gen) {
+		if !l.changedSince(gen) {
 			if err != nil {
 				err = l.readError(bad, err)
 			}
@@ -107,7 +107,7 @@ func (l *Log) abortedOf(c *Chunk, from model.Offset) (txns []format.AbortedTxn, 
 		return nil, true, nil
 	}
 	txns, err = l.Aborted(from, c.next)
-	return txns, l.next.Load() == nil && !l.moved(c.gen), err
+	return txns, l.next.Load() == nil && !l.changedSince(c.gen), err
 }
 
 func (l *Log) abortedIn(segments []*segment, from, to model.Offset) (

@@ -17,7 +17,7 @@ const noLimit = scan.NoLimit
 // verifier returns a scanner for the i-th segment, whose file is h.
 func (q *recoveryCheck) verifier(l *Log, i int, h *handle, size int64) *scan.Scanner {
 	f := scan.File{Reader: h.f, Size: size, Base: l.segments[i].base, Limit: l.limit(i)}
-	if q.guarded {
+	if q.partition {
 		f.Evidence = &q.Evidence
 	}
 	return scan.New(f)
@@ -83,14 +83,14 @@ func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
 	if err := h.f.Truncate(s.size); err != nil {
 		return accept, 0, err
 	}
-	return act, end, ld.rewriteTables(s, txns, s.base < q.unsure)
+	return act, end, ld.rewriteTables(s, txns, s.base < q.unsyncedFrom)
 }
 
 // endWalk returns the action for the error that ended the scan of the i-th segment.
 func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (action, error) {
 	l := ld.log
 	if errors.Is(cause, io.EOF) {
-		return ld.check.judge(l, i, intactEnd(r.End()))
+		return ld.check.actionFor(l, i, intactEnd(r.End()))
 	}
 	d, ok := errors.AsType[*scan.Damage](cause)
 	if !ok {
@@ -103,7 +103,7 @@ func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (actio
 	if err != nil {
 		return accept, err
 	}
-	act, err := ld.check.judge(l, i, damaged)
+	act, err := ld.check.actionFor(l, i, damaged)
 	if err != nil {
 		return accept, err
 	}

@@ -252,7 +252,7 @@ func (k *Checker) Run(ctx context.Context) (*LogDir, error) {
 	if err := k.previewJournal(r); err != nil {
 		return nil, err
 	}
-	tasks, err := k.survey(r)
+	tasks, err := k.listLogs(r)
 	if err != nil {
 		return nil, err
 	}

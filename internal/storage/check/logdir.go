@@ -18,8 +18,8 @@ import (
 // This file checks the parts of a log directory other than its logs: meta.properties, the
 // checkpoints and stray files.
 
-// survey reads the log directory's top-level files and returns the logs to check.
-func (k *Checker) survey(r *LogDir) ([]checkTask, error) {
+// listLogs reads the log directory's top-level files and returns the logs to check.
+func (k *Checker) listLogs(r *LogDir) ([]checkTask, error) {
 	if k.alone {
 		tp, _ := format.ParsePartition(filepath.Base(k.only))
 		return []checkTask{{dir: k.only, tp: tp, options: k.options(tp, false), scratch: true}}, nil

@@ -235,7 +235,7 @@ func (k *Checker) plan(ctx context.Context, c *Log, left *logWalk, s storage.Rec
 		case err == nil && c.Fails == nil && got.End >= s.End && got.Bytes >= s.Bytes:
 			c.Repair = r
 		default:
-			c.explain(m.removes)
+			c.suggestCut(m.removes)
 		}
 	}
 	if cut == nil {
@@ -309,9 +309,9 @@ func (r *Repair) cutHere(w *logWalk, at *Finding, m rebuildPlan) {
 	m.walkIn(&r.options)
 }
 
-// explain sets the suggested fix to truncation in the findings for the given files, which cannot be
+// suggestCut sets the suggested fix to truncation in the findings for the given files, which cannot be
 // rebuilt.
-func (c *Log) explain(files []string) {
+func (c *Log) suggestCut(files []string) {
 	for i := range c.Findings {
 		if f := &c.Findings[i]; slices.Contains(files, f.File) && f.Severity == Corrupt {
 			f.Repair = repairCut

@@ -38,19 +38,19 @@ type guard struct {
 	since  int64 // milliseconds
 }
 
-// spentGuard is a verification that the current write has ended. It is kept for Rollback.
-type spentGuard struct {
+// endedGuard is a verification that the current write has ended. It is kept for Rollback.
+type endedGuard struct {
 	producer int64
 	guard    *guard
 }
 
-// spend ends a producer's verification, if there is one.
-func (ps *State) spend(producer int64) {
+// endVerification ends a producer's verification, if there is one.
+func (ps *State) endVerification(producer int64) {
 	if len(ps.guards) == 0 {
 		return
 	}
 	if g := ps.guards[producer]; g != nil {
-		ps.spent = append(ps.spent, spentGuard{producer, g})
+		ps.ended = append(ps.ended, endedGuard{producer, g})
 		delete(ps.guards, producer)
 	}
 }

@@ -123,7 +123,7 @@ type State struct {
 
 	stamp uint32 // number of the current write
 	undo  []undoProducer
-	spent []spentGuard
+	ended []endedGuard
 }
 
 // undoProducer is a producer's state before the current write.
@@ -137,7 +137,7 @@ type undoProducer struct {
 func (ps *State) Begin() {
 	ps.stamp++
 	ps.undo = ps.undo[:0]
-	ps.spent = ps.spent[:0]
+	ps.ended = ps.ended[:0]
 }
 
 // Rollback undoes all changes since Begin.
@@ -152,11 +152,11 @@ func (ps *State) Rollback() {
 	if len(ps.undo) > 0 {
 		ps.reopen()
 	}
-	for _, s := range ps.spent {
+	for _, s := range ps.ended {
 		ps.guards[s.producer] = s.guard
 	}
 	ps.undo = ps.undo[:0]
-	ps.spent = ps.spent[:0]
+	ps.ended = ps.ended[:0]
 }
 
 // reopen rebuilds the list of open transactions from the producers.
@@ -271,7 +271,7 @@ func (ps *State) Apply(b batch.Batch) {
 	if !b.Transactional() {
 		return
 	}
-	ps.spend(by.ID)
+	ps.endVerification(by.ID)
 	if p.txn == model.NoOffset {
 		p.txn = b.BaseOffset()
 		ps.open = append(ps.open, openTxn{p.txn, by.ID})
@@ -282,7 +282,7 @@ func (ps *State) Apply(b batch.Batch) {
 // appended. ok is false if the producer had no open transaction on the partition.
 func (ps *State) ApplyMarker(b batch.Batch, coordinatorEpoch int32) (done CompletedTxn, ok bool) {
 	by := b.Producer()
-	ps.spend(by.ID)
+	ps.endVerification(by.ID)
 	p := ps.save(by.ID)
 	p.setEpoch(by.Epoch)
 	p.coordinator = coordinatorEpoch
@@ -371,7 +371,7 @@ func (ps *State) OldestTxn() int64 {
 // Release frees the undo buffers of an idle log.
 func (ps *State) Release() {
 	ps.undo = nil
-	ps.spent = nil
+	ps.ended = nil
 }
 
 // Clone returns a deep copy of the state, including verifications in progress.

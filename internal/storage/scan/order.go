@@ -50,7 +50,7 @@ func (s *Scanner) checkOrder(b batch.Batch) (Kind, error) {
 		return WrongOffset, nil
 	case judged && b.LeaderEpoch() != s.epoch && s.wrongEpoch(b):
 		return WrongEpoch, nil
-	case s.damageAt == noPosition || base == s.promised: // no zeros precede it, or a header confirms its offset
+	case s.damageAt == noPosition || base == s.declaredNext: // no zeros precede it, or a header confirms its offset
 		return intact, nil
 	}
 	if zeroed, err := s.zeroed(b); zeroed || err != nil {
@@ -74,7 +74,7 @@ func (s *Scanner) misplaced(b batch.Batch) bool {
 		return true
 	}
 	if s.header(s.pos+sizeOf(b)) != nil {
-		return s.overtaken(b)
+		return s.contradictedLater(b)
 	}
 	// No later batch can contradict b. But beyond its durable offset, a replica that is not compacted has no gaps.
 	return active && !unread && s.end >= known.Durable && known.Dense && known.EpochLimit > 0
@@ -83,10 +83,10 @@ func (s *Scanner) misplaced(b batch.Batch) bool {
 // lookahead is the number of batches that are compared with a batch that follows a gap.
 const lookahead = 4
 
-// overtaken reports whether one of the batches after b starts before the end of b, and leaves enough
+// contradictedLater reports whether one of the batches after b starts before the end of b, and leaves enough
 // offsets for b and the batches in between. Those may have corrupt base offsets too. Because the later
 // batch could be the corrupt one instead, any but the first must leave no gap or agree with its successor.
-func (s *Scanner) overtaken(b batch.Batch) bool {
+func (s *Scanner) contradictedLater(b batch.Batch) bool {
 	least := s.end + b.NextOffset() - b.BaseOffset()
 	pos := s.pos + sizeOf(b)
 	confirm := model.NoOffset // end offset of the previous batch, if that needs confirmation

@@ -20,7 +20,7 @@ func (s *Scanner) Skip() (found bool, err error) {
 		return found, err
 	}
 	for {
-		claimed := s.pass(pos)
+		claimed := s.noteDamage(pos)
 		end, certain, err := s.endOf(pos)
 		if err != nil {
 			return false, err
@@ -45,25 +45,25 @@ func (s *Scanner) StepOver(d *Damage) {
 		s.accept(d.Header)
 		return
 	}
-	s.pass(d.Pos)
+	s.noteDamage(d.Pos)
 	s.pos = d.Pos + d.Size
 }
 
-// pass notes that the bytes at pos are damaged. If they start with a header that continues the log, that header is
+// noteDamage notes that the bytes at pos are damaged. If they start with a header that continues the log, that header is
 // probably intact, and pass returns the position at which it says that the batch ends.
-func (s *Scanner) pass(pos int64) (claimed int64) {
+func (s *Scanner) noteDamage(pos int64) (claimed int64) {
 	s.adjacent = false
-	expected := s.promised
+	expected := s.declaredNext
 	if s.damageAt == noPosition {
 		s.damageAt = pos
 		expected = s.end
 	}
 	h := s.header(pos)
 	if h == nil || expected == model.NoOffset || h.BaseOffset() != expected {
-		s.promised = model.NoOffset
+		s.declaredNext = model.NoOffset
 		return noPosition
 	}
-	s.promised = h.NextOffset()
+	s.declaredNext = h.NextOffset()
 	return pos + sizeOf(h)
 }
 
@@ -137,7 +137,7 @@ func (s *Scanner) search(pos, claimed int64) (found bool, err error) {
 		}
 		// Within the length that the damaged batch declares, a batch is a record value, unless the length is the
 		// corrupt part. The next batch then continues at the promised offset.
-		if h := s.header(pos); h == nil || (pos < claimed && h.BaseOffset() != s.promised) {
+		if h := s.header(pos); h == nil || (pos < claimed && h.BaseOffset() != s.declaredNext) {
 			continue
 		}
 		if found, err = s.resumesAt(pos); err != nil {

@@ -71,8 +71,8 @@ type Scanner struct {
 
 	// damageAt is the start of the damaged bytes that end at pos, or noPosition. promised is the offset at which the
 	// headers in those bytes say that the log continues, or NoOffset.
-	damageAt int64
-	promised model.Offset
+	damageAt     int64
+	declaredNext model.Offset
 
 	buf      []byte
 	bufAt    int64                  // position of buf[0]
@@ -95,13 +95,13 @@ func (s *Scanner) Reset(f File) {
 	f.Window = cmp.Or(f.Window, defaultWindow)
 	f.Limit = cmp.Or(f.Limit, NoLimit)
 	*s = Scanner{
-		file:     f,
-		pos:      f.Start,
-		end:      max(f.Base, 0),
-		epoch:    model.NoEpoch,
-		damageAt: noPosition,
-		promised: model.NoOffset,
-		buf:      s.buf[:0],
+		file:         f,
+		pos:          f.Start,
+		end:          max(f.Base, 0),
+		epoch:        model.NoEpoch,
+		damageAt:     noPosition,
+		declaredNext: model.NoOffset,
+		buf:          s.buf[:0],
 	}
 }
 
@@ -147,7 +147,7 @@ func (s *Scanner) accept(h batch.Batch) {
 	s.epoch = h.LeaderEpoch()
 	s.adjacent = true
 	s.damageAt = noPosition
-	s.promised = model.NoOffset
+	s.declaredNext = model.NoOffset
 }
 
 // A Range is one intact batch, or all the bytes between two intact batches.

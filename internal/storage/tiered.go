@@ -72,7 +72,7 @@ func (l *Log) RestartWith(e model.Epoch, start model.Offset, producers []format.
 		if err := vfs.WriteFileSync(l.disk.fs, l.name(start, format.SnapshotSuffix), snapshot, 0o644); err != nil {
 			return l.writeError(err)
 		}
-		return l.finish(l.moveTo(start))
+		return l.truncationError(l.moveTo(start))
 	})
 }
 
