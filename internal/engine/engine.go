@@ -34,15 +34,8 @@ package engine
 
 import (
 	"errors"
-	"math"
 
 	"ottla.dev/ottla/internal/engine/store"
-)
-
-// The first and the last watermark. No record follows End.
-const (
-	Start int64 = math.MinInt64
-	End   int64 = math.MaxInt64
 )
 
 // ErrSatisfied is returned by a Sink that needs no more input. It is not a failure.
@@ -138,65 +131,3 @@ func (e *emitter[T]) advance(watermark int64) error {
 	return e.sink.Advance(watermark)
 }
 
-// Add returns t+d, saturated at Start and End. Start and End themselves do not move.
-func Add(t, d int64) int64 {
-	if t == Start || t == End {
-		return t
-	}
-	return Saturate(t, d)
-}
-
-// Saturate returns t+d, or Start or End if the sum overflows. Unlike Add, it treats t as an ordinary number.
-func Saturate(t, d int64) int64 {
-	switch sum := t + d; {
-	case d > 0 && sum < t:
-		return End
-	case d < 0 && sum > t:
-		return Start
-	default:
-		return sum
-	}
-}
-
-// Schedule is a store whose keys start with the time at which the entry is due.
-type Schedule struct {
-	store.Store
-	// Next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
-	// pass without a scan, and lets a scan start after the deletions of earlier drains.
-	Next int64
-}
-
-func newSchedule(env *Env) Schedule {
-	if env.Durable { // it may have entries
-		return Schedule{env.Open(), Start}
-	}
-	return Schedule{env.Open(), End}
-}
-
-// Expect must be called with the time of every entry that is added.
-func (s *Schedule) Expect(due int64) { s.Next = min(s.Next, due) }
-
-// Drain removes the entries that are due at the watermark, and calls f for each in key order.
-func (s *Schedule) Drain(watermark int64, f func(key, value string) error) error {
-	if watermark < s.Next {
-		return nil
-	}
-	from := store.TimeKey("", s.Next)
-	s.Next = End
-	err := s.Scan(from, "", func(key, value string) (bool, error) {
-		if due := store.ReadTime(key); due > watermark {
-			s.Expect(due)
-			return false, nil
-		}
-		if watermark != End { // at End, one Clear replaces the deletions
-			if err := s.Delete(key); err != nil {
-				return false, err
-			}
-		}
-		return true, f(key, value)
-	})
-	if watermark == End {
-		s.Clear()
-	}
-	return err
-}

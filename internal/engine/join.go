@@ -93,14 +93,6 @@ const (
 	matched   = "\x01"
 )
 
-// bound returns the time that is d after t, or d itself if that is Start or End and so means no bound.
-func bound(t, d int64) int64 {
-	if d == Start || d == End {
-		return d
-	}
-	return Saturate(t, d)
-}
-
 func (j *joinInput[T, Other, Out]) Push(batch []Change[T]) error {
 	for i := range batch {
 		if err := j.add(&batch[i].Value, batch[i].Retract); err != nil {

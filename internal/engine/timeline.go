@@ -51,14 +51,3 @@ func (l Timeline) Between(key string, from, to int64, f func(stored, data string
 	return nil
 }
 
-// FirstWindow returns the start of the earliest hopping window that contains t. The others follow at
-// intervals of slide, up to t.
-func FirstWindow(t, size, slide int64) int64 { return Floor(t-size, slide) + slide }
-
-// SessionCloses returns the earliest time that no longer extends a session whose last record has the
-// time last.
-func SessionCloses(last, gap int64) int64 { return Saturate(last, gap+1) }
-
-// MatchRange returns the times of the records that a record at t joins, given the bounds of the
-// difference.
-func MatchRange(t, lower, upper int64) (from, to int64) { return bound(t, lower), bound(t, upper) }

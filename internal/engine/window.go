@@ -55,9 +55,6 @@ func (h *hop[In]) Advance(watermark int64) error {
 	return h.Sink.Advance(watermark)
 }
 
-// Floor rounds t down to a multiple of step, also if t is negative, where Go's % rounds toward zero.
-func Floor(t, step int64) int64 { return t - (t%step+step)%step }
-
 // Sessions describes session windows: records of one key that are at most Gap apart share a session.
 type Sessions[In, Out any] struct {
 	Gap   int64

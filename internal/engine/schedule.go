@@ -1,0 +1,46 @@
+package engine
+
+import "ottla.dev/ottla/internal/engine/store"
+
+// Schedule is a store whose keys start with the time at which the entry is due.
+type Schedule struct {
+	store.Store
+	// Next is a lower bound of the times in the store, or End if the store is empty. It lets most watermarks
+	// pass without a scan, and lets a scan start after the deletions of earlier drains.
+	Next int64
+}
+
+func newSchedule(env *Env) Schedule {
+	if env.Durable { // it may have entries
+		return Schedule{env.Open(), Start}
+	}
+	return Schedule{env.Open(), End}
+}
+
+// Expect must be called with the time of every entry that is added.
+func (s *Schedule) Expect(due int64) { s.Next = min(s.Next, due) }
+
+// Drain removes the entries that are due at the watermark, and calls f for each in key order.
+func (s *Schedule) Drain(watermark int64, f func(key, value string) error) error {
+	if watermark < s.Next {
+		return nil
+	}
+	from := store.TimeKey("", s.Next)
+	s.Next = End
+	err := s.Scan(from, "", func(key, value string) (bool, error) {
+		if due := store.ReadTime(key); due > watermark {
+			s.Expect(due)
+			return false, nil
+		}
+		if watermark != End { // at End, one Clear replaces the deletions
+			if err := s.Delete(key); err != nil {
+				return false, err
+			}
+		}
+		return true, f(key, value)
+	})
+	if watermark == End {
+		s.Clear()
+	}
+	return err
+}
