@@ -45,7 +45,7 @@ type Controller interface {
 	Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
-// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, Survey, Applied, Reconfigured, Progress and
+// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, AddGroupProgress, Applied, Reconfigured, Progress and
 // Metrics are optional; all other fields are required.
 type Config struct {
 	NodeID     model.NodeID
@@ -79,8 +79,8 @@ type Config struct {
 	// Effect performs an effect of the coordinator of tp that the broker does not know, and reports
 	// whether it knows it. It must not block.
 	Effect func(tp model.TopicPartition, epoch model.Epoch, effect any) bool
-	// Survey adds the progress of groups that do not commit offsets to their summaries.
-	Survey func(ctx context.Context, groups []group.Summary)
+	// AddGroupProgress adds the progress of groups that do not commit offsets to their summaries.
+	AddGroupProgress func(ctx context.Context, groups []group.Summary)
 
 	// Txns, if not nil, receives transaction verification requests instead of the real transaction
 	// coordinators.
@@ -128,7 +128,7 @@ type Broker struct {
 	isrs     isrs
 	fetchers fetchers
 
-	unhurried unhurried
+	deferredWatchers deferredWatchers
 
 	// settings is cfg.Settings with this broker's dynamic configs applied. The metadata goroutine
 	// replaces it.

@@ -153,12 +153,12 @@ func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) 
 	role := p.Role()
 	awaited := p.awaitedFollowers()
 	rejection := p.outcomes.lastRejection.Load()
-	obstacle := p.obstacle.Load()
+	prepareErr := p.prepareErr.Load()
 	switch {
 	case role.Dead != nil:
 		return condition.WritesFailing, role.Dead.Error()
-	case obstacle != nil:
-		return condition.WritesFailing, (*obstacle).Error()
+	case prepareErr != nil:
+		return condition.WritesFailing, (*prepareErr).Error()
 	case role.Leading && !p.enoughISR():
 		return condition.BelowMinISR, fmt.Sprintf("the ISR (%s) is smaller than min.insync.replicas",
 			human.IDs(role.ISR))

@@ -121,10 +121,10 @@ func (p *Partition) awaitLowWatermark(ctx context.Context, to model.Offset) (low
 		}
 		notified := make(chan struct{})
 		poll := &Poll{Fire: func() { close(notified) }}
-		if p.drops == nil {
-			p.drops = make(map[*Poll]struct{})
+		if p.deletePolls == nil {
+			p.deletePolls = make(map[*Poll]struct{})
 		}
-		p.drops[poll] = struct{}{}
+		p.deletePolls[poll] = struct{}{}
 		p.notifyWatchersLocked(false) // any follower's next fetch repeats the check, since another may get fenced
 		p.mu.Unlock()
 		select {

@@ -44,7 +44,7 @@ type metadataView interface {
 type logOwner interface {
 	logOptions(p *Partition, part *image.Partition) storage.LogOptions
 	replaced(p *Partition)
-	reassess(p *Partition)
+	reapplyRole(p *Partition)
 }
 
 // peerCaller sends Kafka requests to other brokers.
@@ -64,7 +64,7 @@ func (b *Broker) wireFeatures() {
 		events: &b.events,
 	}
 	b.tiering = tiering{ctx: b.ctx, image: b.Image}
-	b.preparer = &preparer{env: shared, applying: &b.applying, reassess: b.reassess}
+	b.preparer = &preparer{env: shared, applying: &b.applying, reapplyRole: b.reapplyRole}
 	b.txnRecovery = &txnRecovery{
 		env:      shared,
 		meta:     b,
@@ -104,7 +104,7 @@ func (b *Broker) wireFeatures() {
 		meta:        b,
 		offsets:     b,
 		peer:        func(node model.NodeID) kmsg.Requestor { return b.peerOn(b.peers.lookups, node) },
-		addProgress: b.cfg.Survey,
+		addProgress: b.cfg.AddGroupProgress,
 		metrics:     b.cfg.Metrics,
 		codecs:      b.cfg.Codecs,
 	}
@@ -112,7 +112,7 @@ func (b *Broker) wireFeatures() {
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
 func (b *Broker) ServeFeatures(table *operation.Table) {
-	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serveOutcomes)
+	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serve)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)

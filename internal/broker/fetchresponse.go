@@ -24,7 +24,7 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				continue
 			}
 			f.touched = append(f.touched, it)
-			if err := f.settle(it, rp); err != nil {
+			if err := f.applyPartition(it, rp); err != nil {
 				failed = err
 			}
 		}
@@ -43,9 +43,9 @@ func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	return failed
 }
 
-// settle applies one partition's part of a response. It returns an error only if the connection
+// applyPartition applies one partition's part of a response. It returns an error only if the connection
 // must be closed.
-func (f *fetcher) settle(it *followed, rp *kmsg.FetchResponseTopicPartition) error {
+func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartition) error {
 	p := it.p
 	err := it.err
 	it.appliedAll = err == nil && !it.partial && rp.ErrorCode == 0 && rp.DivergingEpoch.EndOffset < 0

@@ -55,7 +55,7 @@ func (f *Frozen) Thaw() bool {
 		return false
 	}
 	f.lead = nil
-	p.settle(p.lead.Resume())
+	p.wakeAndUnlock(p.lead.Resume())
 	return true
 }
 

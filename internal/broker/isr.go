@@ -207,7 +207,7 @@ func (p *Partition) proposalRejected() {
 		p.mu.Unlock()
 		return
 	}
-	p.settle(p.lead.Rejected(time.Now()))
+	p.wakeAndUnlock(p.lead.Rejected(time.Now()))
 }
 
 // WatchFollowers periodically checks for lagging followers and proposes to remove them from their
@@ -256,6 +256,6 @@ func (p *Partition) lagging() bool {
 		return false
 	}
 	lagging, moved := p.lead.Lagging(time.Now())
-	p.settle(moved)
+	p.wakeAndUnlock(moved)
 	return lagging
 }

@@ -36,7 +36,7 @@ type LagMeter struct {
 	meta        metadataView
 	offsets     offsetSource
 	peer        func(model.NodeID) kmsg.Requestor      // the target of unreadOperation
-	addProgress func(context.Context, []group.Summary) // Config.Survey; may be nil
+	addProgress func(context.Context, []group.Summary) // Config.AddGroupProgress; may be nil
 	metrics     *metric.Registry
 	codecs      *batch.Codecs
 
@@ -74,7 +74,7 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 	t.Register(func(s metric.Scrape) {
 		ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
 		defer cancel()
-		groups := m.surveyProgress(ctx)
+		groups := m.groupsWithProgress(ctx)
 		img := m.meta.Image()
 		found := m.lagByTopic(ctx, img, groups)
 		m.emitAges(s, age, img, found)
@@ -120,7 +120,7 @@ type GroupOffset struct {
 func (m *LagMeter) GroupOffsets() (all []GroupOffset) {
 	ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
 	defer cancel()
-	groups := m.surveyGroups(ctx)
+	groups := m.localGroups(ctx)
 	ends := m.ends(ctx, groups)
 	img := m.meta.Image()
 	for _, g := range groups {
@@ -139,7 +139,7 @@ func (m *LagMeter) GroupOffsets() (all []GroupOffset) {
 func (m *LagMeter) GroupLags(ctx context.Context) map[string]float64 {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	groups := m.surveyProgress(ctx)
+	groups := m.groupsWithProgress(ctx)
 	sums := make(map[string]float64)
 	for labels, l := range m.lagByTopic(ctx, m.meta.Image(), groups) {
 		sums[labels[0]] += l.records
@@ -148,9 +148,9 @@ func (m *LagMeter) GroupLags(ctx context.Context) map[string]float64 {
 	return sums
 }
 
-// surveyProgress is like surveyGroups, but includes the positions of share groups.
-func (m *LagMeter) surveyProgress(ctx context.Context) []group.Summary {
-	groups := m.surveyGroups(ctx)
+// groupsWithProgress is like localGroups, but includes the positions of share groups.
+func (m *LagMeter) groupsWithProgress(ctx context.Context) []group.Summary {
+	groups := m.localGroups(ctx)
 	if m.addProgress != nil && len(groups) > 0 {
 		// Half the time, so that an unavailable share coordinator does not cost other groups their lag.
 		half, cancel := context.WithTimeout(ctx, lagTimeout/2)
@@ -160,8 +160,8 @@ func (m *LagMeter) surveyProgress(ctx context.Context) []group.Summary {
 	return groups
 }
 
-// surveyGroups returns the groups of all local group coordinators.
-func (m *LagMeter) surveyGroups(ctx context.Context) (all []group.Summary) {
+// localGroups returns the groups of all local group coordinators.
+func (m *LagMeter) localGroups(ctx context.Context) (all []group.Summary) {
 	shards := m.offsets.Coordinators(model.OffsetsTopic)
 	responses := make(chan []group.Summary, len(shards))
 	for _, s := range shards {

@@ -137,13 +137,13 @@ func (b *Broker) assigned(part *image.Partition) (id model.UUID, ok bool) {
 // locate returns the log directories that contain a partition's log or, if none does, the directory
 // in which to create it. It does no I/O.
 func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir, error) {
-	keeper := b.trash.keeper(p) // first, because opening another partition may revive this one's log meanwhile
+	keptIn := b.trash.dirKeeping(p) // first, because opening another partition may revive this one's log meanwhile
 	have, err := b.dirsContaining(p, part)
 	if err != nil || len(have) > 0 {
 		return have, err
 	}
-	if keeper != nil {
-		return []*storage.LogDir{keeper}, keeper.Failed()
+	if keptIn != nil {
+		return []*storage.LogDir{keptIn}, keptIn.Failed()
 	}
 	for _, f := range b.cfg.LogDirs {
 		if f.Expects(p.Name(), p.Topic.ID) { // the partition directory was removed; this log directory has a record of the lost offsets
@@ -161,7 +161,7 @@ func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir,
 func (b *Broker) openLog(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
 	log, err := b.openIn(p, part, logDirs)
 	if err == nil {
-		b.distrustLeftover(p, part, log)
+		b.markLeftoverIncomplete(p, part, log)
 	}
 	return log, err
 }

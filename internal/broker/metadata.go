@@ -71,7 +71,7 @@ func (b *Broker) Load(img *image.Image) error {
 		topic.setPartitions(parts[first:i])
 	}
 	for i, p := range parts {
-		b.assume(p, jobs[i].part)
+		b.applyRole(p, jobs[i].part)
 		b.assigns.check(p, jobs[i].part)
 	}
 	b.topics.Store(t)
@@ -216,7 +216,7 @@ func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
 		case p.awaitsDir() && s.UncleanElection:
 			b.openAgain(p, part)
 		case p.Log() != nil: // min.insync.replicas may have changed
-			b.assume(p, part)
+			b.applyRole(p, part)
 		}
 	}
 }
@@ -245,12 +245,12 @@ func (b *Broker) change(t *table, img *image.Image, topic *image.Topic, index in
 		p = b.open(hosted, index, part)
 		hosted.setPartition(index, p)
 	}
-	b.assume(p, part)
+	b.applyRole(p, part)
 	b.assigns.check(p, part)
 }
 
-// assume applies the partition's role from the image.
-func (b *Broker) assume(p *Partition, part *image.Partition) {
+// applyRole applies the partition's role from the image.
+func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if p.role.Load().Dead != nil {
 		return
 	}
@@ -420,15 +420,15 @@ func (b *Broker) logOptions(p *Partition, part *image.Partition) storage.LogOpti
 func (b *Broker) replaced(p *Partition) {
 	p.Log().SetConfigLater(b.logConfig(p.Topic.Settings().Topic)) // the topic's config may have changed meanwhile
 	p.advance()
-	b.reassess(p)
+	b.reapplyRole(p)
 }
 
-// reassess applies the partition's role again after its log has lost records or become complete.
-func (b *Broker) reassess(p *Partition) {
+// reapplyRole applies the partition's role again after its log has lost records or become complete.
+func (b *Broker) reapplyRole(p *Partition) {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 	if part, ok := b.current(p); ok && b.ctx.Err() == nil {
-		b.assume(p, part)
+		b.applyRole(p, part)
 		b.assigns.check(p, part)
 		b.coordinateDue()
 	}

@@ -73,7 +73,7 @@ func (p *Partition) rewindLimit() model.Offset {
 	topic := &p.Topic.Settings().mirror // before the order, which a promotion stores first
 	order := p.rewinds.order.Load()
 	switch {
-	case order != nil && !p.rewinds.hasObeyed(order), topic.State == mirror.ReadOnly, topic.Rehearsal:
+	case order != nil && !p.rewinds.hasApplied(order), topic.State == mirror.ReadOnly, topic.Rehearsal:
 		return 0
 	case topic.State == mirror.Mirroring:
 		return model.Offset(p.rewinds.limit.Load())

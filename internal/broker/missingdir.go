@@ -86,9 +86,9 @@ func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.
 	return len(b.cfg.Offline) > 0 || slices.ContainsFunc(b.cfg.LogDirs, usedApart)
 }
 
-// distrustLeftover makes a log incomplete that was found in another directory than the eligible, missing one. An
+// markLeftoverIncomplete makes a log incomplete that was found in another directory than the eligible, missing one. An
 // earlier start without the disk may have left it under the mount point, so it can lack any number of records.
-func (b *Broker) distrustLeftover(p *Partition, part *image.Partition, log *storage.Log) {
+func (b *Broker) markLeftoverIncomplete(p *Partition, part *image.Partition, log *storage.Log) {
 	if log.Loss() != nil || p.sole(part) || !b.eligibleInMissingDir(part) {
 		return
 	}

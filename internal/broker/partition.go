@@ -95,13 +95,13 @@ type Partition struct {
 	sealing preparation
 
 	// obstacle is the last error of the work that keeps the replica from taking its role, for health.
-	obstacle atomic.Pointer[error]
+	prepareErr atomic.Pointer[error]
 
 	// polls holds the parked fetches of consumers, in no order. tails holds those of followers,
 	// which wait for the log end offset instead of the high watermark. notifiedEnd is the log end
 	// offset for which tails were last woken.
-	polls, tails map[*Poll]struct{}
-	notifiedEnd  model.Offset
+	polls, followerPolls map[*Poll]struct{}
+	notifiedEnd          model.Offset
 
 	// watchers holds the fetch pipelines of followers (watch.go).
 	watchers []Watcher
@@ -110,7 +110,7 @@ type Partition struct {
 
 	// drops holds the DeleteRecords requests that wait for followers to advance their log start
 	// offsets.
-	drops map[*Poll]struct{}
+	deletePolls map[*Poll]struct{}
 
 	// repairing is set while a goroutine repairs the replica (repair.go).
 	repairing atomic.Bool
@@ -223,26 +223,26 @@ func (p *Partition) advance() {
 		p.hearWatchersLocked()
 	}
 	moved := p.lead.Grown(replication.Local{End: end, Flushed: flushed})
-	var tails *Poll
+	var followerPolls *Poll
 	if end > p.notifiedEnd {
 		p.notifiedEnd = end
 		p.announceAppendLocked()
-		tails = take(p.tails)
+		followerPolls = take(p.followerPolls)
 	}
-	p.settle(moved)
-	firePolls(tails)
+	p.wakeAndUnlock(moved)
+	firePolls(followerPolls)
 }
 
-// settle completes the writes and wakes the fetches that can proceed after a flush or a high
+// wakeAndUnlock completes the writes and wakes the fetches that can proceed after a flush or a high
 // watermark advance. The caller must hold mu, and settle releases it.
-func (p *Partition) settle(moved bool) {
-	var fire, tails *Poll
+func (p *Partition) wakeAndUnlock(moved bool) {
+	var fire, followerPolls *Poll
 	if moved {
 		p.high.Store(int64(p.lead.High()))
 		fire = take(p.polls)
 		p.notifyWatchersLocked(p.isrs.b.selects)
 		if p.isrs.b.selects {
-			tails = take(p.tails)
+			followerPolls = take(p.followerPolls)
 		}
 	}
 	var done writes
@@ -259,7 +259,7 @@ func (p *Partition) settle(moved bool) {
 		w.finish(nil)
 	}
 	firePolls(fire)
-	firePolls(tails)
+	firePolls(followerPolls)
 }
 
 // leadsIn reports whether this node is already the leader in the role's epoch.
@@ -333,15 +333,15 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 
 // waiters holds the requests that were waiting on the partition when its role ended.
 type waiters struct {
-	writes              writes
-	polls, tails, drops *Poll
+	writes                            writes
+	polls, followerPolls, deletePolls *Poll
 }
 
 // takeWaitersLocked removes and returns all polls, and notifies the watchers.
 func (p *Partition) takeWaitersLocked() (w waiters) {
 	w.polls = take(p.polls)
-	w.tails = take(p.tails)
-	w.drops = take(p.drops)
+	w.followerPolls = take(p.followerPolls)
+	w.deletePolls = take(p.deletePolls)
 	p.notifyWatchersLocked(true)
 	return w
 }
@@ -350,8 +350,8 @@ func (p *Partition) takeWaitersLocked() (w waiters) {
 func (w *waiters) wake(why error) {
 	w.writes.finish(why)
 	firePolls(w.polls)
-	firePolls(w.tails)
-	firePolls(w.drops)
+	firePolls(w.followerPolls)
+	firePolls(w.deletePolls)
 }
 
 // noEnd is greater than every offset.

@@ -21,18 +21,18 @@ type preparatoryWork struct {
 	try      func() error
 }
 
-// Work that keeps failing is logged after firstObstacleLog, and then once in each obstacleLogInterval.
+// Work that keeps failing is logged after firstFailureLog, and then once in each failureLogInterval.
 const (
-	firstObstacleLog    = 5 * time.Second
-	obstacleLogInterval = time.Minute
+	firstFailureLog    = 5 * time.Second
+	failureLogInterval = time.Minute
 )
 
 // preparer runs the preparations of all partitions, each in its own goroutine.
 type preparer struct {
 	env
 
-	applying sync.Locker      // Broker.applying
-	reassess func(*Partition) // applies a partition's role again
+	applying    sync.Locker      // Broker.applying
+	reapplyRole func(*Partition) // applies a partition's role again
 }
 
 // prepare starts the work for an epoch, unless it has been started. The work is retried until it succeeds or the epoch
@@ -49,14 +49,14 @@ func (pr *preparer) prepare(p *Partition, step *preparation, epoch model.Epoch, 
 		pr.applying.Lock()
 		step.finished = max(step.finished, epoch)
 		pr.applying.Unlock()
-		pr.reassess(p)
+		pr.reapplyRole(p)
 	})
 }
 
 // retryInEpoch reports whether the work has succeeded before the end of the epoch.
 func (pr *preparer) retryInEpoch(p *Partition, epoch model.Epoch, work preparatoryWork) bool {
-	defer p.obstacle.Store(nil)
-	logAt := time.Now().Add(firstObstacleLog)
+	defer p.prepareErr.Store(nil)
+	logAt := time.Now().Add(firstFailureLog)
 	backoff := retry.Backoff{First: minBackoff, Max: cmp.Or(work.maxPause, maxBackoff)}
 	for {
 		pr.applying.Lock() // waits until the image with the role has been applied
@@ -69,9 +69,9 @@ func (pr *preparer) retryInEpoch(p *Partition, epoch model.Epoch, work preparato
 		if err == nil {
 			return true
 		}
-		p.obstacle.Store(&err)
+		p.prepareErr.Store(&err)
 		if time.Now().After(logAt) {
-			logAt = time.Now().Add(obstacleLogInterval)
+			logAt = time.Now().Add(failureLogInterval)
 			pr.logger.Error("the replica is offline until it can "+work.what,
 				"partition", p.Name().String(), "error", err)
 		}

@@ -188,7 +188,7 @@ func (p *Partition) TakeConsumed() bool { return p.consumed.Swap(false) }
 func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, error) {
 	seen := p.Chain()
 	switch {
-	case r.Offset > end && r.Broker != restoring && p.HistoryInDoubt():
+	case r.Offset > end && r.Broker != restoring && p.HistoryIncomplete():
 		return nil, ErrNotLeader
 	case r.Offset > end && r.Replica < 0 && p.awaitsGapTo(end, r.Offset):
 		return nil, ErrNotLeader
@@ -224,7 +224,7 @@ func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
 		s.Err = ErrNotLeader // the follower tries again
 	case err != nil:
 		s.Pending = p.awaitChain(seen)
-	case (unknown || diverges) && r.Broker != restoring && p.HistoryInDoubt():
+	case (unknown || diverges) && r.Broker != restoring && p.HistoryIncomplete():
 		s.Err = ErrNotLeader
 	case unknown:
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
@@ -324,7 +324,7 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 	changed := p.role.Load() != saw.Role || saw.Pending != nil && saw.Pending.chain != p.Chain()
 	set := &p.polls
 	if follower {
-		set = &p.tails
+		set = &p.followerPolls
 		changed = changed || p.Log().EndOffset() != saw.End || p.isrs.b.selects && p.High() != saw.High
 	} else {
 		changed = changed || p.High() != saw.High
@@ -364,9 +364,9 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 	if wasIdle && !idle { // a late request of a closed connection, which the current pipeline must correct
 		p.notifyWatchersLocked(false)
 	}
-	drops := take(p.drops)
-	p.settle(moved)
-	firePolls(drops)
+	deletePolls := take(p.deletePolls)
+	p.wakeAndUnlock(moved)
+	firePolls(deletePolls)
 	if join {
 		p.isrs.enqueue(p)
 	}
@@ -384,10 +384,10 @@ func (b *Broker) WakePolls() {
 	for p := range b.partitions {
 		p.mu.Lock()
 		fire := take(p.polls)
-		tails := take(p.tails)
+		followerPolls := take(p.followerPolls)
 		p.mu.Unlock()
 		firePolls(fire)
-		firePolls(tails)
+		firePolls(followerPolls)
 	}
 }
 
@@ -395,8 +395,8 @@ func (b *Broker) WakePolls() {
 func (p *Partition) Unpark(poll *Poll) {
 	p.mu.Lock()
 	delete(p.polls, poll)
-	delete(p.tails, poll)
-	delete(p.drops, poll)
+	delete(p.followerPolls, poll)
+	delete(p.deletePolls, poll)
 	p.mu.Unlock()
 	for _, stop := range poll.stops {
 		stop()

@@ -80,6 +80,6 @@ func (b *Broker) reopen() bool {
 func (b *Broker) openAgain(p *Partition, part *image.Partition) {
 	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)
-	b.assume(p, part)
+	b.applyRole(p, part)
 	b.assigns.check(p, part)
 }

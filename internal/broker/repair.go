@@ -88,10 +88,12 @@ func (p *Partition) ineligible(part *image.Partition) bool {
 	return x != nil && (x.Refill > 0 || !p.sole(part))
 }
 
-// HistoryInDoubt reports whether the replica has lost records that other replicas may have. A
+// HistoryIncomplete reports whether the replica has lost records that other replicas may have. A
 // leader in that state serves its intact batches until the controller moves the leadership, but
 // its leader epochs and end offset must not make any reader truncate.
-func (p *Partition) HistoryInDoubt() bool { return p.Log().Loss() != nil && len(p.Role().Replicas) > 1 }
+func (p *Partition) HistoryIncomplete() bool {
+	return p.Log().Loss() != nil && len(p.Role().Replicas) > 1
+}
 
 // hasHoles reports whether the log has lost records below its end offset. Such a replica does not
 // fetch as a follower, because its fetch offset would acknowledge those records.
@@ -141,13 +143,13 @@ func (r *repair) run() {
 			break
 		}
 		if p.damaged() {
-			r.explain(err)
+			r.logWaiting(err)
 		}
 		if backoff.Wait(r.ctx) != nil {
 			return
 		}
 	}
-	r.logs.reassess(p)
+	r.logs.reapplyRole(p)
 	if r.lost && p.Role().Dead == nil {
 		r.logger.Info("replica is complete again", "partition", p.Name().String())
 	}
@@ -163,11 +165,11 @@ func (r *repair) attempt() (progress bool, err error) {
 		r.since = time.Now()
 		return r.compareSkips() // a failover waits for this, so it does not queue behind other repairs
 	}
-	return r.inTurn(r.step)
+	return r.withSlot(r.step)
 }
 
-// inTurn runs work as one of the repairsAtOnce.
-func (r *repair) inTurn(work func() (bool, error)) (progress bool, err error) {
+// withSlot runs work as one of the repairsAtOnce.
+func (r *repair) withSlot(work func() (bool, error)) (progress bool, err error) {
 	select {
 	case r.slots <- struct{}{}:
 	case <-r.ctx.Done():
@@ -235,8 +237,8 @@ func (r *repair) step() (progress bool, err error) {
 	return false, err
 }
 
-// explain periodically logs why the replica is still incomplete and what the operator can do.
-func (r *repair) explain(err error) {
+// logWaiting periodically logs why the replica is still incomplete and what the operator can do.
+func (r *repair) logWaiting(err error) {
 	p := r.p
 	part, ok := r.meta.current(p)
 	if !ok || time.Since(r.logged) < waitingEvery ||
@@ -339,7 +341,7 @@ func (rp *repairer) acceptLoss(p *Partition, reason string) error {
 	rp.events.accepted.Add(1)
 	rp.logger.Error("data loss accepted: readers skip the lost offsets",
 		"partition", p.Name().String(), "lost_offsets", describeLoss(x), "reason", reason)
-	rp.logs.reassess(p)
+	rp.logs.reapplyRole(p)
 	return nil
 }
 

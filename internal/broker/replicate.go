@@ -117,16 +117,16 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	written.Add(len(list))
 	if leaps {
 		// A leap rolls the segment, which waits for the disk, and a failover gives one to all partitions at once.
-		go it.p.appendInTurn(slices.Clone(list)) // the clone keeps list on the stack
+		go it.p.appendWithSlot(slices.Clone(list)) // the clone keeps list on the stack
 		return n
 	}
 	it.p.Log().AppendAll(list...)
 	return n
 }
 
-func (p *Partition) appendInTurn(appends []*storage.Append) {
+func (p *Partition) appendWithSlot(appends []*storage.Append) {
 	log := p.Log()
-	defer p.isrs.b.rewinder.dirs[log.LogDir()].takeTurn()()
+	defer p.isrs.b.rewinder.dirs[log.LogDir()].acquireSlot()()
 	log.AppendAll(appends...)
 }
 

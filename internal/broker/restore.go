@@ -48,7 +48,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	}
 	loss := log.Loss()
 	if err != nil || loss == nil || len(loss.Holes) == 0 {
-		r.logs.reassess(r.p)
+		r.logs.reapplyRole(r.p)
 		return false, err
 	}
 	from := max(loss.Holes[0].From, log.StartOffset())
@@ -82,7 +82,7 @@ func (r *repair) refill(
 	err = log.Repair().Refill(part.LeaderEpoch, from, end)
 	r.verified = verified{}
 	r.p.lowerHigh()
-	r.logs.reassess(r.p)
+	r.logs.reapplyRole(r.p)
 	return err
 }
 

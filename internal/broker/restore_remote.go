@@ -79,7 +79,7 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	if err := log.AdvanceStart(start); err != nil {
 		return err
 	}
-	r.logs.reassess(r.p)
+	r.logs.reapplyRole(r.p)
 	return nil
 }
 

@@ -45,13 +45,13 @@ type rewindHost interface {
 type rewinds struct {
 	preparation
 
-	order  atomic.Pointer[mirror.Rewind] // in the metadata, or nil
-	obeyed atomic.Int32                  // the epoch of the last order that this process has carried out
-	limit  atomic.Int64                  // see SetRewindLimit
+	order        atomic.Pointer[mirror.Rewind] // in the metadata, or nil
+	appliedEpoch atomic.Int32                  // the epoch of the last order that this process has carried out
+	limit        atomic.Int64                  // see SetRewindLimit
 }
 
-func (r *rewinds) hasObeyed(order *mirror.Rewind) bool {
-	return model.Epoch(r.obeyed.Load()) >= order.Epoch
+func (r *rewinds) hasApplied(order *mirror.Rewind) bool {
+	return model.Epoch(r.appliedEpoch.Load()) >= order.Epoch
 }
 
 // errRewindAwaitsRepair keeps a truncation from hiding the loss of records that came after the order.
@@ -108,7 +108,7 @@ func (rw *rewinder) rewind(p *Partition, r *Role) error {
 		rw.logger.Info("rewound the log", "partition", p.Name().String(), "from", end, "to", log.EndOffset())
 	}
 	p.clampHigh(r.Epoch)
-	p.rewinds.obeyed.Store(int32(order.Epoch))
+	p.rewinds.appliedEpoch.Store(int32(order.Epoch))
 	rw.checkpointHighs(log.LogDir())
 	return nil
 }
@@ -120,7 +120,7 @@ func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 		End:       log.EndOffset(),
 		Cleaned:   log.CleanedOffset(),
 		LastEpoch: model.NoEpoch,
-		Obeyed:    p.rewinds.hasObeyed(order),
+		Obeyed:    p.rewinds.hasApplied(order),
 		Mirror:    p.Topic.isMirror(),
 		Tiered:    p.Tiered(),
 	}
@@ -133,10 +133,10 @@ func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 func (rw *rewinder) takeStep(p *Partition, r *Role, step replication.RewindStep, to model.Offset) error {
 	switch step {
 	case replication.Truncate:
-		defer rw.dirs[p.Log().LogDir()].takeTurn()()
+		defer rw.dirs[p.Log().LogDir()].acquireSlot()()
 		return p.Log().Truncate(r.Epoch, to)
 	case replication.Restart:
-		defer rw.dirs[p.Log().LogDir()].takeTurn()()
+		defer rw.dirs[p.Log().LogDir()].acquireSlot()()
 		return p.Log().Restart(r.Epoch, to)
 	case replication.CopyAgain:
 		return rw.copyAgain(p, r, to)
@@ -179,13 +179,13 @@ func (p *Partition) clampHigh(epoch model.Epoch) {
 	}
 }
 
-// turnsAtOnce limits the truncations and gaps in a log directory. Each has a thread while it waits for the disk, and Go
+// diskSlots limits the truncations and gaps in a log directory. Each has a thread while it waits for the disk, and Go
 // ends a process that has 10,000.
-const turnsAtOnce = 256
+const diskSlots = 256
 
 // dirRewinds is what the concurrent rewinds in a log directory share.
 type dirRewinds struct {
-	turns chan struct{} // a semaphore
+	slots chan struct{} // a semaphore
 
 	begun atomic.Int64 // number of writes of the high watermark checkpoint
 	mu    iolock.Mutex // held during such a write
@@ -194,15 +194,15 @@ type dirRewinds struct {
 func newDirRewinds(logDirs []*storage.LogDir) map[*storage.LogDir]*dirRewinds {
 	dirs := make(map[*storage.LogDir]*dirRewinds)
 	for _, dir := range logDirs {
-		dirs[dir] = &dirRewinds{turns: make(chan struct{}, turnsAtOnce)}
+		dirs[dir] = &dirRewinds{slots: make(chan struct{}, diskSlots)}
 	}
 	return dirs
 }
 
-// takeTurn waits until another log may be truncated, or get a gap.
-func (d *dirRewinds) takeTurn() (release func()) {
-	d.turns <- struct{}{}
-	return func() { <-d.turns }
+// acquireSlot waits until another log may be truncated, or get a gap.
+func (d *dirRewinds) acquireSlot() (release func()) {
+	d.slots <- struct{}{}
+	return func() { <-d.slots }
 }
 
 // checkpointHighs saves the high watermarks of a log directory. After a crash, one from before a rewind would make

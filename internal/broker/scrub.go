@@ -20,16 +20,16 @@ import (
 
 const (
 	// minExtentPause is the minimum time between two updates of a log directory's .ottla_durable
-	// file. The pause grows if the updates would take more than 1/extentDuty of the time.
-	minExtentPause = 500 * time.Millisecond
-	maxExtentPause = 5 * time.Second
-	extentDuty     = 50
+	// file. The pause grows if the updates would take more than 1/extentPauseFactor of the time.
+	minExtentPause    = 500 * time.Millisecond
+	maxExtentPause    = 5 * time.Second
+	extentPauseFactor = 50
 
-	// Between two passes, the background verification of logs pauses for scrubDuty times the
+	// Between two passes, the background verification of logs pauses for scrubPauseFactor times the
 	// duration of the last pass, within these bounds.
-	minScrubPause = time.Minute
-	maxScrubPause = 24 * time.Hour
-	scrubDuty     = 10
+	minScrubPause    = time.Minute
+	maxScrubPause    = 24 * time.Hour
+	scrubPauseFactor = 10
 
 	// verifyRate limits how many bytes per second a broker verifies when fetches read older data.
 	// Repeated reads of the same offset have a separate budget of the same size.
@@ -44,7 +44,7 @@ func (b *Broker) RecordExtents(ctx context.Context, f *storage.LogDir) error {
 		if err := f.SaveExtents(); err != nil && f.Failed() == nil {
 			b.cfg.Log.Warn("cannot record the durable offsets of a log directory", "log_dir", f.Path(), "error", err)
 		}
-		pause = min(max(minExtentPause, extentDuty*time.Since(started)), maxExtentPause)
+		pause = min(max(minExtentPause, extentPauseFactor*time.Since(started)), maxExtentPause)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (b *Broker) Scrub(ctx context.Context, f *storage.LogDir) error {
 		if b.scrubPass(ctx, f, pace) {
 			b.scrubbed.Store(f, time.Now())
 		}
-		pause = min(max(minScrubPause, scrubDuty*time.Since(started)), maxScrubPause)
+		pause = min(max(minScrubPause, scrubPauseFactor*time.Since(started)), maxScrubPause)
 	}
 	return nil
 }
@@ -96,8 +96,8 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 
 // budget is a non-blocking rate limiter that allows a burst of one second.
 type budget struct {
-	mu   sync.Mutex
-	paid time.Time // until which the budget is used up
+	mu        sync.Mutex
+	usedUntil time.Time // until which the budget is used up
 }
 
 func (x *budget) take(n int64) bool {
@@ -105,13 +105,13 @@ func (x *budget) take(n int64) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	from := now
-	if x.paid.After(now) {
-		from = x.paid
+	if x.usedUntil.After(now) {
+		from = x.usedUntil
 	}
 	if from.Sub(now) >= time.Second {
 		return false
 	}
-	x.paid = from.Add(time.Duration(n) * time.Second / verifyRate)
+	x.usedUntil = from.Add(time.Duration(n) * time.Second / verifyRate)
 	return true
 }
 

@@ -79,7 +79,7 @@ func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 // sealGap appends what a leader's log lacks of its gap. A seal needs no sync: the batches are replicated and committed
 // like any others, ahead of the first new record.
 func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
-	defer s.dirs[log.LogDir()].takeTurn()()
+	defer s.dirs[log.LogDir()].acquireSlot()()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
@@ -95,7 +95,7 @@ func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 
 // sealTxns ends the copied transactions that are open in a log which has had the copy up to an offset.
 func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
-	defer s.dirs[p.Log().LogDir()].takeTurn()()
+	defer s.dirs[p.Log().LogDir()].acquireSlot()()
 	now := s.clock.Read().Steady.UnixMilli()
 	var markers []*storage.Append
 	for _, t := range p.openTxns() {

@@ -67,7 +67,7 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 	if err != nil {
 		return skipsResponse{}, err
 	}
-	if p.HistoryInDoubt() || !contains(role.Replicas, req.Replica) {
+	if p.HistoryIncomplete() || !contains(role.Replicas, req.Replica) {
 		return skipsResponse{}, kerr.NotLeaderForPartition
 	}
 
@@ -149,7 +149,7 @@ func (r *repair) compareSkips() (progress bool, err error) {
 			return false, err
 		}
 		if !slices.Equal(leader.Skips, req.Skips) {
-			return r.inTurn(func() (bool, error) { return r.adoptSkips(log, part, leader) })
+			return r.withSlot(func() (bool, error) { return r.adoptSkips(log, part, leader) })
 		}
 	}
 
@@ -157,7 +157,7 @@ func (r *repair) compareSkips() (progress bool, err error) {
 	p.skips.matched = req
 	p.skips.demanded = false
 	p.mu.Unlock()
-	r.logs.reassess(p)
+	r.logs.reapplyRole(p)
 	return true, nil
 }
 
@@ -174,7 +174,7 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
 		return false, err
 	}
-	r.logs.reassess(r.p)
+	r.logs.reapplyRole(r.p)
 	return true, nil
 }
 

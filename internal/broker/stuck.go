@@ -24,10 +24,10 @@ const (
 	stuckDiskTimeout = 5 * time.Millisecond
 )
 
-// within runs the function work, which does I/O in a log directory, and waits for it to finish. On
+// withDiskTimeout runs the function work, which does I/O in a log directory, and waits for it to finish. On
 // a timeout, within returns false, and the function late is called with b.applying held once work
 // has finished. The results of work must not be read before then. The caller must hold b.applying.
-func (b *Broker) within(f *storage.LogDir, work, late func()) bool {
+func (b *Broker) withDiskTimeout(f *storage.LogDir, work, late func()) bool {
 	if b.loading { // no timeout at startup: recovery can take arbitrarily long
 		work()
 		return true
@@ -92,9 +92,9 @@ func (b *Broker) fence(p *Partition, r *Role) (ready bool, err error) {
 		return true, err
 	}
 	var failed error
-	ready = b.within(log.LogDir(), func() { failed = p.fence(log, r) }, func() {
+	ready = b.withDiskTimeout(log.LogDir(), func() { failed = p.fence(log, r) }, func() {
 		if part, ok := b.current(p); ok {
-			b.assume(p, part)
+			b.applyRole(p, part)
 		}
 	})
 	if ready {
@@ -128,7 +128,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 		return
 	}
 	var log *storage.Log
-	if b.within(logDirs[0], func() { log, err = b.openLog(p, part, logDirs) }, func() {
+	if b.withDiskTimeout(logDirs[0], func() { log, err = b.openLog(p, part, logDirs) }, func() {
 		part, ok := b.current(p)
 		switch {
 		case ok && p.role.Load().Dead != nil:
@@ -137,7 +137,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 			if log != nil { // the topic's config may have changed meanwhile
 				log.SetConfigLater(b.logConfig(p.Topic.Settings().Topic))
 			}
-			b.assume(p, part)
+			b.applyRole(p, part)
 			b.assigns.check(p, part)
 		case log != nil && trash.Kept(b.Image(), p.Topic.ID):
 			p.log.Store(log)
@@ -182,7 +182,7 @@ func (b *Broker) deleteLog(p *Partition) {
 		return
 	}
 	name := p.Name()
-	b.within(first.LogDir(), func() {
+	b.withDiskTimeout(first.LogDir(), func() {
 		for log := first; log != nil; log = log.Successor() {
 			err := log.LogDir().Delete(log)
 			if err != nil && log.Successor() == nil {

@@ -37,7 +37,7 @@ type trashHost interface {
 	Settings() *config.Config
 	effective(img *image.Image, topic string) config.Topic
 	logConfig(topic config.Topic) storage.LogConfig
-	within(dir *storage.LogDir, work, late func()) bool
+	withDiskTimeout(dir *storage.LogDir, work, late func()) bool
 	openBlocked(name model.TopicPartition)
 	askController(ctx context.Context, tag uint32, request, response any) error
 }
@@ -52,7 +52,7 @@ func (t *Trash) keepLogs(parts []*Partition) {
 	}
 	for _, f := range t.logDirs {
 		for group := range slices.Chunk(byDir[f], keptAtOnce) {
-			t.host.within(f, func() {
+			t.host.withDiskTimeout(f, func() {
 				var wg sync.WaitGroup
 				for _, p := range group {
 					wg.Go(func() { t.keepLog(p.Log(), p.High(), false) })
@@ -113,8 +113,8 @@ func (t *Trash) keepFound(img *image.Image, f *storage.LogDir, d storage.Partiti
 	return true
 }
 
-// keeper returns the log directory that has a kept log of the partition, or nil.
-func (t *Trash) keeper(p *Partition) *storage.LogDir {
+// dirKeeping returns the log directory that has a kept log of the partition, or nil.
+func (t *Trash) dirKeeping(p *Partition) *storage.LogDir {
 	for _, f := range t.logDirs {
 		if f.Trash().Keeps(p.Topic.ID, p.Index) {
 			return f

@@ -48,24 +48,24 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 	if err != nil {
 		return err
 	}
-	broken, err := p.brokenTxns(holes, aborted)
+	open, err := p.txnsAtHole(holes, aborted)
 	if err != nil {
 		return err
 	}
-	broken = slices.DeleteFunc(broken, p.endsBeforeLeading)
-	found, err := tr.awaitOutcomes(p, broken)
+	open = slices.DeleteFunc(open, p.endsBeforeLeading)
+	found, err := tr.awaitOutcomes(p, open)
 	if err != nil {
 		return err
 	}
 	plan := markerPlan{recovery: tr, p: p, free: hole, recreated: aborted}
-	for _, t := range broken { // the markers of known outcomes get their offsets first
+	for _, t := range open { // the markers of known outcomes get their offsets first
 		if outcome := found[t.Producer.ID]; outcome == txn.Committed {
 			plan.commit(t)
 		} else if outcome == txn.Aborted && t.inherits != txn.Aborted {
 			plan.abort(t, outcome)
 		}
 	}
-	for _, t := range broken {
+	for _, t := range open {
 		switch outcome := cmp.Or(found[t.Producer.ID], txn.Unknown); outcome {
 		case txn.Committed, txn.Aborted:
 		case txn.Ongoing, txn.CommittedOrOngoing:
@@ -78,7 +78,7 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 }
 
 // endsBeforeLeading reports whether a transaction can be left to awaitsOutcomes, which appends its marker.
-func (p *Partition) endsBeforeLeading(t *brokenTxn) bool {
+func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
 	role := p.Role()
 	if t.ended() || role.Leading || p.Topic.isMirror() || !p.unwrittenSince(role.Epoch) {
 		return false
@@ -87,10 +87,10 @@ func (p *Partition) endsBeforeLeading(t *brokenTxn) bool {
 }
 
 // awaitOutcomes retries askOutcomes for outcomeGrace.
-func (tr *txnRecovery) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutcomes, error) {
-	var doubts []txn.Doubt
-	for _, t := range broken {
-		doubts = append(doubts, txn.Doubt{
+func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcomes, error) {
+	var txns []txn.Doubt
+	for _, t := range open {
+		txns = append(txns, txn.Doubt{
 			Partition:  p.Name(),
 			ProducerID: t.Producer.ID,
 			Epoch:      t.Producer.Epoch,
@@ -100,7 +100,7 @@ func (tr *txnRecovery) awaitOutcomes(p *Partition, broken []*brokenTxn) (txnOutc
 	began := time.Now()
 	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
 	for {
-		found, err := tr.outcomes.askOutcomes(p, doubts)
+		found, err := tr.outcomes.askOutcomes(p, txns)
 		overdue := time.Since(began) >= outcomeGrace
 		if err == nil || overdue && p.Topic.Settings().UncleanElection {
 			return found, nil
@@ -120,7 +120,7 @@ type markerPlan struct {
 	batches   []batch.Batch
 }
 
-func (m *markerPlan) commit(t *brokenTxn) {
+func (m *markerPlan) commit(t *txnAtHole) {
 	if t.inherits == txn.Committed {
 		return
 	}
@@ -133,7 +133,7 @@ func (m *markerPlan) commit(t *brokenTxn) {
 	m.add(t.open().marker(true, t.Timestamp), at)
 }
 
-func (m *markerPlan) abort(t *brokenTxn, outcome txn.Outcome) {
+func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
 	m.recovery.reportOutcome(m.p, t.open(), outcome)
 	if t.inherits == txn.Aborted {
 		return

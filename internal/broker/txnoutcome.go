@@ -30,17 +30,17 @@ const (
 	resolveTimeout  = outcomesTimeout * 3 / 4
 	// roundPause precedes each round, so that more partitions join it.
 	roundPause = 10 * time.Millisecond
-	// roundDoubts is the size at which a round takes no further partition.
-	roundDoubts = 2000
+	// maxRoundTxns is the size at which a round takes no further partition.
+	maxRoundTxns = 2000
 )
 
 type (
 	outcomesRequest struct {
-		Coordinators []int32       `json:"coordinators"` // partitions of __transaction_state
-		Doubts       []leaderDoubt `json:"doubts"`
+		Coordinators []int32         `json:"coordinators"` // partitions of __transaction_state
+		Txns         []unresolvedTxn `json:"doubts"`
 	}
-	// leaderDoubt is a doubt of the replica that is about to lead in an epoch.
-	leaderDoubt struct {
+	// unresolvedTxn is a doubt of the replica that is about to lead in an epoch.
+	unresolvedTxn struct {
 		txn.Doubt
 
 		LeaderEpoch model.Epoch `json:"leaderEpoch"`
@@ -61,9 +61,9 @@ type outcomesResult struct {
 }
 
 // collectOutcomes merges count results, or fewer if they have the outcomes of all doubts or ctx ends.
-func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, doubts int) outcomesResult {
+func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, txns int) outcomesResult {
 	all := outcomesResult{outcomes: make(map[txn.Doubt]txn.Outcome)}
-	for ; count > 0 && len(all.outcomes) < doubts; count-- {
+	for ; count > 0 && len(all.outcomes) < txns; count-- {
 		select {
 		case r := <-results:
 			maps.Copy(all.outcomes, r.outcomes)
@@ -76,26 +76,26 @@ func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, 
 	return all
 }
 
-func (q *outcomeQueries) serveOutcomes(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
+func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
 	var failure error
-	var doubts []txn.Doubt
-	for _, d := range req.Doubts {
+	var txns []txn.Doubt
+	for _, d := range req.Txns {
 		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
-			doubts = append(doubts, d.Doubt)
+			txns = append(txns, d.Doubt)
 		} else { // the marker of an open transaction could still go to the old leader
 			failure = fmt.Errorf("%s: %w", d.Partition, ErrUnknownEpoch)
 		}
 	}
 	results := make(chan outcomesResult, len(req.Coordinators))
 	for _, index := range req.Coordinators {
-		q.resolve(model.TopicPartition{Topic: model.TxnTopic, Partition: index}, doubts, results)
+		q.resolve(model.TopicPartition{Topic: model.TxnTopic, Partition: index}, txns, results)
 	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	found := collectOutcomes(ctx, results, len(req.Coordinators), len(doubts))
+	found := collectOutcomes(ctx, results, len(req.Coordinators), len(txns))
 
 	var resp outcomesResponse
-	for _, d := range req.Doubts {
+	for _, d := range req.Txns {
 		resp.Outcomes = append(resp.Outcomes, found.outcomes[d.Doubt])
 	}
 	if err := cmp.Or(found.err, failure); err != nil {
@@ -105,9 +105,9 @@ func (q *outcomeQueries) serveOutcomes(ctx context.Context, _ operation.Caller, 
 }
 
 // resolve sends the result of one local coordinator to results, which must not block.
-func (q *outcomeQueries) resolve(coordinator model.TopicPartition, doubts []txn.Doubt, results chan<- outcomesResult) {
+func (q *outcomeQueries) resolve(coordinator model.TopicPartition, txns []txn.Doubt, results chan<- outcomesResult) {
 	shard, err := q.cluster.CoordinatorOf(coordinator)
-	Decide(shard, err, &txn.Resolve{Doubts: doubts}, coord.Client{}, func(resp kmsg.Response, err error) {
+	Decide(shard, err, &txn.Resolve{Doubts: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
 		if err != nil {
 			results <- outcomesResult{err: fmt.Errorf("%s: %w", coordinator, err)}
 			return
@@ -144,56 +144,56 @@ type outcomeQueries struct {
 }
 
 type outcomeQuery struct {
-	doubts []leaderDoubt
-	done   chan outcomesResult // capacity 1; gets the result of the whole round
+	txns []unresolvedTxn
+	done chan outcomesResult // capacity 1; gets the result of the whole round
 }
 
 // askOutcomes returns the outcomes that the coordinators know. It also returns an error if one is missing and a
 // coordinator, which a retry may reach, has not responded.
-func (q *outcomeQueries) askOutcomes(p *Partition, doubts []txn.Doubt) (txnOutcomes, error) {
+func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Doubt) (txnOutcomes, error) {
 	found := make(txnOutcomes)
-	if len(doubts) == 0 {
+	if len(txns) == 0 {
 		return found, nil
 	}
 	query := outcomeQuery{done: make(chan outcomesResult, 1)}
-	for _, d := range doubts {
-		query.doubts = append(query.doubts, leaderDoubt{d, p.Role().Epoch})
+	for _, d := range txns {
+		query.txns = append(query.txns, unresolvedTxn{d, p.Role().Epoch})
 	}
-	q.enqueueOutcomeQuery(query)
+	q.enqueue(query)
 	var round outcomesResult
 	select {
 	case round = <-query.done:
 	case <-q.ctx.Done():
 		return found, q.ctx.Err()
 	}
-	for _, d := range doubts {
+	for _, d := range txns {
 		if outcome, ok := round.outcomes[d]; ok {
 			found[d.ProducerID] = outcome
 		}
 	}
-	if len(found) == len(doubts) {
+	if len(found) == len(txns) {
 		return found, nil
 	}
 	return found, round.err
 }
 
-func (q *outcomeQueries) enqueueOutcomeQuery(query outcomeQuery) {
+func (q *outcomeQueries) enqueue(query outcomeQuery) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, query)
 	if !q.running && q.ctx.Err() == nil {
 		q.running = true
-		q.tasks.Go(q.runOutcomeRounds)
+		q.tasks.Go(q.runRounds)
 	}
 }
 
-func (q *outcomeQueries) runOutcomeRounds() {
+func (q *outcomeQueries) runRounds() {
 	for retry.Sleep(q.ctx, roundPause) == nil {
-		queries, doubts := q.nextRound()
+		queries, txns := q.nextRound()
 		if len(queries) == 0 {
 			return
 		}
-		result := q.askCoordinators(doubts)
+		result := q.askCoordinators(txns)
 		for _, query := range queries {
 			query.done <- result
 		}
@@ -201,20 +201,20 @@ func (q *outcomeQueries) runOutcomeRounds() {
 }
 
 // nextRound removes the oldest queries. If there are none, the caller must end.
-func (q *outcomeQueries) nextRound() (queries []outcomeQuery, doubts []leaderDoubt) {
+func (q *outcomeQueries) nextRound() (queries []outcomeQuery, txns []unresolvedTxn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for len(q.waiting) > 0 && len(doubts) < roundDoubts {
+	for len(q.waiting) > 0 && len(txns) < maxRoundTxns {
 		queries = append(queries, q.waiting[0])
-		doubts = append(doubts, q.waiting[0].doubts...)
+		txns = append(txns, q.waiting[0].txns...)
 		q.waiting = q.waiting[1:]
 	}
 	q.running = len(queries) > 0
-	return queries, doubts
+	return queries, txns
 }
 
 // askCoordinators runs one round.
-func (q *outcomeQueries) askCoordinators(doubts []leaderDoubt) outcomesResult {
+func (q *outcomeQueries) askCoordinators(txns []unresolvedTxn) outcomesResult {
 	topic, ok := q.cluster.Image().Topic(model.TxnTopic)
 	if !ok {
 		return outcomesResult{}
@@ -227,9 +227,9 @@ func (q *outcomeQueries) askCoordinators(doubts []leaderDoubt) outcomesResult {
 	defer cancel()
 	results := make(chan outcomesResult, len(byLeader))
 	for leader, coordinators := range byLeader {
-		go func() { results <- q.askBroker(ctx, leader, outcomesRequest{coordinators, doubts}) }()
+		go func() { results <- q.askBroker(ctx, leader, outcomesRequest{coordinators, txns}) }()
 	}
-	return collectOutcomes(q.ctx, results, len(byLeader), len(doubts)) // after ctx, each result names its broker
+	return collectOutcomes(q.ctx, results, len(byLeader), len(txns)) // after ctx, each result names its broker
 }
 
 func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
@@ -245,8 +245,8 @@ func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req
 	}
 	result := outcomesResult{outcomes: make(map[txn.Doubt]txn.Outcome)}
 	for i, outcome := range resp.Outcomes {
-		if outcome != "" && i < len(req.Doubts) {
-			result.outcomes[req.Doubts[i].Doubt] = outcome
+		if outcome != "" && i < len(req.Txns) {
+			result.outcomes[req.Txns[i].Doubt] = outcome
 		}
 	}
 	if resp.Failure != "" {

@@ -91,11 +91,11 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 // force, it does not wait for a coordinator that is unavailable.
 func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
 	open := p.openTxns()
-	var doubts []txn.Doubt
+	var txns []txn.Doubt
 	for _, t := range open {
-		doubts = append(doubts, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
+		txns = append(txns, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
 	}
-	found, err := tr.outcomes.askOutcomes(p, doubts)
+	found, err := tr.outcomes.askOutcomes(p, txns)
 	if err != nil && (!force || tr.ctx.Err() != nil) { // a shutdown says nothing about the coordinators
 		return coordinatorNeeded(err)
 	}

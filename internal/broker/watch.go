@@ -71,7 +71,7 @@ func (p *Partition) announceAppendLocked() {
 	}
 	if p.batching.Load() > 0 {
 		p.notifyWatchersLocked(false)
-		p.isrs.b.unhurried.add(p.watchers)
+		p.isrs.b.deferredWatchers.add(p.watchers)
 	}
 	// Check again: the write may belong to another goroutine, whose FlushJournals may have run by now.
 	if p.batching.Load() == 0 {
@@ -79,8 +79,8 @@ func (p *Partition) announceAppendLocked() {
 	}
 }
 
-// unhurried holds the watchers that wait for FlushJournals.
-type unhurried struct {
+// deferredWatchers holds the watchers that wait for FlushJournals.
+type deferredWatchers struct {
 	any atomic.Bool // spares a broker without followers the lock
 
 	mu       sync.Mutex
@@ -88,29 +88,29 @@ type unhurried struct {
 	armed    bool // a timer will call expire
 }
 
-// maxUnhurried limits how long followers wait for a caller that is blocked before FlushJournals, for example
+// maxWatcherDelay limits how long followers wait for a caller that is blocked before FlushJournals, for example
 // by the roll of another partition's segment.
-const maxUnhurried = 10 * time.Millisecond
+const maxWatcherDelay = 10 * time.Millisecond
 
-func (u *unhurried) add(watchers []Watcher) {
+func (u *deferredWatchers) add(watchers []Watcher) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.watchers = append(u.watchers, watchers...)
 	u.any.Store(true)
 	if !u.armed {
 		u.armed = true
-		time.AfterFunc(maxUnhurried, u.expire)
+		time.AfterFunc(maxWatcherDelay, u.expire)
 	}
 }
 
-func (u *unhurried) expire() {
+func (u *deferredWatchers) expire() {
 	u.mu.Lock()
 	u.armed = false
 	u.mu.Unlock()
 	u.hurry()
 }
 
-func (u *unhurried) hurry() {
+func (u *deferredWatchers) hurry() {
 	if !u.any.Load() {
 		return
 	}

@@ -112,7 +112,7 @@ func (b *Broker) FlushJournals() {
 	for _, logDir := range b.cfg.LogDirs {
 		logDir.FlushJournal()
 	}
-	b.unhurried.hurry()
+	b.deferredWatchers.hurry()
 }
 
 func (w *Write) admit(p *Partition, s *Settings, records []byte, now int64) error {

@@ -269,15 +269,15 @@ func (n *Node) startMigration(ctx context.Context) error {
 
 // run takes part in hand-overs until ctx ends or done, which may be nil, returns true. The guest must
 // be open, and is closed at the end.
-func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterSurvey) bool) (err error) {
+func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterReports) bool) (err error) {
 	defer func() { err = errors.Join(err, m.closeGuest()) }()
 	var waiting waitLog
 	for {
-		if err := m.awaitTurn(ctx); err != nil {
+		if err := m.awaitHandover(ctx); err != nil {
 			return err
 		}
 		self := m.report()
-		peers := m.host.voterClient().surveyVoters(ctx, self)
+		peers := m.host.voterClient().pollVoters(ctx, self)
 		if done != nil && done(self, peers) {
 			return nil
 		}
@@ -299,8 +299,8 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterSurve
 	}
 }
 
-// awaitTurn waits until a hand-over is possible. It returns an error if the guest fails or ctx ends.
-func (m *migrator) awaitTurn(ctx context.Context) error {
+// awaitHandover waits until a hand-over is possible. It returns an error if the guest fails or ctx ends.
+func (m *migrator) awaitHandover(ctx context.Context) error {
 	guest := m.guest
 	for ctx.Err() == nil {
 		idle := guest.quorum != nil || guest.witness != nil && guest.witness.HasLeader()

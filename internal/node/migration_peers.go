@@ -155,14 +155,14 @@ func (c voterClient) askReport(ctx context.Context, addr string, own migrate.Sta
 	return report, err
 }
 
-// voterSurvey is what the other voters have responded.
-type voterSurvey struct {
+// voterReports is what the other voters have responded.
+type voterReports struct {
 	reports map[int32]migrate.Report // of those that run Ottla
 	kafka   int                      // the number of those that run Apache Kafka
 }
 
-func (c voterClient) surveyVoters(ctx context.Context, self migrate.Report) voterSurvey {
-	survey := voterSurvey{reports: make(map[int32]migrate.Report)}
+func (c voterClient) pollVoters(ctx context.Context, self migrate.Report) voterReports {
+	found := voterReports{reports: make(map[int32]migrate.Report)}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, v := range self.Voters {
@@ -174,14 +174,14 @@ func (c voterClient) surveyVoters(ctx context.Context, self migrate.Report) vote
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil && report.Node == v.ID {
-				survey.reports[v.ID] = report
+				found.reports[v.ID] = report
 			} else if errors.Is(err, ErrKafka) {
-				survey.kafka++
+				found.kafka++
 			}
 		})
 	}
 	wg.Wait()
-	return survey
+	return found
 }
 
 // downloadSnapshot copies the snapshot of a hand-over from another voter.

@@ -263,7 +263,7 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 	if err != nil {
 		return err
 	}
-	return m.run(ctx, func(self migrate.Report, peers voterSurvey) bool {
+	return m.run(ctx, func(self migrate.Report, peers voterReports) bool {
 		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
 	})
 }

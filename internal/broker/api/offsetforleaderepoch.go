@@ -49,7 +49,7 @@ func (c call) offsetForLeaderEpoch() {
 // epochEnd looks up one partition. While its history is uncertain, the error makes clients try again.
 func epochEnd(p *broker.Partition, asked model.Epoch, out *kmsg.OffsetForLeaderEpochResponseTopicPartition) error {
 	epoch, end, err := p.EpochEnd(asked)
-	if err != nil || p.HistoryInDoubt() {
+	if err != nil || p.HistoryIncomplete() {
 		return broker.ErrNotLeader
 	}
 	out.LeaderEpoch = int32(epoch)

@@ -13,11 +13,11 @@ import (
 
 // This file finds what the rest of a log shows about the transactions that are open at a hole.
 
-// sequelBytes is the size of the reads that search for the next markers.
-const sequelBytes = 1 << 20
+// scanBytes is the size of the reads that search for the next markers.
+const scanBytes = 1 << 20
 
-// brokenTxn is a transaction that is open at the start of a hole.
-type brokenTxn struct {
+// txnAtHole is a transaction that is open at the start of a hole.
+type txnAtHole struct {
 	format.ProducerEntry
 
 	// abortedAt is the marker that the transaction index has for it, or noEnd.
@@ -30,13 +30,13 @@ type brokenTxn struct {
 	intact bool
 }
 
-func (t *brokenTxn) open() openTxn { return openTxn{t.Producer, t.TxnStart, t.CoordinatorEpoch} }
+func (t *txnAtHole) open() openTxn { return openTxn{t.Producer, t.TxnStart, t.CoordinatorEpoch} }
 
 // ended reports whether the log shows that the transaction is over.
-func (t *brokenTxn) ended() bool { return t.inherits != "" || t.superseded }
+func (t *txnAtHole) ended() bool { return t.inherits != "" || t.superseded }
 
 // observeRecords takes a batch of the producer after the hole.
-func (t *brokenTxn) observeRecords(b batch.Batch, hole storage.Hole, beyondNextHole bool) {
+func (t *txnAtHole) observeRecords(b batch.Batch, hole storage.Hole, beyondNextHole bool) {
 	switch {
 	case b.Producer().Epoch != t.Producer.Epoch:
 		t.superseded = true
@@ -48,7 +48,7 @@ func (t *brokenTxn) observeRecords(b batch.Batch, hole storage.Hole, beyondNextH
 }
 
 // observeMarker takes the producer's first marker after the hole.
-func (t *brokenTxn) observeMarker(epoch int16, commit, beyondNextHole bool) {
+func (t *txnAtHole) observeMarker(epoch int16, commit, beyondNextHole bool) {
 	switch indexed := t.abortedAt != noEnd; {
 	case beyondNextHole: // that hole may get the marker of a later transaction, which would then decide instead
 		t.inherits = txn.Unknown
@@ -65,9 +65,9 @@ func (t *brokenTxn) observeMarker(epoch int16, commit, beyondNextHole bool) {
 	}
 }
 
-// brokenTxns returns the transactions whose markers may have been in the first of holes. aborted lists the aborted
+// txnsAtHole returns the transactions whose markers may have been in the first of holes. aborted lists the aborted
 // transactions that overlap it.
-func (p *Partition) brokenTxns(holes []storage.Hole, aborted []format.AbortedTxn) (all []*brokenTxn, err error) {
+func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn) (all []*txnAtHole, err error) {
 	producers, err := p.Log().ProducersAt(holes[0].From)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (p *Partition) brokenTxns(holes []storage.Hole, aborted []format.AbortedTxn
 		if entry.TxnStart == model.NoOffset {
 			continue
 		}
-		t := &brokenTxn{ProducerEntry: entry, abortedAt: noEnd}
+		t := &txnAtHole{ProducerEntry: entry, abortedAt: noEnd}
 		for _, a := range aborted {
 			if a.Producer == entry.Producer.ID && a.First <= entry.TxnStart {
 				t.abortedAt = a.Last
@@ -85,15 +85,15 @@ func (p *Partition) brokenTxns(holes []storage.Hole, aborted []format.AbortedTxn
 		}
 		all = append(all, t)
 	}
-	if err := p.readSequels(all, holes); err != nil {
+	if err := p.scanAfterHole(all, holes); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(all, func(t *brokenTxn) bool { return t.intact }), nil
+	return slices.DeleteFunc(all, func(t *txnAtHole) bool { return t.intact }), nil
 }
 
-// readSequels shows each transaction its producer's batches after the first of holes, up to the next marker.
-func (p *Partition) readSequels(all []*brokenTxn, holes []storage.Hole) error {
-	waiting := make(map[int64]*brokenTxn)
+// scanAfterHole shows each transaction its producer's batches after the first of holes, up to the next marker.
+func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error {
+	waiting := make(map[int64]*txnAtHole)
 	for _, t := range all {
 		waiting[t.Producer.ID] = t
 	}
@@ -132,9 +132,9 @@ func (p *Partition) readSequels(all []*brokenTxn, holes []storage.Hole) error {
 	return nil
 }
 
-// batchesAt reads about sequelBytes of whole batches below a limit.
+// batchesAt reads about scanBytes of whole batches below a limit.
 func (p *Partition) batchesAt(offset, limit model.Offset) (batches []batch.Batch, err error) {
-	data, err := shardLog{p}.readBelow(offset, limit, sequelBytes)
+	data, err := shardLog{p}.readBelow(offset, limit, scanBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 )
 
 const (
-	// maxObeyed is the number of partitions in one request to the controller.
-	maxObeyed = 1000
-	// obeyedPause is how long no leader must have started before a report. Each one makes all brokers apply the roles
+	// maxRewindsPerReport is the number of partitions in one request to the controller.
+	maxRewindsPerReport = 1000
+	// rewindReportPause is how long no leader must have started before a report. Each one makes all brokers apply the roles
 	// of its topics again, which delays the replicas that are not ready yet.
-	obeyedPause = 250 * time.Millisecond
+	rewindReportPause = 250 * time.Millisecond
 )
 
 // pendingOrders holds the partitions that this node leads while they have a mirror.Rewind. A goroutine runs only
@@ -39,35 +39,35 @@ func (rw *rewinder) watchOrder(p *Partition) {
 	o.parts[p] = struct{}{}
 	if !o.running && rw.ctx.Err() == nil {
 		o.running = true
-		rw.tasks.Go(rw.reportObeyed)
+		rw.tasks.Go(rw.reportDone)
 	}
 }
 
-// reportObeyed polls, so that a follower's fetch need not look for orders. A report is repeated until the metadata
+// reportDone polls, so that a follower's fetch need not look for orders. A report is repeated until the metadata
 // shows its effect.
-func (rw *rewinder) reportObeyed() {
-	backoff := retry.Backoff{First: obeyedPause, Max: maxBackoff}
+func (rw *rewinder) reportDone() {
+	backoff := retry.Backoff{First: rewindReportPause, Max: maxBackoff}
 	for backoff.Wait(rw.ctx) == nil {
-		obeyed, added, more := rw.orders.nextRound()
+		done, added, more := rw.orders.nextRound()
 		if !more {
 			return
 		}
 		if added {
 			backoff.Reset()
 		}
-		if added || len(obeyed) == 0 {
+		if added || len(done) == 0 {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
-		if err := rw.host.ChangeMirror(ctx, mirror.Change{Obeyed: obeyed}); err != nil {
-			rw.logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(obeyed), "error", err)
+		if err := rw.host.ChangeMirror(ctx, mirror.Change{Obeyed: done}); err != nil {
+			rw.logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(done), "error", err)
 		}
 		cancel()
 	}
 }
 
 // nextRound returns the partitions to report. Unless more is true, the caller must end.
-func (o *pendingOrders) nextRound() (obeyed []mirror.PartitionEpoch, added, more bool) {
+func (o *pendingOrders) nextRound() (done []mirror.PartitionEpoch, added, more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for p := range o.parts {
@@ -76,18 +76,18 @@ func (o *pendingOrders) nextRound() (obeyed []mirror.PartitionEpoch, added, more
 		switch {
 		case order == nil || !role.Leading:
 			delete(o.parts, p)
-		case len(obeyed) < maxObeyed && order.Epoch <= role.Epoch && p.allObeyed(role):
-			obeyed = append(obeyed, mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: role.Epoch})
+		case len(done) < maxRewindsPerReport && order.Epoch <= role.Epoch && p.rewindDone(role):
+			done = append(done, mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: role.Epoch})
 		}
 	}
 	added = o.added
 	o.added = false
 	o.running = len(o.parts) > 0
-	return obeyed, added, o.running
+	return done, added, o.running
 }
 
-// allObeyed reports whether the followers, and the chain if there is one, have followed a leader into its epoch.
-func (p *Partition) allObeyed(role *Role) bool {
+// rewindDone reports whether the followers, and the chain if there is one, have followed a leader into its epoch.
+func (p *Partition) rewindDone(role *Role) bool {
 	if !p.StartKnown() {
 		return false
 	}
