@@ -110,11 +110,11 @@ func (c *creation) executeInheriting(ctx context.Context) error {
 		defer store.Close()
 	}
 	c.interrupt()
-	if err := c.syncing.take(ctx); err != nil {
+	if err := c.syncing.lock(ctx); err != nil {
 		return err
 	}
-	defer c.syncing.release()
-	return c.intervene(ctx, c.stored, func(ctx context.Context) error {
+	defer c.syncing.unlock()
+	return c.preempt(ctx, c.stored, func(ctx context.Context) error {
 		if err := settings.Inherit(ctx, store.Settings(c.name), c.req.Inherit); err != nil {
 			return err
 		}

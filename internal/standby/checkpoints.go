@@ -142,7 +142,7 @@ func errorOf(text string) error {
 // the source had no other topic or partition that the standby copies. A transaction may have written to that one too.
 // Only the topics that match some patterns count, unless there are none.
 func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) error {
-	if err := w.survey(ctx); err != nil {
+	if err := w.syncTopics(ctx); err != nil {
 		return err
 	}
 	now, err := choose(w.topics(), patterns)
@@ -152,9 +152,9 @@ func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) e
 	if !slices.Equal(forCheckpoint(topics), forCheckpoint(where(now, topic.isFollowing))) {
 		return outdated("the source has new topics or partitions")
 	}
-	doubts := w.observed().doubts
-	isInDoubt := func(t topic) bool { return !doubts[t.id].IsZero() && !t.isStopped() }
-	if lost := where(topics, isInDoubt); len(lost) > 0 {
+	missingSince := w.observed().missingSince
+	isMissing := func(t topic) bool { return !missingSince[t.id].IsZero() && !t.isStopped() }
+	if lost := where(topics, isMissing); len(lost) > 0 {
 		return outdated("the source seems to have deleted " + listed(namesOf(lost)))
 	}
 	return nil

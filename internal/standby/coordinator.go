@@ -39,9 +39,9 @@ type coordinator struct {
 	name string
 	log  *slog.Logger
 
-	writing turn
+	writing ctxMutex
 	// syncing orders the synchronizations of the settings, which do contact the source.
-	syncing turn
+	syncing ctxMutex
 
 	checkpointDue, settingsDue wakeup.Signal
 
@@ -57,17 +57,17 @@ type coordinator struct {
 
 	state sync.Mutex
 	// epoch ends when an operation outdates what the background work has read so far.
-	epoch    context.Context
-	endEpoch context.CancelFunc
-	seen     observations
+	generation    context.Context
+	endGeneration context.CancelFunc
+	seen          observations
 }
 
 // observations is what a coordinator has found out. Its maps and slices are replaced, and never changed.
 type observations struct {
 	since time.Time // when the background work has started; zero if it does not run
 
-	surveyed time.Time // when the source has last responded to a survey
-	source   error     // why the last survey has failed
+	topicsSyncedAt time.Time // when the source has last responded to a survey
+	sourceErr      error     // why the last survey has failed
 	// skipped has the reasons why selected topics are not copied, by name.
 	skipped map[string]string
 	// unavailable has the reasons why the standby cannot read the topics of some mirrors.
@@ -75,7 +75,7 @@ type observations struct {
 	// offlineSince has, for the mirrors of which the source has a partition without a leader, when that was first seen.
 	offlineSince map[model.UUID]time.Time
 	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
-	doubts map[model.UUID]time.Time
+	missingSince map[model.UUID]time.Time
 	// later has what the source has done with the promoted topics since their handovers.
 	later map[model.UUID]laterUse
 
@@ -96,7 +96,7 @@ type observations struct {
 	syncs       syncs
 
 	// quiet is the first of the equal states of the source that promotions have read.
-	quiet *checkpoint.Checkpoint
+	quietState *checkpoint.Checkpoint
 }
 
 // coordinatorOf returns the coordinator for a name, whether or not a standby has it.
@@ -110,12 +110,12 @@ func (s *Service) coordinatorOf(name string) *coordinator {
 		Service:       s,
 		name:          name,
 		log:           s.cfg.Log.With("standby", name),
-		writing:       newTurn(),
-		syncing:       newTurn(),
+		writing:       newCtxMutex(),
+		syncing:       newCtxMutex(),
 		checkpointDue: wakeup.New(),
 		settingsDue:   wakeup.New(),
 	}
-	c.epoch, c.endEpoch = context.WithCancel(context.Background())
+	c.generation, c.endGeneration = context.WithCancel(context.Background())
 	s.coordinators[name] = c
 	return c
 }
@@ -147,8 +147,8 @@ func (c *coordinator) untilInterrupted(ctx context.Context) (context.Context, co
 	c.state.Lock()
 	defer c.state.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(c.epoch, cancel)
-	return interruptible{Context: ctx, epoch: c.epoch}, func() {
+	stop := context.AfterFunc(c.generation, cancel)
+	return interruptible{Context: ctx, generation: c.generation}, func() {
 		stop()
 		cancel()
 	}
@@ -157,11 +157,11 @@ func (c *coordinator) untilInterrupted(ctx context.Context) (context.Context, co
 // interruptible has an error as soon as its epoch has ended, whereas context.AfterFunc runs a little later.
 type interruptible struct {
 	context.Context
-	epoch context.Context
+	generation context.Context
 }
 
 func (i interruptible) Err() error {
-	if i.epoch.Err() != nil {
+	if i.generation.Err() != nil {
 		<-i.Done()
 	}
 	return i.Context.Err()
@@ -171,8 +171,8 @@ func (i interruptible) Err() error {
 func (c *coordinator) interrupt() {
 	c.state.Lock()
 	defer c.state.Unlock()
-	c.endEpoch()
-	c.epoch, c.endEpoch = context.WithCancel(context.Background())
+	c.endGeneration()
+	c.generation, c.endGeneration = context.WithCancel(context.Background())
 }
 
 // startOver makes the background work start again now, with what is then the state.
@@ -184,10 +184,10 @@ func (c *coordinator) startOver() {
 
 // write calls change in its turn, with all metadata that is committed, if this broker is still the coordinator.
 func (c *coordinator) write(ctx context.Context, change func(context.Context) error) error {
-	if err := c.writing.take(ctx); err != nil {
+	if err := c.writing.lock(ctx); err != nil {
 		return awaiting("another change of the standby to end", err)
 	}
-	defer c.writing.release()
+	defer c.writing.unlock()
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	if err := c.catchUp(ctx); err != nil {
@@ -207,7 +207,7 @@ func (c *coordinator) writeFor(ctx context.Context, def mirror.Standby, change f
 }
 
 // intervene is writeFor for an operation, which comes before the background work and outdates it.
-func (c *coordinator) intervene(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
+func (c *coordinator) preempt(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
 	c.interrupt()
 	return c.writeFor(ctx, def, func(ctx context.Context) error {
 		defer c.startOver()
@@ -286,7 +286,7 @@ func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
 	w, err := c.open(ctx, def)
 	for err != nil { // a file that the properties name may appear later
 		failures.note(ctx, err)
-		c.observe(func(o *observations) { o.source = err })
+		c.observe(func(o *observations) { o.sourceErr = err })
 		if retry.Sleep(ctx, checkpointInterval) != nil {
 			return
 		}
@@ -310,8 +310,8 @@ func (w *work) watch(ctx context.Context) {
 		if time.Since(w.observed().polledAt) > checkpointInterval && !w.def.Ended {
 			w.pollReports(ctx, pollRequest{})
 		}
-		if time.Since(w.observed().surveyed) > checkpointInterval {
-			err := w.survey(ctx)
+		if time.Since(w.observed().topicsSyncedAt) > checkpointInterval {
+			err := w.syncTopics(ctx)
 			if !w.def.Ended { // the source of an ended standby may be gone for good
 				failures.note(ctx, err)
 			}
@@ -353,10 +353,10 @@ func (w *work) followSettings(ctx context.Context) {
 
 // syncSettings copies configs, ACLs, quotas and schemas once.
 func (w *work) syncSettings(ctx context.Context) error {
-	if err := w.syncing.take(ctx); err != nil {
+	if err := w.syncing.lock(ctx); err != nil {
 		return err
 	}
-	defer w.syncing.release()
+	defer w.syncing.unlock()
 	bounded, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	w.observe(func(o *observations) { o.syncs.begin() })
@@ -424,13 +424,13 @@ func (w *work) finishSchemas(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	cfg := w.settingsConfig(nil)
-	if err := w.syncing.take(bounded); err != nil {
+	if err := w.syncing.lock(bounded); err != nil {
 		// The background work may have done it, and now be waiting for a source that is lost.
 		if importing, unknown := settings.IsImporting(ctx, cfg); unknown == nil && !importing {
 			return nil
 		}
 		return err
 	}
-	defer w.syncing.release()
+	defer w.syncing.unlock()
 	return settings.FinishSchemas(bounded, cfg)
 }

@@ -86,7 +86,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	case req.Inherit != nil:
 		err = c.executeInheriting(ctx)
 	default:
-		err = c.intervene(ctx, stored, c.execute)
+		err = c.preempt(ctx, stored, c.execute)
 	}
 	return c.plan, withTransientCode(err)
 }
@@ -99,10 +99,10 @@ func (c *creation) executeWithoutRegistry(ctx context.Context) error {
 		return err
 	}
 	c.interrupt()
-	if err := c.syncing.take(ctx); err != nil {
+	if err := c.syncing.lock(ctx); err != nil {
 		return err
 	}
-	defer c.syncing.release()
+	defer c.syncing.unlock()
 	cfg := c.settingsConfig(nil)
 	cfg.Standby = c.stored
 	cfg.SkipSourceIDs = nil
@@ -111,7 +111,7 @@ func (c *creation) executeWithoutRegistry(ctx context.Context) error {
 	if err := settings.FinishSchemas(finishing, cfg); err != nil {
 		c.warnf("%v; set the mode READWRITE with PUT /mode, also for each copied context", err)
 	}
-	return c.intervene(ctx, c.stored, c.execute)
+	return c.preempt(ctx, c.stored, c.execute)
 }
 
 // definitionOf returns the definition that a request asks for, without the source's ID. stored may be zero.
@@ -138,7 +138,7 @@ func (c *creation) problemf(format string, args ...any) {
 
 // noteCause takes the error behind a problem. Until the source has responded, a wrong address is the likely cause.
 func (c *creation) noteCause(err error) {
-	if c.plan.SourceID != "" && mayPass(err) {
+	if c.plan.SourceID != "" && isTransient(err) {
 		c.plan.Transient = true
 	}
 }

@@ -47,7 +47,7 @@ func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (pl
 	if plan.Waiting = w.localMembers(ctx, topics); len(plan.Waiting) > 0 || !req.Execute {
 		return plan, nil
 	}
-	return plan, c.intervene(ctx, def, func(ctx context.Context) error { return w.resume(ctx, topics, change) })
+	return plan, c.preempt(ctx, def, func(ctx context.Context) error { return w.resume(ctx, topics, change) })
 }
 
 func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {

@@ -59,7 +59,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 	}
 	var err error
 	if p.req.Execute {
-		err = p.intervene(ctx, p.def, serve)
+		err = p.preempt(ctx, p.def, serve)
 	} else {
 		err = serve(ctx)
 	}
@@ -354,7 +354,7 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 		warnf("%s will return to the checkpoint and accept writes when a leader is back; after an unclean election, "+
 			"records and parts of transactions can be missing", listed(offline))
 	}
-	if isVoided(f.last) {
+	if wasRewound(f.last) {
 		warnf("the copy after a resync is incomplete: its topics may lack any number of records")
 	}
 	if len(unreachable) > 0 {

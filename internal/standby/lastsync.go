@@ -22,8 +22,8 @@ const (
 	// syncWait is how long one request waits for the settings, and syncPoll how often it checks them.
 	syncWait = 3 * time.Second
 	syncPoll = 10 * time.Millisecond
-	// demandLifetime is how long a demand waits for the next request. A later one is from another command.
-	demandLifetime = 20 * time.Second
+	// requestLifetime is how long a demand waits for the next request. A later one is from another command.
+	requestLifetime = 20 * time.Second
 	// syncAttempts is how often a switch-over tries to copy the settings that it can do without.
 	syncAttempts = 3
 )
@@ -35,7 +35,7 @@ type syncs struct {
 	// progress is how far the latest one is. It is empty before its first long step.
 	progress string
 	// demands has those of the switch-overs, by their patterns of topics.
-	demands map[string]demand
+	requests map[string]syncRequest
 }
 
 func (s *syncs) begin() {
@@ -44,7 +44,7 @@ func (s *syncs) begin() {
 }
 
 // A demand is a switch-over's need for a synchronization.
-type demand struct {
+type syncRequest struct {
 	// after is the state that the source already had when the demand was made.
 	after *checkpoint.Checkpoint
 	// first and next are the numbers of the first synchronization that has begun since, and of the one to wait for.
@@ -56,27 +56,27 @@ func (c *coordinator) noteProgress(step string, done, total int) {
 	c.observe(func(o *observations) { o.syncs.progress = fmt.Sprintf("%s, %d of %d", step, done, total) })
 }
 
-// changeDemand changes the demand of the request, which is zero if there is none or it has expired.
-func (p *promotion) changeDemand(change func(d *demand, begun int)) (d demand) {
+// changeSyncRequest changes the demand of the request, which is zero if there is none or it has expired.
+func (p *promotion) changeSyncRequest(change func(d *syncRequest, begun int)) (d syncRequest) {
 	key := strings.Join(p.req.Topics, "\n")
 	p.observe(func(o *observations) {
-		demands := map[string]demand{}
-		maps.Copy(demands, o.syncs.demands)
-		maps.DeleteFunc(demands, func(_ string, d demand) bool { return time.Since(d.renewed) > demandLifetime })
-		d = demands[key]
+		requests := map[string]syncRequest{}
+		maps.Copy(requests, o.syncs.requests)
+		maps.DeleteFunc(requests, func(_ string, d syncRequest) bool { return time.Since(d.renewed) > requestLifetime })
+		d = requests[key]
 		change(&d, o.syncs.begun)
 		d.renewed = time.Now()
-		demands[key] = d
-		o.syncs.demands = demands
+		requests[key] = d
+		o.syncs.requests = requests
 	})
 	return d
 }
 
-// demandSync makes sure that a synchronization begins, or has begun, after some topics had a state at the source.
-func (p *promotion) demandSync(state *checkpoint.Checkpoint, topics []topic) demand {
-	return p.changeDemand(func(d *demand, begun int) {
+// requestSync makes sure that a synchronization begins, or has begun, after some topics had a state at the source.
+func (p *promotion) requestSync(state *checkpoint.Checkpoint, topics []topic) syncRequest {
+	return p.changeSyncRequest(func(d *syncRequest, begun int) {
 		if d.first == 0 || len(topics) > 0 && !d.after.Equal(state, idsOf(topics)) {
-			*d = demand{after: state, first: begun + 1, next: begun + 1}
+			*d = syncRequest{after: state, first: begun + 1, next: begun + 1}
 			p.settingsDue.Raise()
 		}
 	})
@@ -84,8 +84,8 @@ func (p *promotion) demandSync(state *checkpoint.Checkpoint, topics []topic) dem
 
 // beginLastSync lets the synchronization run during the second reading of the source, if there has been a first.
 func (p *promotion) beginLastSync(topics []topic) {
-	if first := p.observed().quiet; first != nil && p.req.Execute {
-		p.demandSync(first, topics)
+	if first := p.observed().quietState; first != nil && p.req.Execute {
+		p.requestSync(first, topics)
 	}
 }
 
@@ -97,16 +97,16 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 	}
 	deadline := time.Now().Add(syncWait)
 	for {
-		d := p.demandSync(final, topics)
+		d := p.requestSync(final, topics)
 		seen := p.observed()
 		if seen.syncs.ended >= d.next {
 			blockers := seen.blockers()
 			isLastAttempt := seen.syncs.ended-d.first+1 >= syncAttempts
 			if len(blockers) > 0 || len(seen.settings.Problems) == 0 || isLastAttempt {
-				p.changeDemand(func(d *demand, _ int) { *d = demand{} })
+				p.changeSyncRequest(func(d *syncRequest, _ int) { *d = syncRequest{} })
 				return blockers
 			}
-			p.changeDemand(func(d *demand, _ int) { d.next = seen.syncs.ended + 1 })
+			p.changeSyncRequest(func(d *syncRequest, _ int) { d.next = seen.syncs.ended + 1 })
 			p.settingsDue.Raise()
 		}
 		if time.Now().After(deadline) || retry.Sleep(ctx, syncPoll) != nil {

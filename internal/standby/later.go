@@ -98,7 +98,7 @@ func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.
 	return count, failure
 }
 
-func (s situation) laterWriteFindings() (found []finding) {
+func (s statusInput) laterWriteFindings() (found []finding) {
 	if s.def.Rehearsal { // the source is meant to get writes
 		return []finding{rehearsalFinding(s.def.Name)}
 	}
@@ -115,7 +115,7 @@ func (s situation) laterWriteFindings() (found []finding) {
 	return found
 }
 
-func (s situation) writesFinding(t topic, count int64) finding {
+func (s statusInput) writesFinding(t topic, count int64) finding {
 	offsets := human.Count(count, "offset", "offsets") + " of " + t.name
 	f := finding{
 		state: condition.Degraded,
@@ -140,7 +140,7 @@ func overtakenFinding(t topic, theirs mirror.Topic) finding {
 	}
 }
 
-func (s situation) thirdClusterFinding(t topic, third model.ClusterID) finding {
+func (s statusInput) thirdClusterFinding(t topic, third model.ClusterID) finding {
 	return finding{
 		state: condition.Degraded,
 		cause: fmt.Sprintf("the source copies %s from a third cluster, %s, so both that and this one may accept writes",
@@ -154,16 +154,16 @@ func (s situation) thirdClusterFinding(t topic, third model.ClusterID) finding {
 }
 
 // whyUncounted returns why the later writes to a promoted topic are unknown, or nil.
-func (s situation) whyUncounted(t topic) error {
+func (s statusInput) whyUncounted(t topic) error {
 	use, checked := s.later[t.id]
 	if !checked {
-		return cmp.Or(s.source, errUnchecked)
+		return cmp.Or(s.sourceErr, errUnchecked)
 	}
-	return cmp.Or(s.source, use.unknown)
+	return cmp.Or(s.sourceErr, use.unknown)
 }
 
 // uncounted describes the promoted topics whose later writes are unknown, with a line for each reason that is selected.
-func (s situation) uncounted(selects func(error) bool) (lines []string) {
+func (s statusInput) uncounted(selects func(error) bool) (lines []string) {
 	byReason := map[string][]string{}
 	for _, t := range where(s.topics, topic.isPromoted) {
 		if err := s.whyUncounted(t); err != nil && selects(err) {
@@ -179,10 +179,10 @@ func (s situation) uncounted(selects func(error) bool) (lines []string) {
 
 // uncountedWarnings returns the reasons that are no problem: a source is shut down after a move, and is lost before a
 // failover.
-func (s situation) uncountedWarnings() []string { return s.uncounted(isUnavailable) }
+func (s statusInput) uncountedWarnings() []string { return s.uncounted(isUnavailable) }
 
 // uncountedFindings returns the other reasons. The source is running then, and may be getting records.
-func (s situation) uncountedFindings() (found []finding) {
+func (s statusInput) uncountedFindings() (found []finding) {
 	fix := fmt.Sprintf("restore the standby's rights, or renew its login with `ottla standby create %s --login-only "+
 		"--source-config FILE`; delete the standby only if no producer can use the source", s.def.Name)
 	for _, cause := range s.uncounted(func(err error) bool { return !isUnavailable(err) }) {

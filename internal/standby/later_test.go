@@ -36,8 +36,8 @@ func TestUnknownLaterWritesAreAProblemOnlyIfTheSourceMayBeRunning(t *testing.T) 
 		"rights": {topic: kerr.TopicAuthorizationFailed, want: condition.Degraded},
 	} {
 		w := newWorld(func(w *world) { w.topic.State = mirror.Promoted })
-		s := situation{now: time.Now(), def: mirror.Standby{Ended: true}, topics: []topic{w.topic}}
-		s.source = c.source
+		s := statusInput{now: time.Now(), def: mirror.Standby{Ended: true}, topics: []topic{w.topic}}
+		s.sourceErr = c.source
 		s.later = map[model.UUID]laterUse{w.topic.id: {unknown: c.topic}}
 		status := s.status(false)
 		isReported := (status.Cause != "") != (len(status.Warnings) > 0) && status.Topics[0].LaterWritesUnknown != ""

@@ -30,7 +30,7 @@ func (s *Service) login(ctx context.Context, req standbyop.CreateRequest) (stand
 	if !req.Execute || len(plan.Problems) > 0 {
 		return plan, nil
 	}
-	return plan, c.intervene(ctx, stored, func(ctx context.Context) error {
+	return plan, c.preempt(ctx, stored, func(ctx context.Context) error {
 		return c.change(ctx, mirror.Change{Define: &def})
 	})
 }

@@ -193,15 +193,15 @@ func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T
 		lacks   = "may lack keys"
 		unknown = "it is unknown whether"
 	)
-	doubt := func(holes copier.Holes, from, until model.Offset) func(*world) {
+	withHoles := func(holes copier.Holes, from, until model.Offset) func(*world) {
 		return func(w *world) {
 			w.report.Holes = holes
-			w.report.DoubtFrom = from
+			w.report.HolesFrom = from
 			w.report.ValidFrom = until
 			w.report.Unbounded = until == 0
 		}
 	}
-	known := func(from, until model.Offset) func(*world) { return doubt(copier.HolesKnown, from, until) }
+	known := func(from, until model.Offset) func(*world) { return withHoles(copier.HolesKnown, from, until) }
 	unreported := func(w *world) {
 		w.leader.MayCompact = true
 		w.report.LeaderEpoch--
@@ -219,12 +219,12 @@ func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T
 		"an instant that was copied again":  {change: known(50, 90), atInstant: lacks},
 		"a leader that has no report":       {change: unreported, keepingAll: unknown, waits: true},
 		"no report of an uncompacted topic": {change: func(w *world) { w.report.LeaderEpoch-- }},
-		"a leader that has given up":        {change: doubt(copier.HolesUnknown, 85, 0), keepingAll: unknown},
+		"a leader that has given up":        {change: withHoles(copier.HolesUnknown, 85, 0), keepingAll: unknown},
 		"a leader that still looks": {
-			change: doubt(copier.HolesPending, 85, 0), keepingAll: unknown, waits: true,
+			change: withHoles(copier.HolesPending, 85, 0), keepingAll: unknown, waits: true,
 		},
 		"a leader that still looks below the instant": {
-			change: doubt(copier.HolesPending, 50, 0), atInstant: unknown, keepingAll: unknown, waits: true,
+			change: withHoles(copier.HolesPending, 50, 0), atInstant: unknown, keepingAll: unknown, waits: true,
 		},
 	} {
 		w := newWorld(c.change)
@@ -331,8 +331,8 @@ func TestTopicStopsOnlyAfterItsLossHasLasted(t *testing.T) {
 	} {
 		source := sourceMetadata{topics: map[string]sourceTopic{"t": c.theirs}}
 		topics := []topic{newWorld(nil).topic}
-		early, doubts := planStops(source, topics, nil, now)
-		stops, _ := planStops(source, topics, doubts, now.Add(lossDelay))
+		early, missingSince := planStops(source, topics, nil, now)
+		stops, _ := planStops(source, topics, missingSince, now.Add(lossDelay))
 		var got mirror.Cause
 		if len(stops) > 0 {
 			got = stops[0].Stop.Cause
@@ -344,32 +344,32 @@ func TestTopicStopsOnlyAfterItsLossHasLasted(t *testing.T) {
 }
 
 func TestStatusIsWorkingOnlyWithoutProblems(t *testing.T) {
-	stop := func(cause mirror.Cause) func(*situation) {
-		return func(s *situation) { s.topics[0].partitions[0].Stop = &mirror.Stop{Cause: cause} }
+	stop := func(cause mirror.Cause) func(*statusInput) {
+		return func(s *statusInput) { s.topics[0].partitions[0].Stop = &mirror.Stop{Cause: cause} }
 	}
 	for name, c := range map[string]struct {
-		change func(*situation)
+		change func(*statusInput)
 		want   condition.State
 	}{
-		"well":            {func(*situation) {}, condition.Working},
-		"first copy":      {func(s *situation) { s.last = nil }, condition.Starting},
-		"new coordinator": {func(s *situation) { s.surveyed = time.Time{} }, condition.Starting},
-		"stale":           {func(s *situation) { s.now = s.now.Add(time.Minute) }, condition.Degraded},
-		"unreachable":     {func(s *situation) { s.source = errors.New("down") }, condition.Degraded},
-		"another cluster": {func(s *situation) { s.source = errOtherCluster }, condition.Failed},
+		"well":            {func(*statusInput) {}, condition.Working},
+		"first copy":      {func(s *statusInput) { s.last = nil }, condition.Starting},
+		"new coordinator": {func(s *statusInput) { s.topicsSyncedAt = time.Time{} }, condition.Starting},
+		"stale":           {func(s *statusInput) { s.now = s.now.Add(time.Minute) }, condition.Degraded},
+		"unreachable":     {func(s *statusInput) { s.sourceErr = errors.New("down") }, condition.Degraded},
+		"another cluster": {func(s *statusInput) { s.sourceErr = errOtherCluster }, condition.Failed},
 		"truncated":       {stop(mirror.Truncated), condition.Failed},
 		"deleted":         {stop(mirror.Deleted), condition.Idle},
-		"skipped":         {func(s *situation) { s.skipped = map[string]string{"u": "taken"} }, condition.Degraded},
-		"settings":        {func(s *situation) { s.settings.Problems = []string{"ACLs"} }, condition.Degraded},
+		"skipped":         {func(s *statusInput) { s.skipped = map[string]string{"u": "taken"} }, condition.Degraded},
+		"settings":        {func(s *statusInput) { s.settings.Problems = []string{"ACLs"} }, condition.Degraded},
 		"group": {
-			func(s *situation) { s.groups = []standbyop.GroupStatus{{Problem: "members"}} }, condition.Degraded,
+			func(s *statusInput) { s.groups = []standbyop.GroupStatus{{Problem: "members"}} }, condition.Degraded,
 		},
-		"no leader": {func(s *situation) { s.topics[0].partitions[0].leader = model.NoNode }, condition.Degraded},
+		"no leader": {func(s *statusInput) { s.topics[0].partitions[0].leader = model.NoNode }, condition.Degraded},
 	} {
 		w := newWorld(nil)
 		now := time.Now()
-		s := situation{now: now, topics: []topic{w.topic}, last: w.checkpoint()}
-		s.observations = observations{since: now, surveyed: now, synced: true, polled: w.polled()}
+		s := statusInput{now: now, topics: []topic{w.topic}, last: w.checkpoint()}
+		s.observations = observations{since: now, topicsSyncedAt: now, synced: true, polled: w.polled()}
 		s.last.Time = now
 		c.change(&s)
 		if status := s.status(false); status.State != c.want {
@@ -402,7 +402,7 @@ func TestATopicThatAFailoverHasLeftStillShowsWhyItHadStopped(t *testing.T) {
 	topics[0].partitions = append(topics[0].partitions, truncated)
 	for what, text := range map[string]string{
 		"plan":   fmt.Sprint(failover{topics: topics}.warnings(nil, nil)),
-		"status": fmt.Sprint(situation{topics: topics}.copyFindings()),
+		"status": fmt.Sprint(statusInput{topics: topics}.copyFindings()),
 	} {
 		if !strings.Contains(text, "t-1 has stopped: truncated") || strings.Contains(text, "t-0 has stopped") {
 			t.Errorf("the %s has %s", what, text)

@@ -275,7 +275,7 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	// A client that has not restarted still has a producer ID of the source.
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
 	order.FirstSchemaID = p.firstSchemaID
-	err = p.intervene(ctx, p.def, func(ctx context.Context) error {
+	err = p.preempt(ctx, p.def, func(ctx context.Context) error {
 		// A log may have been rewound since the poll.
 		if _, plan.Waiting = planSwitchOver(
 			where(p.reread(p.chosen), topic.isMirror), final, last,
@@ -316,7 +316,7 @@ func (p *promotion) execute(
 // awaitSource returns the final state of the chosen topics at the source, or what must end first. The state may be nil
 // then.
 func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoint, waiting []string, _ error) {
-	if err := p.survey(ctx); err != nil {
+	if err := p.syncTopics(ctx); err != nil {
 		return nil, nil, err
 	}
 	if err := p.choose(); err != nil {
@@ -358,7 +358,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	if len(topics) == 0 {
 		return nil, nil, nil
 	}
-	first := p.observed().quiet
+	first := p.observed().quietState
 	var notBefore time.Time
 	if first != nil && p.req.Execute {
 		notBefore = first.Time.Add(quietTime)
@@ -384,7 +384,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
 		first = now
 	}
-	p.observe(func(o *observations) { o.quiet = first })
+	p.observe(func(o *observations) { o.quietState = first })
 	return now, waiting, nil
 }
 

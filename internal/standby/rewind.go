@@ -120,8 +120,8 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	if err != nil || !req.Execute {
 		return plan, withTransientCode(err)
 	}
-	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
-		if err := w.void(ctx, change); err != nil {
+	return plan, c.preempt(ctx, def, func(ctx context.Context) error {
+		if err := w.rewindCheckpoint(ctx, change); err != nil {
 			return during("moving back the checkpoint and the offsets of groups", err)
 		}
 		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
@@ -216,7 +216,7 @@ func discardOf(p partition, rewind mirror.PartitionRewind, leader replica) stand
 }
 
 // void prepares the checkpoint and the groups for a change that discards records, so that no offset is ever ahead of them.
-func (w *work) void(ctx context.Context, change mirror.Change) error {
+func (w *work) rewindCheckpoint(ctx context.Context, change mirror.Change) error {
 	if err := w.store.Sync(ctx); err != nil {
 		return err
 	}
@@ -224,11 +224,11 @@ func (w *work) void(ctx context.Context, change mirror.Change) error {
 	if last == nil {
 		return nil
 	}
-	voided := rewound(last, change)
-	if err := w.store.Save(ctx, w.name, voided); err != nil {
+	shortened := rewound(last, change)
+	if err := w.store.Save(ctx, w.name, shortened); err != nil {
 		return err
 	}
-	return w.apply(ctx, voided)
+	return w.apply(ctx, shortened)
 }
 
 // endsAfter returns where a change makes logs end.
@@ -277,5 +277,7 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 
 const discardedByResync = "a resync has discarded some of its records"
 
-// isVoided reports whether the standby no longer has all of a checkpoint, which may be nil.
-func isVoided(cp *checkpoint.Checkpoint) bool { return cp != nil && cp.NotInstant == discardedByResync }
+// wasRewound reports whether the standby no longer has all of a checkpoint, which may be nil.
+func wasRewound(cp *checkpoint.Checkpoint) bool {
+	return cp != nil && cp.NotInstant == discardedByResync
+}

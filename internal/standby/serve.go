@@ -97,8 +97,8 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// mayPass reports whether an error is that of a leader which moves, or of a broker which has yet to be fenced.
-func mayPass(err error) bool {
+// isTransient reports whether an error is that of a leader which moves, or of a broker which has yet to be fenced.
+func isTransient(err error) bool {
 	return errclass.Retriable(err) || errclass.Disconnected(err) || errclass.BrokerDown(err) ||
 		errclass.Unlisted(err) || errclass.Is(err, broker.ErrPeer, errNoResponse, context.DeadlineExceeded)
 }
@@ -106,7 +106,7 @@ func mayPass(err error) bool {
 // withTransientCode makes the client try again after an error that may pass. It is for a source that has just responded.
 func withTransientCode(err error) error {
 	isTimeout := isClusterTimeout(err) || errors.Is(err, context.DeadlineExceeded) // forClient describes those
-	if mayPass(err) && !errclass.HasCode(err) && !isTimeout {
+	if isTransient(err) && !errclass.HasCode(err) && !isTimeout {
 		return operation.Errorf(kerr.NetworkException, "%v", err)
 	}
 	return err
@@ -221,7 +221,7 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 	if err := w.finishSchemas(ctx); err != nil {
 		c.log.Warn("the schema registry of a deleted standby stays in IMPORT mode", "error", err)
 	}
-	return plan, c.intervene(ctx, def, func(ctx context.Context) error {
+	return plan, c.preempt(ctx, def, func(ctx context.Context) error {
 		change := mirror.Change{Remove: true}
 		if req.DeleteTopics {
 			change.Drop = idsOf(where(c.topics(), topic.isMirror))

@@ -145,10 +145,10 @@ func (s *Service) supervise() {
 // superviseSession runs a session, and the work of this broker as the coordinator, until no standby is left.
 func (s *Service) superviseSession() {
 	defer startTask(s.ctx, s.runSession).stop()
-	duties := map[string]duty{}
-	defer s.assignDuties(duties, nil)
+	tasks := map[string]standbyTask{}
+	defer s.reconcileTasks(tasks, nil)
 	for s.ctx.Err() == nil && s.hasStandbys() {
-		s.assignDuties(duties, s.coordinated())
+		s.reconcileTasks(tasks, s.coordinated())
 		s.wake.Await(s.ctx, superviseInterval)
 	}
 }
@@ -169,24 +169,24 @@ func (s *Service) coordinated() map[string]mirror.Standby {
 }
 
 // A duty is the background work of a coordinator for one definition of its standby.
-type duty struct {
+type standbyTask struct {
 	task
 	def mirror.Standby
 }
 
-// assignDuties stops and starts duties until they are those for the wanted standbys.
-func (s *Service) assignDuties(duties map[string]duty, wanted map[string]mirror.Standby) {
-	for name, d := range duties {
+// reconcileTasks stops and starts duties until they are those for the wanted standbys.
+func (s *Service) reconcileTasks(tasks map[string]standbyTask, wanted map[string]mirror.Standby) {
+	for name, d := range tasks {
 		if def, found := wanted[name]; !found || !sameDefinition(def, d.def) {
 			d.stop()
-			delete(duties, name)
+			delete(tasks, name)
 			s.coordinatorOf(name).forget()
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
-		if _, runs := duties[name]; !runs {
+		if _, runs := tasks[name]; !runs {
 			run := func(ctx context.Context) { s.coordinatorOf(name).run(ctx, wanted[name]) }
-			duties[name] = duty{task: startTask(s.ctx, run), def: wanted[name]}
+			tasks[name] = standbyTask{task: startTask(s.ctx, run), def: wanted[name]}
 		}
 	}
 }
@@ -214,22 +214,22 @@ func (t task) stop() {
 }
 
 // A turn is a mutex whose wait ends with a context. It may be held across I/O.
-type turn chan struct{}
+type ctxMutex chan struct{}
 
-func newTurn() turn { return make(turn, 1) }
+func newCtxMutex() ctxMutex { return make(ctxMutex, 1) }
 
 // take fails if ctx has ended, even if the turn is free.
-func (t turn) take(ctx context.Context) error {
+func (t ctxMutex) lock(ctx context.Context) error {
 	select {
 	case t <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	if err := ctx.Err(); err != nil {
-		t.release()
+		t.unlock()
 		return err
 	}
 	return nil
 }
 
-func (t turn) release() { <-t }
+func (t ctxMutex) unlock() { <-t }

@@ -38,7 +38,7 @@ func (s *Service) describe(ctx context.Context, req standbyop.StatusRequest) (st
 			return resp, err
 		}
 		c.pollReports(ctx, pollRequest{})
-		now := c.situation(def)
+		now := c.statusInput(def)
 		status := now.status(req.Partitions)
 		status.Brokers = s.furtherServers(def)
 		topics := slices.AppendSeq(namesOf(now.topics), maps.Keys(now.skipped))
@@ -55,7 +55,7 @@ func (s *Service) statuses() (statuses []standbyop.Status) {
 	}
 	standbys := s.coordinated()
 	for _, name := range slices.Sorted(maps.Keys(standbys)) {
-		statuses = append(statuses, s.coordinatorOf(name).situation(standbys[name]).status(false))
+		statuses = append(statuses, s.coordinatorOf(name).statusInput(standbys[name]).status(false))
 	}
 	return statuses
 }
@@ -142,7 +142,7 @@ func measure(status standbyop.Status, now time.Time) measurements {
 }
 
 // A situation has what the status of a standby follows from. Its methods are pure.
-type situation struct {
+type statusInput struct {
 	observations
 
 	now    time.Time
@@ -153,8 +153,8 @@ type situation struct {
 	storeProblem string
 }
 
-func (c *coordinator) situation(def mirror.Standby) situation {
-	s := situation{observations: c.observed(), now: time.Now(), def: def, topics: c.topics()}
+func (c *coordinator) statusInput(def mirror.Standby) statusInput {
+	s := statusInput{observations: c.observed(), now: time.Now(), def: def, topics: c.topics()}
 	s.last = s.applied
 	if current := c.session.Load(); current == nil {
 		s.storeProblem = c.whyNoSession()
@@ -173,7 +173,7 @@ func (c *coordinator) situation(def mirror.Standby) situation {
 	return s
 }
 
-func (s situation) status(allPartitions bool) standbyop.Status {
+func (s statusInput) status(allPartitions bool) standbyop.Status {
 	status := standbyop.Status{
 		Name:       s.def.Name,
 		Source:     s.def.Client[serversKey],
@@ -187,8 +187,8 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 	if s.last != nil {
 		status.Checkpoint = s.describeCheckpoint()
 	}
-	if s.source == nil && !s.surveyed.IsZero() {
-		status.ResponseAgeMs = new(max(0, s.now.Sub(s.surveyed).Milliseconds()))
+	if s.sourceErr == nil && !s.topicsSyncedAt.IsZero() {
+		status.ResponseAgeMs = new(max(0, s.now.Sub(s.topicsSyncedAt).Milliseconds()))
 	}
 	if s.copies() && (s.last == nil || s.age() > lateAfter) {
 		status.HeldBy = s.obstacle()
@@ -200,7 +200,7 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 			status.Lag = sum(status.Lag, described.Lag)
 		}
 	}
-	if s.source != nil && !s.def.Ended {
+	if s.sourceErr != nil && !s.def.Ended {
 		status.Lag = nil
 	}
 	findings := s.findings(status.Topics)
@@ -219,7 +219,7 @@ func (s situation) status(allPartitions bool) standbyop.Status {
 	return status
 }
 
-func (s situation) describeCheckpoint() *standbyop.Checkpoint {
+func (s statusInput) describeCheckpoint() *standbyop.Checkpoint {
 	described := &standbyop.Checkpoint{
 		Time:       s.last.Time,
 		AgeMs:      max(0, s.age().Milliseconds()),
@@ -237,7 +237,7 @@ func (s situation) describeCheckpoint() *standbyop.Checkpoint {
 
 // deletedWarnings names the copies of the topics that the source has deleted. They do not degrade the standby: most
 // deletions are meant, and the copies stay until an operator decides.
-func (s situation) deletedWarnings() []string {
+func (s statusInput) deletedWarnings() []string {
 	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isOrphan() && s.skipped[t.name] == "" })
 	if len(deleted) == 0 {
 		return nil
@@ -248,10 +248,10 @@ func (s situation) deletedWarnings() []string {
 }
 
 // copies reports whether the standby has a topic to take checkpoints of.
-func (s situation) copies() bool { return slices.ContainsFunc(s.topics, topic.isFollowing) }
+func (s statusInput) copies() bool { return slices.ContainsFunc(s.topics, topic.isFollowing) }
 
 // age returns that of the last checkpoint, or for how long this coordinator has been waiting for the first.
-func (s situation) age() time.Duration {
+func (s statusInput) age() time.Duration {
 	if s.last == nil {
 		return s.now.Sub(s.since)
 	}
@@ -259,9 +259,9 @@ func (s situation) age() time.Duration {
 }
 
 // obstacle returns what the next checkpoint waits for.
-func (s situation) obstacle() string {
+func (s statusInput) obstacle() string {
 	stop := whyNoCheckpoints(where(s.topics, topic.isFollowing), s.unavailable)
-	return cmp.Or(stop, s.storeProblem, textOf(s.source), s.heldBy, "the source has not responded yet")
+	return cmp.Or(stop, s.storeProblem, textOf(s.sourceErr), s.heldBy, "the source has not responded yet")
 }
 
 // sum returns nil, which stands for an unknown number, if either number is.
@@ -272,7 +272,7 @@ func sum(a, b *int64) *int64 {
 	return new(*a + *b)
 }
 
-func (s situation) describeTopic(t topic, allPartitions bool) standbyop.TopicStatus {
+func (s statusInput) describeTopic(t topic, allPartitions bool) standbyop.TopicStatus {
 	status := standbyop.TopicStatus{
 		Name:           t.name,
 		ID:             t.id.String(),
@@ -301,7 +301,7 @@ func (s situation) describeTopic(t topic, allPartitions bool) standbyop.TopicSta
 	return status
 }
 
-func (s situation) describePartition(t topic, p partition) standbyop.PartitionStatus {
+func (s statusInput) describePartition(t topic, p partition) standbyop.PartitionStatus {
 	status := standbyop.PartitionStatus{
 		Index:     p.id.Partition,
 		Leader:    p.leader,
@@ -330,7 +330,7 @@ func (s situation) describePartition(t topic, p partition) standbyop.PartitionSt
 		status.Problem = "stopped: " + describeStop(p.Stop)
 	case p.leader == model.NoNode || s.polled.failed[p.leader] != nil:
 		status.Problem = s.polled.whyAbsent(p)
-	case reported && report.Validated && s.source == nil:
+	case reported && report.Validated && s.sourceErr == nil:
 		status.SourceEnd = report.SourceEnd
 	}
 	return status
@@ -343,7 +343,7 @@ type finding struct {
 }
 
 // findings returns at least one, the worst first.
-func (s situation) findings(topics []standbyop.TopicStatus) []finding {
+func (s statusInput) findings(topics []standbyop.TopicStatus) []finding {
 	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings(), s.uncountedFindings())
 	if s.def.Ended {
 		found = append(found, s.settingsFindings()...)
@@ -361,15 +361,15 @@ func (s situation) findings(topics []standbyop.TopicStatus) []finding {
 }
 
 // progress returns the state of a standby without problems.
-func (s situation) progress() finding {
+func (s statusInput) progress() finding {
 	switch {
-	case s.surveyed.IsZero() || !s.synced:
+	case s.topicsSyncedAt.IsZero() || !s.synced:
 		return finding{state: condition.Starting, cause: cmp.Or(s.storeProblem, "the source has yet to be checked")}
 	case !s.copies():
 		return finding{state: condition.Idle}
 	case s.last == nil:
 		return finding{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
-	case isVoided(s.last):
+	case wasRewound(s.last):
 		return finding{state: condition.Starting, cause: "the copy after a resync is under way: " + s.obstacle()}
 	case len(s.last.AllLeftOut()) > 0:
 		return finding{state: condition.Starting, cause: "no checkpoint has " + listed(s.last.LeftOutNames()) + " yet"}
@@ -378,7 +378,7 @@ func (s situation) progress() finding {
 }
 
 // copyFindings returns what keeps the standby as a whole from following its source.
-func (s situation) copyFindings() (found []finding) {
+func (s statusInput) copyFindings() (found []finding) {
 	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
 	if left := where(s.topics, topic.isLeft); len(left) > 0 {
 		found = append(found, leftFinding(s.def.Name, left))
@@ -395,20 +395,20 @@ func (s situation) copyFindings() (found []finding) {
 		ago = fmt.Sprintf("the last checkpoint is %v old", inSeconds(s.age()))
 	}
 	state := condition.Degraded
-	if isStale || errors.Is(s.source, errOtherCluster) {
+	if isStale || errors.Is(s.sourceErr, errOtherCluster) {
 		state = condition.Failed
 	}
 	switch {
-	case s.source != nil:
+	case s.sourceErr != nil:
 		fix := fmt.Sprintf("restore the connection to the source; if that is lost, run `ottla standby failover %s`",
 			s.def.Name)
-		if errors.Is(s.source, errOtherCluster) {
+		if errors.Is(s.sourceErr, errOtherCluster) {
 			fix = fmt.Sprintf("if the source was restored, this cluster may have later records: "+
 				"`ottla standby failover %[1]s --keep-all` keeps them, "+
 				"and `ottla standby delete %[1]s --delete-topics` "+
 				"makes way for a new standby; otherwise correct the address", s.def.Name)
 		}
-		found = append(found, finding{state: state, cause: s.source.Error() + "; " + ago, fix: fix})
+		found = append(found, finding{state: state, cause: s.sourceErr.Error() + "; " + ago, fix: fix})
 	case s.storeProblem != "" && isStale:
 		found = append(found, finding{state: state, cause: s.storeProblem, fix: "see the broker's log"})
 	case s.copies() && s.last != nil && isStale:
@@ -422,7 +422,7 @@ func (s situation) copyFindings() (found []finding) {
 }
 
 // topicFindings returns the problems of single topics and groups.
-func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []finding) {
+func (s statusInput) topicFindings(topics []standbyop.TopicStatus) (found []finding) {
 	degraded := func(cause, fix string) {
 		found = append(found, finding{state: condition.Degraded, cause: cause, fix: fix})
 	}
@@ -454,9 +454,9 @@ func (s situation) topicFindings(topics []standbyop.TopicStatus) (found []findin
 	return found
 }
 
-func (s situation) settingsFindings() (found []finding) {
+func (s statusInput) settingsFindings() (found []finding) {
 	problems := s.settings.Problems
-	if s.settingsErr != nil && (s.source == nil || s.def.Ended) {
+	if s.settingsErr != nil && (s.sourceErr == nil || s.def.Ended) {
 		problems = slices.Concat(problems, []string{"the settings are not copied: " + s.settingsErr.Error()})
 	}
 	for _, problem := range problems {
@@ -469,7 +469,7 @@ func (s situation) settingsFindings() (found []finding) {
 	return found
 }
 
-func (s situation) inexactFindings() []finding {
+func (s statusInput) inexactFindings() []finding {
 	problem := inexactProblem(s.topics)
 	if problem == "" {
 		return nil

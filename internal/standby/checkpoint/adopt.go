@@ -97,7 +97,7 @@ func readUsers(
 	active := slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !hasMembers(g) })
 	var rebalancing []string
 	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
-		if mayPass(m.Err) {
+		if isTransient(m.Err) {
 			return nil, nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
 		}
 		if hidesTopicsForNow(m) {

@@ -235,7 +235,7 @@ func (a *Applier) conclude(changes []*groupChange) (statuses []standbyop.GroupSt
 			status.Problem = errMembers.Error()
 		default:
 			status.Problem = g.err.Error()
-			rejected := errors.Is(g.err, errOtherType) || errclass.HasCode(g.err) && !mayPass(g.err)
+			rejected := errors.Is(g.err, errOtherType) || errclass.HasCode(g.err) && !isTransient(g.err)
 			if !rejected {
 				failure = cmp.Or(failure, fmt.Errorf("group %s: %w", g.name, g.err))
 			}

@@ -49,7 +49,7 @@ func (c connectTopics) among(topics topicSet) topicSet {
 
 // searchConnect examines the topics that are due, and reports whether one of them holds offsets. A topic without
 // records is not due: it shows no role, and has nothing that could be ahead.
-func (r *reading) searchConnect(ctx context.Context, ends logOffsets) (bool, error) {
+func (r *readRun) searchConnect(ctx context.Context, ends logOffsets) (bool, error) {
 	before := len(r.connect.among(r.topics))
 	err := r.examineRoles(ctx, ends)
 	if err == nil {
@@ -61,7 +61,7 @@ func (r *reading) searchConnect(ctx context.Context, ends logOffsets) (bool, err
 	return len(r.connect.among(r.topics)) > before, nil
 }
 
-func (r *reading) examineRoles(ctx context.Context, ends logOffsets) error {
+func (r *readRun) examineRoles(ctx context.Context, ends logOffsets) error {
 	due := map[string]bool{}
 	for tp, end := range ends {
 		known, examined := r.connect[r.topics[tp.Topic].ID]
@@ -88,7 +88,7 @@ func (r *reading) examineRoles(ctx context.Context, ends logOffsets) error {
 
 // sampleUndescribed reads one record of each topic whose cleanup policy is unknown. TopicRoles reads only those that it
 // knows to be compacted.
-func (r *reading) sampleUndescribed(ctx context.Context, ends logOffsets) error {
+func (r *readRun) sampleUndescribed(ctx context.Context, ends logOffsets) error {
 	due := map[string]*role{}
 	var g errgroup.Group
 	g.SetLimit(parallelSamples)
@@ -111,7 +111,7 @@ func (r *reading) sampleUndescribed(ctx context.Context, ends logOffsets) error 
 // errSampled ends the reading of a sample.
 var errSampled = errors.New("a record has been read")
 
-func (r *reading) sample(ctx context.Context, t Topic, ends logOffsets, known *role) error {
+func (r *readRun) sample(ctx context.Context, t Topic, ends logOffsets, known *role) error {
 	var sum model.Offset
 	for index := range t.Partitions {
 		sum += ends[model.TopicPartition{Topic: t.Name, Partition: index}]

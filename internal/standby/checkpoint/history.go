@@ -17,7 +17,7 @@ import (
 // ErrOtherHistory means that the source may have replaced records of a checkpoint since it was read.
 var ErrOtherHistory = errors.New("the source may have lost records of the checkpoint")
 
-func (r *reading) readEpochs(ctx context.Context) (map[model.TopicIDPartition]int32, error) {
+func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]int32, error) {
 	r.logs.follow(r.topics)
 	if err := repeat(ctx, r.logs.refresh); err != nil {
 		return nil, err
@@ -33,24 +33,24 @@ func (r *reading) readEpochs(ctx context.Context) (map[model.TopicIDPartition]in
 // Confirm returns an error unless the copy has the records that the source had at the last Read, which has returned c.
 // The caller has set the positions. It contacts the source only about partitions whose positions do not show that.
 func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
-	if err := r.takeTurn(ctx); err != nil {
+	if err := r.lock(ctx); err != nil {
 		return err
 	}
-	defer r.endTurn()
-	doubtful := map[model.TopicPartition]fetch.Position{}
+	defer r.unlock()
+	unconfirmed := map[model.TopicPartition]fetch.Position{}
 	for _, tp := range r.logs.topics.partitions() {
 		id, _ := r.logs.topics.find(tp.Topic, tp.Partition)
 		p := c.Partitions[id]
 		epoch := c.epochs[id]
 		mayBeLater := p.Position.Epoch == fetch.NoEpoch || p.Position.Epoch > epoch
 		if epoch != fetch.NoEpoch && p.End > p.Start && mayBeLater {
-			doubtful[tp] = fetch.Position{Offset: int64(p.End), Epoch: epoch}
+			unconfirmed[tp] = fetch.Position{Offset: int64(p.End), Epoch: epoch}
 		}
 	}
-	if len(doubtful) == 0 {
+	if len(unconfirmed) == 0 {
 		return nil
 	}
-	return repeat(ctx, func(ctx context.Context) error { return r.logs.validate(ctx, doubtful) })
+	return repeat(ctx, func(ctx context.Context) error { return r.logs.validate(ctx, unconfirmed) })
 }
 
 // validate checks that the source's epochs reach some positions (KIP-320).

@@ -53,7 +53,7 @@ func (c *Checkpoint) withoutOffsets(groups []string) []string {
 
 // readSubscriptions describes those of some groups that may have members. It corrects r.active for the groups that were
 // listed without a state, as all are before Kafka 2.6.
-func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGroup) subscriptions {
+func (r *readRun) readSubscriptions(ctx context.Context, groups []admin.ListedGroup) subscriptions {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool { return !hasMembers(g) })
 	described := r.admin.DescribeMemberships(ctx, groups)
 	s := subscriptions{topics: map[string][]model.UUID{}}
@@ -64,7 +64,7 @@ func (r *reading) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 			r.active[g.Group] = d.Members > 0
 		}
 		switch {
-		case mayPass(d.Err):
+		case isTransient(d.Err):
 			s.unknown = append(s.unknown, g.Group)
 		case d.Err != nil:
 			s.hidden = append(s.hidden, g.Group)

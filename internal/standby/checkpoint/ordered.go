@@ -22,7 +22,7 @@ const (
 )
 
 // readInOrder takes the steps of the package comment.
-func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
+func (r *readRun) readInOrder(ctx context.Context, c *Checkpoint) error {
 	all := r.topics.partitions()
 	starts, err := r.logs.list(ctx, all, fetch.Earliest, fetch.ReadUncommitted)
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *reading) readInOrder(ctx context.Context, c *Checkpoint) error {
 	return nil
 }
 
-func (r *reading) readGroups(ctx context.Context, c *Checkpoint) error {
+func (r *readRun) readGroups(ctx context.Context, c *Checkpoint) error {
 	consumers, shares, err := r.listGroups(ctx)
 	if err != nil {
 		return err
@@ -76,7 +76,7 @@ func (r *reading) readGroups(ctx context.Context, c *Checkpoint) error {
 }
 
 // readStable adds the offsets of consumer groups. It waits for the open transactions that have one of them.
-func (r *reading) readStable(ctx context.Context, consumers []string, into groupOffsets) error {
+func (r *readRun) readStable(ctx context.Context, consumers []string, into groupOffsets) error {
 	// A busy group may never be stable in all partitions at once, and need not be.
 	var awaited map[groupPartition]bool
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}
@@ -108,7 +108,7 @@ func (r *reading) readStable(ctx context.Context, consumers []string, into group
 }
 
 // readMarks returns the ends of Connect's offsets topics, and the later high watermarks of all partitions.
-func (r *reading) readMarks(ctx context.Context, all []model.TopicPartition) (keep, marks logOffsets, err error) {
+func (r *readRun) readMarks(ctx context.Context, all []model.TopicPartition) (keep, marks logOffsets, err error) {
 	for foundMore := true; foundMore; {
 		keep, err = r.logs.ends(ctx, r.connect.among(r.topics).partitions())
 		if err != nil {
@@ -127,7 +127,7 @@ func (r *reading) readMarks(ctx context.Context, all []model.TopicPartition) (ke
 }
 
 // awaitStable returns the last stable offsets, once they have reached the marks.
-func (r *reading) awaitStable(ctx context.Context, open []model.TopicPartition, marks logOffsets) (logOffsets, error) {
+func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, marks logOffsets) (logOffsets, error) {
 	stable := make(logOffsets, len(open))
 	began := time.Now()
 	names := map[transactionStart]string{}
@@ -157,7 +157,7 @@ func (r *reading) awaitStable(ctx context.Context, open []model.TopicPartition, 
 }
 
 // checkNotTruncated returns an error if a mark is not reached for another reason than a transaction.
-func (r *reading) checkNotTruncated(ctx context.Context, tp model.TopicPartition, marks logOffsets) error {
+func (r *readRun) checkNotTruncated(ctx context.Context, tp model.TopicPartition, marks logOffsets) error {
 	ends, err := r.logs.ends(ctx, []model.TopicPartition{tp})
 	if err == nil && ends[tp] < marks[tp] {
 		return fmt.Errorf("the source has truncated %s from offset %d to %d", tp, marks[tp], ends[tp])
@@ -166,7 +166,7 @@ func (r *reading) checkNotTruncated(ctx context.Context, tp model.TopicPartition
 }
 
 // pause reports what the read waits for, and returns an error with that if ctx ends.
-func (r *reading) pause(ctx context.Context, backoff *retry.Backoff, reason string) error {
+func (r *readRun) pause(ctx context.Context, backoff *retry.Backoff, reason string) error {
 	if r.waiting != nil {
 		r.waiting(reason)
 	}
@@ -192,7 +192,7 @@ func (t transactionStart) describe(owner string, others int) string {
 }
 
 // nameTransaction returns " of" and as much about its owner as the source reveals, or "".
-func (r *reading) nameTransaction(ctx context.Context, t transactionStart) string {
+func (r *readRun) nameTransaction(ctx context.Context, t transactionStart) string {
 	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
 	defer cancel()
 	scope := kadm.TopicsSet{}

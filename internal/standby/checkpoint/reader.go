@@ -30,7 +30,7 @@ type Reader struct {
 	seen   *SeenGroups
 	last   func() *Checkpoint
 
-	turn         chan struct{} // a lock on the fields below, whose wait can end with a context
+	busy         chan struct{} // a lock on the fields below, whose wait can end with a context
 	instants     *instant.Follower
 	failingSince time.Time // zero unless the last cut has failed
 	logs         *sourceLogs
@@ -43,7 +43,7 @@ func NewReader(source *kgo.Client, codecs *batch.Codecs) *Reader {
 	return &Reader{
 		client:   source,
 		admin:    admin.New(source, admin.Options{Timeout: stepTimeout}),
-		turn:     make(chan struct{}, 1),
+		busy:     make(chan struct{}, 1),
 		instants: instant.NewFollower(source, codecs),
 		logs:     &sourceLogs{cluster: fetch.Via(source)},
 		connect:  connectTopics{},
@@ -66,7 +66,7 @@ func (r *Reader) CanCut(ctx context.Context) (reasonIfNot string, _ error) {
 func (r *Reader) Read(
 	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
 ) (*Checkpoint, error) {
-	return r.take(ctx, &reading{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting, cuts: true})
+	return r.take(ctx, &readRun{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting, cuts: true})
 }
 
 // ReadWithoutCut is like Read, but never returns an instant. It costs a new reader much less, and no transaction is open
@@ -74,14 +74,14 @@ func (r *Reader) Read(
 func (r *Reader) ReadWithoutCut(
 	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
 ) (*Checkpoint, error) {
-	return r.take(ctx, &reading{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting})
+	return r.take(ctx, &readRun{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting})
 }
 
-func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
-	if err := r.takeTurn(ctx); err != nil {
+func (r *Reader) take(ctx context.Context, rd *readRun) (*Checkpoint, error) {
+	if err := r.lock(ctx); err != nil {
 		return nil, err
 	}
-	defer r.endTurn()
+	defer r.unlock()
 	c, err := rd.read(ctx)
 	if err != nil {
 		return nil, err
@@ -92,19 +92,19 @@ func (r *Reader) take(ctx context.Context, rd *reading) (*Checkpoint, error) {
 	return c, nil
 }
 
-func (r *Reader) takeTurn(ctx context.Context) error {
+func (r *Reader) lock(ctx context.Context) error {
 	select {
-	case r.turn <- struct{}{}:
+	case r.busy <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (r *Reader) endTurn() { <-r.turn }
+func (r *Reader) unlock() { <-r.busy }
 
 // A reading is one call of Read.
-type reading struct {
+type readRun struct {
 	*Reader
 	topics   topicSet
 	selected func(group string) bool
@@ -115,7 +115,7 @@ type reading struct {
 	subscribed subscriptions // only without cuts, since only a switch-over needs them
 }
 
-func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
+func (r *readRun) read(ctx context.Context) (*Checkpoint, error) {
 	c := &Checkpoint{Time: time.Now(), Partitions: map[model.TopicIDPartition]Partition{}, Groups: groupOffsets{}}
 	var err error
 	if c.epochs, err = r.readEpochs(ctx); err != nil {
@@ -130,7 +130,7 @@ func (r *reading) read(ctx context.Context) (*Checkpoint, error) {
 }
 
 // listGroups returns the selected groups.
-func (r *reading) listGroups(ctx context.Context) (consumers, shares []string, _ error) {
+func (r *readRun) listGroups(ctx context.Context) (consumers, shares []string, _ error) {
 	listed, err := r.admin.ListGroups(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("cannot list the source's groups: %w", err)
@@ -148,7 +148,7 @@ func (r *reading) listGroups(ctx context.Context) (consumers, shares []string, _
 }
 
 // readInstant fills in a checkpoint, or returns the reason why the source gives no instant.
-func (r *reading) readInstant(ctx context.Context, c *Checkpoint) (reason string, _ error) {
+func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string, _ error) {
 	if !r.cuts {
 		return "it was read without a cut", nil
 	}
@@ -191,7 +191,7 @@ func (r *reading) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	return "", nil
 }
 
-func (r *reading) addPartitions(ctx context.Context, state *instant.State, c *Checkpoint) error {
+func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Checkpoint) error {
 	ends := logOffsets{}
 	for _, tp := range r.topics.partitions() {
 		ends[tp] = state.Topics[tp.Topic].Partitions[tp.Partition].End
@@ -215,7 +215,7 @@ func (r *reading) addPartitions(ctx context.Context, state *instant.State, c *Ch
 }
 
 // explainFailedCut returns the reason to do without an instant, or else the error.
-func (r *reading) explainFailedCut(ctx context.Context, err error) (reason string, _ error) {
+func (r *readRun) explainFailedCut(ctx context.Context, err error) (reason string, _ error) {
 	if unavailable, ok := errors.AsType[*instant.UnavailableError](err); ok {
 		return unavailable.Reason, nil
 	}

@@ -24,7 +24,7 @@ func attempt[T any](ctx context.Context, try func(context.Context) (T, error)) (
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}
 	for {
 		result, err := try(ctx)
-		if !mayPass(err) || backoff.Wait(ctx) != nil {
+		if !isTransient(err) || backoff.Wait(ctx) != nil {
 			return result, err
 		}
 	}
@@ -36,7 +36,7 @@ func repeat(ctx context.Context, try func(context.Context) error) error {
 	return err
 }
 
-func mayPass(err error) bool {
+func isTransient(err error) bool {
 	return fetch.Retriable(err) || errclass.Transient(err) || errclass.BrokerDown(err) || errclass.Unlisted(err) ||
 		errclass.Disconnected(err)
 }

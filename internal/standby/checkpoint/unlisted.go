@@ -37,7 +37,7 @@ func (c *Checkpoint) DeniedGroups() []string {
 }
 
 // unlistedGroups notes the listed consumer groups, and returns the known groups that the listing lacks.
-func (r *reading) unlistedGroups(listed []string) []string {
+func (r *readRun) unlistedGroups(listed []string) []string {
 	for _, name := range listed {
 		r.seen.names.Store(name, true)
 	}
@@ -56,7 +56,7 @@ func (r *reading) unlistedGroups(listed []string) []string {
 	})
 }
 
-func (r *reading) storedGroups() map[string]Group {
+func (r *readRun) storedGroups() map[string]Group {
 	if last := r.last(); last != nil {
 		return last.Groups
 	}
@@ -64,7 +64,7 @@ func (r *reading) storedGroups() map[string]Group {
 }
 
 // readUnlisted adds the offsets of groups that the source has not listed.
-func (r *reading) readUnlisted(ctx context.Context, groups []string, c *Checkpoint) error {
+func (r *readRun) readUnlisted(ctx context.Context, groups []string, c *Checkpoint) error {
 	maps.DeleteFunc(r.deniedAt, func(_ string, at time.Time) bool { return time.Since(at) > denialAge })
 	isDenied := func(name string) bool { return !r.deniedAt[name].IsZero() }
 	if err := r.readPermitted(ctx, slices.DeleteFunc(slices.Clone(groups), isDenied), c.Groups); err != nil {
@@ -84,7 +84,7 @@ func (r *reading) readUnlisted(ctx context.Context, groups []string, c *Checkpoi
 
 // readPermitted is readStable for groups that may be unlisted because the login has lost its right to describe them.
 // One denial fails the whole request, so it halves the list until it has found the denied groups.
-func (r *reading) readPermitted(ctx context.Context, groups []string, into groupOffsets) error {
+func (r *readRun) readPermitted(ctx context.Context, groups []string, into groupOffsets) error {
 	err := r.readStable(ctx, groups, into)
 	if !errclass.Denied(err) {
 		return err
@@ -102,7 +102,7 @@ func (r *reading) readPermitted(ctx context.Context, groups []string, into group
 
 // keepStoredOffsets gives a denied group its offsets from the stored checkpoint. With them it repeats some records,
 // whereas without offsets it could skip to the end.
-func (r *reading) keepStoredOffsets(group string, c *Checkpoint) {
+func (r *readRun) keepStoredOffsets(group string, c *Checkpoint) {
 	for id, offset := range r.storedGroups()[group].Offsets {
 		if _, isRead := c.epochs[id]; isRead {
 			groupOffsets(c.Groups).set(group, false, id, offset)

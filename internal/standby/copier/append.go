@@ -17,49 +17,49 @@ import (
 
 // copy appends the part of a result that is beyond the end of the log. The source had its state at the given time or
 // later.
-func (n *lane) copy(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch, asked time.Time) error {
+func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch, at time.Time) error {
 	switch {
 	case p.end <= p.local.StartOffset(): // it has no record that a tombstone could delete
-		p.progress.fresh = freshness{since: asked, isFirstCopy: true}
+		p.progress.clock = tombstoneClock{since: at, isFirstCopy: true}
 	case p.progress.isAtEnd:
 		seen := p.read()
-		p.progress.fresh = freshness{since: seen.lastSeen()}
+		p.progress.clock = tombstoneClock{since: seen.lastSeen()}
 	}
-	next, err := n.plan(ctx, p, r, batches)
+	next, err := f.plan(ctx, p, r, batches)
 	if err != nil {
 		return err
 	}
 	if next.hasHoles {
 		p.noteHoles(r)
-		if err := p.checkTombstones(asked); err != nil {
+		if err := p.checkTombstones(at); err != nil {
 			return err
 		}
 	}
 	p.publish(func(s *status) { s.cursor = r.Cursor }) // before the high watermark can pass the old one
-	if err := n.write(p, next); err != nil {
+	if err := f.write(p, next); err != nil {
 		return err
 	}
 	p.cursor = r.Cursor
-	p.noteProgress(r, asked)
-	p.followDoubt(r) // first, since it needs a result that is newer than the proof
-	if err := n.link.followProof(ctx, p); err != nil {
+	p.noteProgress(r, at)
+	p.resolveHoles(r) // first, since it needs a result that is newer than the proof
+	if err := f.link.pollHoleCheck(ctx, p); err != nil {
 		return err
 	}
-	p.publish(func(s *status) { s.validated = !p.doubt.isUnbounded() })
-	if err := n.raiseStart(ctx, p); err != nil {
+	p.publish(func(s *status) { s.validated = !p.holes.isUnbounded() })
+	if err := f.raiseStart(ctx, p); err != nil {
 		return err
 	}
 	return p.checkOpenTxn(r)
 }
 
 // plan returns the batches that take the log to the end of a result.
-func (n *lane) plan(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) (*plan, error) {
+func (f *fetcher) plan(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) (*plan, error) {
 	next := &plan{end: p.end, gaps: p.progress.gaps, ownTxns: p.ownTxns()}
 	if r.Next() <= int64(p.end) {
 		return next, nil
 	}
 	if r.HighWatermark >= gap.MinSize && (r.Compacted || r.From > int64(p.end)) {
-		if err := n.copyGaps(ctx, p, r); err != nil {
+		if err := f.copyGaps(ctx, p, r); err != nil {
 			return nil, err
 		}
 		next.gaps = p.progress.gaps
@@ -67,12 +67,12 @@ func (n *lane) plan(ctx context.Context, p *partition, r *fetch.Result, batches 
 		if len(batches) > 0 {
 			holeEnd = batches[0].BaseOffset()
 		}
-		if err := n.addHiddenMarkers(ctx, p, next, holeEnd); err != nil {
+		if err := f.addHiddenMarkers(ctx, p, next, holeEnd); err != nil {
 			return nil, err
 		}
 	}
 	for _, b := range batches {
-		if err := next.add(n.link.cfg.Codecs, b); err != nil {
+		if err := next.add(f.link.cfg.Codecs, b); err != nil {
 			return nil, err
 		}
 	}
@@ -80,7 +80,7 @@ func (n *lane) plan(ctx context.Context, p *partition, r *fetch.Result, batches 
 	return next, nil
 }
 
-func (n *lane) write(p *partition, next *plan) error {
+func (f *fetcher) write(p *partition, next *plan) error {
 	if len(next.batches) == 0 {
 		return nil
 	}
@@ -101,7 +101,7 @@ func (n *lane) write(p *partition, next *plan) error {
 			p.progress.last = spanOf(b)
 		}
 	}
-	n.link.copiedBytes.Add(float64(size))
+	f.link.copiedBytes.Add(float64(size))
 	return nil
 }
 
@@ -118,13 +118,13 @@ func (p *partition) noteProgress(r *fetch.Result, asked time.Time) {
 	g.isAtEnd = r.Next() >= r.HighWatermark
 	g.behind++
 	if g.isAtEnd {
-		g.fresh = freshness{since: asked}
+		g.clock = tombstoneClock{since: asked}
 		g.behind = 0
 	}
 }
 
 // raiseStart hides what a new log has below the source's start, once that is committed. Later, checkpoints move it.
-func (n *lane) raiseStart(ctx context.Context, p *partition) error {
+func (f *fetcher) raiseStart(ctx context.Context, p *partition) error {
 	start := p.progress.start
 	if start > p.local.StartOffset() {
 		if p.local.High() < start {
@@ -132,7 +132,7 @@ func (n *lane) raiseStart(ctx context.Context, p *partition) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		if err := n.link.cfg.Broker.RaiseMirrorStart(ctx, p.local, start); err != nil {
+		if err := f.link.cfg.Broker.RaiseMirrorStart(ctx, p.local, start); err != nil {
 			return fmt.Errorf("cannot raise the log start offset to %d: %w", start, err)
 		}
 	}
@@ -155,7 +155,7 @@ func (p *partition) checkOpenTxn(r *fetch.Result) error {
 	return nil
 }
 
-func missingMarker(txnStart model.Offset) *verdict {
+func missingMarker(txnStart model.Offset) *lossError {
 	return newStop(mirror.Compacted,
 		"the source has ended the transaction that began at offset %d, but no longer shows how", txnStart)
 }
@@ -163,7 +163,7 @@ func missingMarker(txnStart model.Offset) *verdict {
 // isSettled reports whether the partition needs no further response until the source has more records.
 func (p *partition) isSettled() bool {
 	g := &p.progress
-	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !p.doubt.isUnbounded()
+	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !p.holes.isUnbounded()
 }
 
 func (p *partition) openTxns() []producer.Info {
@@ -189,12 +189,12 @@ func (p *partition) ownTxns() map[int64]int64 {
 
 // copyGaps stores the source's gaps that a result enters. One that the log has not reached must not be stored, because
 // a promotion would continue after it.
-func (n *lane) copyGaps(ctx context.Context, p *partition, r *fetch.Result) error {
+func (f *fetcher) copyGaps(ctx context.Context, p *partition, r *fetch.Result) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	g := &p.progress
 	if g.sourceGapsEnd < r.Next() {
-		all, err := fetch.Gaps(ctx, n.source.Broker(n.broker), p.local.Topic.Name)
+		all, err := fetch.Gaps(ctx, f.source.Broker(f.broker), p.local.Topic.Name)
 		if err != nil {
 			return err
 		}
@@ -209,8 +209,8 @@ func (n *lane) copyGaps(ctx context.Context, p *partition, r *fetch.Result) erro
 	for _, s := range entered {
 		stored.Gaps = append(stored.Gaps, mirror.Range{First: model.Offset(s.First), End: model.Offset(s.End)})
 	}
-	change := mirror.Change{Standby: n.link.standby.Name, Gaps: []mirror.PartitionGaps{stored}}
-	if err := n.link.cfg.Broker.ChangeMirror(ctx, change); err != nil {
+	change := mirror.Change{Standby: f.link.standby.Name, Gaps: []mirror.PartitionGaps{stored}}
+	if err := f.link.cfg.Broker.ChangeMirror(ctx, change); err != nil {
 		return fmt.Errorf("cannot store the gaps of the source: %w", err)
 	}
 	g.gaps = entered
@@ -219,14 +219,14 @@ func (n *lane) copyGaps(ctx context.Context, p *partition, r *fetch.Result) erro
 
 // addHiddenMarkers ends the open transactions if the source has skipped the rest of a gap, from the end of the log to
 // holeEnd. A restore writes their markers at the start of its gap, where no consumer gets them.
-func (n *lane) addHiddenMarkers(ctx context.Context, p *partition, next *plan, holeEnd model.Offset) error {
+func (f *fetcher) addHiddenMarkers(ctx context.Context, p *partition, next *plan, holeEnd model.Offset) error {
 	gapEnd := model.Offset(next.gaps.Skip(int64(p.end)))
 	open := p.openTxns()
 	if holeEnd < gapEnd || gapEnd-p.end < model.Offset(len(open)) {
 		return nil
 	}
 	for _, txn := range open {
-		remote := n.link.remoteLog(p)
+		remote := f.link.remoteLog(p)
 		commit, err := outcomeOf(ctx, remote, txn, p.end)
 		if errors.Is(err, errNoRecords) {
 			if err = requireMarkerAt(ctx, remote, txn, gapEnd); err == nil {

@@ -16,10 +16,10 @@ import (
 )
 
 // franz-go allocates a buffer for each response. For a backlog, clearing and collecting those costs a fifth of the CPU
-// time, and the garbage doubles the heap. So a backlog lane lends one buffer to its connection, which decodes the
+// time, and the garbage doubles the heap. So a backlog fetcher lends one buffer to its connection, which decodes the
 // response itself and passes it on without the partitions. franz-go still does all else, such as SASL and throttling.
 //
-// That needs a connection with one fetch at a time, which a lane has: franz-go keeps a separate one for fetches.
+// That needs a connection with one fetch at a time, which a fetcher has: franz-go keeps a separate one for fetches.
 
 // The start of a frame.
 const (
@@ -30,20 +30,20 @@ const (
 )
 
 // A loan is a buffer for the response to one fetch.
-type loan struct {
-	buffer  []byte
+type responseBuffer struct {
+	data    []byte
 	version int16                     // of the request
 	topics  []kmsg.FetchResponseTopic // of the response; they point into the buffer
 }
 
 // An offer holds a loan until a connection sends the fetch.
-type offer = atomic.Pointer[loan]
+type bufferSlot = atomic.Pointer[responseBuffer]
 
 // fetchInto is Fetch for results that are valid only until the next call with the same buffer, which may be nil.
 func (s *source) fetchInto(
 	ctx context.Context, buffer *[]byte, broker int32, requests []fetch.Request, opts fetch.Options,
 ) []fetch.Result {
-	to := &lender{to: s.Broker(broker), offer: s.offerTo(broker), loan: &loan{buffer: *buffer}}
+	to := &bufferedRequestor{to: s.Broker(broker), slot: s.slotFor(broker), buffer: &responseBuffer{data: *buffer}}
 	*buffer = nil
 	cluster := s.Cluster
 	cluster.Broker = func(int32) kmsg.Requestor { return to }
@@ -54,80 +54,80 @@ func (s *source) fetchInto(
 	return results
 }
 
-func (s *source) offerTo(broker int32) *offer {
+func (s *source) slotFor(broker int32) *bufferSlot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.offers[broker] == nil {
-		s.offers[broker] = new(offer)
+	if s.slots[broker] == nil {
+		s.slots[broker] = new(bufferSlot)
 	}
-	return s.offers[broker]
+	return s.slots[broker]
 }
 
 // A lender makes its loan to the first fetch that it sends.
-type lender struct {
-	to    kmsg.Requestor
-	offer *offer
-	loan  *loan
+type bufferedRequestor struct {
+	to     kmsg.Requestor
+	slot   *bufferSlot
+	buffer *responseBuffer
 	// returned is the buffer, unless the fetch has failed. The connection may then still write to it.
 	returned []byte
 }
 
-func (l *lender) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	lent := l.loan
-	if lent == nil || req.Key() != kmsg.Fetch.Int16() {
+func (l *bufferedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	buf := l.buffer
+	if buf == nil || req.Key() != kmsg.Fetch.Int16() {
 		return l.to.Request(ctx, req)
 	}
-	l.loan = nil
-	l.offer.Store(lent)
-	defer l.offer.Store(nil)
+	l.buffer = nil
+	l.slot.Store(buf)
+	defer l.slot.Store(nil)
 	resp, err := l.to.Request(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	l.returned = lent.buffer
-	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && lent.topics != nil {
-		fetched.Topics = lent.topics
+	l.returned = buf.data
+	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && buf.topics != nil {
+		fetched.Topics = buf.topics
 	}
 	return resp, nil
 }
 
 // borrowing returns the option for a client that dials as another one does, and whose connections take loans.
-func borrowing(like *kgo.Client) kgo.Opt {
+func bufferedDialer(like *kgo.Client) kgo.Opt {
 	dial, _ := like.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error))
 	return kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dial(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
-		return &borrower{Conn: conn}, nil
+		return &bufferedConn{Conn: conn}, nil
 	})
 }
 
 // A borrower is a connection that reads the response to a fetch into the buffer that was offered for it.
-type borrower struct {
+type bufferedConn struct {
 	net.Conn
 
-	offer *offer // it is set before the first fetch
-	loan  atomic.Pointer[loan]
+	slot   *bufferSlot // it is set before the first fetch
+	buffer atomic.Pointer[responseBuffer]
 	// unread is the rest of the frame that stands for a response.
 	unread []byte
 }
 
 // Write takes a whole request.
-func (c *borrower) Write(frame []byte) (int, error) {
+func (c *bufferedConn) Write(frame []byte) (int, error) {
 	isFetch := len(frame) >= requestVersionAt+2 && kmsg.Key(binary.BigEndian.Uint16(frame[requestKeyAt:])) == kmsg.Fetch
-	if !isFetch || c.offer == nil {
+	if !isFetch || c.slot == nil {
 		return c.Conn.Write(frame)
 	}
-	if l := c.offer.Swap(nil); l != nil {
+	if l := c.slot.Swap(nil); l != nil {
 		l.version = int16(binary.BigEndian.Uint16(frame[requestVersionAt:]))
-		c.loan.Store(l)
+		c.buffer.Store(l)
 	}
 	return c.Conn.Write(frame)
 }
 
-func (c *borrower) Read(p []byte) (n int, err error) {
-	if l := c.loan.Swap(nil); l != nil {
+func (c *bufferedConn) Read(p []byte) (n int, err error) {
+	if l := c.buffer.Swap(nil); l != nil {
 		if c.unread, err = l.receive(c.Conn); err != nil {
 			return 0, err
 		}
@@ -141,7 +141,7 @@ func (c *borrower) Read(p []byte) (n int, err error) {
 }
 
 // receive reads a response, and returns its frame without the topics.
-func (l *loan) receive(conn io.Reader) ([]byte, error) {
+func (l *responseBuffer) receive(conn io.Reader) ([]byte, error) {
 	frame := make([]byte, sizeBytes)
 	if _, err := io.ReadFull(conn, frame); err != nil {
 		return nil, err
@@ -150,15 +150,15 @@ func (l *loan) receive(conn io.Reader) ([]byte, error) {
 	if size > maxResponse {
 		return nil, fmt.Errorf("the response to a fetch has %d bytes, and the limit is %d", size, maxResponse)
 	}
-	if cap(l.buffer) < int(size) {
-		l.buffer = make([]byte, size+size/8) // the next response of a backlog has about the same size
+	if cap(l.data) < int(size) {
+		l.data = make([]byte, size+size/8) // the next response of a backlog has about the same size
 	}
-	l.buffer = l.buffer[:size]
-	if _, err := io.ReadFull(conn, l.buffer); err != nil {
+	l.data = l.data[:size]
+	if _, err := io.ReadFull(conn, l.data); err != nil {
 		return nil, err
 	}
 	resp := kmsg.FetchResponse{Version: l.version}
-	body := kbin.Reader{Src: l.buffer}
+	body := kbin.Reader{Src: l.data}
 	body.Span(correlationIDBytes)
 	if resp.IsFlexible() {
 		kmsg.SkipTags(&body)
@@ -168,7 +168,7 @@ func (l *loan) receive(conn io.Reader) ([]byte, error) {
 	}
 	l.topics = resp.Topics
 	resp.Topics = nil
-	frame = append(frame, l.buffer[:len(l.buffer)-len(body.Src)]...)
+	frame = append(frame, l.data[:len(l.data)-len(body.Src)]...)
 	frame = resp.AppendTo(frame)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-sizeBytes))
 	return frame, nil

@@ -32,12 +32,12 @@ type check struct {
 }
 
 // startChecks chooses the position of unchecked partitions. It returns the errors of those that it cannot place.
-func (n *lane) startChecks(ctx context.Context, parts []*partition) map[*partition]error {
+func (f *fetcher) startChecks(ctx context.Context, parts []*partition) map[*partition]error {
 	failed := map[*partition]error{}
 	var validations, starts []fetch.Request
 	var validated, started []*partition
 	for _, p := range parts {
-		if err := n.startCheck(ctx, p); err != nil {
+		if err := f.startCheck(ctx, p); err != nil {
 			failed[p] = err
 			continue
 		}
@@ -50,13 +50,13 @@ func (n *lane) startChecks(ctx context.Context, parts []*partition) map[*partiti
 			started = append(started, p)
 		}
 	}
-	for i, r := range n.source.ValidateAll(ctx, n.broker, validations) {
+	for i, r := range f.source.ValidateAll(ctx, f.broker, validations) {
 		if err := validated[i].noteValidation(r.Err); err != nil {
 			failed[validated[i]] = err
 		}
 	}
 	// A fetch would find the start too, but with a request for each partition.
-	for i, r := range n.source.ListStarts(ctx, n.broker, starts) {
+	for i, r := range f.source.ListStarts(ctx, f.broker, starts) {
 		if r.Err != nil {
 			failed[started[i]] = r.Err
 		} else {
@@ -66,19 +66,19 @@ func (n *lane) startChecks(ctx context.Context, parts []*partition) map[*partiti
 	for p := range failed {
 		p.uncheck()
 	}
-	n.compareDigests(ctx, parts)
+	f.compareDigests(ctx, parts)
 	return failed
 }
 
 // startCheck puts the cursor at the last batch of the log that has records.
-func (n *lane) startCheck(ctx context.Context, p *partition) error {
+func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 	p.end = p.local.Log().EndOffset()
 	p.check = check{saved: fetch.At(-1)}
-	saved, found := n.link.cfg.Saved(n.link.standby.Name, p.local.ID())
+	saved, found := f.link.cfg.Saved(f.link.standby.Name, p.local.ID())
 	if found && saved.Position.Epoch != fetch.NoEpoch && saved.Position.Offset <= int64(p.end) {
 		p.check.saved = saved.Position
 	}
-	gaps := n.link.gapsOf(p.local)
+	gaps := f.link.gapsOf(p.local)
 	from := p.end
 	var last batch.Batch
 	for i := 0; i < maxEmptyBatches && last == nil; i++ {
@@ -115,17 +115,17 @@ func (n *lane) startCheck(ctx context.Context, p *partition) error {
 func (p *partition) resetProgress(saved Saved) {
 	isEmpty := p.end <= p.local.StartOffset()
 	hasMissed := p.stored.Missed != nil && p.stored.Missed.End == p.end
-	hasRun := !p.progress.fresh.since.IsZero()
+	hasRun := !p.progress.clock.since.IsZero()
 	_, hasOpenTxns := p.local.Log().UnstableOffset()
 	p.progress = progress{
-		fresh:      p.progress.fresh,
+		clock:      p.progress.clock,
 		start:      p.progress.start,
 		isNew:      isEmpty && !hasMissed && !hasRun && p.check.saved.Offset != int64(p.end),
 		endedTxn:   model.NoOffset,
 		hasOwnTxns: hasOpenTxns,
 	}
 	if !isEmpty && !hasRun {
-		p.deriveFreshness(saved, time.Now())
+		p.deriveTombstoneClock(saved, time.Now())
 	}
 }
 
@@ -144,9 +144,9 @@ func (p *partition) noteValidation(err error) error {
 }
 
 // compare compares the part of a result that the log has. At its end, the partition starts to copy.
-func (n *lane) compare(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) error {
+func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) error {
 	next := model.Offset(r.Next())
-	found := n.link.newComparison(p.local)
+	found := f.link.newComparison(p.local)
 	if err := found.compareWithLog(ctx, p.local, batches, model.Offset(r.From), min(next, p.end)); err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (p *partition) explain(r *fetch.Result, now time.Time) error {
 	deleted, ok := errors.AsType[*fetch.DeletedError](r.Err)
 	switch {
 	case !ok:
-		p.short = suspicion{}
+		p.short = lossTimer{}
 		return r.Err
 	case deleted.LogStart <= int64(p.end) || p.progress.isNew:
 		p.cursor = r.Cursor
@@ -201,7 +201,7 @@ func (p *partition) explain(r *fetch.Result, now time.Time) error {
 	case p.phase != copying && p.check.truncation != nil && !p.check.hasMatch:
 		return truncatedByEpoch(p.check.truncation)
 	}
-	return &verdict{missed: missedRange(p.stored.Missed, p.end, model.Offset(deleted.LogStart))}
+	return &lossError{missed: missedRange(p.stored.Missed, p.end, model.Offset(deleted.LogStart))}
 }
 
 // explainShort returns the error for a source whose log ends before this one. Unless its leader epochs explain that,

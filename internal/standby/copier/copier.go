@@ -1,15 +1,15 @@
 // Package copier copies partitions of a standby's source into the mirror partitions that this broker leads.
 //
 // It is a consumer of the source and an ordinary leader at home. Each standby has a link to its source. A link has two
-// lanes to each source broker, and each lane has a goroutine and a connection. A partition belongs to one goroutine at
+// fetchers to each source broker, and each fetcher has a goroutine and a connection. A partition belongs to one goroutine at
 // a time:
 //
 //	         its leader is known               it has caught up
-//	 parked ─────────────────────▶ backlog lane ────────────────▶ tail lane (a fetch session)
+//	 parked ─────────────────────▶ backlog fetcher ────────────────▶ tail fetcher (a fetch session)
 //	(link)  ◀─────────────────────              ◀────────────────
-//	         an error, in any lane               it falls behind
+//	         an error, in any fetcher               it falls behind
 //
-// In each local leader epoch, and whenever the source seems to lack records, the backlog lane first compares the end of
+// In each local leader epoch, and whenever the source seems to lack records, the backlog fetcher first compares the end of
 // the log with the source. The copier keeps no state of its own: what it cannot repair becomes a mirror.Stop in the
 // metadata. It discards a log only after the source has deleted all its offsets, and later ones.
 package copier
@@ -70,8 +70,8 @@ type Copier struct {
 	cfg     Config
 	changed wakeup.Signal
 	copied  *prometheus.CounterVec
-	// busyLanes counts the lanes of each kind that have partitions, and so share its byte budget.
-	busyLanes [laneKinds]atomic.Int32
+	// busyFetchers counts the fetchers of each kind that have partitions, and so share its byte budget.
+	busyFetchers [fetcherKinds]atomic.Int32
 
 	mu    sync.Mutex
 	links map[string]*link // by the name of the standby; only Run changes it
@@ -113,7 +113,7 @@ func (c *Copier) Run(ctx context.Context) {
 }
 
 // A lead is a mirror partition that this broker leads, as the metadata has it.
-type lead struct {
+type ledPartition struct {
 	local  *broker.Partition
 	epoch  model.Epoch
 	topic  mirror.Topic
@@ -121,10 +121,10 @@ type lead struct {
 }
 
 // ledPartitions returns the leads by standby. isComplete is false if the metadata has more, which are not ready yet.
-func (c *Copier) ledPartitions() (led map[string][]lead, isComplete bool) {
+func (c *Copier) ledPartitions() (led map[string][]ledPartition, isComplete bool) {
 	b := c.cfg.Broker
 	img := b.Image()
-	led = map[string][]lead{}
+	led = map[string][]ledPartition{}
 	isComplete = true
 	topics := map[model.UUID]mirror.Topic{}
 	for id, described := range img.PartitionsOn(b.NodeID()) {
@@ -141,7 +141,7 @@ func (c *Copier) ledPartitions() (led map[string][]lead, isComplete bool) {
 			isComplete = false
 			continue
 		}
-		l := lead{local: local, epoch: described.LeaderEpoch, topic: topic, stored: mirror.OfPartition(img, id)}
+		l := ledPartition{local: local, epoch: described.LeaderEpoch, topic: topic, stored: mirror.OfPartition(img, id)}
 		led[topic.Standby] = append(led[topic.Standby], l)
 	}
 	return led, isComplete
@@ -164,7 +164,7 @@ func (c *Copier) leading(id model.TopicIDPartition, described *image.Partition) 
 }
 
 // reconcile gives each standby with leads a link that has them.
-func (c *Copier) reconcile(ctx context.Context, led map[string][]lead, running *sync.WaitGroup) {
+func (c *Copier) reconcile(ctx context.Context, led map[string][]ledPartition, running *sync.WaitGroup) {
 	img := c.cfg.Broker.Image()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,8 +189,8 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]lead, running *
 		}
 		// The link's goroutine cannot start this work, because it may be waiting for a source that hangs.
 		l := c.links[name]
-		for _, p := range l.setLeads(leads) {
-			running.Go(func() { l.narrowDoubt(ctx, p) })
+		for _, p := range l.setPartitions(leads) {
+			running.Go(func() { l.scanForHoles(ctx, p) })
 		}
 	}
 }

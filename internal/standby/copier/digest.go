@@ -93,7 +93,7 @@ func readDigest(p *broker.Partition, at batchAt) (none batchDigest) {
 }
 
 // compareDigests moves the cursors of partitions past their last batches, where the source has the same.
-func (n *lane) compareDigests(ctx context.Context, parts []*partition) {
+func (f *fetcher) compareDigests(ctx context.Context, parts []*partition) {
 	var req digestRequest
 	var asked []*partition
 	for _, p := range parts {
@@ -112,7 +112,7 @@ func (n *lane) compareDigests(ctx context.Context, parts []*partition) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := operation.Call[digestResponse](ctx, n.source.Broker(n.broker), digestOperation, req)
+	resp, err := operation.Call[digestResponse](ctx, f.source.Broker(f.broker), digestOperation, req)
 	if err != nil || len(resp.Batches) != len(asked) {
 		return
 	}

@@ -20,59 +20,59 @@ type epochStart struct {
 // awaitedEpoch returns the epoch of the last record that the holes wait for. If that is unknown, it returns a later one.
 func (p *partition) awaitedEpoch() int32 {
 	start := p.epochStart
-	if start.epoch == p.doubt.epoch && int64(p.doubt.until) <= start.earlier.Offset {
+	if start.epoch == p.holes.epoch && int64(p.holes.until) <= start.earlier.Offset {
 		return start.earlier.Epoch
 	}
-	return p.doubt.epoch
+	return p.holes.epoch
 }
 
 // findEpochStarts asks a leader once where its epoch starts, for the partitions whose holes may wait for earlier records.
 // Without that, the next leader of an idle partition would need a proof.
-func (n *lane) findEpochStarts(ctx context.Context, parts []*partition) {
+func (f *fetcher) findEpochStarts(ctx context.Context, parts []*partition) {
 	var queries []epochQuery
 	for _, p := range parts {
-		epoch := p.doubt.epoch
-		isServing := p.doubt.canValidate && epoch == p.via.leader.Epoch
+		epoch := p.holes.epoch
+		isServing := p.holes.canValidate && epoch == p.via.leader.Epoch
 		if isServing && p.epochStart.epoch != epoch && p.cursor.Position().Epoch < epoch {
 			queries = append(queries, epochQuery{p: p, epoch: epoch - 1})
 		}
 	}
-	n.findEpochEnds(ctx, queries)
+	f.findEpochEnds(ctx, queries)
 	for _, q := range queries {
-		q.p.epochStart = epochStart{epoch: q.p.doubt.epoch}
+		q.p.epochStart = epochStart{epoch: q.p.holes.epoch}
 		if q.Err == nil {
 			q.p.epochStart.earlier = q.End
 		}
 	}
 }
 
-// confirmDoubts finds out whether the leader has the records that the holes of newly assigned partitions wait for, and
+// confirmReplacements finds out whether the leader has the records that the holes of newly assigned partitions wait for, and
 // requires a proof where it cannot show that. It adds the errors of partitions to failed.
-func (n *lane) confirmDoubts(ctx context.Context, parts []*partition, failed map[*partition]error) {
+func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, failed map[*partition]error) {
 	var queries []epochQuery
 	for _, p := range parts {
-		d := &p.doubt
+		d := &p.holes
 		switch {
-		case !d.isOpen() || d.isConfirmed || failed[p] != nil:
+		case !d.exist() || d.isConfirmed || failed[p] != nil:
 		case p.via.leader.Epoch == fetch.NoEpoch:
-			p.requireProof()
+			p.requireHoleCheck()
 		case d.canValidate:
 			queries = append(queries, epochQuery{p: p, epoch: p.awaitedEpoch()})
 		case d.epoch == p.via.leader.Epoch:
 			d.isConfirmed = true
 		default:
-			p.requireProof()
+			p.requireHoleCheck()
 		}
 	}
-	n.findEpochEnds(ctx, queries)
+	f.findEpochEnds(ctx, queries)
 	for _, q := range queries {
 		switch {
 		case q.Err != nil:
 			failed[q.p] = q.Err
-		case q.End.Epoch == q.epoch && q.End.Offset >= int64(q.p.doubt.until):
-			q.p.doubt.isConfirmed = true
+		case q.End.Epoch == q.epoch && q.End.Offset >= int64(q.p.holes.until):
+			q.p.holes.isConfirmed = true
 		default:
-			q.p.requireProof()
+			q.p.requireHoleCheck()
 		}
 	}
 }
@@ -86,7 +86,7 @@ type epochQuery struct {
 }
 
 // findEpochEnds sets the results of queries, with one request.
-func (n *lane) findEpochEnds(ctx context.Context, queries []epochQuery) {
+func (f *fetcher) findEpochEnds(ctx context.Context, queries []epochQuery) {
 	if len(queries) == 0 {
 		return
 	}
@@ -96,7 +96,7 @@ func (n *lane) findEpochEnds(ctx context.Context, queries []epochQuery) {
 	for i, q := range queries {
 		asked[i] = fetch.EpochQuery{Name: q.p.local.Name(), LeaderEpoch: q.p.via.leader.Epoch, Epoch: q.epoch}
 	}
-	for i, result := range fetch.FindEpochEnds(ctx, n.source.Broker(n.broker), asked) {
+	for i, result := range fetch.FindEpochEnds(ctx, f.source.Broker(f.broker), asked) {
 		queries[i].EpochResult = result
 	}
 }

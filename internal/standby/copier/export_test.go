@@ -9,8 +9,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// BacklogFetcher returns a function that has a backlog lane fetch readBytes of a standby's only partition, and returns
-// the lane's buffer. The partition must not catch up.
+// BacklogFetcher returns a function that has a backlog fetcher fetch readBytes of a standby's only partition, and returns
+// the fetcher's buffer. The partition must not catch up.
 func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(context.Context) []byte {
 	t.Helper()
 	l := newLink(c, standby, nil)
@@ -25,7 +25,7 @@ func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(conte
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &lane{
+	n := &fetcher{
 		link:   l,
 		source: l.sources[backlog],
 		broker: p.via.leader.ID,
@@ -43,19 +43,19 @@ func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(conte
 	}
 }
 
-// Narrow makes a standby's only partition inherit a doubt while searches, and optionally other partitions' narrowings,
+// Narrow makes a standby's only partition inherit holes while searches, and optionally other partitions' hole scans,
 // have all their slots. It returns the reports before and after the partition has looked for its first hole.
 func (c *Copier) Narrow(ctx context.Context, standby mirror.Standby, isBusy bool) (before, after Report) {
 	l := newLink(c, standby, nil)
 	for range maxSearches {
 		l.searches <- struct{}{}
 	}
-	for isBusy && len(l.narrowings) < maxNarrowings {
-		l.narrowings <- struct{}{}
+	for isBusy && len(l.holeScans) < maxHoleScans {
+		l.holeScans <- struct{}{}
 	}
 	led, _ := c.ledPartitions()
-	p := l.setLeads(led[standby.Name])[0]
+	p := l.setPartitions(led[standby.Name])[0]
 	before = p.report(time.Now())
-	l.narrowDoubt(ctx, p)
+	l.scanForHoles(ctx, p)
 	return before, p.report(time.Now())
 }

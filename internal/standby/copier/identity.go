@@ -21,7 +21,7 @@ import (
 const (
 	// maxOffsetsPerSecond is far more than a broker appends to one partition.
 	maxOffsetsPerSecond = 50e6
-	// maxUnwatched is more than the time between two fetches of a lane that is not stalled.
+	// maxUnwatched is more than the time between two fetches of a fetcher that is not stalled.
 	maxUnwatched = slowFetch + 2*tailWait
 )
 
@@ -34,15 +34,15 @@ func mayBeReplaced(end model.Offset, age time.Duration) bool {
 }
 
 // rejectReplaced gives an error to the results that would continue a log with records that may be another topic's.
-func (n *lane) rejectReplaced(ctx context.Context, results []fetch.Result) {
-	if !n.source.fetchesByName.Load() {
+func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
+	if !f.source.fetchesByName.Load() {
 		return
 	}
 	now := time.Now()
 	var withID, withoutID []*fetch.Result
 	for i := range results {
 		r := &results[i]
-		p := n.partitionOf(r)
+		p := f.partitionOf(r)
 		switch {
 		case p == nil || r.Err != nil || r.Next() <= int64(p.end) || !mayBeReplaced(p.end, now.Sub(p.identified)):
 		case p.via.topicID != model.ZeroUUID:
@@ -52,13 +52,13 @@ func (n *lane) rejectReplaced(ctx context.Context, results []fetch.Result) {
 			withoutID = append(withoutID, r)
 		}
 	}
-	n.checkIDs(ctx, withID)
-	for pending := n.checkLastBatches(ctx, withoutID, 1); len(pending) > 0; {
-		pending = n.checkLastBatches(ctx, pending, 2) // a batch that was rebuilt can be larger at the source
+	f.checkIDs(ctx, withID)
+	for pending := f.checkLastBatches(ctx, withoutID, 1); len(pending) > 0; {
+		pending = f.checkLastBatches(ctx, pending, 2) // a batch that was rebuilt can be larger at the source
 	}
 	for _, r := range slices.Concat(withID, withoutID) {
 		if r.Err == nil {
-			n.partitionOf(r).identified = now
+			f.partitionOf(r).identified = now
 		}
 	}
 }
@@ -70,7 +70,7 @@ func reject(r *fetch.Result, cause error) {
 }
 
 // checkIDs asks the leader for the IDs of the topics, which it has from Kafka 2.8 on.
-func (n *lane) checkIDs(ctx context.Context, results []*fetch.Result) {
+func (f *fetcher) checkIDs(ctx context.Context, results []*fetch.Result) {
 	if len(results) == 0 {
 		return
 	}
@@ -78,16 +78,16 @@ func (n *lane) checkIDs(ctx context.Context, results []*fetch.Result) {
 	for _, r := range results {
 		topics[r.Cursor.Topic] = true
 	}
-	resp, err := n.source.describe(ctx, n.source.Broker(n.broker), slices.Sorted(maps.Keys(topics))...)
+	resp, err := f.source.describe(ctx, f.source.Broker(f.broker), slices.Sorted(maps.Keys(topics))...)
 	if err != nil {
 		for _, r := range results {
 			reject(r, err)
 		}
 		return
 	}
-	found := newSightings(resp)
+	found := indexMetadata(resp)
 	for _, r := range results {
-		if p := n.partitionOf(r); found.of(p.local.Name()).topicID != p.via.topicID {
+		if p := f.partitionOf(r); found.of(p.local.Name()).topicID != p.via.topicID {
 			reject(r, errReplaced)
 		}
 	}
@@ -95,34 +95,34 @@ func (n *lane) checkIDs(ctx context.Context, results []*fetch.Result) {
 
 // checkLastBatches fetches the last batch of each log again, with a multiple of its size as the limit, and compares it.
 // It returns the results for whose batches the response had no space.
-func (n *lane) checkLastBatches(ctx context.Context, results []*fetch.Result, times int32) (pending []*fetch.Result) {
+func (f *fetcher) checkLastBatches(ctx context.Context, results []*fetch.Result, n int32) (pending []*fetch.Result) {
 	requests := make([]fetch.Request, len(results))
 	for i, r := range results {
-		p := n.partitionOf(r)
+		p := f.partitionOf(r)
 		requests[i] = p.requestAt(fetch.At(max(int64(p.progress.last.base), r.LogStart)))
-		requests[i].MaxBytes = times * min(p.progress.last.bytes, maxFetchBytes)
+		requests[i].MaxBytes = n * min(p.progress.last.bytes, maxFetchBytes)
 	}
-	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: n.fetchBytes}
-	for i, again := range n.source.Fetch(ctx, n.broker, requests, opts) {
+	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: f.fetchBytes}
+	for i, again := range f.source.Fetch(ctx, f.broker, requests, opts) {
 		r := results[i]
 		if again.Err == nil && !again.Advanced() && i > 0 { // the first partition always gets a batch
 			pending = append(pending, r)
-		} else if err := n.compareAgain(ctx, n.partitionOf(r), &again); err != nil {
+		} else if err := f.compareAgain(ctx, f.partitionOf(r), &again); err != nil {
 			reject(r, err)
 		}
 	}
 	return pending
 }
 
-func (n *lane) compareAgain(ctx context.Context, p *partition, again *fetch.Result) error {
+func (f *fetcher) compareAgain(ctx context.Context, p *partition, again *fetch.Result) error {
 	if again.Err != nil {
 		return again.Err
 	}
-	batches, err := batchesOf(n.link.cfg.Codecs, n.source.Cluster, again)
+	batches, err := batchesOf(f.link.cfg.Codecs, f.source.Cluster, again)
 	if err != nil {
 		return err
 	}
-	found := n.link.newComparison(p.local)
+	found := f.link.newComparison(p.local)
 	err = found.compareWithLog(ctx, p.local, batches, model.Offset(again.From), min(model.Offset(again.Next()), p.end))
 	if err == nil && (found.Different > 0 || !again.Advanced()) {
 		return errReplaced
@@ -132,15 +132,15 @@ func (n *lane) compareAgain(ctx context.Context, p *partition, again *fetch.Resu
 
 // parkUnwatched has the logs that were at the source's end compared again after a stall. A new topic of the same length
 // causes neither an error nor a result with records.
-func (n *lane) parkUnwatched() {
-	if !n.source.fetchesByName.Load() || time.Since(n.lastResponse()) < maxUnwatched {
+func (f *fetcher) parkUnwatched() {
+	if !f.source.fetchesByName.Load() || time.Since(f.lastResponse()) < maxUnwatched {
 		return
 	}
-	for _, p := range n.parts {
+	for _, p := range f.parts {
 		seen := p.read()
 		if p.phase == copying && p.progress.isAtEnd && time.Since(seen.lastSeen()) >= maxUnwatched {
 			p.uncheck()
-			n.park(p, nil)
+			f.park(p, nil)
 		}
 	}
 }

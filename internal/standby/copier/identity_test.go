@@ -70,7 +70,7 @@ func TestTopicRecreatedBetweenTwoFetchesByNameIsNotMixedWithItsCopy(t *testing.T
 				r.options = append(r.options, kgo.WithHooks(stall))
 				r.src.write(records(0, "a"))
 				r.start()
-				time.Sleep(5 * time.Second) // until the partition is in the tail lane
+				time.Sleep(5 * time.Second) // until the partition is in the tail fetcher
 				recreated := make(chan struct{})
 				stall.next <- func() { <-recreated }
 				r.src.change(mirror.Change{Drop: []model.UUID{topicID}, Erase: true})

@@ -10,33 +10,33 @@ import (
 // This file finds the holes that earlier leaders of a mirror have left in doubt (doubt.go). It needs no source, since a
 // failover must know of them too.
 
-// narrowTime is how long a new leader looks for the first hole before it starts to copy. It includes the wait for a
+// holeScanTime is how long a new leader looks for the first hole before it starts to copy. It includes the wait for a
 // slot, so no number of partitions delays the copy for longer.
-const narrowTime = 2 * time.Second
+const holeScanTime = 2 * time.Second
 
-// inheritDoubt doubts all offsets of a new partition that earlier leaders may have copied with holes. It does no I/O.
-func (l *link) inheritDoubt(p *partition) {
+// inheritHoles doubts all offsets of a new partition that earlier leaders may have copied with holes. It does no I/O.
+func (l *link) inheritHoles(p *partition) {
 	if !mayCompact(p.local) {
 		return
 	}
 	saved, _ := l.cfg.Saved(l.standby.Name, p.local.ID())
-	from := max(p.local.StartOffset(), p.soundEnd(saved))
+	from := max(p.local.StartOffset(), p.resolvedEnd(saved))
 	if from >= p.local.Log().EndOffset() {
 		return
 	}
-	p.doubt = doubt{
+	p.holes = unresolvedHoles{
 		from:  from,
 		since: later(p.topic.Since, saved.Time),
 		until: model.NoOffset,
 		// No earlier leader of the source has served them, so they are sound if this one still leads.
 		epoch: max(saved.Position.Epoch, 0),
 	}
-	p.publishDoubt()
+	p.publishHoles()
 	p.publish(func(s *status) { s.holes = HolesPending })
 }
 
-// soundEnd returns an offset below which the log is known to have the later records of all holes.
-func (p *partition) soundEnd(saved Saved) model.Offset {
+// resolvedEnd returns an offset below which the log is known to have the later records of all holes.
+func (p *partition) resolvedEnd(saved Saved) model.Offset {
 	log := p.local.Log()
 	if p.topic.Adopted && saved.End == 0 {
 		// What the rewind of a failback has kept was not copied. If its epoch is unknown, no offset is sound.
@@ -53,17 +53,17 @@ func (p *partition) soundEnd(saved Saved) model.Offset {
 	return saved.End
 }
 
-// narrowDoubt moves an inherited doubt to its first hole, and then parks the partition. A copy that has kept up has no
+// scanForHoles moves an inherited doubt to its first hole, and then parks the partition. A copy that has kept up has no
 // hole, and so no doubt.
-func (l *link) narrowDoubt(ctx context.Context, p *partition) {
-	ctx, cancel := context.WithTimeout(ctx, narrowTime)
+func (l *link) scanForHoles(ctx context.Context, p *partition) {
+	ctx, cancel := context.WithTimeout(ctx, holeScanTime)
 	defer cancel()
 	end := p.local.Log().EndOffset()
 	var err error
 	select {
-	case l.narrowings <- struct{}{}:
-		p.doubt.from, err = l.firstHole(ctx, p, p.doubt.from, end)
-		<-l.narrowings
+	case l.holeScans <- struct{}{}:
+		p.holes.from, err = l.firstHole(ctx, p, p.holes.from, end)
+		<-l.holeScans
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
@@ -71,10 +71,10 @@ func (l *link) narrowDoubt(ctx context.Context, p *partition) {
 	if err != nil { // the rest stays in doubt
 		holes = HolesUnknown
 	}
-	if p.doubt.from >= end {
-		p.doubt = doubt{}
+	if p.holes.from >= end {
+		p.holes = unresolvedHoles{}
 	}
-	p.publishDoubt()
+	p.publishHoles()
 	p.publish(func(s *status) { s.holes = holes })
 	l.park(p)
 }

@@ -23,12 +23,12 @@ const (
 	// At most maxSearches partitions look for the Agreed of their stops at a time, each for at most searchTime.
 	maxSearches = 8
 	searchTime  = 20 * time.Second
-	// maxProofs is separate, since a proof can take hours, and a resync waits for the searches.
-	maxProofs = 8
-	// maxNarrowings is separate too, since a search can hang on the source, and a failover waits for the narrowings.
-	maxNarrowings = 8
-	// maxVerdicts limits the size of a change.
-	maxVerdicts = 200
+	// maxHoleChecks is separate, since a proof can take hours, and a resync waits for the searches.
+	maxHoleChecks = 8
+	// maxHoleScans is separate too, since a search can hang on the source, and a failover waits for the narrowings.
+	maxHoleScans = 8
+	// maxLossesPerChange limits the size of a change.
+	maxLossesPerChange = 200
 )
 
 // A link copies the partitions of one standby. Its goroutine finds the leaders of the parked ones, and stores verdicts.
@@ -40,21 +40,21 @@ type link struct {
 	wake        wakeup.Signal
 	copiedBytes prometheus.Counter
 	searches    chan struct{} // has an element for each
-	proofs      chan struct{} // likewise
-	narrowings  chan struct{} // likewise
+	holeChecks  chan struct{} // likewise
+	holeScans   chan struct{} // likewise
 	running     sync.WaitGroup
-	// sources has a client for each kind of lane, and then one for all else. They are set before any lane starts.
-	sources [laneKinds + 1]*source
+	// sources has a client for each kind of fetcher, and then one for all else. They are set before any fetcher starts.
+	sources [fetcherKinds + 1]*source
 
-	mu     sync.Mutex
-	parts  map[model.TopicIDPartition]*partition
-	parked []*partition
-	lanes  map[laneID]*lane
+	mu       sync.Mutex
+	parts    map[model.TopicIDPartition]*partition
+	parked   []*partition
+	fetchers map[fetcherID]*fetcher
 }
 
-type laneID struct {
+type fetcherID struct {
 	broker int32
-	kind   laneKind
+	kind   fetcherKind
 }
 
 func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link {
@@ -65,15 +65,15 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 		wake:        wakeup.New(),
 		copiedBytes: c.copied.WithLabelValues(standby.Name),
 		searches:    make(chan struct{}, maxSearches),
-		proofs:      make(chan struct{}, maxProofs),
-		narrowings:  make(chan struct{}, maxNarrowings),
-		lanes:       map[laneID]*lane{},
+		holeChecks:  make(chan struct{}, maxHoleChecks),
+		holeScans:   make(chan struct{}, maxHoleScans),
+		fetchers:    map[fetcherID]*fetcher{},
 	}
 }
 
-// setLeads starts and ends copies, so that there is one for each lead that is not stopped. It returns the new ones
-// that it has not parked, since they need narrowDoubt first.
-func (l *link) setLeads(leads []lead) (doubted []*partition) {
+// setPartitions starts and ends copies, so that there is one for each lead that is not stopped. It returns the new ones
+// that it has not parked, since they need scanForHoles first.
+func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.parts
@@ -90,11 +90,11 @@ func (l *link) setLeads(leads []lead) (doubted []*partition) {
 		p = newPartition(now)
 		l.parts[id] = p
 		if now.stored.Stop != nil {
-			p.status.problem = (&verdict{stop: now.stored.Stop}).Error()
+			p.status.problem = (&lossError{stop: now.stored.Stop}).Error()
 		}
-		l.inheritDoubt(p)
-		if p.doubt.isOpen() {
-			doubted = append(doubted, p)
+		l.inheritHoles(p)
+		if p.holes.exist() {
+			toScan = append(toScan, p)
 			continue
 		}
 		l.parked = append(l.parked, p)
@@ -106,12 +106,12 @@ func (l *link) setLeads(leads []lead) (doubted []*partition) {
 	if len(old) > 0 {
 		l.sweepLocked()
 	}
-	return doubted
+	return toScan
 }
 
 func (l *link) sweepLocked() {
-	for _, n := range l.lanes {
-		n.mustSweep.Store(true)
+	for _, f := range l.fetchers {
+		f.mustSweep.Store(true)
 	}
 }
 
@@ -129,15 +129,15 @@ func (l *link) park(parts ...*partition) {
 	l.wake.Raise()
 }
 
-// lane returns a lane, which it starts if necessary.
-func (l *link) lane(ctx context.Context, broker int32, kind laneKind) *lane {
+// fetcher returns a fetcher, which it starts if necessary.
+func (l *link) fetcher(ctx context.Context, broker int32, kind fetcherKind) *fetcher {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	id := laneID{broker: broker, kind: kind}
-	if l.lanes[id] != nil {
-		return l.lanes[id]
+	id := fetcherID{broker: broker, kind: kind}
+	if l.fetchers[id] != nil {
+		return l.fetchers[id]
 	}
-	n := &lane{
+	f := &fetcher{
 		link:       l,
 		source:     l.sources[kind],
 		broker:     broker,
@@ -147,16 +147,16 @@ func (l *link) lane(ctx context.Context, broker int32, kind laneKind) *lane {
 		fetchBytes: readBytes,
 	}
 	if kind == tail {
-		n.session = n.source.NewSession(broker)
+		f.session = f.source.NewSession(broker)
 	}
-	l.lanes[id] = n
-	l.running.Go(func() { n.run(ctx) })
-	return n
+	l.fetchers[id] = f
+	l.running.Go(func() { f.run(ctx) })
+	return f
 }
 
 // remoteLog returns a reader of the source's side of a partition that the caller owns.
 func (l *link) remoteLog(p *partition) *remoteLog {
-	return &remoteLog{source: l.sources[laneKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.via}
+	return &remoteLog{source: l.sources[fetcherKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.via}
 }
 
 func (l *link) run(ctx context.Context) {
@@ -165,7 +165,7 @@ func (l *link) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		now := time.Now()
 		due, next := l.takeDue(now)
-		due = l.pauseUnwritable(l.storeVerdicts(ctx, due))
+		due = l.pauseUnwritable(l.storeLosses(ctx, due))
 		if !now.Before(refreshAt) {
 			l.assign(ctx, due, l.all())
 			refreshAt = now.Add(refreshInterval)
@@ -182,8 +182,8 @@ func (l *link) connectAll() (err error) {
 	for i := len(l.sources) - 1; i >= 0 && err == nil; i-- {
 		switch {
 		case l.sources[i] != nil:
-		case laneKind(i) == backlog:
-			l.sources[i], err = l.connect(l.standby, borrowing(l.sources[laneKinds].client))
+		case fetcherKind(i) == backlog:
+			l.sources[i], err = l.connect(l.standby, bufferedDialer(l.sources[fetcherKinds].client))
 		default:
 			l.sources[i], err = l.connect(l.standby)
 		}
@@ -240,7 +240,7 @@ func (l *link) pauseUnwritable(due []*partition) []*partition {
 	})
 }
 
-// assign updates the routes of some partitions, which include the due ones. It gives those to their lanes, and recalls
+// assign updates the routes of some partitions, which include the due ones. It gives those to their fetchers, and recalls
 // the others if their routes have changed.
 func (l *link) assign(ctx context.Context, due, parts []*partition) {
 	found, lookUpErr := l.lookUp(ctx, parts)
@@ -249,7 +249,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 	hasRecalled := false
 	for _, p := range parts {
 		before := p.route
-		s := sighting{err: lookUpErr}
+		s := partitionMetadata{err: lookUpErr}
 		if lookUpErr == nil {
 			s = found.of(p.local.Name())
 		}
@@ -258,7 +258,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			err = newStop(cause, "%v", err)
 		}
 		failed[p] = err
-		// A lane's broker may still respond while the one that was asked does not.
+		// A fetcher's broker may still respond while the one that was asked does not.
 		isUnreachable := lookUpErr != nil && !errors.Is(lookUpErr, errOtherCluster)
 		if err != nil && !isUnreachable || p.route.leader != before.leader {
 			p.isRecalled.Store(true)
@@ -270,9 +270,9 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			l.fail(p, err)
 		} else if isListed { // otherwise it has been retired
 			p.via = p.route
-			p.doubt.isConfirmed = false
+			p.holes.isConfirmed = false
 			p.isRecalled.Store(false)
-			l.lane(ctx, p.via.leader.ID, backlog).add(p)
+			l.fetcher(ctx, p.via.leader.ID, backlog).add(p)
 		}
 	}
 	if hasRecalled {
@@ -282,38 +282,38 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 	}
 }
 
-func (l *link) lookUp(ctx context.Context, parts []*partition) (sightings, error) {
+func (l *link) lookUp(ctx context.Context, parts []*partition) (metadataIndex, error) {
 	if err := l.connectAll(); err != nil {
-		return sightings{}, err
+		return metadataIndex{}, err
 	}
 	topics := map[string]bool{}
 	for _, p := range parts {
 		topics[p.local.Topic.Name] = true
 	}
-	s := l.sources[laneKinds]
+	s := l.sources[fetcherKinds]
 	resp, err := s.describe(ctx, s.Any, slices.Sorted(maps.Keys(topics))...)
 	if err != nil {
-		return sightings{}, err
+		return metadataIndex{}, err
 	}
-	return newSightings(resp), nil
+	return indexMetadata(resp), nil
 }
 
-// storeVerdicts has the controller store the verdicts of partitions, and returns those that can be copied.
-func (l *link) storeVerdicts(ctx context.Context, due []*partition) (others []*partition) {
-	var judged []*partition
+// storeLosses has the controller store the verdicts of partitions, and returns those that can be copied.
+func (l *link) storeLosses(ctx context.Context, due []*partition) (others []*partition) {
+	var ready []*partition
 	for _, p := range due {
 		switch {
 		case p.stored.Stop != nil:
 			l.running.Go(func() { l.findUnstable(ctx, p) })
-		case p.verdict == nil:
+		case p.loss == nil:
 			others = append(others, p)
-		case p.verdict.isIncomplete:
+		case p.loss.isIncomplete:
 			l.running.Go(func() { l.search(ctx, p) })
 		default:
-			judged = append(judged, p)
+			ready = append(ready, p)
 		}
 	}
-	for parts := range slices.Chunk(judged, maxVerdicts) {
+	for parts := range slices.Chunk(ready, maxLossesPerChange) {
 		l.store(ctx, parts)
 	}
 	return others
@@ -325,7 +325,7 @@ func (l *link) search(ctx context.Context, p *partition) {
 	defer func() { <-l.searches }()
 	ctx, cancel := context.WithTimeout(ctx, searchTime)
 	defer cancel()
-	v := p.verdict
+	v := p.loss
 	switch {
 	case mayCompact(p.local):
 		// The lost records may have replaced any earlier ones before those were copied, and the source has them again.
@@ -358,7 +358,7 @@ func (l *link) store(ctx context.Context, parts []*partition) {
 	change := mirror.Change{Standby: l.standby.Name}
 	for _, p := range parts {
 		at := mirror.PartitionEpoch{TopicIDPartition: p.local.ID(), LeaderEpoch: p.epoch}
-		if v := p.verdict; v.stop != nil {
+		if v := p.loss; v.stop != nil {
 			change.Stops = append(change.Stops, mirror.PartitionStop{PartitionEpoch: at, Stop: *v.stop})
 		} else {
 			restart := mirror.PartitionRewind{PartitionEpoch: at, Offset: v.missed.End, Restart: true, Missed: v.missed}
@@ -370,10 +370,10 @@ func (l *link) store(ctx context.Context, parts []*partition) {
 	err := l.cfg.Broker.ChangeMirror(ctx, change)
 	for _, p := range parts {
 		if err != nil {
-			l.fail(p, fmt.Errorf("%s, but the controller has not stored that: %w", p.verdict.Error(), err))
+			l.fail(p, fmt.Errorf("%s, but the controller has not stored that: %w", p.loss.Error(), err))
 			continue
 		}
 		l.cfg.Log.Warn("the source of a standby has lost records",
-			"standby", l.standby.Name, "partition", p.local.Name().String(), "problem", p.verdict.Error())
+			"standby", l.standby.Name, "partition", p.local.Name().String(), "problem", p.loss.Error())
 	}
 }

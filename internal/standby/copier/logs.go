@@ -156,14 +156,14 @@ type remoteLog struct {
 }
 
 // A reading has all batches of the offsets in [from, next), and the end of the log at its isolation level.
-type reading struct {
+type readResult struct {
 	batches         []batch.Batch
 	kinds           []fetch.Batch
 	from, next, end model.Offset
 }
 
 // read reads from an offset on, or from the log start if that is higher. It covers no offset only at or beyond the end.
-func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Options) (reading, error) {
+func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Options) (readResult, error) {
 	opts.KeepControl = true
 	opts.MaxWait = backlogWait
 	var err error
@@ -177,7 +177,7 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 		requests := []fetch.Request{{Cursor: cursor, LeaderEpoch: l.route.leader.Epoch}}
 		r := &l.source.Fetch(ctx, l.route.leader.ID, requests, opts)[0]
 		if beyond, ok := errors.AsType[*fetch.BeyondEndError](r.Err); ok {
-			return reading{from: from, next: from, end: model.Offset(beyond.HighWatermark)}, nil
+			return readResult{from: from, next: from, end: model.Offset(beyond.HighWatermark)}, nil
 		}
 		from = max(from, model.Offset(r.From))
 		end := model.Offset(r.End(opts.Isolation))
@@ -187,16 +187,16 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 			err = r.Err
 		case r.Err == nil && (r.Advanced() || from >= end):
 			batches, err := batchesOf(l.codecs, l.source.Cluster, r)
-			return reading{batches, r.Batches, from, model.Offset(r.Next()), end}, err
+			return readResult{batches, r.Batches, from, model.Offset(r.Next()), end}, err
 		case r.Err == nil:
 			err = errors.New("it sends no records")
 		case fetch.Retriable(r.Err):
 			err = r.Err
 		default:
-			return reading{}, fmt.Errorf("reading the source at offset %d: %w", from, r.Err)
+			return readResult{}, fmt.Errorf("reading the source at offset %d: %w", from, r.Err)
 		}
 	}
-	return reading{}, fmt.Errorf("reading the source at offset %d: %w", from, err)
+	return readResult{}, fmt.Errorf("reading the source at offset %d: %w", from, err)
 }
 
 // checkHighWatermark returns an error while a new leader hides records that the last one had committed, and may have
@@ -224,7 +224,7 @@ func (l *remoteLog) locate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = l.route.update(newSightings(resp).of(l.name), time.Now())
+	_, err = l.route.update(indexMetadata(resp).of(l.name), time.Now())
 	return err
 }
 

@@ -19,25 +19,25 @@ import (
 
 // rejectLost gives an error to the results whose lack of a log's last records is such a loss. It must follow the fetch,
 // because a leader records a loss only just before it serves.
-func (n *lane) rejectLost(ctx context.Context, results []fetch.Result) {
+func (f *fetcher) rejectLost(ctx context.Context, results []fetch.Result) {
 	var req standbyop.LostRequest
-	var doubtful []*fetch.Result
+	var suspects []*fetch.Result
 	for i := range results {
 		r := &results[i]
-		if p := n.partitionOf(r); p != nil && p.mayBeLost(r) {
+		if p := f.partitionOf(r); p != nil && p.mayBeLost(r) {
 			req.Partitions = append(req.Partitions, p.local.ID())
-			doubtful = append(doubtful, r)
+			suspects = append(suspects, r)
 		}
 	}
-	if len(doubtful) == 0 {
+	if len(suspects) == 0 {
 		return
 	}
-	lost, err := n.askLost(ctx, req)
-	for i, r := range doubtful {
+	lost, err := f.askLost(ctx, req)
+	for i, r := range suspects {
 		if err != nil {
 			r.Err = fmt.Errorf("cannot confirm that the source has compacted the log's last records: %w", err)
 		} else {
-			r.Err = n.partitionOf(r).checkLost(ctx, lost[i])
+			r.Err = f.partitionOf(r).checkLost(ctx, lost[i])
 		}
 	}
 }
@@ -58,10 +58,10 @@ func (p *partition) mayBeLost(r *fetch.Result) bool {
 }
 
 // askLost returns a range for each partition of a request.
-func (n *lane) askLost(ctx context.Context, req standbyop.LostRequest) ([]mirror.Range, error) {
+func (f *fetcher) askLost(ctx context.Context, req standbyop.LostRequest) ([]mirror.Range, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := operation.Call[standbyop.LostResponse](ctx, n.source.Broker(n.broker), standbyop.Lost, req)
+	resp, err := operation.Call[standbyop.LostResponse](ctx, f.source.Broker(f.broker), standbyop.Lost, req)
 	if err == nil && len(resp.Ranges) != len(req.Partitions) {
 		return nil, errors.New("the response lacks some partitions")
 	}

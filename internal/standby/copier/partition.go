@@ -28,26 +28,26 @@ const (
 
 // A partition is the copy of a mirror partition in one leader epoch.
 type partition struct {
-	lead
+	ledPartition
 
-	// isRetired means that the copy has ended, and isRecalled that a lane must park the partition.
+	// isRetired means that the copy has ended, and isRecalled that a fetcher must park the partition.
 	isRetired, isRecalled atomic.Bool
 	// route belongs to the link.
 	route route
 
-	// These fields belong to the link while the partition is parked, and otherwise to its lane.
-	via      route // as of when it was last parked
-	phase    phase
-	cursor   fetch.Cursor
-	end      model.Offset // of the log
-	check    check
-	short    suspicion // that the source's log ends before this one
-	progress progress
-	doubt    doubt
-	proof    proof
-	failures int // consecutive ones
-	retryAt  time.Time
-	verdict  *verdict
+	// These fields belong to the link while the partition is parked, and otherwise to its fetcher.
+	via       route // as of when it was last parked
+	phase     phase
+	cursor    fetch.Cursor
+	end       model.Offset // of the log
+	check     check
+	short     lossTimer // that the source's log ends before this one
+	progress  progress
+	holes     unresolvedHoles
+	holeCheck holeCheck
+	failures  int // consecutive ones
+	retryAt   time.Time
+	loss      *lossError
 	// epochStart is that of the last leader that has been asked for it.
 	epochStart epochStart
 	// identified is when a check last found that the source had not replaced the topic, or zero.
@@ -59,7 +59,7 @@ type partition struct {
 
 // progress is what a partition remembers between the fetches of its copying phase.
 type progress struct {
-	fresh freshness
+	clock tombstoneClock
 	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
 	isAtEnd bool
 	behind  int
@@ -91,7 +91,7 @@ func spanOf(b batch.Batch) span {
 }
 
 // A verdict is an error that ends the copy in this leader epoch, once the controller has stored it.
-type verdict struct {
+type lossError struct {
 	stop   *mirror.Stop
 	missed *mirror.Range // if stop is nil: the log must restart after these offsets
 	// searchBelow, if positive, is the offset below which the stop's Agreed has yet to be searched.
@@ -100,24 +100,24 @@ type verdict struct {
 	isIncomplete bool
 }
 
-func (v *verdict) Error() string {
+func (v *lossError) Error() string {
 	if v.stop != nil {
 		return "the copy has stopped: " + v.stop.Detail
 	}
 	return fmt.Sprintf("the source deleted offsets %d to %d before they were copied", v.missed.First, v.missed.End-1)
 }
 
-func newStop(cause mirror.Cause, format string, args ...any) *verdict {
+func newStop(cause mirror.Cause, format string, args ...any) *lossError {
 	detail := fmt.Sprintf(format, args...)
 	stop := &mirror.Stop{Cause: cause, Detail: detail, Time: time.Now(), Agreed: model.NoOffset}
 	if cause == mirror.Recreated {
 		stop.KeepMs = mirror.KeepReplaced.Milliseconds()
 	}
-	return &verdict{stop: stop}
+	return &lossError{stop: stop}
 }
 
 // truncated returns the stop of a log that differs from the source's at an offset, and possibly before it.
-func truncated(at model.Offset, format string, args ...any) *verdict {
+func truncated(at model.Offset, format string, args ...any) *lossError {
 	v := newStop(mirror.Truncated, format, args...)
 	v.searchBelow = at
 	v.isIncomplete = true
@@ -125,7 +125,7 @@ func truncated(at model.Offset, format string, args ...any) *verdict {
 }
 
 // truncatedByEpoch returns the stop for a truncation that the source's leader epochs show.
-func truncatedByEpoch(found *fetch.TruncationError) *verdict {
+func truncatedByEpoch(found *fetch.TruncationError) *lossError {
 	v := truncated(model.Offset(found.Divergence), "the source has truncated its log at offset %d", found.Divergence)
 	if found.Exact {
 		v.stop.Agreed = v.searchBelow
@@ -134,8 +134,8 @@ func truncatedByEpoch(found *fetch.TruncationError) *verdict {
 	return v
 }
 
-func newPartition(l lead) *partition {
-	p := &partition{lead: l, route: newRoute(l.local.Topic.ID, l.topic)}
+func newPartition(l ledPartition) *partition {
+	p := &partition{ledPartition: l, route: newRoute(l.local.Topic.ID, l.topic)}
 	p.status.sourceEnd = model.NoOffset
 	p.status.unstable = Unknown
 	p.status.holes = HolesKnown
@@ -198,14 +198,14 @@ func (p *partition) fail(err error, now time.Time) {
 	p.failures++
 	p.retryAt = now.Add(min(pause, maxPause))
 	p.progress.endedTxn = model.NoOffset
-	v, isVerdict := errors.AsType[*verdict](err)
-	if isVerdict {
-		p.verdict = v
+	v, isLoss := errors.AsType[*lossError](err)
+	if isLoss {
+		p.loss = v
 		p.retryAt = now
 	}
 	// Without a topic ID, only the records show that it is still the same topic.
 	mayBeRecreated := p.via.topicID == model.ZeroUUID
-	if isVerdict || mayBeRecreated || errors.Is(err, broker.ErrMisplaced) || errors.Is(err, errOtherCluster) {
+	if isLoss || mayBeRecreated || errors.Is(err, broker.ErrMisplaced) || errors.Is(err, errOtherCluster) {
 		p.uncheck()
 	}
 	p.publish(func(s *status) {
@@ -219,7 +219,7 @@ func (p *partition) fail(err error, now time.Time) {
 // succeed notes a response that has been dealt with. The source had its state at the given time or later.
 func (p *partition) succeed(r *fetch.Result, asked time.Time) {
 	p.failures = 0
-	p.short = suspicion{}
+	p.short = lossTimer{}
 	p.publish(func(s *status) {
 		s.problem = ""
 		s.sourceEnd = model.Offset(r.HighWatermark)

@@ -9,12 +9,12 @@ import (
 )
 
 // recently is how long the end of a source's log counts as known.
-const recently = 10 * time.Second
+const sourceEndMaxAge = 10 * time.Second
 
 // Unknown is a Report's Unstable until the leader has seen a stop, and has read its log for it.
 const Unknown = -1
 
-// Holes is what a leader knows about the holes from a Report's DoubtFrom on.
+// Holes is what a leader knows about the holes from a Report's HolesFrom on.
 type Holes int8
 
 // The values are sent between brokers.
@@ -39,9 +39,9 @@ type Report struct {
 	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
 	// that the source had then, but has compacted or deleted since.
 	ValidFrom model.Offset `json:"valid_from"`
-	// DoubtFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
+	// HolesFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
 	// unknown for the offsets from there on.
-	DoubtFrom model.Offset `json:"doubt_from,omitempty"`
+	HolesFrom model.Offset `json:"doubt_from,omitempty"`
 	Unbounded bool         `json:"unbounded,omitempty"`
 	Holes     Holes        `json:"holes,omitempty"`
 	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
@@ -57,7 +57,7 @@ type Report struct {
 
 // MayLackKeysAt reports whether a log that is cut at an offset may have holes without the records that replaced them.
 func (r Report) MayLackKeysAt(end model.Offset) bool {
-	return r.DoubtFrom < end && (r.Unbounded || end < r.ValidFrom)
+	return r.HolesFrom < end && (r.Unbounded || end < r.ValidFrom)
 }
 
 // status is the part of a partition that other goroutines than its owner read.
@@ -68,14 +68,14 @@ type status struct {
 	problem   string
 	appended  time.Time
 
-	doubtFrom, validFrom model.Offset
+	holesFrom, validFrom model.Offset
 	isUnbounded          bool
 	holes                Holes
 
 	sourceEnd model.Offset
 	seen      time.Time // when the source had that end
-	// tail is the lane in whose session the partition is, or nil. Each of its responses confirms sourceEnd.
-	tail *lane
+	// tail is the fetcher in whose session the partition is, or nil. Each of its responses confirms sourceEnd.
+	tail *fetcher
 }
 
 // lastSeen returns the last time at which the source is known to have had sourceEnd.
@@ -123,13 +123,13 @@ func (p *partition) report(now time.Time) Report {
 		r.Position = s.cursor.PositionAt(int64(r.High))
 	}
 	r.Problem = s.problem
-	if seen := s.lastSeen(); now.Sub(seen) < recently {
+	if seen := s.lastSeen(); now.Sub(seen) < sourceEndMaxAge {
 		r.SourceEnd = s.sourceEnd
 	} else if s.validated && s.problem == "" {
 		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
 	}
 	r.ValidFrom = s.validFrom
-	r.DoubtFrom = s.doubtFrom
+	r.HolesFrom = s.holesFrom
 	r.Unbounded = s.isUnbounded
 	r.Holes = s.holes
 	r.Unstable = s.unstable

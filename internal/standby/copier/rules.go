@@ -19,15 +19,15 @@ import (
 const confirmTime = 30 * time.Second
 
 // A suspicion is a sign of a loss that every response has shown since some time.
-type suspicion struct {
+type lossTimer struct {
 	cause mirror.Cause
 	since time.Time
 }
 
 // confirms notes a sign, and reports whether it has lasted long enough.
-func (s *suspicion) confirms(cause mirror.Cause, now time.Time) bool {
+func (s *lossTimer) confirms(cause mirror.Cause, now time.Time) bool {
 	if s.cause != cause {
-		*s = suspicion{cause: cause, since: now}
+		*s = lossTimer{cause: cause, since: now}
 	}
 	return now.Sub(s.since) >= confirmTime
 }
@@ -39,7 +39,7 @@ type route struct {
 	// topicID identifies the topic in a fetch. It is zero to fetch by name.
 	topicID model.UUID
 	leader  fetch.Leader
-	gone    suspicion
+	missing lossTimer
 	// olderSince is when the responses began to name a leader before the known one, or zero.
 	olderSince time.Time
 }
@@ -53,7 +53,7 @@ func newRoute(id model.UUID, topic mirror.Topic) route {
 }
 
 // update applies a sighting. The error says why the partition cannot be fetched now, and a cause that this is final.
-func (r *route) update(s sighting, now time.Time) (mirror.Cause, error) {
+func (r *route) update(s partitionMetadata, now time.Time) (mirror.Cause, error) {
 	hasIDs := r.wantedID != model.ZeroUUID && s.topicID != model.ZeroUUID
 	switch {
 	case errors.Is(s.err, kerr.UnknownTopicOrPartition):
@@ -63,7 +63,7 @@ func (r *route) update(s sighting, now time.Time) (mirror.Cause, error) {
 			"the source has another topic of that name, with the ID %s", s.topicID,
 		)
 	}
-	r.gone = suspicion{}
+	r.missing = lossTimer{}
 	if s.err != nil {
 		return "", s.err
 	}
@@ -79,7 +79,7 @@ func (r *route) update(s sighting, now time.Time) (mirror.Cause, error) {
 }
 
 func (r *route) suspect(cause mirror.Cause, now time.Time) mirror.Cause {
-	if r.gone.confirms(cause, now) {
+	if r.missing.confirms(cause, now) {
 		return cause
 	}
 	return ""
@@ -102,7 +102,7 @@ func (r *route) follow(leader fetch.Leader, now time.Time) {
 
 // A freshness tells whether the source can have removed a tombstone or a marker that a log needs. The source keeps each
 // for delete.retention.ms after its compaction, which cannot precede the read of a record that it removes.
-type freshness struct {
+type tombstoneClock struct {
 	// since is when the log was last at the source's end, or else when it got its first record. It is zero until then.
 	since time.Time
 	// isFirstCopy means that no checkpoint depends on the log yet, so it can be compared with the source afterwards.
@@ -110,7 +110,7 @@ type freshness struct {
 }
 
 // mayMiss reports whether offsets without records at the end of the log may have had something that it needs.
-func (f freshness) mayMiss(deleteRetention time.Duration, now time.Time) bool {
+func (f tombstoneClock) mayMiss(deleteRetention time.Duration, now time.Time) bool {
 	return !f.since.IsZero() && now.Sub(f.since) >= deleteRetention
 }
 

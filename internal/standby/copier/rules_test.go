@@ -22,33 +22,33 @@ import (
 
 func TestOnlyALastingSignOfALossStopsARoute(t *testing.T) {
 	id := model.UUID{1}
-	found := sighting{topicID: id, leader: fetch.Leader{ID: 1, Epoch: 5}}
-	stale := sighting{topicID: id, leader: fetch.Leader{ID: 2, Epoch: 4}}
-	other := sighting{topicID: model.UUID{2}, leader: found.leader}
-	unknown := sighting{err: kerr.UnknownTopicOrPartition}
-	denied := sighting{err: kerr.TopicAuthorizationFailed}
-	down := sighting{err: errors.New("connection refused")}
+	found := partitionMetadata{topicID: id, leader: fetch.Leader{ID: 1, Epoch: 5}}
+	stale := partitionMetadata{topicID: id, leader: fetch.Leader{ID: 2, Epoch: 4}}
+	other := partitionMetadata{topicID: model.UUID{2}, leader: found.leader}
+	unknown := partitionMetadata{err: kerr.UnknownTopicOrPartition}
+	denied := partitionMetadata{err: kerr.TopicAuthorizationFailed}
+	down := partitionMetadata{err: errors.New("connection refused")}
 	for name, c := range map[string]struct {
-		ownID     bool
-		sightings []sighting // half of confirmTime apart
-		cause     mirror.Cause
-		leader    int32 // 0 if the partition cannot be fetched
+		ownID         bool
+		metadataIndex []partitionMetadata // half of confirmTime apart
+		cause         mirror.Cause
+		leader        int32 // 0 if the partition cannot be fetched
 	}{
-		"deleted":                  {sightings: []sighting{found, unknown, unknown, unknown}, cause: mirror.Deleted},
-		"recreated":                {sightings: []sighting{unknown, other, other, other}, cause: mirror.Recreated},
-		"briefly unknown":          {sightings: []sighting{unknown, unknown, found, unknown, unknown}},
-		"unknown around an outage": {sightings: []sighting{unknown, down, down, unknown}},
-		"denied":                   {sightings: []sighting{denied, denied, denied, denied}},
-		"stale ID":                 {sightings: []sighting{other, other, found}, leader: 1},
-		"own ID":                   {ownID: true, sightings: []sighting{other, other, other}, leader: 1},
-		"stale leader":             {sightings: []sighting{found, stale, stale, found, stale}, leader: 1},
-		"epochs start again":       {sightings: []sighting{found, stale, stale, stale}, leader: 2},
+		"deleted":                  {metadataIndex: []partitionMetadata{found, unknown, unknown, unknown}, cause: mirror.Deleted},
+		"recreated":                {metadataIndex: []partitionMetadata{unknown, other, other, other}, cause: mirror.Recreated},
+		"briefly unknown":          {metadataIndex: []partitionMetadata{unknown, unknown, found, unknown, unknown}},
+		"unknown around an outage": {metadataIndex: []partitionMetadata{unknown, down, down, unknown}},
+		"denied":                   {metadataIndex: []partitionMetadata{denied, denied, denied, denied}},
+		"stale ID":                 {metadataIndex: []partitionMetadata{other, other, found}, leader: 1},
+		"own ID":                   {ownID: true, metadataIndex: []partitionMetadata{other, other, other}, leader: 1},
+		"stale leader":             {metadataIndex: []partitionMetadata{found, stale, stale, found, stale}, leader: 1},
+		"epochs start again":       {metadataIndex: []partitionMetadata{found, stale, stale, stale}, leader: 2},
 	} {
 		r := newRoute(id, mirror.Topic{OwnID: c.ownID})
 		now := time.Unix(1, 0)
 		var cause mirror.Cause
 		var err error
-		for _, s := range c.sightings {
+		for _, s := range c.metadataIndex {
 			now = now.Add(confirmTime / 2)
 			if cause, err = r.update(s, now); cause != "" {
 				break
@@ -69,7 +69,7 @@ func TestLaggingLeaderOrStaleBrokerIsNoLoss(t *testing.T) {
 	for i, r := range results {
 		now = now.Add(confirmTime / 2)
 		err := p.explain(r, now)
-		if err == nil || errors.As(err, new(*verdict)) != (i == len(results)-1) {
+		if err == nil || errors.As(err, new(*lossError)) != (i == len(results)-1) {
 			t.Errorf("result %d: %v", i, err)
 		}
 	}
@@ -78,15 +78,15 @@ func TestLaggingLeaderOrStaleBrokerIsNoLoss(t *testing.T) {
 func TestMayMissTombstones(t *testing.T) {
 	start := time.Unix(1, 0)
 	for _, c := range []struct {
-		freshness
+		tombstoneClock
 		retention, elapsed time.Duration
 		want               bool
 	}{
-		{freshness{}, 0, time.Hour, false},
-		{freshness{since: start}, time.Hour, time.Hour - 1, false},
-		{freshness{since: start}, time.Hour, time.Hour, true},
-		{freshness{since: start, isFirstCopy: true}, time.Hour, time.Hour, true},
-		{freshness{since: start, isFirstCopy: true}, 0, time.Second, true},
+		{tombstoneClock{}, 0, time.Hour, false},
+		{tombstoneClock{since: start}, time.Hour, time.Hour - 1, false},
+		{tombstoneClock{since: start}, time.Hour, time.Hour, true},
+		{tombstoneClock{since: start, isFirstCopy: true}, time.Hour, time.Hour, true},
+		{tombstoneClock{since: start, isFirstCopy: true}, 0, time.Second, true},
 	} {
 		if got := c.mayMiss(c.retention, start.Add(c.elapsed)); got != c.want {
 			t.Errorf("%+v: got %t", c, got)

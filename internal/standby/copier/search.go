@@ -19,7 +19,7 @@ const (
 )
 
 // A logReader reads one side from an offset on, or from its start if that is higher.
-type logReader func(ctx context.Context, from model.Offset) (reading, error)
+type logReader func(ctx context.Context, from model.Offset) (readResult, error)
 
 // A search looks for the reasons why compaction has removed records from one side: each must be aborted, or have a
 // later committed record with its key. The other side, which still has them, must show that. If only the side that

@@ -43,12 +43,12 @@ type source struct {
 	mu sync.Mutex
 	// connects counts the connections to each broker, and checked has that count as of the last check of its cluster.
 	connects, checked map[int32]int
-	offers            map[int32]*offer // by broker
+	slots             map[int32]*bufferSlot // by broker
 }
 
-func (c *Copier) connect(standby mirror.Standby, opts ...kgo.Opt) (*source, error) {
-	s := &source{id: standby.SourceID, connects: map[int32]int{}, checked: map[int32]int{}, offers: map[int32]*offer{}}
-	client, err := c.cfg.Connect(standby, append(opts, kgo.WithHooks(s), kgo.BrokerMaxReadBytes(maxResponse))...)
+func (c *Copier) connect(def mirror.Standby, opts ...kgo.Opt) (*source, error) {
+	s := &source{id: def.SourceID, connects: map[int32]int{}, checked: map[int32]int{}, slots: map[int32]*bufferSlot{}}
+	client, err := c.cfg.Connect(def, append(opts, kgo.WithHooks(s), kgo.BrokerMaxReadBytes(maxResponse))...)
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a client of the source: %w", err)
 	}
@@ -61,8 +61,8 @@ func (c *Copier) connect(standby mirror.Standby, opts ...kgo.Opt) (*source, erro
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (s *source) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, conn net.Conn, _ error) {
-	if b, borrows := conn.(*borrower); borrows {
-		b.offer = s.offerTo(broker.NodeID)
+	if b, isBuffered := conn.(*bufferedConn); isBuffered {
+		b.slot = s.slotFor(broker.NodeID)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,20 +127,20 @@ func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 }
 
 // A sighting is what one Metadata response has about a partition.
-type sighting struct {
+type partitionMetadata struct {
 	topicID model.UUID // zero if the source has no topic IDs
 	leader  fetch.Leader
 	err     error // kerr.UnknownTopicOrPartition if the partition is missing
 }
 
 // sightings indexes a Metadata response.
-type sightings struct {
-	partitions  map[model.TopicPartition]sighting
+type metadataIndex struct {
+	partitions  map[model.TopicPartition]partitionMetadata
 	topicErrors map[string]error
 }
 
-func newSightings(resp *kmsg.MetadataResponse) sightings {
-	all := sightings{partitions: map[model.TopicPartition]sighting{}, topicErrors: map[string]error{}}
+func indexMetadata(resp *kmsg.MetadataResponse) metadataIndex {
+	all := metadataIndex{partitions: map[model.TopicPartition]partitionMetadata{}, topicErrors: map[string]error{}}
 	for _, t := range resp.Topics {
 		if t.Topic == nil {
 			continue
@@ -148,7 +148,7 @@ func newSightings(resp *kmsg.MetadataResponse) sightings {
 		all.topicErrors[*t.Topic] = kerr.ErrorForCode(t.ErrorCode)
 		for _, p := range t.Partitions {
 			name := model.TopicPartition{Topic: *t.Topic, Partition: p.Partition}
-			all.partitions[name] = sighting{
+			all.partitions[name] = partitionMetadata{
 				topicID: t.TopicID,
 				leader:  fetch.Leader{ID: p.Leader, Epoch: p.LeaderEpoch},
 			}
@@ -157,12 +157,12 @@ func newSightings(resp *kmsg.MetadataResponse) sightings {
 	return all
 }
 
-func (all sightings) of(name model.TopicPartition) sighting {
+func (all metadataIndex) of(name model.TopicPartition) partitionMetadata {
 	if err := all.topicErrors[name.Topic]; err != nil {
-		return sighting{err: err}
+		return partitionMetadata{err: err}
 	}
 	if s, found := all.partitions[name]; found {
 		return s
 	}
-	return sighting{err: kerr.UnknownTopicOrPartition}
+	return partitionMetadata{err: kerr.UnknownTopicOrPartition}
 }

@@ -249,14 +249,14 @@ func (v *verifier) compareSome(ctx context.Context) error {
 
 // readDecided reads the source up to its stable offset, beyond which no compaction looks. Only this isolation level shows
 // the outcome of a transaction whose marker is hidden in the gap of a restore.
-func (v *verifier) readDecided(ctx context.Context, from model.Offset) (reading, error) {
+func (v *verifier) readDecided(ctx context.Context, from model.Offset) (readResult, error) {
 	opts := fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true, MaxBytes: verifyBytes}
 	return v.remote.read(ctx, from, opts)
 }
 
-func (v *verifier) readLocal(ctx context.Context, from model.Offset) (reading, error) {
+func (v *verifier) readLocal(ctx context.Context, from model.Offset) (readResult, error) {
 	from = max(from, v.local.StartOffset())
-	got := reading{from: from, next: from, end: v.local.Log().EndOffset()}
+	got := readResult{from: from, next: from, end: v.local.Log().EndOffset()}
 	if from >= got.end {
 		return got, nil
 	}

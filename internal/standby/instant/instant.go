@@ -47,8 +47,8 @@ const (
 	recheckInterval = time.Minute
 )
 
-// errVoid means that a cut cannot be used, but the next one may be.
-var errVoid = errors.New("the cut is void")
+// errUnusableCut means that a cut cannot be used, but the next one may be.
+var errUnusableCut = errors.New("the cut is void")
 
 // An UnavailableError means that the source gives no instants, for now or for good.
 type UnavailableError struct{ Reason string }
@@ -128,7 +128,7 @@ func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
 			f.recheckAt = time.Now().Add(recheckInterval)
 			return nil, &UnavailableError{Reason: reason}
 		}
-		again := errors.Is(err, errVoid) || errclass.Retriable(err)
+		again := errors.Is(err, errUnusableCut) || errclass.Retriable(err)
 		if !again || cuts == maxCuts || backoff.Wait(ctx) != nil {
 			return state, err
 		}
@@ -152,7 +152,7 @@ func (f *Follower) attempt(ctx context.Context, topics []string) (*State, error)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.logs.aimAt(cut); err != nil {
+	if err := f.logs.setEnds(cut); err != nil {
 		return nil, err
 	}
 	if err := f.read(ctx); err != nil {

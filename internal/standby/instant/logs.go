@@ -46,20 +46,20 @@ func (l *logs) findLeaders(ctx context.Context) error {
 	return err
 }
 
-// aimAt sets the offsets up to which read reads.
-func (l *logs) aimAt(cut standbyop.CutResponse) error {
+// setEnds sets the offsets up to which read reads.
+func (l *logs) setEnds(cut standbyop.CutResponse) error {
 	shards := map[model.TopicPartition]*shard{}
 	for _, name := range []string{model.OffsetsTopic, model.TxnTopic} {
 		topic := cut.Topics[name]
 		known := l.metadata.Topic(name)
 		if known.ID != topic.ID || len(known.Leaders) != len(topic.Partitions) {
 			l.outdated = true
-			return fmt.Errorf("%w: the leaders of %s are not known yet", errVoid, name)
+			return fmt.Errorf("%w: the leaders of %s are not known yet", errUnusableCut, name)
 		}
 		for index, p := range topic.Partitions {
 			tp := model.TopicPartition{Topic: name, Partition: int32(index)}
 			s := l.shards[tp]
-			if s == nil || !s.leadsTo(topic.ID, p) {
+			if s == nil || !s.canReach(topic.ID, p) {
 				s = newShard(tp, topic.ID, p.Start)
 			}
 			s.end = int64(p.End)
@@ -97,7 +97,7 @@ func (l *logs) read(ctx context.Context) error {
 	}
 	for tp, s := range l.shards {
 		if s.end < s.validFrom {
-			return fmt.Errorf("%w: compaction may have removed records of %s that it needs", errVoid, tp)
+			return fmt.Errorf("%w: compaction may have removed records of %s that it needs", errUnusableCut, tp)
 		}
 	}
 	return nil
@@ -130,7 +130,7 @@ func (l *logs) readFrom(ctx context.Context, leader int32, shards []*shard) erro
 			return failure
 		}
 		if len(behind) > 0 && !progress {
-			return fmt.Errorf("%w: the leader of %s returns no records below it", errVoid, behind[0].name)
+			return fmt.Errorf("%w: the leader of %s returns no records below it", errUnusableCut, behind[0].name)
 		}
 		shards = behind
 	}

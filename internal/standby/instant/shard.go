@@ -48,8 +48,8 @@ func newShard(name model.TopicPartition, id model.UUID, start model.Offset) *sha
 
 func (s *shard) position() int64 { return s.cursor.Position().Offset }
 
-// leadsTo reports whether reading on can give the content at a cut.
-func (s *shard) leadsTo(id model.UUID, cut standbyop.CutPartition) bool {
+// canReach reports whether reading on can give the content at a cut.
+func (s *shard) canReach(id model.UUID, cut standbyop.CutPartition) bool {
 	within := int64(cut.Start) <= s.position() && s.position() <= int64(cut.End)
 	return !s.broken && s.cursor.TopicID == id && within
 }
@@ -63,7 +63,7 @@ func (s *shard) receive(result *fetch.Result, codecs *batch.Codecs) error {
 		interrupted := !s.fetched.IsZero() && time.Since(s.fetched) > longestInterruption
 		if s.caughtUp || interrupted {
 			s.broken = true
-			return fmt.Errorf("%w: %s was compacted before it was read", errVoid, s.name)
+			return fmt.Errorf("%w: %s was compacted before it was read", errUnusableCut, s.name)
 		}
 		s.validFrom = max(s.validFrom, result.HighWatermark)
 	}
@@ -89,7 +89,7 @@ func (s *shard) fail(result *fetch.Result) error {
 	s.cursor = result.Cursor
 	s.broken = fetch.IsLoss(result.Err)
 	if s.broken || fetch.Retriable(result.Err) {
-		return fmt.Errorf("%w: %s: %w", errVoid, s.name, result.Err)
+		return fmt.Errorf("%w: %s: %w", errUnusableCut, s.name, result.Err)
 	}
 	return fmt.Errorf("cannot read %s: %w", s.name, result.Err)
 }

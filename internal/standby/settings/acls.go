@@ -11,10 +11,10 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// aclItem is an ACL in the ledger.
+// aclItem is an ACL in the inventory.
 type aclItem acl.Binding
 
-func (b aclItem) ledgerKey() []any {
+func (b aclItem) inventoryKey() []any {
 	return []any{int(b.Type), b.Name, int(b.Pattern), b.Principal, b.Host, int(b.Operation), int(b.Permission)}
 }
 
@@ -83,12 +83,12 @@ func (r *run) manages(b acl.Binding) bool { return !r.Standby.NoACLs || namesOne
 
 // withoutForeign notes the owners of the ACLs of both clusters, and returns the wanted ACLs that are copied.
 func (r *run) withoutForeign(s scope, want, source, local []acl.Binding) []acl.Binding {
-	isIn := func(section kind, b acl.Binding) bool { return r.ledger.has(aclKind+section, aclItem(b)) }
+	isIn := func(section kind, b acl.Binding) bool { return r.inventory.has(aclKind+section, aclItem(b)) }
 	want = filter(want, r.manages)
 	// If only some topics are promoted, the runs go on. The ACLs of these topics keep the owners that they had.
 	handedOver := filter(source, func(b acl.Binding) bool { return s.namesOwnTopic(b) && isIn(shared, b) })
 	local = filter(local, func(b acl.Binding) bool { return isIn(own, b) || r.manages(b) && !s.namesOwnTopic(b) })
-	assignOwners(r.ledger, aclKind, aclItems(slices.Concat(want, handedOver)), aclItems(local))
+	assignOwners(r.inventory, aclKind, aclItems(slices.Concat(want, handedOver)), aclItems(local))
 
 	isForeign := func(b acl.Binding) bool { return isIn(foreign, b) }
 	r.warnOf("these ACLs"+foreignReason, sentences(filter(want, isForeign)))
@@ -115,7 +115,7 @@ func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding) error {
 	exists := setOf(local)
 	missing := filter(want, func(b acl.Binding) bool { return !exists[b] })
-	created := filter(local, func(b acl.Binding) bool { return r.ledger.has(aclKind, aclItem(b)) })
+	created := filter(local, func(b acl.Binding) bool { return r.inventory.has(aclKind, aclItem(b)) })
 	stale, kept := s.retire(filter(created, r.manages), want, local)
 	r.warnOf("these ACLs are no longer copied from the source, but stay because promoted topics may need them",
 		sentences(kept))
@@ -126,11 +126,11 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 		return nil
 	}
 
-	replace(r.ledger, aclKind, aclItems(slices.Concat(created, missing)))
+	replace(r.inventory, aclKind, aclItems(slices.Concat(created, missing)))
 	for _, b := range missing { // after a failover, a shared ACL that this cluster lacks would count as revoked
-		r.ledger.remove(aclKind+shared, aclItem(b))
+		r.inventory.remove(aclKind+shared, aclItem(b))
 	}
-	if err := r.ledger.save(ctx); err != nil {
+	if err := r.inventory.save(ctx); err != nil {
 		return err
 	}
 
@@ -139,7 +139,7 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 	create := func(ctx context.Context, batch []acl.Binding) ([]acl.Binding, error) {
 		done, err := a.CreateACLs(ctx, batch)
 		for _, b := range done {
-			r.ledger.add(aclKind+shared, aclItem(b))
+			r.inventory.add(aclKind+shared, aclItem(b))
 		}
 		return done, err
 	}
@@ -150,7 +150,7 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 	remove := func(ctx context.Context, batch []acl.Binding) ([]acl.Binding, error) {
 		done, err := a.DeleteACLs(ctx, batch)
 		for _, b := range done {
-			r.ledger.remove(aclKind, aclItem(b))
+			r.inventory.remove(aclKind, aclItem(b))
 		}
 		return done, err
 	}
@@ -198,12 +198,12 @@ func (r *run) checkPrincipals(copied []acl.Binding) {
 
 // DenialWarnings returns a warning if some ACLs are denials for roles or groups of users.
 func DenialWarnings(all []acl.Binding) []string {
-	void := filter(all, func(b acl.Binding) bool { return !isForUser(b) && isDenial(b) })
-	if len(void) == 0 {
+	ineffective := filter(all, func(b acl.Binding) bool { return !isForUser(b) && isDenial(b) })
+	if len(ineffective) == 0 {
 		return nil
 	}
 	return []string{"these denials " + noEffect + ", so members can have more rights than at the source; " +
-		"deny the same to each member: " + list(sentences(void))}
+		"deny the same to each member: " + list(sentences(ineffective))}
 }
 
 // checkLogins lists the principals without a password. No request returns one, so they cannot be copied.

@@ -159,7 +159,7 @@ func (r *run) copyConfigs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
-	maps.DeleteFunc(r.ledger.uncopied, func(topic string, _ map[string]string) bool { return !has(r.Topics, topic) })
+	maps.DeleteFunc(r.inventory.uncopied, func(topic string, _ map[string]string) bool { return !has(r.Topics, topic) })
 	for topics := range slices.Chunk(r.followedTopics(found), perRequest) {
 		source, err := describe(ctx, r.Source, topics)
 		if err != nil {
@@ -216,9 +216,9 @@ func (r *run) noteUncopied(topic string, source, copied map[string]string) {
 		return
 	}
 	uncopied := translate(topic, source, copied, findings{})
-	r.ledger.uncopied[topic] = uncopied
+	r.inventory.uncopied[topic] = uncopied
 	if len(uncopied) == 0 {
-		delete(r.ledger.uncopied, topic)
+		delete(r.inventory.uncopied, topic)
 	}
 }
 

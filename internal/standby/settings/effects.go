@@ -24,13 +24,13 @@ type Promoted struct {
 }
 
 // StoredEffects returns the effects of a promotion as of the last Sync. It does not contact the source, whose ACLs the
-// ledger has only as digests. So the rights are only what the cluster's own ACLs change.
+// inventory has only as digests. So the rights are only what the cluster's own ACLs change.
 func StoredEffects(ctx context.Context, cfg Config, p Promoted) (effects standbyop.Effects, err error) {
 	r := newRun(cfg, true)
-	if r.ledger, err = loadLedger(ctx, r.Store); err != nil {
+	if r.inventory, err = loadInventory(ctx, r.Store); err != nil {
 		return effects, err
 	}
-	copied := filter(p.ACLs, func(b acl.Binding) bool { return !r.ledger.has(aclKind+own, aclItem(b)) })
+	copied := filter(p.ACLs, func(b acl.Binding) bool { return !r.inventory.has(aclKind+own, aclItem(b)) })
 	return r.effects(p, copied, p.ACLs)
 }
 
@@ -63,7 +63,7 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 
 func (r *run) effects(p Promoted, source, local []acl.Binding) (effects standbyop.Effects, _ error) {
 	for _, topic := range p.Topics {
-		if uncopied := r.ledger.uncopied[topic]; len(uncopied) > 0 {
+		if uncopied := r.inventory.uncopied[topic]; len(uncopied) > 0 {
 			here := p.Configs(topic)
 			effects.Losses = append(effects.Losses, lossesOf(topic, overlay(here, uncopied), here)...)
 		}

@@ -18,7 +18,7 @@ import (
 // A groupConfig includes the value, so a config that an administrator changes here is no longer the standby's.
 type groupConfig struct{ group, key, value string }
 
-func (c groupConfig) ledgerKey() []any { return []any{c.group, c.key, c.value} }
+func (c groupConfig) inventoryKey() []any { return []any{c.group, c.key, c.value} }
 
 // copyGroupConfigs copies the overrides of the selected groups. They decide, for example, whether a share group reads
 // aborted records, and where its rejected ones go.
@@ -39,7 +39,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("this cluster: %w", err)
 	}
-	assignOwners(r.ledger, groupConfigKind, groupConfigsIn(source), groupConfigsIn(local))
+	assignOwners(r.inventory, groupConfigKind, groupConfigsIn(source), groupConfigsIn(local))
 	found := findings{}
 	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
 	changes := map[string]map[string]*string{}
@@ -53,7 +53,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	if r.dry || len(changes) == 0 {
 		return nil
 	}
-	if err := r.ledger.save(ctx); err != nil {
+	if err := r.inventory.save(ctx); err != nil {
 		return err
 	}
 	rejected, err := alterAll(ctx, r.Local, kmsg.ConfigResourceTypeGroupConfig, changes)
@@ -68,7 +68,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 		r.Log.Info("copied group configs", "group", group, "keys", slices.Sorted(maps.Keys(change)))
 		for key := range change {
 			if local[group].overridden[key] {
-				r.ledger.remove(groupConfigKind, groupConfig{group, key, local[group].values[key]})
+				r.inventory.remove(groupConfigKind, groupConfig{group, key, local[group].values[key]})
 			}
 		}
 	}
@@ -87,17 +87,17 @@ func groupConfigsIn(groups map[string]description) (overrides []groupConfig) {
 }
 
 // compareGroup returns the configs of a group to set, and with nil values those to remove. It adds the first to the
-// ledger.
+// inventory.
 func (r *run) compareGroup(group string, source, local description, found findings) map[string]*string {
 	change := map[string]*string{}
 	isOurs := func(key string) bool {
-		return r.ledger.has(groupConfigKind, groupConfig{group, key, local.values[key]})
+		return r.inventory.has(groupConfigKind, groupConfig{group, key, local.values[key]})
 	}
 	for key, value := range source.values {
 		_, isKnown := config.LookupGroup(key)
 		switch {
 		case !source.overridden[key] || local.values[key] == value && local.overridden[key]:
-		case r.ledger.has(groupConfigKind+foreign, groupConfig{group, key, value}):
+		case r.inventory.has(groupConfigKind+foreign, groupConfig{group, key, value}):
 			found.add(key+" of "+group, "these group configs"+foreignReason)
 		case !isKnown:
 			found.add(group, "%s is not copied to these groups, because Ottla does not have it", key)
@@ -105,7 +105,7 @@ func (r *run) compareGroup(group string, source, local description, found findin
 			found.add(group, "%s is not copied to these groups, because this cluster has its own values", key)
 		default:
 			change[key] = &value
-			r.ledger.add(groupConfigKind, groupConfig{group, key, value})
+			r.inventory.add(groupConfigKind, groupConfig{group, key, value})
 		}
 	}
 	for key, isSet := range local.overridden {

@@ -21,7 +21,7 @@ import (
 //	no                               yes                        late: it stays, and is copied after the next switch-over
 //	no, only in the standby          no                         foreign: it is never copied
 
-// The sections that each kind of ownedKinds has in the ledger, as suffixes of the kind.
+// The sections that each kind of ownedKinds has in the inventory, as suffixes of the kind.
 const (
 	shared    kind = ".shared"    // the source had it in the last run
 	own       kind = ".own"       // only this cluster had it in the last run, and it is neither created nor late
@@ -41,14 +41,14 @@ func ownedKinds() []kind { return []kind{aclKind, quotaKind, groupConfigKind} }
 
 // OwnershipIn returns what a standby's source needs for Inherit.
 func OwnershipIn(ctx context.Context, store Store) (standbyop.Ownership, error) {
-	l, err := loadLedger(ctx, store)
+	l, err := loadInventory(ctx, store)
 	if err != nil {
 		return nil, err
 	}
 	all := standbyop.Ownership{}
 	for _, k := range ownedKinds() {
 		ofSource := l.created[k+shared]
-		if !l.has(comparedKind, k) { // the ledger is of a release that listed only what it had created
+		if !l.has(comparedKind, k) { // the inventory is of a release that listed only what it had created
 			ofSource = l.created[k]
 		}
 		all[string(k)] = standbyop.OwnedSettings{
@@ -59,9 +59,9 @@ func OwnershipIn(ctx context.Context, store Store) (standbyop.Ownership, error) 
 	return all, nil
 }
 
-// Inherit prepares the ledger of a cluster that is about to become the standby of its former standby.
+// Inherit prepares the inventory of a cluster that is about to become the standby of its former standby.
 func Inherit(ctx context.Context, store Store, from standbyop.Ownership) error {
-	l, err := loadLedger(ctx, store)
+	l, err := loadInventory(ctx, store)
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func Inherit(ctx context.Context, store Store, from standbyop.Ownership) error {
 	return l.save(ctx)
 }
 
-func (l *ledger) inherit(from standbyop.Ownership) {
+func (l *inventory) inherit(from standbyop.Ownership) {
 	for _, k := range ownedKinds() {
 		if theirs, found := from[string(k)]; found {
 			l.add(inheritingKind, k)
@@ -80,7 +80,7 @@ func (l *ledger) inherit(from standbyop.Ownership) {
 }
 
 // assignOwners updates the sections of a kind from the settings of both clusters.
-func assignOwners[T any](l *ledger, k kind, source, local []T) {
+func assignOwners[T any](l *inventory, k kind, source, local []T) {
 	there := digestsOf(source)
 	here := digestsOf(local)
 	if l.has(inheritingKind, k) {
@@ -94,7 +94,7 @@ func assignOwners[T any](l *ledger, k kind, source, local []T) {
 	l.add(comparedKind, k)
 }
 
-func (l *ledger) mergeInherited(k kind, here map[string]bool) {
+func (l *inventory) mergeInherited(k kind, here map[string]bool) {
 	base := l.created[k+inherited]
 	revoked := without(base, here)
 	maps.Copy(l.section(k), without(base, revoked))

@@ -24,7 +24,7 @@ type quotaItem struct {
 	value float64
 }
 
-func (q quotaItem) ledgerKey() []any {
+func (q quotaItem) inventoryKey() []any {
 	return []any{q.entity.User, q.entity.Client, q.entity.IP, q.key, strconv.FormatFloat(q.value, 'g', -1, 64)}
 }
 
@@ -66,8 +66,8 @@ func (r *run) copyQuotas(ctx context.Context) error {
 	if r.dry {
 		return nil
 	}
-	replace(r.ledger, quotaKind, slices.Concat(created, set))
-	if err := r.ledger.save(ctx); err != nil {
+	replace(r.inventory, quotaKind, slices.Concat(created, set))
+	if err := r.inventory.save(ctx); err != nil {
 		return err
 	}
 	rejected := findings{}
@@ -89,11 +89,11 @@ func (r *run) copyQuotas(ctx context.Context) error {
 
 // compareQuotas returns the quotas that the standby has created, those to set, and those to remove.
 func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale []quotaItem) {
-	assignOwners(r.ledger, quotaKind, quotaItems(want), quotaItems(local))
+	assignOwners(r.inventory, quotaKind, quotaItems(want), quotaItems(local))
 	var kept, differing, skipped []string
 	for l, value := range local {
 		q := quotaItem{l, value}
-		if !r.ledger.has(quotaKind, q) {
+		if !r.inventory.has(quotaKind, q) {
 			continue
 		}
 		created = append(created, q)
@@ -108,9 +108,9 @@ func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale 
 	for l, value := range want {
 		switch have, exists := local[l]; {
 		case exists && have == value:
-		case r.ledger.has(quotaKind+foreign, quotaItem{l, value}):
+		case r.inventory.has(quotaKind+foreign, quotaItem{l, value}):
 			skipped = append(skipped, l.String())
-		case exists && !r.ledger.has(quotaKind, quotaItem{l, have}):
+		case exists && !r.inventory.has(quotaKind, quotaItem{l, have}):
 			differing = append(differing, l.String())
 		default:
 			set = append(set, quotaItem{l, value})

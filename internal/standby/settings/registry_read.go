@@ -30,7 +30,7 @@ type version struct {
 
 func (v version) key() versionKey { return versionKey{v.Subject, v.Version.Version} }
 
-func (v version) ledgerKey() []any { return []any{v.Subject, v.Version.Version, v.ID} }
+func (v version) inventoryKey() []any { return []any{v.Subject, v.Version.Version, v.ID} }
 
 // contents is what a registry has.
 type contents struct {

@@ -74,18 +74,18 @@ func (reg registry) readConfig(ctx context.Context, subject string, inherited bo
 func (s *schemaRun) copySchemaConfig(
 	ctx context.Context, subject string, want map[string]any, rejected findings,
 ) error {
-	if want == nil && !s.ledger.has(schemaConfigKind, subject) {
+	if want == nil && !s.inventory.has(schemaConfigKind, subject) {
 		return nil
 	}
 	have, err := s.target.readConfig(ctx, subject, false)
 	if err != nil {
 		return err
 	}
-	if s.ledger.has(schemaConfigKind, subject) && hasRemovedSetting(have, want) {
+	if s.inventory.has(schemaConfigKind, subject) && hasRemovedSetting(have, want) {
 		if err := s.target.DeleteSettings(ctx, restclient.Config, subject); err != nil {
 			return err
 		}
-		s.ledger.remove(schemaConfigKind, subject)
+		s.inventory.remove(schemaConfigKind, subject)
 		have = nil
 	}
 	for _, key := range slices.Sorted(maps.Keys(want)) {
@@ -93,8 +93,8 @@ func (s *schemaRun) copySchemaConfig(
 		if reflect.DeepEqual(want[key], have[key]) || isOff && have[key] == nil {
 			continue
 		}
-		s.ledger.add(schemaConfigKind, subject)
-		if err := s.ledger.save(ctx); err != nil {
+		s.inventory.add(schemaConfigKind, subject)
+		if err := s.inventory.save(ctx); err != nil {
 			return err
 		}
 		name := key

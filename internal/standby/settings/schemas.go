@@ -30,7 +30,7 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 	if len(cfg.Standby.Registry) == 0 {
 		return nil
 	}
-	l, err := loadLedger(ctx, cfg.Store)
+	l, err := loadInventory(ctx, cfg.Store)
 	if err != nil || len(l.importing) == 0 {
 		return err
 	}
@@ -55,7 +55,7 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 
 // IsImporting reports whether FinishSchemas has anything to do. Unlike that, it may be called during a Sync.
 func IsImporting(ctx context.Context, cfg Config) (bool, error) {
-	l, err := loadLedger(ctx, cfg.Store)
+	l, err := loadInventory(ctx, cfg.Store)
 	return err == nil && len(l.importing) > 0, err
 }
 
@@ -106,11 +106,11 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 	}
 	imports := s.chooseImports(failed)
 	if len(failed) > 0 || len(s.replacedBy(imports)) > 0 {
-		s.ledger.matched = false // saved before the first change, after which the run may be interrupted
+		s.inventory.matched = false // saved before the first change, after which the run may be interrupted
 	}
 	err = s.importAll(ctx, imports, failed)
 	isComplete = len(failed) == 0 && (err == nil || len(imports) == 0)
-	s.ledger.matched = isComplete
+	s.inventory.matched = isComplete
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	if err != nil {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
-	if len(own) == 0 || len(s.ledger.importing) > 0 {
+	if len(own) == 0 || len(s.inventory.importing) > 0 {
 		return nil
 	}
 	comparing, cancel := context.WithTimeout(ctx, compareTimeout)
@@ -156,7 +156,7 @@ func (s *schemaRun) readBoth(ctx context.Context) error {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
 	copied := maps.Clone(target.versions)
-	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.ledger.matched || !s.hasCreated(v) })
+	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.inventory.matched || !s.hasCreated(v) })
 	source, err := s.source.read(ctx, copied, s.step("reading the source's subjects"))
 	if err != nil {
 		return fmt.Errorf("the source's registry: %w", err)
@@ -171,7 +171,7 @@ func (s *schemaRun) step(name string) (progress func(done, total int)) {
 	return func(done, total int) { s.Progress(name, done, total) }
 }
 
-func (s *schemaRun) hasCreated(v version) bool { return s.ledger.has(schemaKind, v) }
+func (s *schemaRun) hasCreated(v version) bool { return s.inventory.has(schemaKind, v) }
 
 // chooseImports returns the versions that this cluster's registry lacks, and reports conflicts with its own.
 func (s *schemaRun) chooseImports(failed findings) (imports []version) {
@@ -214,17 +214,17 @@ func (s *schemaRun) contexts() []string {
 func (s *schemaRun) beginImport(ctx context.Context, imports []version) error {
 	for _, v := range imports {
 		if s.have[v.key()].ID != v.ID {
-			s.ledger.add(schemaKind, v)
+			s.inventory.add(schemaKind, v)
 		}
 	}
 	for _, v := range s.replacedBy(imports) {
-		s.ledger.add(schemaKind, archived(v))
+		s.inventory.add(schemaKind, archived(v))
 	}
-	s.ledger.importing = slices.Compact(slices.Sorted(slices.Values(append(s.contexts(), s.ledger.importing...))))
-	if err := s.ledger.save(ctx); err != nil {
+	s.inventory.importing = slices.Compact(slices.Sorted(slices.Values(append(s.contexts(), s.inventory.importing...))))
+	if err := s.inventory.save(ctx); err != nil {
 		return err
 	}
-	for _, qualifier := range s.ledger.importing {
+	for _, qualifier := range s.inventory.importing {
 		mode, err := s.target.Settings(ctx, restclient.Mode, qualifier, false)
 		if restclient.IsNotFound(err) || err == nil && mode["mode"] != importMode {
 			err = s.target.ForceMode(ctx, qualifier, importMode)
@@ -342,7 +342,7 @@ func (s *schemaRun) retire(ctx context.Context, v version) error {
 		return err
 	}
 	delete(s.have, v.key())
-	s.ledger.remove(schemaKind, v)
+	s.inventory.remove(schemaKind, v)
 	return nil
 }
 

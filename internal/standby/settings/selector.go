@@ -14,9 +14,9 @@ func IsCopyable(topic string) bool { return standbyop.IsCopyable(topic) }
 
 // A selector is a filter that can also decide about prefixes.
 type selector struct {
-	selects  func(name string) bool
-	spares   func(name string) bool // no pattern excludes the name
-	programs []*syntax.Prog         // of the patterns that include
+	selects     func(name string) bool
+	notExcluded func(name string) bool // no pattern excludes the name
+	programs    []*syntax.Prog         // of the patterns that include
 }
 
 func newSelector(f mirror.Filter) (s selector, err error) {
@@ -38,7 +38,7 @@ func newSelector(f mirror.Filter) (s selector, err error) {
 		}
 		s.programs = append(s.programs, program)
 	}
-	s.spares, err = mirror.Filter{Exclude: f.Exclude}.Selector()
+	s.notExcluded, err = mirror.Filter{Exclude: f.Exclude}.Selector()
 	return s, err
 }
 
@@ -46,7 +46,7 @@ func newSelector(f mirror.Filter) (s selector, err error) {
 func (s selector) selectsSome(prefix string) bool {
 	// Only a pattern that ends in a wildcard matches a rest that no name has.
 	const anyRest = "\x00\x01\x02"
-	if !s.spares(prefix) && !s.spares(prefix+anyRest) {
+	if !s.notExcluded(prefix) && !s.notExcluded(prefix+anyRest) {
 		return false
 	}
 	return len(s.programs) == 0 ||

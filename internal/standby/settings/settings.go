@@ -4,7 +4,7 @@
 // Each part reads both clusters and changes what differs, so a run that fails is finished by the next one. Three rules
 // protect what the standby's own administrators have set up, and what may be the only copy:
 //
-//   - Only what the standby has created is deleted. A ledger in the [Store] lists that, and is saved before each change.
+//   - Only what the standby has created is deleted. A inventory in the [Store] lists that, and is saved before each change.
 //     A former source also deletes what it has handed over (ownership.go).
 //   - An error is never taken for absence: a part that cannot be read changes nothing.
 //   - What a promoted topic may need is kept.
@@ -111,9 +111,9 @@ type topicIDs map[string]model.UUID
 // A run is one call of Plan or Sync.
 type run struct {
 	Config
-	dry     bool
-	ledger  *ledger
-	summary Summary
+	dry       bool
+	inventory *inventory
+	summary   Summary
 
 	sourceIDs, localIDs topicIDs // of all topics
 	// own has the sorted topics of this cluster that are no mirrors, and promoted those of them that have been.
@@ -132,10 +132,10 @@ func newRun(cfg Config, dry bool) *run {
 }
 
 func (r *run) begin(ctx context.Context) (err error) {
-	if r.ledger, err = loadLedger(ctx, r.Store); err != nil {
+	if r.inventory, err = loadInventory(ctx, r.Store); err != nil {
 		return err
 	}
-	r.ledger.inherit(r.Inherit)
+	r.inventory.inherit(r.Inherit)
 	return r.readTopics(ctx)
 }
 
@@ -162,7 +162,7 @@ func (r *run) all(ctx context.Context) (Summary, error) {
 		}
 	}
 	if !r.dry {
-		if err := r.ledger.save(ctx); err != nil {
+		if err := r.inventory.save(ctx); err != nil {
 			r.problem("%v", err)
 		}
 	}
@@ -186,11 +186,11 @@ func (r *run) readTopics(ctx context.Context) (err error) {
 			continue
 		}
 		r.own = append(r.own, name)
-		if r.ledger.has(topicKind, name) {
+		if r.inventory.has(topicKind, name) {
 			r.promoted = append(r.promoted, name)
 		}
 	}
-	replace(r.ledger, topicKind, slices.Concat(r.Topics, r.promoted))
+	replace(r.inventory, topicKind, slices.Concat(r.Topics, r.promoted))
 	return nil
 }
 

@@ -14,7 +14,7 @@ import (
 
 // A proof compares the holes of a doubt with the source, once the copy has caught up. The copy goes on meanwhile, but
 // counts as not validated.
-type proof struct {
+type holeCheck struct {
 	isDue bool
 	// result and cancel are nil until it has started.
 	result <-chan error
@@ -23,37 +23,37 @@ type proof struct {
 
 var errOtherLeader = fmt.Errorf("the source's leader has changed: %w", kerr.FencedLeaderEpoch)
 
-// requireProof has the current leader of the source resolve an open doubt. It discards a proof that has started.
-func (p *partition) requireProof() {
-	if p.proof.cancel != nil {
-		p.proof.cancel()
+// requireHoleCheck has the current leader of the source resolve an open doubt. It discards a proof that has started.
+func (p *partition) requireHoleCheck() {
+	if p.holeCheck.cancel != nil {
+		p.holeCheck.cancel()
 	}
-	p.proof = proof{isDue: true}
+	p.holeCheck = holeCheck{isDue: true}
 	// A proof accepts a hole because of any later record at the source. So the doubt outlasts it, until those are copied.
-	p.doubt.until = model.NoOffset
-	p.doubt.epoch = p.via.leader.Epoch
-	p.doubt.canValidate = false
-	p.doubt.isConfirmed = true
-	p.publishDoubt()
+	p.holes.until = model.NoOffset
+	p.holes.epoch = p.via.leader.Epoch
+	p.holes.canValidate = false
+	p.holes.isConfirmed = true
+	p.publishHoles()
 	p.publish(func(s *status) { s.validated = false })
 }
 
-// followProof starts a proof that is due when the copy has caught up, and takes its result.
-func (l *link) followProof(ctx context.Context, p *partition) error {
-	if p.proof.isDue && p.proof.result == nil && p.progress.isAtEnd {
+// pollHoleCheck starts a proof that is due when the copy has caught up, and takes its result.
+func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
+	if p.holeCheck.isDue && p.holeCheck.result == nil && p.progress.isAtEnd {
 		ctx, cancel := context.WithCancel(ctx)
 		result := make(chan error, 1)
-		v := &prover{link: l, p: p, remote: l.remoteLog(p), doubt: p.doubt, end: p.end}
+		v := &holeChecker{link: l, p: p, remote: l.remoteLog(p), holes: p.holes, end: p.end}
 		l.running.Go(func() {
 			defer cancel()
 			result <- v.run(ctx)
 		})
-		p.proof.result = result
-		p.proof.cancel = cancel
+		p.holeCheck.result = result
+		p.holeCheck.cancel = cancel
 	}
 	select {
-	case err := <-p.proof.result:
-		p.proof = proof{isDue: err != nil}
+	case err := <-p.holeCheck.result:
+		p.holeCheck = holeCheck{isDue: err != nil}
 		return err
 	default:
 		return nil
@@ -61,20 +61,20 @@ func (l *link) followProof(ctx context.Context, p *partition) error {
 }
 
 // A prover carries out a proof in its own goroutine.
-type prover struct {
+type holeChecker struct {
 	link   *link
 	p      *partition // of which it uses only the fields that never change
 	remote *remoteLog
-	doubt  doubt
+	holes  unresolvedHoles
 	end    model.Offset // of the log when the proof started
 }
 
 // run returns a verdict unless compaction explains all that differs between the logs.
-func (v *prover) run(ctx context.Context) error {
-	v.link.proofs <- struct{}{}
-	defer func() { <-v.link.proofs }()
+func (v *holeChecker) run(ctx context.Context) error {
+	v.link.holeChecks <- struct{}{}
+	defer func() { <-v.link.holeChecks }()
 	leader := v.remote.route.leader
-	err := v.prove(ctx)
+	err := v.compareHoles(ctx)
 	if v.remote.route.leader != leader { // it has read two logs, which may differ
 		err = errOtherLeader
 	}
@@ -84,8 +84,8 @@ func (v *prover) run(ctx context.Context) error {
 	return nil
 }
 
-func (v *prover) prove(ctx context.Context) error {
-	hole, err := v.link.firstHole(ctx, v.p, v.doubt.from, v.end)
+func (v *holeChecker) compareHoles(ctx context.Context) error {
+	hole, err := v.link.firstHole(ctx, v.p, v.holes.from, v.end)
 	if err != nil || hole >= v.end {
 		return err
 	}
@@ -100,12 +100,12 @@ func (v *prover) prove(ctx context.Context) error {
 }
 
 // isOverdue reports whether the source may have removed a tombstone or a marker that the log lacks.
-func (v *prover) isOverdue() bool {
-	return v.p.mayMiss(freshness{since: v.doubt.since}, time.Now())
+func (v *holeChecker) isOverdue() bool {
+	return v.p.mayMiss(tombstoneClock{since: v.holes.since}, time.Now())
 }
 
 // stop returns the verdict for a difference. Nothing is agreed, so a resync copies the partition again.
-func (v *prover) stop(at model.Offset, what string) *verdict {
+func (v *holeChecker) stop(at model.Offset, what string) *lossError {
 	if v.isOverdue() {
 		return newStop(mirror.Compacted, "the copy took longer than delete.retention.ms, and has missed what the "+
 			"source had compacted its log with: at offset %d, %s", at, what)
@@ -115,7 +115,7 @@ func (v *prover) stop(at model.Offset, what string) *verdict {
 }
 
 // compare compares a range of offsets as Verify does.
-func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
+func (v *holeChecker) compare(ctx context.Context, from, to model.Offset) error {
 	for from < to {
 		part := v.link.newVerifier(v.p.local, v.remote, from, to)
 		// The holes show that the source compacts the topic, whatever the mirror's cleanup policy is.
@@ -133,7 +133,7 @@ func (v *prover) compare(ctx context.Context, from, to model.Offset) error {
 }
 
 // finish returns a verdict if a verifier finds a difference.
-func (v *prover) finish(ctx context.Context, part *verifier) error {
+func (v *holeChecker) finish(ctx context.Context, part *verifier) error {
 	for isDone := false; !isDone; {
 		err := v.p.interruption(ctx)
 		if err == nil {

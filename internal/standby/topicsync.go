@@ -43,7 +43,7 @@ const (
 
 // survey compares the topics of both clusters once. It adds topics and partitions, stops the mirrors of lost topics, and
 // counts the later writes to promoted ones.
-func (w *work) survey(ctx context.Context) error {
+func (w *work) syncTopics(ctx context.Context) error {
 	// Before the source's metadata, so that no mirror is newer than that.
 	topics := w.topics()
 	source, err := describeSourceOf(ctx, w.source, w.def, topics)
@@ -56,9 +56,9 @@ func (w *work) survey(ctx context.Context) error {
 	}
 	if ctx.Err() == nil && !errors.Is(err, errTopicsChanging) {
 		w.observe(func(o *observations) {
-			o.source = err
+			o.sourceErr = err
 			if err == nil {
-				o.surveyed = time.Now()
+				o.topicsSyncedAt = time.Now()
 			}
 		})
 	}
@@ -99,8 +99,8 @@ func withoutAbandoned(source sourceMetadata, topics []topic, filter mirror.Filte
 
 // stopLost stops the mirrors of the topics that the source has deleted or created again, and deletes the latter.
 func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []topic) (changed bool, _ error) {
-	stops, doubts := planStops(source, topics, w.observed().doubts, time.Now())
-	w.observe(func(o *observations) { o.doubts = doubts })
+	stops, missingSince := planStops(source, topics, w.observed().missingSince, time.Now())
+	w.observe(func(o *observations) { o.missingSince = missingSince })
 	if len(stops) == 0 && len(replaceable(source, topics)) == 0 {
 		return false, nil
 	}
@@ -108,7 +108,7 @@ func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []top
 	defer cancel()
 	err := w.writeFor(ctx, w.def, func(ctx context.Context) error {
 		// Another survey may have replaced a mirror meanwhile.
-		if stops, _ := planStops(source, w.reread(topics), doubts, time.Now()); len(stops) > 0 {
+		if stops, _ := planStops(source, w.reread(topics), missingSince, time.Now()); len(stops) > 0 {
 			if err := w.change(ctx, mirror.Change{Stops: stops}); err != nil {
 				return fmt.Errorf("stopping the mirror of a lost topic: %w", err)
 			}
@@ -127,8 +127,8 @@ func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []top
 // planStops returns the stops that are due, and since when each lost topic has been in doubt.
 func planStops(
 	source sourceMetadata, topics []topic, before map[model.UUID]time.Time, now time.Time,
-) (stops []mirror.PartitionStop, doubts map[model.UUID]time.Time) {
-	doubts = map[model.UUID]time.Time{}
+) (stops []mirror.PartitionStop, missingSince map[model.UUID]time.Time) {
+	missingSince = map[model.UUID]time.Time{}
 	for _, t := range where(topics, topic.isMirror) {
 		stop := mirror.Stop{Time: now, Agreed: model.NoOffset}
 		switch theirs := source.topics[t.name]; {
@@ -144,20 +144,20 @@ func planStops(
 		default:
 			continue
 		}
-		since, doubted := before[t.id]
-		if !doubted {
+		since, wasMissing := before[t.id]
+		if !wasMissing {
 			since = now
 		}
-		doubts[t.id] = since
+		missingSince[t.id] = since
 		// After a deletion, stale metadata could show only the old topic, which its ID gives away.
 		isCertain := now.Sub(since) >= lossDelay || t.isOrphan() && !t.OwnID
 		for _, p := range t.partitions {
-			if isNews := p.Stop == nil || p.Stop.Cause != stop.Cause; isNews && isCertain {
+			if isNewCause := p.Stop == nil || p.Stop.Cause != stop.Cause; isNewCause && isCertain {
 				stops = append(stops, mirror.PartitionStop{PartitionEpoch: p.inEpoch(), Stop: stop})
 			}
 		}
 	}
-	return stops, doubts
+	return stops, missingSince
 }
 
 // selection returns the topics of a source that a filter selects, and some others, in the order of their names.

@@ -13,7 +13,7 @@ import (
 // for their later records. If the source may have lost any, a proof (proof.go) decides.
 
 // A doubt describes the holes of a log whose later records it may still lack. Its zero value means that there are none.
-type doubt struct {
+type unresolvedHoles struct {
 	// from is at or before the first of them.
 	from model.Offset
 	// since is a time at which the source had nothing that the log lacks.
@@ -29,49 +29,49 @@ type doubt struct {
 	isConfirmed bool
 }
 
-func (d *doubt) isOpen() bool { return d.until != 0 }
+func (d *unresolvedHoles) exist() bool { return d.until != 0 }
 
 // isUnbounded reports whether it is unknown what the holes wait for, as it is until a proof has ended.
-func (d *doubt) isUnbounded() bool { return d.until == model.NoOffset }
+func (d *unresolvedHoles) isUnbounded() bool { return d.until == model.NoOffset }
 
 // noteHoles is called before the holes of a result are copied.
 func (p *partition) noteHoles(r *fetch.Result) {
-	if !p.doubt.isOpen() {
-		p.doubt = doubt{from: p.end, since: p.progress.fresh.since, isConfirmed: true}
+	if !p.holes.exist() {
+		p.holes = unresolvedHoles{from: p.end, since: p.progress.clock.since, isConfirmed: true}
 		p.publish(func(s *status) { s.holes = HolesKnown })
 	}
-	if !p.doubt.isUnbounded() && int64(p.doubt.until) < r.HighWatermark {
-		p.doubtUntil(r)
+	if !p.holes.isUnbounded() && int64(p.holes.until) < r.HighWatermark {
+		p.awaitReplacements(r)
 	}
 }
 
-// doubtUntil makes the holes, and with them all checkpoints, wait for the records that the source had at a result.
-func (p *partition) doubtUntil(r *fetch.Result) {
-	p.doubt.until = max(model.Offset(r.HighWatermark), p.end)
-	p.doubt.epoch = p.via.leader.Epoch
-	p.doubt.canValidate = p.via.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
-	p.publishDoubt()
+// awaitReplacements makes the holes, and with them all checkpoints, wait for the records that the source had at a result.
+func (p *partition) awaitReplacements(r *fetch.Result) {
+	p.holes.until = max(model.Offset(r.HighWatermark), p.end)
+	p.holes.epoch = p.via.leader.Epoch
+	p.holes.canValidate = p.via.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
+	p.publishHoles()
 }
 
-// publishDoubt is called after the offsets of a doubt have changed, except when its later records have been copied. The
+// publishHoles is called after the offsets of a doubt have changed, except when its later records have been copied. The
 // high watermark may not have reached those.
-func (p *partition) publishDoubt() {
+func (p *partition) publishHoles() {
 	p.publish(func(s *status) {
-		s.doubtFrom = p.doubt.from
-		s.isUnbounded = p.doubt.isUnbounded()
+		s.holesFrom = p.holes.from
+		s.isUnbounded = p.holes.isUnbounded()
 		if !s.isUnbounded { // after a loss this lowers it, since the source may never reach its former end again
-			s.validFrom = p.doubt.until
+			s.validFrom = p.holes.until
 		}
 	})
 }
 
-// followDoubt is called after a result has been copied.
-func (p *partition) followDoubt(r *fetch.Result) {
-	if p.doubt.isUnbounded() && !p.proof.isDue {
-		p.doubtUntil(r)
+// resolveHoles is called after a result has been copied.
+func (p *partition) resolveHoles(r *fetch.Result) {
+	if p.holes.isUnbounded() && !p.holeCheck.isDue {
+		p.awaitReplacements(r)
 	}
 	// From here on, a loss of the later records is one of copied records, which stops the copy.
-	if !p.doubt.isUnbounded() && p.end >= p.doubt.until {
-		p.doubt = doubt{}
+	if !p.holes.isUnbounded() && p.end >= p.holes.until {
+		p.holes = unresolvedHoles{}
 	}
 }

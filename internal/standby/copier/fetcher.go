@@ -15,17 +15,17 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
-// A laneKind says which partitions a lane has.
-type laneKind int8
+// A fetcherKind says which partitions a fetcher has.
+type fetcherKind int8
 
 const (
-	backlog laneKind = iota // those that are being checked or are behind
-	tail                    // those that have caught up
-	laneKinds
+	backlog fetcherKind = iota // those that are being checked or are behind
+	tail                       // those that have caught up
+	fetcherKinds
 )
 
 const (
-	// The lanes of a kind share a budget for their responses, each of which is within these bounds.
+	// The fetchers of a kind share a budget for their responses, each of which is within these bounds.
 	backlogBudget = 16 << 20
 	tailBudget    = 16 << 20
 	minFetchBytes = 256 << 10
@@ -35,7 +35,7 @@ const (
 	// slowFetch is the time above which the next response is smaller. It must arrive within franz-go's timeout.
 	slowFetch = 2 * time.Second
 
-	// How long a leader may wait for records. A partition that joins a lane may have to wait as long.
+	// How long a leader may wait for records. A partition that joins a fetcher may have to wait as long.
 	backlogWait = 100 * time.Millisecond
 	tailWait    = 500 * time.Millisecond
 
@@ -48,12 +48,12 @@ const (
 
 var errUncommitted = errors.New("the followers have not caught up with the leader")
 
-// A lane copies partitions from one broker of the source.
-type lane struct {
+// A fetcher copies partitions from one broker of the source.
+type fetcher struct {
 	link   *link
 	source *source
 	broker int32
-	kind   laneKind
+	kind   fetcherKind
 	wake   wakeup.Signal
 	// mustSweep means that a partition may have been retired or recalled.
 	mustSweep atomic.Bool
@@ -62,7 +62,7 @@ type lane struct {
 	arrivals  []*partition
 	responded time.Time // when the last request was sent whose response has been dealt with
 
-	// The rest belongs to the lane's goroutine.
+	// The rest belongs to the fetcher's goroutine.
 	parts      map[model.TopicPartition]*partition
 	queue      []*partition   // of a backlog: the order of the next request
 	buffer     []byte         // of a backlog: it has the last response
@@ -71,104 +71,104 @@ type lane struct {
 	isBusy     bool
 }
 
-// add hands a partition over to the lane.
-func (n *lane) add(p *partition) {
-	n.mu.Lock()
-	n.arrivals = append(n.arrivals, p)
-	n.mu.Unlock()
-	n.wake.Raise()
+// add hands a partition over to the fetcher.
+func (f *fetcher) add(p *partition) {
+	f.mu.Lock()
+	f.arrivals = append(f.arrivals, p)
+	f.mu.Unlock()
+	f.wake.Raise()
 }
 
-func (n *lane) lastResponse() time.Time {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.responded
+func (f *fetcher) lastResponse() time.Time {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.responded
 }
 
-func (n *lane) run(ctx context.Context) {
-	defer n.setBusy(false)
+func (f *fetcher) run(ctx context.Context) {
+	defer f.setBusy(false)
 	for ctx.Err() == nil {
-		n.parkUnwatched()
-		n.admit()
-		n.setBusy(len(n.parts) > 0)
+		f.parkUnwatched()
+		f.admit()
+		f.setBusy(len(f.parts) > 0)
 		var err error
 		switch {
-		case !n.isBusy:
-			n.buffer = nil
-			n.wake.Await(ctx, time.Hour)
-		case n.kind == backlog:
-			err = n.fetchBacklog(ctx)
+		case !f.isBusy:
+			f.buffer = nil
+			f.wake.Await(ctx, time.Hour)
+		case f.kind == backlog:
+			err = f.fetchBacklog(ctx)
 		default:
-			err = n.fetchTail(ctx)
+			err = f.fetchTail(ctx)
 		}
 		if errors.As(err, new(*fetch.RequestError)) {
-			n.fetchBytes = minFetchBytes
-			_, _ = n.source.describe(ctx, n.source.Any) // the broker may have another address now
+			f.fetchBytes = minFetchBytes
+			_, _ = f.source.describe(ctx, f.source.Any) // the broker may have another address now
 		}
 	}
 }
 
-func (n *lane) setBusy(isBusy bool) {
-	lanes := &n.link.busyLanes[n.kind]
+func (f *fetcher) setBusy(isBusy bool) {
+	fetchers := &f.link.busyFetchers[f.kind]
 	switch {
-	case isBusy && !n.isBusy:
-		lanes.Add(1)
-	case !isBusy && n.isBusy:
-		lanes.Add(-1)
+	case isBusy && !f.isBusy:
+		fetchers.Add(1)
+	case !isBusy && f.isBusy:
+		fetchers.Add(-1)
 	}
-	n.isBusy = isBusy
+	f.isBusy = isBusy
 }
 
 // admit takes the partitions that have arrived, and releases those that the link wants back.
-func (n *lane) admit() {
-	if n.mustSweep.Swap(false) {
-		for _, p := range n.parts {
+func (f *fetcher) admit() {
+	if f.mustSweep.Swap(false) {
+		for _, p := range f.parts {
 			if p.isRetired.Load() || p.isRecalled.Load() {
-				n.park(p, nil)
+				f.park(p, nil)
 			}
 		}
 	}
 	// One that has left may be among the arrivals again, and must not keep its earlier place too.
-	n.queue = slices.DeleteFunc(n.queue, func(p *partition) bool { return !n.has(p) })
-	n.mu.Lock()
-	arrivals := n.arrivals
-	n.arrivals = nil
-	n.mu.Unlock()
+	f.queue = slices.DeleteFunc(f.queue, func(p *partition) bool { return !f.has(p) })
+	f.mu.Lock()
+	arrivals := f.arrivals
+	f.arrivals = nil
+	f.mu.Unlock()
 	var admitted []*partition
 	for _, p := range arrivals {
 		if p.isRetired.Load() || p.isRecalled.Load() {
-			n.link.park(p)
+			f.link.park(p)
 			continue
 		}
 		// This replaces the partition of an earlier leader epoch, if that has not been swept yet.
-		n.parts[p.local.Name()] = p
+		f.parts[p.local.Name()] = p
 		admitted = append(admitted, p)
 	}
-	if n.kind == backlog {
-		n.queue = slices.DeleteFunc(append(admitted, n.queue...), func(p *partition) bool { return !n.has(p) })
+	if f.kind == backlog {
+		f.queue = slices.DeleteFunc(append(admitted, f.queue...), func(p *partition) bool { return !f.has(p) })
 		return
 	}
 	for _, p := range admitted {
-		n.session.Set(p.request())
-		p.publish(func(s *status) { s.tail = n })
+		f.session.Set(p.request())
+		p.publish(func(s *status) { s.tail = f })
 	}
 }
 
-func (n *lane) has(p *partition) bool { return n.parts[p.local.Name()] == p }
+func (f *fetcher) has(p *partition) bool { return f.parts[p.local.Name()] == p }
 
-// partitionOf returns nil if the lane no longer has the partition.
-func (n *lane) partitionOf(r *fetch.Result) *partition {
-	return n.parts[model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}]
+// partitionOf returns nil if the fetcher no longer has the partition.
+func (f *fetcher) partitionOf(r *fetch.Result) *partition {
+	return f.parts[model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}]
 }
 
-// release takes a partition out of the lane.
-func (n *lane) release(p *partition) {
-	delete(n.parts, p.local.Name())
-	if n.kind == backlog {
+// release takes a partition out of the fetcher.
+func (f *fetcher) release(p *partition) {
+	delete(f.parts, p.local.Name())
+	if f.kind == backlog {
 		return
 	}
-	n.session.Forget(p.local.Name())
-	responded := n.lastResponse()
+	f.session.Forget(p.local.Name())
+	responded := f.lastResponse()
 	p.publish(func(s *status) {
 		s.seen = later(s.seen, responded)
 		s.tail = nil
@@ -176,55 +176,55 @@ func (n *lane) release(p *partition) {
 }
 
 // park returns a partition to the link, with the error that it has had, if any.
-func (n *lane) park(p *partition, err error) {
-	n.release(p)
+func (f *fetcher) park(p *partition, err error) {
+	f.release(p)
 	if err != nil {
 		p.fail(err, time.Now())
 	}
-	n.link.park(p)
+	f.link.park(p)
 }
 
-// move hands a partition over to the lane of the other kind.
-func (n *lane) move(ctx context.Context, p *partition, to laneKind) {
-	n.release(p)
-	n.link.lane(ctx, n.broker, to).add(p)
+// move hands a partition over to the fetcher of the other kind.
+func (f *fetcher) move(ctx context.Context, p *partition, to fetcherKind) {
+	f.release(p)
+	f.link.fetcher(ctx, f.broker, to).add(p)
 }
 
 // options returns those of the next fetch, for the given number of partitions that are expected to have records.
-func (n *lane) options(budget int32, wait time.Duration, partitions int) fetch.Options {
-	share := max(budget/n.link.busyLanes[n.kind].Load(), minFetchBytes)
-	n.fetchBytes = min(n.fetchBytes, share)
+func (f *fetcher) options(budget int32, wait time.Duration, partitions int) fetch.Options {
+	share := max(budget/f.link.busyFetchers[f.kind].Load(), minFetchBytes)
+	f.fetchBytes = min(f.fetchBytes, share)
 	return fetch.Options{
 		Isolation:         fetch.ReadUncommitted,
 		KeepControl:       true,
 		MaxWait:           wait,
-		MaxBytes:          n.fetchBytes,
-		PartitionMaxBytes: max(n.fetchBytes/int32(partitions), readBytes),
+		MaxBytes:          f.fetchBytes,
+		PartitionMaxBytes: max(f.fetchBytes/int32(partitions), readBytes),
 	}
 }
 
 // adapt sizes the next response by how long the last one took.
-func (n *lane) adapt(took time.Duration) {
+func (f *fetcher) adapt(took time.Duration) {
 	if took > slowFetch {
-		n.fetchBytes = max(n.fetchBytes/2, minFetchBytes)
+		f.fetchBytes = max(f.fetchBytes/2, minFetchBytes)
 	} else {
-		n.fetchBytes = min(2*n.fetchBytes, maxFetchBytes)
+		f.fetchBytes = min(2*f.fetchBytes, maxFetchBytes)
 	}
 }
 
 // fetchBacklog makes one request for the first partitions of the queue. It returns an error of the request as a whole.
-func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
-	chosen := slices.Clone(n.queue[:min(len(n.queue), maxBacklogPartitions)])
-	waiting := n.queue[len(chosen):]
-	news := slices.DeleteFunc(slices.Clone(chosen), func(p *partition) bool { return p.phase != unchecked })
-	failed := n.startChecks(ctx, news)
-	n.confirmDoubts(ctx, chosen, failed)
-	n.findEpochStarts(ctx, chosen)
+func (f *fetcher) fetchBacklog(ctx context.Context) (requestErr error) {
+	chosen := slices.Clone(f.queue[:min(len(f.queue), maxBacklogPartitions)])
+	waiting := f.queue[len(chosen):]
+	toCheck := slices.DeleteFunc(slices.Clone(chosen), func(p *partition) bool { return p.phase != unchecked })
+	failed := f.startChecks(ctx, toCheck)
+	f.confirmReplacements(ctx, chosen, failed)
+	f.findEpochStarts(ctx, chosen)
 	var requests []fetch.Request
 	chosen = slices.DeleteFunc(chosen, func(p *partition) bool {
 		if err := failed[p]; err != nil {
 			requestErr = err
-			n.park(p, err)
+			f.park(p, err)
 			return true
 		}
 		requests = append(requests, p.request())
@@ -234,41 +234,41 @@ func (n *lane) fetchBacklog(ctx context.Context) (requestErr error) {
 		return requestErr
 	}
 	asked := time.Now()
-	opts := n.options(backlogBudget, backlogWait, len(chosen))
-	results := n.source.fetchInto(ctx, &n.buffer, n.broker, requests, opts)
-	n.adapt(time.Since(asked))
-	n.rejectReplaced(ctx, results)
-	n.rejectLost(ctx, results)
+	opts := f.options(backlogBudget, backlogWait, len(chosen))
+	results := f.source.fetchInto(ctx, &f.buffer, f.broker, requests, opts)
+	f.adapt(time.Since(asked))
+	f.rejectReplaced(ctx, results)
+	f.rejectLost(ctx, results)
 	uncommitted := awaitCommits(ctx, chosen)
 	var starved, served []*partition
 	for i, p := range chosen {
 		r := &results[i]
 		err := paused(errUncommitted)
 		if !uncommitted[p] {
-			err = n.apply(ctx, p, r, asked)
+			err = f.apply(ctx, p, r, asked)
 		}
 		switch {
 		case err != nil:
 			requestErr = err
-			n.park(p, err)
+			f.park(p, err)
 		case p.isSettled() && p.progress.isAtEnd:
-			n.move(ctx, p, tail)
+			f.move(ctx, p, tail)
 		case r.Advanced() || p.progress.isAtEnd:
 			served = append(served, p)
 		default:
 			starved = append(starved, p)
 		}
 	}
-	n.link.cfg.Broker.FlushJournals()
+	f.link.cfg.Broker.FlushJournals()
 	if len(served) == 0 && len(starved) > 0 {
 		// The first one must not stay first: a leader may read only one partition from its object store at a time.
 		served = starved[:1]
 		starved = starved[1:]
 		_ = retry.Sleep(ctx, backlogWait-time.Since(asked))
-		n.queue = slices.Concat(waiting, starved, served)
+		f.queue = slices.Concat(waiting, starved, served)
 		return requestErr
 	}
-	n.queue = slices.Concat(starved, waiting, served)
+	f.queue = slices.Concat(starved, waiting, served)
 	return requestErr
 }
 
@@ -293,72 +293,72 @@ func awaitCommits(ctx context.Context, parts []*partition) map[*partition]bool {
 }
 
 // fetchTail makes one request in the session. It returns an error of the request as a whole.
-func (n *lane) fetchTail(ctx context.Context) error {
-	opts := n.options(tailBudget, tailWait, 1)
+func (f *fetcher) fetchTail(ctx context.Context) error {
+	opts := f.options(tailBudget, tailWait, 1)
 	opts.PartitionMaxBytes = tailPartitionBytes // a session keeps it, so it must not depend on the round
 	asked := time.Now()
-	results, err := n.session.Fetch(ctx, opts)
+	results, err := f.session.Fetch(ctx, opts)
 	if errors.Is(err, fetch.ErrThrottled) {
 		return retry.Sleep(ctx, minPause)
 	}
 	if err != nil {
-		for _, p := range slices.Collect(maps.Values(n.parts)) {
-			n.park(p, err)
+		for _, p := range slices.Collect(maps.Values(f.parts)) {
+			f.park(p, err)
 		}
 		return err
 	}
-	n.adapt(time.Since(asked))
-	n.rejectReplaced(ctx, results)
+	f.adapt(time.Since(asked))
+	f.rejectReplaced(ctx, results)
 	for i := range results {
 		r := &results[i]
-		if p := n.partitionOf(r); p != nil {
-			n.applyTail(ctx, p, r, asked)
+		if p := f.partitionOf(r); p != nil {
+			f.applyTail(ctx, p, r, asked)
 		}
 	}
 	if len(results) > 0 {
-		n.link.cfg.Broker.FlushJournals()
+		f.link.cfg.Broker.FlushJournals()
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.responded = asked
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.responded = asked
 	return nil
 }
 
-func (n *lane) applyTail(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) {
+func (f *fetcher) applyTail(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) {
 	if r.Err != nil && !fetch.Retriable(r.Err) { // a session does not explain it
-		n.move(ctx, p, backlog)
+		f.move(ctx, p, backlog)
 		return
 	}
-	err := n.apply(ctx, p, r, asked)
+	err := f.apply(ctx, p, r, asked)
 	isStarved := !r.Advanced() && !p.progress.isAtEnd // a session would not report it again
 	switch {
 	case err != nil:
-		n.park(p, err)
+		f.park(p, err)
 	case !p.isSettled() || isStarved || p.progress.behind >= maxBehind:
-		n.move(ctx, p, backlog)
+		f.move(ctx, p, backlog)
 	case r.Advanced():
-		n.session.Set(p.request())
+		f.session.Set(p.request())
 	}
 }
 
 // apply deals with the result of a fetch that was sent at the given time.
-func (n *lane) apply(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) error {
+func (f *fetcher) apply(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) error {
 	if p.phase == probing && r.Err == nil {
-		p.short = suspicion{}
+		p.short = lossTimer{}
 		p.uncheck()
 		return errLagging
 	}
 	if r.Err != nil {
 		return p.explain(r, asked)
 	}
-	batches, err := batchesOf(n.link.cfg.Codecs, n.source.Cluster, r)
+	batches, err := batchesOf(f.link.cfg.Codecs, f.source.Cluster, r)
 	if err == nil && p.phase == comparing {
-		err = n.compare(ctx, p, r, batches)
+		err = f.compare(ctx, p, r, batches)
 	}
 	if err != nil || p.phase != copying {
 		return err
 	}
-	if err := n.copy(ctx, p, r, batches, asked); err != nil {
+	if err := f.copy(ctx, p, r, batches, asked); err != nil {
 		if p.cursor.Position().Offset < int64(p.end) { // this result was also to end the comparison
 			p.uncheck()
 		}

@@ -9,12 +9,12 @@ import (
 )
 
 func TestPartitionThatReturnsToABacklogIsQueuedOnce(t *testing.T) {
-	n := &lane{kind: backlog, wake: wakeup.New(), parts: map[model.TopicPartition]*partition{}}
+	n := &fetcher{kind: backlog, wake: wakeup.New(), parts: map[model.TopicPartition]*partition{}}
 	p := &partition{}
 	p.local = &broker.Partition{Topic: &broker.Topic{Name: "t"}}
 	n.add(p)
 	n.admit()
-	n.release(p) // its check has failed, and it is due again before the lane has looked up the broker
+	n.release(p) // its check has failed, and it is due again before the fetcher has looked up the broker
 	n.add(p)
 	n.admit()
 	if len(n.queue) != 1 {

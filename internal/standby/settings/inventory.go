@@ -19,12 +19,12 @@ type Store interface {
 }
 
 const (
-	ledgerVersion = 1
+	inventoryVersion = 1
 	// digestBytes keeps tens of thousands of items within the size of one record.
 	digestBytes = 12
 )
 
-// A kind is a section of the ledger.
+// A kind is a section of the inventory.
 type kind string
 
 const (
@@ -36,8 +36,8 @@ const (
 	schemaConfigKind kind = "schema_configs"
 )
 
-// storedLedger is the value in the Store.
-type storedLedger struct {
+// storedInventory is the value in the Store.
+type storedInventory struct {
 	Version   int               `json:"version"`
 	Created   map[kind][]string `json:"created,omitempty"`
 	Importing []string          `json:"importing,omitempty"`
@@ -46,8 +46,8 @@ type storedLedger struct {
 	Uncopied map[string]map[string]string `json:"uncopied,omitempty"`
 }
 
-// A ledger has the digests of what the standby has created, or is about to.
-type ledger struct {
+// A inventory has the digests of what the standby has created, or is about to.
+type inventory struct {
 	store   Store
 	saved   []byte
 	created map[kind]map[string]bool
@@ -61,17 +61,17 @@ type ledger struct {
 	uncopied map[string]map[string]string
 }
 
-func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
-	l := &ledger{store: store, created: map[kind]map[string]bool{}, uncopied: map[string]map[string]string{}}
+func loadInventory(ctx context.Context, store Store) (_ *inventory, err error) {
+	l := &inventory{store: store, created: map[kind]map[string]bool{}, uncopied: map[string]map[string]string{}}
 	if store == nil {
 		return l, nil
 	}
-	stored := storedLedger{Version: ledgerVersion}
+	stored := storedInventory{Version: inventoryVersion}
 	l.saved, err = store.Load(ctx)
 	if err == nil && len(l.saved) > 0 {
 		err = json.Unmarshal(l.saved, &stored)
 	}
-	if err == nil && stored.Version != ledgerVersion {
+	if err == nil && stored.Version != inventoryVersion {
 		err = fmt.Errorf("it has the unknown version %d", stored.Version)
 	}
 	if err != nil {
@@ -88,10 +88,10 @@ func loadLedger(ctx context.Context, store Store) (_ *ledger, err error) {
 	return l, nil
 }
 
-// save writes the ledger if it has changed.
-func (l *ledger) save(ctx context.Context) error {
-	stored := storedLedger{
-		Version: ledgerVersion, Created: map[kind][]string{}, Importing: l.importing, Matched: l.matched,
+// save writes the inventory if it has changed.
+func (l *inventory) save(ctx context.Context) error {
+	stored := storedInventory{
+		Version: inventoryVersion, Created: map[kind][]string{}, Importing: l.importing, Matched: l.matched,
 		Uncopied: l.uncopied,
 	}
 	for k, digests := range l.created {
@@ -110,31 +110,31 @@ func (l *ledger) save(ctx context.Context) error {
 	return nil
 }
 
-func (l *ledger) section(k kind) map[string]bool {
+func (l *inventory) section(k kind) map[string]bool {
 	if l.created[k] == nil {
 		l.created[k] = map[string]bool{}
 	}
 	return l.created[k]
 }
 
-func (l *ledger) has(k kind, item any) bool { return l.created[k][digest(item)] }
+func (l *inventory) has(k kind, item any) bool { return l.created[k][digest(item)] }
 
-func (l *ledger) add(k kind, item any) { l.section(k)[digest(item)] = true }
+func (l *inventory) add(k kind, item any) { l.section(k)[digest(item)] = true }
 
-func (l *ledger) remove(k kind, item any) { delete(l.created[k], digest(item)) }
+func (l *inventory) remove(k kind, item any) { delete(l.created[k], digest(item)) }
 
 // replace sets all items of a kind.
-func replace[T any](l *ledger, k kind, items []T) {
+func replace[T any](l *inventory, k kind, items []T) {
 	delete(l.created, k)
 	for _, item := range items {
 		l.add(k, item)
 	}
 }
 
-// digest identifies an item, which is a string or a value with a method ledgerKey.
+// digest identifies an item, which is a string or a value with a method inventoryKey.
 func digest(item any) string {
-	if keyed, ok := item.(interface{ ledgerKey() []any }); ok {
-		item = keyed.ledgerKey()
+	if keyed, ok := item.(interface{ inventoryKey() []any }); ok {
+		item = keyed.inventoryKey()
 	}
 	text, _ := json.Marshal(item) // the keys have only strings and integers
 	sum := sha256.Sum256(text)

@@ -59,7 +59,7 @@ func (r *rig) filterRequests(allows func(kmsg.Request) bool) {
 	}))
 }
 
-// copiesFrom reports whether a request is a lane's fetch at an offset or beyond. A proof reads there with read_committed.
+// copiesFrom reports whether a request is a fetcher's fetch at an offset or beyond. A hole check reads there with read_committed.
 func copiesFrom(req kmsg.Request, offset int64) bool {
 	const readUncommitted = 0
 	f, isFetch := req.(*kmsg.FetchRequest)
@@ -94,7 +94,7 @@ func TestCopyStopsIfTheSourceLosesWhatAProofHasReliedOn(t *testing.T) {
 		r.dst.write(around(batches{other})...)
 		log := around(batches{other, records(2, "k")})
 		r.src.write(log...)
-		bubble.Elapse(time.Minute) // so the first copy needs a proof
+		bubble.Elapse(time.Minute) // so the first copy needs a hole check
 
 		var hasStarted atomic.Bool
 		var limit atomic.Int64
@@ -110,7 +110,7 @@ func TestCopyStopsIfTheSourceLosesWhatAProofHasReliedOn(t *testing.T) {
 		})
 		r.start()
 		wait.Until(r.t, "the start of the proof", hasStarted.Load)
-		bubble.Elapse(time.Second) // for the lane's last fetch
+		bubble.Elapse(time.Second) // for the fetcher's last fetch
 		more := batches{large(7), large(8), large(9)}
 		r.src.write(append(more, records(20, "k"))...)
 		close(written)
