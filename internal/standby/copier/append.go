@@ -15,13 +15,28 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
-// copy appends the part of a result that is beyond the end of the log. The source had its state at the given time or
-// later.
+// This file appends the result of a fetch to a mirror's log, at the source's offsets. A fetcher calls copy for each
+// partition whose log has passed the comparison in check.go.
+//
+// A consumer does not receive every offset. If the log ends at 100 and the next batch starts at 150, there are two
+// explanations, and both need more than placeholders for the missing offsets:
+//
+//   - The offsets are a hole: compaction has removed their records. The copy then depends on the later records with the
+//     same keys (holes.go), and may have missed a tombstone (tombstones.go).
+//   - The offsets are in a gap: a range that an Ottla source skipped in a restore or a failover, so that no offset is
+//     used twice. The mirror must store the gap too, and recreate the transaction markers that are hidden in it.
+//     Otherwise the transactions would stay open in the mirror and block read_committed consumers.
+
+// copy appends the part of a fetch result that is beyond the end of the log. at is when the fetch was sent, so the
+// result shows the source as of that time or later.
 func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch, at time.Time) error {
+	// Restart the tombstone clock if the log cannot have missed a tombstone so far.
 	switch {
-	case p.end <= p.local.StartOffset(): // it has no record that a tombstone could delete
+	case p.end <= p.local.StartOffset(): // an empty log has no record that a tombstone could delete
 		p.progress.clock = tombstoneClock{since: at, isFirstCopy: true}
 	case p.progress.isAtEnd:
+		// A fetch session returns nothing for an idle partition, so the log may have been current long after its last
+		// result.
 		seen := p.read()
 		p.progress.clock = tombstoneClock{since: seen.lastSeen()}
 	}
@@ -35,13 +50,16 @@ func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batch
 			return err
 		}
 	}
-	p.publish(func(s *status) { s.cursor = r.Cursor }) // before the high watermark can pass the old one
+	// Publish the cursor before the write. A report asks the cursor for the source's epoch at the high watermark, which
+	// the write can move beyond the old cursor.
+	p.publish(func(s *status) { s.cursor = r.Cursor })
 	if err := f.write(p, next); err != nil {
 		return err
 	}
 	p.cursor = r.Cursor
 	p.noteProgress(r, at)
-	p.resolveHoles(r) // first, since it needs a result that is newer than the proof
+	// resolveHoles comes first, because it must use a result that was fetched after the hole check had ended.
+	p.resolveHoles(r)
 	if err := f.link.pollHoleCheck(ctx, p); err != nil {
 		return err
 	}
@@ -52,12 +70,14 @@ func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batch
 	return p.checkOpenTxn(r)
 }
 
-// plan returns the batches that take the log to the end of a result.
+// plan returns the batches that extend the log to the end of a fetch result.
 func (f *fetcher) plan(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) (*plan, error) {
 	next := &plan{end: p.end, gaps: p.progress.gaps, ownTxns: p.ownTxns()}
 	if r.Next() <= int64(p.end) {
 		return next, nil
 	}
+	// Missing offsets can be a gap only if the source's offsets are large enough to contain a gap. Other partitions are
+	// spared the request.
 	if r.HighWatermark >= gap.MinSize && (r.Compacted || r.From > int64(p.end)) {
 		if err := f.copyGaps(ctx, p, r); err != nil {
 			return nil, err
@@ -80,12 +100,14 @@ func (f *fetcher) plan(ctx context.Context, p *partition, r *fetch.Result, batch
 	return next, nil
 }
 
+// write appends the planned batches as the leader. It does not wait for the followers.
 func (f *fetcher) write(p *partition, next *plan) error {
 	if len(next.batches) == 0 {
 		return nil
 	}
 	copied, err := p.local.Copy(p.epoch, next.batches)
 	if err != nil {
+		// If the log has changed in spite of the error, p.end and the cursor no longer describe it.
 		if p.local.Log().EndOffset() != p.end {
 			p.uncheck()
 		}
@@ -105,13 +127,15 @@ func (f *fetcher) write(p *partition, next *plan) error {
 	return nil
 }
 
-// paused returns the problem of a partition that accepts no batches now.
+// paused wraps the reason why the local partition accepts no batches now.
 func paused(err error) error { return fmt.Errorf("the copy is paused: %w", err) }
 
+// noteProgress records whether a copied result has reached the source's high watermark.
 func (p *partition) noteProgress(r *fetch.Result, asked time.Time) {
 	g := &p.progress
 	if g.isNew {
-		// The first batch may begin before the source's log start, so this one can only follow when it has that batch.
+		// The first batch may begin before the source's log start offset. The mirror can move its own start there only
+		// once it has that batch, so remember the offset for raiseStart.
 		g.start = model.Offset(r.From)
 		g.isNew = false
 	}
@@ -123,10 +147,11 @@ func (p *partition) noteProgress(r *fetch.Result, asked time.Time) {
 	}
 }
 
-// raiseStart hides what a new log has below the source's start, once that is committed. Later, checkpoints move it.
+// raiseStart gives a new log the source's log start offset. Later changes of that offset arrive with checkpoints.
 func (f *fetcher) raiseStart(ctx context.Context, p *partition) error {
 	start := p.progress.start
 	if start > p.local.StartOffset() {
+		// The start cannot pass the high watermark. Try again with the next result.
 		if p.local.High() < start {
 			return nil
 		}
@@ -140,8 +165,8 @@ func (f *fetcher) raiseStart(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// checkOpenTxn stops a copy that lacks the marker of a transaction. That takes two responses, because a broker does not
-// read the offsets of one at the same instant.
+// checkOpenTxn stops the copy if a transaction is open in the mirror although the source has ended it. The source then
+// no longer has the marker.
 func (p *partition) checkOpenTxn(r *fetch.Result) error {
 	start, isOpen := p.local.Log().UnstableOffset()
 	switch {
@@ -150,6 +175,8 @@ func (p *partition) checkOpenTxn(r *fetch.Result) error {
 	case p.progress.endedTxn == start:
 		return missingMarker(start)
 	default:
+		// Wait for a second response that shows the same. A broker does not read the high watermark and the last stable
+		// offset at the same instant, so a single response can mislead.
 		p.progress.endedTxn = start
 	}
 	return nil
@@ -172,7 +199,8 @@ func (p *partition) openTxns() []producer.Info {
 	})
 }
 
-// ownTxns returns the ownTxns of a plan.
+// ownTxns returns the value for plan.ownTxns: the open transactions that this cluster's own producers began before the
+// topic became a mirror.
 func (p *partition) ownTxns() map[int64]int64 {
 	if !p.progress.hasOwnTxns {
 		return nil
@@ -183,12 +211,12 @@ func (p *partition) ownTxns() map[int64]int64 {
 			own[mirror.CopiedProducerID(id)] = id
 		}
 	}
+	// A mirror gets no new local transactions, so stop looking once all have ended.
 	p.progress.hasOwnTxns = len(own) > 0
 	return own
 }
 
-// copyGaps stores the source's gaps that a result enters. One that the log has not reached must not be stored, because
-// a promotion would continue after it.
+// copyGaps stores in the metadata the source's gaps that begin before the end of a fetch result.
 func (f *fetcher) copyGaps(ctx context.Context, p *partition, r *fetch.Result) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -201,10 +229,12 @@ func (f *fetcher) copyGaps(ctx context.Context, p *partition, r *fetch.Result) e
 		g.sourceGaps = all.Of(p.local.Topic.Name, p.local.Index)
 		g.sourceGapsEnd = r.HighWatermark
 	}
+	// A gap that the log has not reached must not be stored, because a promotion would continue after it.
 	entered := slices.DeleteFunc(slices.Clone(g.sourceGaps), func(s gap.Range) bool { return s.First >= r.Next() })
 	if len(entered) == 0 || slices.Equal(entered, g.gaps) {
 		return nil
 	}
+	// With the leader epoch, the controller rejects the change if this broker has been deposed.
 	stored := mirror.PartitionGaps{TopicIDPartition: p.local.ID(), LeaderEpoch: new(p.epoch)}
 	for _, s := range entered {
 		stored.Gaps = append(stored.Gaps, mirror.Range{First: model.Offset(s.First), End: model.Offset(s.End)})
@@ -217,11 +247,13 @@ func (f *fetcher) copyGaps(ctx context.Context, p *partition, r *fetch.Result) e
 	return nil
 }
 
-// addHiddenMarkers ends the open transactions if the source has skipped the rest of a gap, from the end of the log to
-// holeEnd. A restore writes their markers at the start of its gap, where no consumer gets them.
+// addHiddenMarkers adds markers for the mirror's open transactions if the source has skipped the rest of a gap. holeEnd
+// is the end of the skipped offsets. A restore ends open transactions with markers at the start of its gap, where no
+// consumer receives them.
 func (f *fetcher) addHiddenMarkers(ctx context.Context, p *partition, next *plan, holeEnd model.Offset) error {
 	gapEnd := model.Offset(next.gaps.Skip(int64(p.end)))
 	open := p.openTxns()
+	// The result must have skipped the whole gap, and the gap needs an offset for each marker.
 	if holeEnd < gapEnd || gapEnd-p.end < model.Offset(len(open)) {
 		return nil
 	}
@@ -229,6 +261,7 @@ func (f *fetcher) addHiddenMarkers(ctx context.Context, p *partition, next *plan
 		remote := f.link.remoteLog(p)
 		commit, err := outcomeOf(ctx, remote, txn, p.end)
 		if errors.Is(err, errNoRecords) {
+			// The outcome is unknown. That is harmless only if a visible marker follows the gap.
 			if err = requireMarkerAt(ctx, remote, txn, gapEnd); err == nil {
 				continue
 			}
@@ -244,7 +277,8 @@ func (f *fetcher) addHiddenMarkers(ctx context.Context, p *partition, next *plan
 // errNoRecords means that compaction or retention has removed a transaction's records from the source.
 var errNoRecords = errors.New("the source has no record of the transaction")
 
-// requireMarkerAt stops the copy unless a transaction's marker is among those that a failover writes after its gap.
+// requireMarkerAt stops the copy unless a transaction's marker follows the gap. Unlike a restore, a failover writes its
+// markers there, before any new records.
 func requireMarkerAt(ctx context.Context, remote *remoteLog, txn producer.Info, gapEnd model.Offset) error {
 	for from := gapEnd; ; {
 		got, err := remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadUncommitted})
@@ -269,7 +303,8 @@ func requireMarkerAt(ctx context.Context, remote *remoteLog, txn producer.Info, 
 
 func hasData(b batch.Batch) bool { return !b.Control() && b.Count() > 0 }
 
-// outcomeOf reports whether the source has committed a transaction that is open at an offset.
+// outcomeOf reports whether the source has committed a transaction that is open at an offset. It needs no marker: a
+// read_committed fetch of the transaction's records lists the aborted transactions.
 func outcomeOf(ctx context.Context, remote *remoteLog, txn producer.Info, openAt model.Offset) (bool, error) {
 	for from := txn.TxnStart; from < openAt; {
 		got, err := remote.read(ctx, from, fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true})

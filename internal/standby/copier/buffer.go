@@ -15,13 +15,20 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
-// franz-go allocates a buffer for each response. For a backlog, clearing and collecting those costs a fifth of the CPU
-// time, and the garbage doubles the heap. So a backlog fetcher lends one buffer to its connection, which decodes the
-// response itself and passes it on without the partitions. franz-go still does all else, such as SASL and throttling.
+// This file lets a fetcher that is catching up read all its responses into one reused buffer. franz-go allocates a new
+// buffer for each response. With responses of up to 16 MiB, clearing and collecting the buffers costs a fifth of the
+// CPU time, and the garbage doubles the heap. So the large part of the response bypasses franz-go:
 //
-// That needs a connection with one fetch at a time, which a fetcher has: franz-go keeps a separate one for fetches.
+//  1. fetchInto sends the fetch through a bufferedRequestor, which puts the buffer into the broker's bufferSlot.
+//  2. The connection, a bufferedConn, takes the buffer from the slot when franz-go writes the fetch.
+//  3. The connection reads the response into the buffer, decodes it, and gives franz-go a small response without the
+//     topics. franz-go still does everything else, such as SASL and throttling.
+//  4. The bufferedRequestor puts the topics back into the response that franz-go returns.
+//
+// This works only if the next response on the connection belongs to that fetch. A fetcher sends one fetch at a time,
+// and franz-go keeps a separate connection for fetches.
 
-// The start of a frame.
+// Sizes and positions of the fields at the start of a Kafka request or response.
 const (
 	sizeBytes          = 4
 	requestKeyAt       = sizeBytes
@@ -29,17 +36,18 @@ const (
 	correlationIDBytes = 4
 )
 
-// A loan is a buffer for the response to one fetch.
+// A responseBuffer receives the response to one fetch.
 type responseBuffer struct {
 	data    []byte
 	version int16                     // of the request
 	topics  []kmsg.FetchResponseTopic // of the response; they point into the buffer
 }
 
-// An offer holds a loan until a connection sends the fetch.
+// A bufferSlot passes a responseBuffer from the fetcher to the connection that sends the fetch.
 type bufferSlot = atomic.Pointer[responseBuffer]
 
-// fetchInto is Fetch for results that are valid only until the next call with the same buffer, which may be nil.
+// fetchInto is like Fetch, but reads the response into *buffer, which may be nil and is replaced if it is too small.
+// The results point into the buffer, so they are valid only until the next call with it.
 func (s *source) fetchInto(
 	ctx context.Context, buffer *[]byte, broker int32, requests []fetch.Request, opts fetch.Options,
 ) []fetch.Result {
@@ -48,7 +56,9 @@ func (s *source) fetchInto(
 	cluster := s.Cluster
 	cluster.Broker = func(int32) kmsg.Requestor { return to }
 	results := cluster.Fetch(ctx, broker, requests, opts)
-	if cap(to.returned) <= 2*maxFetchBytes { // a single batch can be much larger
+	// A single batch can be much larger than the limit of a fetch. Do not keep a buffer that has grown for such a
+	// batch.
+	if cap(to.returned) <= 2*maxFetchBytes {
 		*buffer = to.returned
 	}
 	return results
@@ -63,12 +73,14 @@ func (s *source) slotFor(broker int32) *bufferSlot {
 	return s.slots[broker]
 }
 
-// A lender makes its loan to the first fetch that it sends.
+// A bufferedRequestor provides its buffer for the first fetch that it sends, and passes on all other requests
+// unchanged.
 type bufferedRequestor struct {
 	to     kmsg.Requestor
 	slot   *bufferSlot
 	buffer *responseBuffer
-	// returned is the buffer, unless the fetch has failed. The connection may then still write to it.
+	// returned is the memory that the caller may reuse. It stays nil if the fetch has failed, because the connection
+	// may then still write to the buffer.
 	returned []byte
 }
 
@@ -77,6 +89,7 @@ func (l *bufferedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg
 	if buf == nil || req.Key() != kmsg.Fetch.Int16() {
 		return l.to.Request(ctx, req)
 	}
+	// A second fetch would overwrite the records of the first.
 	l.buffer = nil
 	l.slot.Store(buf)
 	defer l.slot.Store(nil)
@@ -91,7 +104,8 @@ func (l *bufferedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg
 	return resp, nil
 }
 
-// borrowing returns the option for a client that dials as another one does, and whose connections take loans.
+// bufferedDialer returns a client option that dials as the client like does, and wraps each connection in a
+// bufferedConn.
 func bufferedDialer(like *kgo.Client) kgo.Opt {
 	dial, _ := like.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error))
 	return kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -103,23 +117,24 @@ func bufferedDialer(like *kgo.Client) kgo.Opt {
 	})
 }
 
-// A borrower is a connection that reads the response to a fetch into the buffer that was offered for it.
+// A bufferedConn is a connection that reads the response to a fetch into the buffer from its slot.
 type bufferedConn struct {
 	net.Conn
 
-	slot   *bufferSlot // it is set before the first fetch
+	slot   *bufferSlot // set by source.OnBrokerConnect, before the first fetch
 	buffer atomic.Pointer[responseBuffer]
-	// unread is the rest of the frame that stands for a response.
+	// unread is the part of the shortened response that franz-go has yet to read.
 	unread []byte
 }
 
-// Write takes a whole request.
+// Write sends a request, and takes the buffer from the slot if the request is a fetch. frame must be a whole request.
 func (c *bufferedConn) Write(frame []byte) (int, error) {
 	isFetch := len(frame) >= requestVersionAt+2 && kmsg.Key(binary.BigEndian.Uint16(frame[requestKeyAt:])) == kmsg.Fetch
 	if !isFetch || c.slot == nil {
 		return c.Conn.Write(frame)
 	}
 	if l := c.slot.Swap(nil); l != nil {
+		// A response does not contain its version, which receive needs for decoding.
 		l.version = int16(binary.BigEndian.Uint16(frame[requestVersionAt:]))
 		c.buffer.Store(l)
 	}
@@ -140,7 +155,7 @@ func (c *bufferedConn) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// receive reads a response, and returns its frame without the topics.
+// receive reads a fetch response into the buffer, and keeps its topics. It returns the response encoded without them.
 func (l *responseBuffer) receive(conn io.Reader) ([]byte, error) {
 	frame := make([]byte, sizeBytes)
 	if _, err := io.ReadFull(conn, frame); err != nil {
@@ -157,6 +172,8 @@ func (l *responseBuffer) receive(conn io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(conn, l.data); err != nil {
 		return nil, err
 	}
+
+	// Skip the response header, and decode the body.
 	resp := kmsg.FetchResponse{Version: l.version}
 	body := kbin.Reader{Src: l.data}
 	body.Span(correlationIDBytes)
@@ -166,6 +183,8 @@ func (l *responseBuffer) receive(conn io.Reader) ([]byte, error) {
 	if err := resp.ReadFrom(body.Src); err != nil {
 		return nil, fmt.Errorf("decoding the response to a fetch: %w", err)
 	}
+
+	// Build the frame for franz-go from the original header and the remaining fields.
 	l.topics = resp.Topics
 	resp.Topics = nil
 	frame = append(frame, l.data[:len(l.data)-len(body.Src)]...)

@@ -14,24 +14,33 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// This file compares the end of a log with the source before anything is appended to it.
+// This file compares the end of a mirror's log with the source before anything is appended to it. Say the mirror has
+// copied up to offset 100. While its broker restarts, the source loses offsets 90 to 99 in an unclean election, and
+// writes other records up to 120. A fetch from 100 would succeed, and the mirror would mix two histories. A follower
+// detects this by leader epochs, but a mirror's batches have local epochs instead of the source's.
+//
+// So the fetcher starts at the log's last batch with records, and compares the source's batches with the log until it
+// reaches the log's end. It also has the source validate the position in the last checkpoint, which does have the
+// source's epoch. A difference stops the copy.
 
-// maxEmptyBatches is how many batches without records the search for a log's last record passes.
+// maxEmptyBatches limits how many batches startCheck reads backwards to find a batch with records.
 const maxEmptyBatches = 16
 
-// check is the state of that comparison.
+// check is the state of a partition's comparison with the source.
 type check struct {
 	// saved is the source's position in the last checkpoint, if the log reaches it. Otherwise its offset is negative.
 	saved fetch.Position
-	// truncation is what the source's leader epochs say about saved. It is no proof, because the log may have been
-	// copied again since, so the comparison starts there.
+	// truncation is set if the source's leader epochs show that it has truncated its log below saved. That alone does
+	// not stop the copy, because the mirror may have been copied again since the checkpoint. The comparison starts at
+	// the divergence instead.
 	truncation *fetch.TruncationError
-	hasMatch   bool // both sides have some record
-	// digest is that of the log's last batch, or nil if the source is not asked for its own.
+	hasMatch   bool // some record has been found equal in both logs
+	// digest is the hash of the log's last batch (digest.go), or nil if the batch is to be fetched and compared.
 	digest []byte
 }
 
-// startChecks chooses the position of unchecked partitions. It returns the errors of those that it cannot place.
+// startChecks chooses the offsets at which unchecked partitions start to fetch. It returns the errors of the partitions
+// for which that fails, and leaves them unchecked.
 func (f *fetcher) startChecks(ctx context.Context, parts []*partition) map[*partition]error {
 	failed := map[*partition]error{}
 	var validations, starts []fetch.Request
@@ -55,7 +64,8 @@ func (f *fetcher) startChecks(ctx context.Context, parts []*partition) map[*part
 			failed[validated[i]] = err
 		}
 	}
-	// A fetch would find the start too, but with a request for each partition.
+	// Move new logs to the source's log start offset. A fetch would find that offset too, but with an extra request for
+	// each partition.
 	for i, r := range f.source.ListStarts(ctx, f.broker, starts) {
 		if r.Err != nil {
 			failed[started[i]] = r.Err
@@ -78,6 +88,8 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 	if found && saved.Position.Epoch != fetch.NoEpoch && saved.Position.Offset <= int64(p.end) {
 		p.check.saved = saved.Position
 	}
+
+	// Walk backwards over placeholders, and over the gaps of restores and failovers. Neither has records to compare.
 	gaps := f.link.gapsOf(p.local)
 	from := p.end
 	var last batch.Batch
@@ -90,7 +102,7 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 		if err != nil {
 			return err
 		}
-		if len(batches) == 0 || batches[0].BaseOffset() > before { // compaction has removed it
+		if len(batches) == 0 || batches[0].BaseOffset() > before { // compaction has removed that offset
 			break
 		}
 		from = max(batches[0].BaseOffset(), p.local.StartOffset())
@@ -105,13 +117,15 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 	if last != nil {
 		p.progress.last = spanOf(last)
 	}
+	// A request for a digest names the topic by its ID.
 	if len(last) >= minDigestBytes && p.via.topicID != model.ZeroUUID && !isCorrupt(last) {
 		p.check.digest = digestOf(last)
 	}
 	return nil
 }
 
-// resetProgress derives the progress from the log. It keeps what only the earlier responses of the source have shown.
+// resetProgress derives the partition's progress from the log. It keeps the tombstone clock and the pending log start
+// offset, which come from earlier responses of the source.
 func (p *partition) resetProgress(saved Saved) {
 	isEmpty := p.end <= p.local.StartOffset()
 	hasMissed := p.stored.Missed != nil && p.stored.Missed.End == p.end
@@ -129,7 +143,8 @@ func (p *partition) resetProgress(saved Saved) {
 	}
 }
 
-// noteValidation applies the result of validating the saved position.
+// noteValidation takes the source's result of validating the checkpoint's position. After a truncation, it moves the
+// start of the comparison back to where the logs may diverge.
 func (p *partition) noteValidation(err error) error {
 	found, isTruncated := errors.AsType[*fetch.TruncationError](err)
 	if !isTruncated {
@@ -143,7 +158,8 @@ func (p *partition) noteValidation(err error) error {
 	return nil
 }
 
-// compare compares the part of a result that the log has. At its end, the partition starts to copy.
+// compare compares a fetch result with the log, as far as they overlap. When the comparison reaches the log's end
+// without a difference, the partition starts to copy.
 func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, batches []batch.Batch) error {
 	next := model.Offset(r.Next())
 	found := f.link.newComparison(p.local)
@@ -161,12 +177,14 @@ func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, ba
 	isShort := r.HighWatermark < int64(p.end) && r.Next() >= r.HighWatermark
 	switch {
 	case isShort:
-		// The high watermark of a new leader lags, but it accepts any offset up to the end of its log.
+		// The source may have lost records, or may only have a new leader whose high watermark lags. A leader accepts
+		// any offset up to the end of its log, so a fetch at the mirror's end distinguishes the two.
 		p.phase = probing
 		p.seek(p.end)
 	case next < p.end:
 		p.cursor = r.Cursor
 	case p.check.truncation != nil && !p.check.hasMatch:
+		// The epochs show a truncation, and no equal record contradicts them.
 		return truncatedByEpoch(p.check.truncation)
 	default:
 		p.phase = copying
@@ -174,16 +192,17 @@ func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, ba
 	return nil
 }
 
-// errLagging is a state that passes.
+// errLagging is a retriable error: the source has the records, but does not return them yet.
 var errLagging = fmt.Errorf("the source's leader has not committed all copied records yet: %w", kerr.OffsetNotAvailable)
 
-// explain returns what an error of a fetch means for a partition, or nil if it can go on.
+// explain interprets the error of a fetch. It returns a *lossError if the source has lost records, another error if the
+// partition should be retried after a pause, and nil if it can be fetched again at once.
 func (p *partition) explain(r *fetch.Result, now time.Time) error {
 	if found, ok := errors.AsType[*fetch.TruncationError](r.Err); ok {
 		if found.Divergence < int64(p.end) {
 			return truncatedByEpoch(found)
 		}
-		p.uncheck() // the cursor of a new log is beyond its end
+		p.uncheck() // nothing copied is lost; the cursor of a new log can be beyond the log's end
 		return found
 	}
 	if beyond, ok := errors.AsType[*fetch.BeyondEndError](r.Err); ok {
@@ -196,18 +215,22 @@ func (p *partition) explain(r *fetch.Result, now time.Time) error {
 		p.short = lossTimer{}
 		return r.Err
 	case deleted.LogStart <= int64(p.end) || p.progress.isNew:
+		// The source has deleted only offsets that the mirror has, or a new mirror never needed. Continue at the
+		// source's log start offset.
 		p.cursor = r.Cursor
 		return nil
 	case p.phase != copying && p.check.truncation != nil && !p.check.hasMatch:
 		return truncatedByEpoch(p.check.truncation)
 	}
+	// The source's retention has overtaken the copy, so the log must restart at the source's log start offset.
 	return &lossError{missed: missedRange(p.stored.Missed, p.end, model.Offset(deleted.LogStart))}
 }
 
-// explainShort returns the error for a source whose log ends before this one. Unless its leader epochs explain that,
-// the broker may be a former leader that does not know it yet.
+// explainShort returns the error for a source whose log ends before the mirror's.
 func (p *partition) explainShort(sourceEnd model.Offset, now time.Time) error {
 	const format = "the source's log ends at offset %d, but the copy at %d"
+	// The responding broker may be a former leader that does not know it yet. So stop the copy only if the leader
+	// epochs show a truncation too, or if the log has stayed short for confirmTime.
 	if sourceEnd < p.end && (p.check.truncation != nil || p.short.confirms(mirror.Truncated, now)) {
 		return truncated(sourceEnd, format, sourceEnd, p.end)
 	}

@@ -12,17 +12,25 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// This file compares batches of a mirror with those of its source. It is pure.
+// This file compares batches of a mirror with batches of its source, for the check before a copy (check.go) and for
+// verification (verify.go). It does no I/O.
+//
+// Comparing bytes is not enough. The copy changes each batch's leader epoch and producer ID, and the two clusters
+// compact independently: a batch with offsets 10 to 14 may have five records on one side and two on the other. So equal
+// batches are skipped whole, and other batches are decoded and merged by offset. A record that only one side has is a
+// difference, unless the other side may have compacted it.
 
+// maxDifferences limits how many differences are listed. All are counted.
 const maxDifferences = 20
 
-// A digest stands for a key, or for all of a record that a consumer can see.
+// A digest is the hash of a key, or of everything that a consumer can see of a record.
 type digest = [sha256.Size]byte
 
 // A comparison collects the results of comparing consecutive ranges of offsets.
 type comparison struct {
 	codecs *batch.Codecs
-	// gaps are left out, because a consumer sees nothing in them.
+	// gaps has the offsets that a restore or a failover has skipped. They are not compared, because a consumer sees
+	// nothing in them.
 	gaps                gap.List
 	inStandby, inSource absences
 
@@ -33,14 +41,15 @@ type comparison struct {
 	agreed model.Offset
 }
 
-// absences is about the records that one side lacks.
+// absences determines how a comparison treats the records that one side lacks.
 type absences struct {
 	what string // describes such a difference
 	// mayCompact means that the side may lack a record that compaction can remove.
 	mayCompact bool
-	// search, if not nil, gets the records that compaction removes only for a reason that the other side's log shows.
+	// search, if not nil, collects the missing records that compaction may remove only if they were aborted or
+	// replaced. It later looks for that evidence in the other side's log.
 	search *search
-	// deletions is nil if search is, and gets the tombstones.
+	// deletions collects the missing tombstones. It is nil if search is nil.
 	deletions *deletionCheck
 }
 
@@ -55,13 +64,13 @@ type entry struct {
 	mayExpire bool
 }
 
-// A side is what remains to be compared of one log: the entries of a batch, and the batches after it.
+// A side is the part of one log that has yet to be compared: the entries of a decoded batch, and the batches after it.
 type side struct {
 	entries []entry
 	batches []batch.Batch
 }
 
-// next returns a lower bound of the side's next offset, or else end.
+// next returns a lower bound of the offset of the side's next record, or end if nothing is left.
 func (s *side) next(end model.Offset) model.Offset {
 	switch {
 	case len(s.entries) > 0:
@@ -78,6 +87,8 @@ func (c *comparison) compare(ours, theirs []batch.Batch, from, to model.Offset) 
 	local := &side{batches: ours}
 	remote := &side{batches: theirs}
 	for {
+		// Work on the lowest remaining offset. Each side that may have a record there must be decoded before the
+		// entries are compared.
 		at := min(local.next(to), remote.next(to))
 		var err error
 		switch {
@@ -97,7 +108,8 @@ func (c *comparison) compare(ours, theirs []batch.Batch, from, to model.Offset) 
 	}
 }
 
-// skipEqual passes the next batch of both sides if they are equal, and within the range.
+// skipEqual skips the next batch of both sides if the two are equal and lie within the range. It reports whether it
+// did.
 func (c *comparison) skipEqual(local, remote *side, from, to model.Offset) bool {
 	if len(local.entries)+len(remote.entries) > 0 || len(local.batches) == 0 || len(remote.batches) == 0 {
 		return false
@@ -115,12 +127,13 @@ func (c *comparison) skipEqual(local, remote *side, from, to model.Offset) bool 
 	return true
 }
 
-// sameBatch reports whether two batches differ at most in what a copy changes.
+// sameBatch reports whether two batches are equal, apart from the header fields that copying changes.
 func sameBatch(a, b batch.Batch) bool {
 	return headerOf(a) == headerOf(b) && bytes.Equal(a.Body(), b.Body())
 }
 
-// headerOf returns the fields that a batch shares with its copy. Digests have them in this order.
+// headerOf returns the header fields that a batch shares with its copy. digestOf hashes them in this order, and the
+// hash is sent between clusters.
 func headerOf(b batch.Batch) [7]int64 {
 	return [...]int64{
 		int64(b.BaseOffset()), int64(b.NextOffset()), int64(b.Count()), int64(b.Attributes()), copiedProducer(b),
@@ -130,7 +143,7 @@ func headerOf(b batch.Batch) [7]int64 {
 
 func copiedProducer(b batch.Batch) int64 { return mirror.CopiedProducerID(b.Producer().ID) }
 
-// expand replaces the next batch of a side with its entries.
+// expand decodes the next batch of a side into entries for the offsets in [from, to).
 func (c *comparison) expand(s *side, from, to model.Offset) error {
 	b := s.batches[0]
 	s.batches = s.batches[1:]
@@ -161,6 +174,7 @@ func (c *comparison) expand(s *side, from, to model.Offset) error {
 // appendContent appends an encoding that differs between any two records that a consumer can tell apart.
 func appendContent(dst []byte, b batch.Batch, r batch.Record) []byte {
 	field := func(value []byte) {
+		// The prefix keeps adjacent fields apart, and distinguishes null from empty.
 		dst = fmt.Appendf(dst, "%t %d:", value == nil, len(value))
 		dst = append(dst, value...)
 	}
@@ -206,6 +220,7 @@ func (c *comparison) lacks(absent absences, e entry) {
 		c.differ(standbyop.Difference{Offset: e.offset, What: absent.what})
 		return
 	}
+	// Assume compaction for now. A verifier turns the record into a difference if its search finds no evidence.
 	c.Compacted++
 	switch {
 	case absent.search == nil:

@@ -1,17 +1,25 @@
-// Package copier copies partitions of a standby's source into the mirror partitions that this broker leads.
+// Package copier copies records from another cluster, the source of a standby, into the mirror partitions that this
+// broker leads. A mirror partition has the same records at the same offsets as the source's partition.
 //
-// It is a consumer of the source and an ordinary leader at home. Each standby has a link to its source. A link has two
-// fetchers to each source broker, and each fetcher has a goroutine and a connection. A partition belongs to one goroutine at
-// a time:
+// To the source, the copier is a consumer. In its own cluster it appends as the partition's leader, so the followers
+// replicate the records as usual.
 //
-//	         its leader is known               it has caught up
-//	 parked ─────────────────────▶ backlog fetcher ────────────────▶ tail fetcher (a fetch session)
-//	(link)  ◀─────────────────────              ◀────────────────
-//	         an error, in any fetcher               it falls behind
+// A [Copier] has one link for each standby (link.go). A link has two fetchers for each broker of the source
+// (fetcher.go), each with its own goroutine and connection. One goroutine at a time owns a partition. A partition that
+// no fetcher owns is parked at the link, which looks up its leader in the source:
 //
-// In each local leader epoch, and whenever the source seems to lack records, the backlog fetcher first compares the end of
-// the log with the source. The copier keeps no state of its own: what it cannot repair becomes a mirror.Stop in the
-// metadata. It discards a log only after the source has deleted all its offsets, and later ones.
+//	        its leader is known                      it has caught up
+//	parked ─────────────────────▶ backlog fetcher ────────────────▶ tail fetcher (a fetch session)
+//	(link) ◀─────────────────────                 ◀────────────────
+//	       an error, in any fetcher                  it falls behind
+//
+// In each local leader epoch, and whenever the source seems to lack records, the backlog fetcher first compares the end
+// of the log with the source (check.go). If the source has lost records, the mirror may be their only copy. So the
+// copier does not truncate as a follower would: it stores a mirror.Stop in the metadata, and an operator decides. It
+// discards a log only when the source's log start offset has passed the log's end.
+//
+// The copier has no files of its own. A new leader derives its state from the log, the metadata and the last
+// checkpoint.
 package copier
 
 import (
@@ -35,31 +43,34 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
-// A replica starts to lead some time after the metadata has changed, and nothing announces that.
+// A replica starts to lead some time after the metadata has changed, and no event announces that. So Run polls: after
+// awaitLeadInterval while it waits for such a replica, and otherwise after reconcileInterval.
 const (
 	awaitLeadInterval = 100 * time.Millisecond
 	reconcileInterval = 5 * time.Second
 )
 
-// Config has what a Copier needs.
+// Config holds the dependencies of a Copier.
 type Config struct {
 	Broker  *broker.Broker
 	Codecs  *batch.Codecs
 	Metrics *metric.Registry
 	Log     *slog.Logger
-	// Connect returns a new client of a standby's source, with further options that override its own. Its dialer must
-	// include TLS.
+	// Connect returns a new client of a standby's source. The given options override the client's usual options. The
+	// client's dialer must include TLS, because buffer.go wraps the connections and needs their plain text.
 	Connect func(mirror.Standby, ...kgo.Opt) (*kgo.Client, error)
-	// Saved reports false if the last checkpoint lacks a partition.
+	// Saved returns a partition's entry in the standby's last checkpoint, or false if there is none.
 	Saved func(standby string, id model.TopicIDPartition) (Saved, bool)
 }
 
-// Saved is what the last checkpoint has about a partition.
+// Saved is a partition's entry in the last checkpoint, which is the latest state of the source that the standby has
+// copied completely.
 type Saved struct {
-	// End is where the source's log ended at Time, or later.
+	// End is the source's high watermark, read at Time or a little later.
 	End  model.Offset
 	Time time.Time
-	// Position is the source's position at End or beyond. Its epoch is fetch.NoEpoch if that is unknown.
+	// Position is an offset at or beyond End that the copy had reached, with the source's leader epoch of the records
+	// before it. The epoch is fetch.NoEpoch if it is unknown.
 	Position fetch.Position
 	// NextEpoch is the mirror's first leader epoch after the checkpoint, or 0 if that is unknown.
 	NextEpoch model.Epoch
@@ -70,12 +81,13 @@ type Copier struct {
 	cfg     Config
 	changed wakeup.Signal
 	copied  *prometheus.CounterVec
-	// busyFetchers counts the fetchers of each kind that have partitions, and so share its byte budget.
+	// busyFetchers counts, for each kind, the fetchers of all links that have partitions. They share the kind's byte
+	// budget.
 	busyFetchers [fetcherKinds]atomic.Int32
 
 	mu    sync.Mutex
 	links map[string]*link // by the name of the standby; only Run changes it
-	// suspended has the verifiers that wait for their next request, by token.
+	// suspended has the unfinished verifications that wait for the client's next request, by resume token.
 	suspended map[string]*verifier
 }
 
@@ -91,10 +103,10 @@ func New(cfg Config) *Copier {
 	}
 }
 
-// MetadataChanged makes Run look at the broker's image. It does not block.
+// MetadataChanged makes Run read the broker's metadata again. It does not block.
 func (c *Copier) MetadataChanged() { c.changed.Raise() }
 
-// Run copies until ctx ends, and returns when all its goroutines have.
+// Run copies until ctx ends, and returns when all its goroutines have ended.
 func (c *Copier) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -112,7 +124,7 @@ func (c *Copier) Run(ctx context.Context) {
 	}
 }
 
-// A lead is a mirror partition that this broker leads, as the metadata has it.
+// A ledPartition is a mirror partition that this broker leads, with its state in the metadata.
 type ledPartition struct {
 	local  *broker.Partition
 	epoch  model.Epoch
@@ -120,12 +132,14 @@ type ledPartition struct {
 	stored mirror.Partition
 }
 
-// ledPartitions returns the leads by standby. isComplete is false if the metadata has more, which are not ready yet.
+// ledPartitions returns the mirror partitions that this broker leads, by standby. isComplete is false if the metadata
+// makes the broker the leader of further partitions, whose replicas are not ready yet.
 func (c *Copier) ledPartitions() (led map[string][]ledPartition, isComplete bool) {
 	b := c.cfg.Broker
 	img := b.Image()
 	led = map[string][]ledPartition{}
 	isComplete = true
+	// mirror.OfTopic decodes JSON, so call it only once for each topic.
 	topics := map[model.UUID]mirror.Topic{}
 	for id, described := range img.PartitionsOn(b.NodeID()) {
 		topic, known := topics[id.ID]
@@ -163,11 +177,13 @@ func (c *Copier) leading(id model.TopicIDPartition, described *image.Partition) 
 	return local
 }
 
-// reconcile gives each standby with leads a link that has them.
+// reconcile starts and stops links so that each standby in led has a link, and gives each link its partitions.
 func (c *Copier) reconcile(ctx context.Context, led map[string][]ledPartition, running *sync.WaitGroup) {
 	img := c.cfg.Broker.Image()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	// Stop the links that have nothing to copy. A link keeps its clients, so new client properties need a new link too.
 	for name, l := range c.links {
 		now, _ := mirror.Find(img, name)
 		isSameSource := now.SourceID == l.standby.SourceID && maps.Equal(now.Client, l.standby.Client)
@@ -187,7 +203,8 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]ledPartition, r
 			c.links[name] = l
 			running.Go(func() { l.run(linkCtx) })
 		}
-		// The link's goroutine cannot start this work, because it may be waiting for a source that hangs.
+		// Scan for holes in separate goroutines. The link's goroutine cannot start them, because it may be waiting for
+		// a source that hangs, and that is when a failover needs their result.
 		l := c.links[name]
 		for _, p := range l.setPartitions(leads) {
 			running.Go(func() { l.scanForHoles(ctx, p) })

@@ -10,23 +10,34 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A deletionCheck examines the tombstones that one side lacks. Compaction removes the last record of a key only after
-// the earlier ones, so that side has missed the deletion if it still has a value of the key.
+// A deletionCheck decides whether it matters that one side of a verification lacks tombstones.
+//
+// Say the source has a tombstone for key k at offset 50, and the mirror has nothing there. Usually the tombstone has
+// just expired in the mirror. But compaction removes the last record of a key only after the earlier records. So if the
+// mirror still has a value of k at offset 10, it has missed the deletion. The check has three phases:
+//
+//  1. Search the side with the tombstones, and drop the tombstones that were aborted or replaced by a later record.
+//  2. Read the other side from its start, and collect the values that precede the remaining tombstones.
+//  3. Search that side, and drop the values that were aborted or replaced. Each remaining value is a missed deletion.
+//
+// That can read both whole logs, so a verifier checks many tombstones together, in steps that can span requests.
 type deletionCheck struct {
-	// tombstones gets them all, and leaves those that are the last committed records of their keys.
+	// tombstones is the search of phase 1. The comparison adds every missing tombstone to it.
 	tombstones *search
-	// deletedAt has the offsets of those by key. It is nil until that search has ended.
+	// deletedAt has the offsets of the tombstones that remain after phase 1, by key. It is nil until then.
 	deletedAt map[digest]model.Offset
-	// next and end are the offsets of the lacking side that have yet to be read for values.
+	// next and end bound the offsets that phase 2 has yet to read.
 	next, end model.Offset
-	// values has the values before those tombstones. If it gets full, it is searched and replaced.
+	// values is the search of phase 3. When it is full, isSearching suspends phase 2 until the search has run and has
+	// been replaced. That bounds the memory.
 	values      *search
 	isSearching bool
 	// missed has the result: the offsets of the tombstones whose keys still have a value.
 	missed map[model.Offset]bool
 }
 
-// newDeletionCheck takes the logs of a search in the side that has the tombstones, and in the side that lacks them.
+// newDeletionCheck takes the readers, as for newSearch, of the side that has the tombstones and of the side that lacks
+// them.
 func newDeletionCheck(codecs *batch.Codecs, having, lacking []logReader) *deletionCheck {
 	return &deletionCheck{
 		tombstones: newSearch(codecs, having...),
@@ -39,7 +50,7 @@ func (d *deletionCheck) isDone() bool {
 	return d.deletedAt != nil && d.next >= d.end && d.values.added == 0
 }
 
-// step reads about once.
+// step advances the check, usually by one read of a log.
 func (d *deletionCheck) step(ctx context.Context) error {
 	switch {
 	case !d.tombstones.isDone():
@@ -54,6 +65,7 @@ func (d *deletionCheck) step(ctx context.Context) error {
 	return d.takeValues(ctx)
 }
 
+// takeTombstones ends phase 1. Only values before the last tombstone can matter.
 func (d *deletionCheck) takeTombstones(ctx context.Context) (err error) {
 	d.deletedAt, err = d.tombstones.lastOfEachKey(ctx)
 	for _, offset := range d.deletedAt {
@@ -62,7 +74,7 @@ func (d *deletionCheck) takeTombstones(ctx context.Context) (err error) {
 	return err
 }
 
-// addValues reads the lacking side once.
+// addValues makes one read of phase 2.
 func (d *deletionCheck) addValues(ctx context.Context) error {
 	got, err := d.values.logs[0](ctx, d.next)
 	if err != nil {
@@ -76,6 +88,7 @@ func (d *deletionCheck) addValues(ctx context.Context) error {
 		if b.Control() || r.Key == nil || r.Value == nil || r.Offset < got.from {
 			return
 		}
+		// deletedAt is 0 for a key without a tombstone, so such a key is never added.
 		if key := sha256.Sum256(r.Key); r.Offset < d.deletedAt[key] {
 			d.values.add(key, r.Offset)
 		}
@@ -84,7 +97,7 @@ func (d *deletionCheck) addValues(ctx context.Context) error {
 	return err
 }
 
-// takeValues notes the keys whose values are neither aborted nor replaced.
+// takeValues ends phase 3: it records a missed deletion for each key whose value is neither aborted nor replaced.
 func (d *deletionCheck) takeValues(ctx context.Context) error {
 	kept, err := d.values.lastOfEachKey(ctx)
 	for key := range kept {

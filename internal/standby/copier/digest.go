@@ -14,12 +14,16 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Each leader epoch starts by comparing the log's last batch, which can have a megabyte. A source that is Ottla sends
-// its digest instead. That can only confirm the batch: in all other cases it is fetched, as from any source.
+// In each leader epoch, a mirror's last batch is compared with the source before the copy continues (check.go). With
+// 1,000 partitions and batches of a megabyte, that would transfer a gigabyte that the mirror already has. So a source
+// that is Ottla sends a SHA-256 digest of each batch instead. This file has both ends of that request.
+//
+// A digest can only confirm a batch. After a mismatch or any error, the batch is fetched and compared as from any other
+// source.
 
 const (
 	digestOperation = "standby.digest"
-	// minDigestBytes is the size from which a batch is worth the round trips.
+	// minDigestBytes is the batch size from which a digest is worth the extra round trips.
 	minDigestBytes = 4 << 10
 	// digestTime is how long a broker reads batches for one request.
 	digestTime = 2 * time.Second
@@ -32,28 +36,29 @@ type (
 	// A batchAt names the batch that a consumer gets first at an offset.
 	batchAt struct {
 		ID          model.TopicIDPartition `json:"id"`
-		LeaderEpoch model.Epoch            `json:"leader_epoch"` // the current one
+		LeaderEpoch model.Epoch            `json:"leader_epoch"` // the source's current epoch
 		Offset      model.Offset           `json:"offset"`
 	}
-	// A digestResponse has an element for each requested batch, which is zero if that cannot be read now.
+	// A digestResponse has an element for each requested batch. The element is zero if the batch cannot be read now.
 	digestResponse struct {
 		Batches []batchDigest `json:"batches"`
 	}
 	batchDigest struct {
 		Digest []byte      `json:"digest,omitempty"`
-		Epoch  model.Epoch `json:"epoch"` // in which it was written
+		Epoch  model.Epoch `json:"epoch"` // the source's leader epoch in the batch
 	}
 )
 
-// digestOf is equal for the batches for which sameBatch is true.
+// digestOf returns a hash that is the same for a batch and its copy (see sameBatch).
 func digestOf(b batch.Batch) []byte {
 	hash := sha256.New()
-	_ = binary.Write(hash, binary.BigEndian, headerOf(b)) // a hash accepts all
+	_ = binary.Write(hash, binary.BigEndian, headerOf(b)) // writing to a hash cannot fail
 	hash.Write(b.Body())
 	return hash.Sum(nil)
 }
 
-// ServeDigests adds the handler that a source needs. It requires the right Read on each topic.
+// ServeDigests registers the handler with which this broker, as a source, returns digests. The caller needs the right
+// Read on each topic.
 func ServeDigests(table *operation.Table, b *broker.Broker) {
 	serve := func(_ context.Context, caller operation.Caller, req digestRequest) (digestResponse, error) {
 		resp := digestResponse{Batches: make([]batchDigest, min(len(req.Batches), maxBacklogPartitions))}
@@ -69,7 +74,7 @@ func ServeDigests(table *operation.Table, b *broker.Broker) {
 	operation.Handle(table, digestOperation, operation.CheckedByHandler, serve)
 }
 
-// readDigest takes a partition that may be nil.
+// readDigest returns the digest of a batch, or zero if it cannot be read now. p may be nil.
 func readDigest(p *broker.Partition, at batchAt) (none batchDigest) {
 	if p == nil {
 		return none
@@ -92,11 +97,13 @@ func readDigest(p *broker.Partition, at batchAt) (none batchDigest) {
 	return batchDigest{Digest: digestOf(batches[0]), Epoch: batches[0].LeaderEpoch()}
 }
 
-// compareDigests moves the cursors of partitions past their last batches, where the source has the same.
+// compareDigests requests the digests of the partitions' last batches. Where a digest matches, it moves the cursor past
+// the batch, so that the batch is not fetched.
 func (f *fetcher) compareDigests(ctx context.Context, parts []*partition) {
 	var req digestRequest
 	var asked []*partition
 	for _, p := range parts {
+		// After a truncation, the comparison may start before the last batch.
 		if p.phase != comparing || p.check.digest == nil || p.check.truncation != nil {
 			continue
 		}
@@ -113,12 +120,13 @@ func (f *fetcher) compareDigests(ctx context.Context, parts []*partition) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	resp, err := operation.Call[digestResponse](ctx, f.source.Broker(f.broker), digestOperation, req)
+	// Any source other than Ottla fails here. The cursors then stay, and the batches are fetched.
 	if err != nil || len(resp.Batches) != len(asked) {
 		return
 	}
 	for i, p := range asked {
 		if theirs := resp.Batches[i]; bytes.Equal(theirs.Digest, p.check.digest) {
-			// By this epoch, the next fetch finds out whether the source has lost the batch meanwhile.
+			// With the batch's epoch in the cursor, the next fetch fails if the source has lost the batch meanwhile.
 			p.cursor.Advance(int64(p.progress.last.next), int32(theirs.Epoch))
 			p.check.hasMatch = true
 		}

@@ -6,18 +6,26 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
-// This file uses the source's leader epochs to show that a new leader has the records that holes wait for (doubt.go).
-// It does if it has the last of them in the same epoch. A cursor's validation is too lenient for that: it accepts a
-// leader that lacks the epoch, since the position may be that of an epoch without records.
+// This file avoids comparing whole logs after a clean leader election in the source.
+//
+// Say a mirror has copied offsets that the source had compacted away (holes, see holes.go), and still needs the records
+// up to offset 900 that replaced them. The source wrote offset 899 in leader epoch 4, and now has a new leader. If that
+// leader reports, in OffsetForLeaderEpoch, that epoch 4 ends at 900 or later, it has all these records. Otherwise they
+// may be lost, and a hole check must compare the logs (holecheck.go).
+//
+// The usual validation of a fetch.Cursor is too lenient for this. It accepts a leader that lacks the epoch altogether,
+// because a cursor's position may be in an epoch without records.
 
 // An epochStart describes where a leader of the source has begun to write.
 type epochStart struct {
 	epoch int32
-	// earlier has the end of the records before that, and their last epoch. Its offset is not positive if that is unknown.
+	// earlier has the end offset and the last epoch of the records before that leader's. Its offset is not positive if
+	// they are unknown.
 	earlier fetch.Position
 }
 
-// awaitedEpoch returns the epoch of the last record that the holes wait for. If that is unknown, it returns a later one.
+// awaitedEpoch returns the source's epoch of the last record that the holes wait for. If that is unknown, it returns a
+// later epoch, which at worst causes a needless hole check.
 func (p *partition) awaitedEpoch() int32 {
 	start := p.epochStart
 	if start.epoch == p.holes.epoch && int64(p.holes.until) <= start.earlier.Offset {
@@ -26,19 +34,23 @@ func (p *partition) awaitedEpoch() int32 {
 	return p.holes.epoch
 }
 
-// findEpochStarts asks a leader once where its epoch starts, for the partitions whose holes may wait for earlier records.
-// Without that, the next leader of an idle partition would need a proof.
+// findEpochStarts asks the source's leader where its epoch starts, for the partitions whose replacing records may all
+// be from earlier epochs. The leader of an idle partition writes nothing, so its successor does not know its epoch, and
+// could confirm the records only by the epoch in which they were written.
 func (f *fetcher) findEpochStarts(ctx context.Context, parts []*partition) {
 	var queries []epochQuery
 	for _, p := range parts {
 		epoch := p.holes.epoch
 		isServing := p.holes.canValidate && epoch == p.via.leader.Epoch
+		// Ask once for each epoch, and only while the copy has seen no record of it. An epoch starts where the previous
+		// epoch ends.
 		if isServing && p.epochStart.epoch != epoch && p.cursor.Position().Epoch < epoch {
 			queries = append(queries, epochQuery{p: p, epoch: epoch - 1})
 		}
 	}
 	f.findEpochEnds(ctx, queries)
 	for _, q := range queries {
+		// A failed query is not repeated: awaitedEpoch has a safe fallback.
 		q.p.epochStart = epochStart{epoch: q.p.holes.epoch}
 		if q.Err == nil {
 			q.p.epochStart.earlier = q.End
@@ -46,8 +58,9 @@ func (f *fetcher) findEpochStarts(ctx context.Context, parts []*partition) {
 	}
 }
 
-// confirmReplacements finds out whether the leader has the records that the holes of newly assigned partitions wait for, and
-// requires a proof where it cannot show that. It adds the errors of partitions to failed.
+// confirmReplacements checks, for newly assigned partitions with unresolved holes, that the source's leader has the
+// replacing records. It requires a hole check where the leader cannot show that. It adds the errors of partitions to
+// failed.
 func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, failed map[*partition]error) {
 	var queries []epochQuery
 	for _, p := range parts {
@@ -55,10 +68,12 @@ func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, f
 		switch {
 		case !d.exist() || d.isConfirmed || failed[p] != nil:
 		case p.via.leader.Epoch == fetch.NoEpoch:
+			// Without leader epochs, an election would go unnoticed.
 			p.requireHoleCheck()
 		case d.canValidate:
 			queries = append(queries, epochQuery{p: p, epoch: p.awaitedEpoch()})
 		case d.epoch == p.via.leader.Epoch:
+			// There has been no election, so nothing can have been lost.
 			d.isConfirmed = true
 		default:
 			p.requireHoleCheck()
@@ -85,7 +100,7 @@ type epochQuery struct {
 	epoch int32
 }
 
-// findEpochEnds sets the results of queries, with one request.
+// findEpochEnds fills in the results of the queries, with one request.
 func (f *fetcher) findEpochEnds(ctx context.Context, queries []epochQuery) {
 	if len(queries) == 0 {
 		return

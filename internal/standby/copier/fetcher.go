@@ -15,34 +15,48 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
-// A fetcherKind says which partitions a fetcher has.
+// This file has the loop that fetches from one broker of the source. Each such broker has two fetchers with separate
+// connections. With only one, a new topic with a terabyte to copy would fill every response, and delay the partitions
+// that need only their latest records.
+//
+// The backlog fetcher has the partitions that are behind or are being checked. It serves them in rotation with full
+// fetch requests, and waits for the local followers between rounds. The tail fetcher has the partitions that have
+// caught up, in a fetch session (KIP-227), where an idle partition costs no traffic. After an error, either fetcher
+// parks the partition: it returns it to the link (link.go), which looks up the leader again.
+
+// A fetcherKind determines which partitions a fetcher has.
 type fetcherKind int8
 
 const (
-	backlog fetcherKind = iota // those that are being checked or are behind
-	tail                       // those that have caught up
-	fetcherKinds
+	backlog      fetcherKind = iota // partitions that are being checked or are behind
+	tail                            // partitions that have caught up
+	fetcherKinds                    // the number of kinds
 )
 
 const (
-	// The fetchers of a kind share a budget for their responses, each of which is within these bounds.
+	// All busy fetchers of a kind on this broker share a budget for the bytes of their responses. The limit of a single
+	// response stays between minFetchBytes and maxFetchBytes.
 	backlogBudget = 16 << 20
 	tailBudget    = 16 << 20
 	minFetchBytes = 256 << 10
 	maxFetchBytes = 16 << 20
-	// tailPartitionBytes leaves space in a response for other partitions than a busy one.
+	// tailPartitionBytes keeps one busy partition from filling a whole response.
 	tailPartitionBytes = 4 << 20
-	// slowFetch is the time above which the next response is smaller. It must arrive within franz-go's timeout.
+	// slowFetch is the duration of a fetch above which the next fetch requests fewer bytes. On a slow network, a large
+	// response would not arrive within franz-go's timeout.
 	slowFetch = 2 * time.Second
 
-	// How long a leader may wait for records. A partition that joins a fetcher may have to wait as long.
+	// How long the source may delay a response while it has no records. A partition that joins a fetcher may have to
+	// wait as long for its first fetch.
 	backlogWait = 100 * time.Millisecond
 	tailWait    = 500 * time.Millisecond
 
 	maxBacklogPartitions = 1000 // in a request
-	// maxBehind is how many responses in a row may lack records before a partition leaves the tail.
+	// maxBehind is how many consecutive responses may end below the source's high watermark before a partition moves to
+	// the backlog fetcher.
 	maxBehind = 3
-	// commitWait is how long a backlog waits for the followers before it goes on without the partitions that they lack.
+	// commitWait is how long the backlog fetcher waits for the local followers. It then parks the partitions that are
+	// not replicated yet, and goes on with the others.
 	commitWait = time.Second
 )
 
@@ -55,19 +69,19 @@ type fetcher struct {
 	broker int32
 	kind   fetcherKind
 	wake   wakeup.Signal
-	// mustSweep means that a partition may have been retired or recalled.
+	// mustSweep means that the link may have set isRetired or isRecalled in one of the fetcher's partitions.
 	mustSweep atomic.Bool
 
 	mu        sync.Mutex
-	arrivals  []*partition
-	responded time.Time // when the last request was sent whose response has been dealt with
+	arrivals  []*partition // added, but not yet seen by the fetcher's goroutine
+	responded time.Time    // tail only: when the last completed fetch was sent
 
 	// The rest belongs to the fetcher's goroutine.
 	parts      map[model.TopicPartition]*partition
-	queue      []*partition   // of a backlog: the order of the next request
-	buffer     []byte         // of a backlog: it has the last response
-	session    *fetch.Session // of a tail
-	fetchBytes int32
+	queue      []*partition   // backlog only: the order of the next request
+	buffer     []byte         // backlog only: holds the last response
+	session    *fetch.Session // tail only
+	fetchBytes int32          // the limit of the next response
 	isBusy     bool
 }
 
@@ -94,6 +108,7 @@ func (f *fetcher) run(ctx context.Context) {
 		var err error
 		switch {
 		case !f.isBusy:
+			// An idle fetcher has no share of the budget, so free its memory.
 			f.buffer = nil
 			f.wake.Await(ctx, time.Hour)
 		case f.kind == backlog:
@@ -102,6 +117,7 @@ func (f *fetcher) run(ctx context.Context) {
 			err = f.fetchTail(ctx)
 		}
 		if errors.As(err, new(*fetch.RequestError)) {
+			// The request may have timed out because its response was too large for the network.
 			f.fetchBytes = minFetchBytes
 			_, _ = f.source.describe(ctx, f.source.Any) // the broker may have another address now
 		}
@@ -119,7 +135,7 @@ func (f *fetcher) setBusy(isBusy bool) {
 	f.isBusy = isBusy
 }
 
-// admit takes the partitions that have arrived, and releases those that the link wants back.
+// admit takes over the partitions that have arrived, and returns the retired and recalled partitions to the link.
 func (f *fetcher) admit() {
 	if f.mustSweep.Swap(false) {
 		for _, p := range f.parts {
@@ -128,7 +144,8 @@ func (f *fetcher) admit() {
 			}
 		}
 	}
-	// One that has left may be among the arrivals again, and must not keep its earlier place too.
+	// Remove departed partitions from the queue first. A partition that has left and arrived again would otherwise be
+	// queued twice.
 	f.queue = slices.DeleteFunc(f.queue, func(p *partition) bool { return !f.has(p) })
 	f.mu.Lock()
 	arrivals := f.arrivals
@@ -156,7 +173,7 @@ func (f *fetcher) admit() {
 
 func (f *fetcher) has(p *partition) bool { return f.parts[p.local.Name()] == p }
 
-// partitionOf returns nil if the fetcher no longer has the partition.
+// partitionOf returns the partition of a result, or nil if the fetcher no longer has it.
 func (f *fetcher) partitionOf(r *fetch.Result) *partition {
 	return f.parts[model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}]
 }
@@ -168,6 +185,7 @@ func (f *fetcher) release(p *partition) {
 		return
 	}
 	f.session.Forget(p.local.Name())
+	// The session's responses have confirmed the partition's source end until now. Keep that time.
 	responded := f.lastResponse()
 	p.publish(func(s *status) {
 		s.seen = later(s.seen, responded)
@@ -190,7 +208,7 @@ func (f *fetcher) move(ctx context.Context, p *partition, to fetcherKind) {
 	f.link.fetcher(ctx, f.broker, to).add(p)
 }
 
-// options returns those of the next fetch, for the given number of partitions that are expected to have records.
+// options returns the options of the next fetch. partitions is how many partitions are expected to have records.
 func (f *fetcher) options(budget int32, wait time.Duration, partitions int) fetch.Options {
 	share := max(budget/f.link.busyFetchers[f.kind].Load(), minFetchBytes)
 	f.fetchBytes = min(f.fetchBytes, share)
@@ -203,7 +221,7 @@ func (f *fetcher) options(budget int32, wait time.Duration, partitions int) fetc
 	}
 }
 
-// adapt sizes the next response by how long the last one took.
+// adapt halves or doubles the limit of the next response, depending on how long the last fetch took.
 func (f *fetcher) adapt(took time.Duration) {
 	if took > slowFetch {
 		f.fetchBytes = max(f.fetchBytes/2, minFetchBytes)
@@ -212,10 +230,14 @@ func (f *fetcher) adapt(took time.Duration) {
 	}
 }
 
-// fetchBacklog makes one request for the first partitions of the queue. It returns an error of the request as a whole.
+// fetchBacklog fetches and appends once for the first partitions of the queue, and parks the partitions that fail. It
+// returns the last error, from which run learns whether a request has failed as a whole.
 func (f *fetcher) fetchBacklog(ctx context.Context) (requestErr error) {
 	chosen := slices.Clone(f.queue[:min(len(f.queue), maxBacklogPartitions)])
 	waiting := f.queue[len(chosen):]
+
+	// Prepare the partitions that are new here: choose where they start, and check that this leader has the records
+	// that their compacted offsets depend on.
 	toCheck := slices.DeleteFunc(slices.Clone(chosen), func(p *partition) bool { return p.phase != unchecked })
 	failed := f.startChecks(ctx, toCheck)
 	f.confirmReplacements(ctx, chosen, failed)
@@ -233,6 +255,8 @@ func (f *fetcher) fetchBacklog(ctx context.Context) (requestErr error) {
 	if len(chosen) == 0 {
 		return requestErr
 	}
+
+	// Fetch, and reject the results that look valid but may be from a recreated topic or hide a loss.
 	asked := time.Now()
 	opts := f.options(backlogBudget, backlogWait, len(chosen))
 	results := f.source.fetchInto(ctx, &f.buffer, f.broker, requests, opts)
@@ -240,6 +264,9 @@ func (f *fetcher) fetchBacklog(ctx context.Context) (requestErr error) {
 	f.rejectReplaced(ctx, results)
 	f.rejectLost(ctx, results)
 	uncommitted := awaitCommits(ctx, chosen)
+
+	// Apply the results. A partition is starved if the source has records for it but has sent none, as when the
+	// response was full.
 	var starved, served []*partition
 	for i, p := range chosen {
 		r := &results[i]
@@ -259,21 +286,25 @@ func (f *fetcher) fetchBacklog(ctx context.Context) (requestErr error) {
 			starved = append(starved, p)
 		}
 	}
+	// Start the disk syncs and the replication once for all appends of this round.
 	f.link.cfg.Broker.FlushJournals()
 	if len(served) == 0 && len(starved) > 0 {
-		// The first one must not stay first: a leader may read only one partition from its object store at a time.
+		// No queued partition has advanced. Pause, and rotate the queue: a leader with tiered storage may read only one
+		// partition from its object store at a time, so the same partition must not stay first.
 		served = starved[:1]
 		starved = starved[1:]
 		_ = retry.Sleep(ctx, backlogWait-time.Since(asked))
 		f.queue = slices.Concat(waiting, starved, served)
 		return requestErr
 	}
+	// A broker fills its response in the order of the request, so the starved partitions go first.
 	f.queue = slices.Concat(starved, waiting, served)
 	return requestErr
 }
 
-// awaitCommits waits until the earlier writes to partitions are replicated, which has overlapped with the fetch. So a
-// backlog does not outrun the followers. It returns the partitions for which that takes too long.
+// awaitCommits waits until the previous round's appends are replicated, so that the copy does not outrun the followers.
+// It is called after the next fetch, so that replication and fetch overlap. It returns the partitions that take longer
+// than commitWait.
 func awaitCommits(ctx context.Context, parts []*partition) map[*partition]bool {
 	ctx, cancel := context.WithTimeout(ctx, commitWait)
 	defer cancel()
@@ -292,10 +323,11 @@ func awaitCommits(ctx context.Context, parts []*partition) map[*partition]bool {
 	return uncommitted
 }
 
-// fetchTail makes one request in the session. It returns an error of the request as a whole.
+// fetchTail fetches once in the session, and appends the results. It returns an error if the request fails as a whole.
 func (f *fetcher) fetchTail(ctx context.Context) error {
 	opts := f.options(tailBudget, tailWait, 1)
-	opts.PartitionMaxBytes = tailPartitionBytes // a session keeps it, so it must not depend on the round
+	// The session remembers each partition's limit, so the limit must not vary between rounds.
+	opts.PartitionMaxBytes = tailPartitionBytes
 	asked := time.Now()
 	results, err := f.session.Fetch(ctx, opts)
 	if errors.Is(err, fetch.ErrThrottled) {
@@ -324,8 +356,11 @@ func (f *fetcher) fetchTail(ctx context.Context) error {
 	return nil
 }
 
+// applyTail appends a result from the session, and decides whether the partition stays there.
 func (f *fetcher) applyTail(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) {
-	if r.Err != nil && !fetch.Retriable(r.Err) { // a session does not explain it
+	// Unlike a full fetch, a session does not find out why an offset is out of range. Leave that to the backlog
+	// fetcher.
+	if r.Err != nil && !fetch.Retriable(r.Err) {
 		f.move(ctx, p, backlog)
 		return
 	}
@@ -341,9 +376,11 @@ func (f *fetcher) applyTail(ctx context.Context, p *partition, r *fetch.Result, 
 	}
 }
 
-// apply deals with the result of a fetch that was sent at the given time.
+// apply compares or appends a fetch result, depending on the partition's phase. asked is when the fetch was sent.
 func (f *fetcher) apply(ctx context.Context, p *partition, r *fetch.Result, asked time.Time) error {
 	if p.phase == probing && r.Err == nil {
+		// The source accepts the mirror's end offset, so its log is long enough, and only its high watermark lags.
+		// Compare again after a pause.
 		p.short = lossTimer{}
 		p.uncheck()
 		return errLagging
@@ -359,7 +396,9 @@ func (f *fetcher) apply(ctx context.Context, p *partition, r *fetch.Result, aske
 		return err
 	}
 	if err := f.copy(ctx, p, r, batches, asked); err != nil {
-		if p.cursor.Position().Offset < int64(p.end) { // this result was also to end the comparison
+		// If this result had also ended the comparison, the cursor is still before the log's end, where the copying
+		// phase must not start.
+		if p.cursor.Position().Offset < int64(p.end) {
 			p.uncheck()
 		}
 		return err

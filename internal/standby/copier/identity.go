@@ -14,9 +14,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Before Kafka 3.1, a fetch names its topic without the ID. It fails only while a deleted topic is missing, and then
-// returns the records of the next topic with that name. This file keeps those out of the copy. A topic never comes
-// back, so a response is from the copied one if the source still has that afterwards.
+// This file keeps the records of a recreated topic out of the old topic's mirror. Before Kafka 3.1, a fetch has only
+// the topic's name. Say the mirror ends at offset 10, and between two fetches the source's topic is deleted, created
+// again and given 15 records. The next fetch returns offsets 10 to 14 of the new topic without any error.
+//
+// So after a fetch by name, and before it appends, the fetcher confirms that the source still has the original topic:
+// by its ID in the metadata, or before Kafka 2.8 by fetching the mirror's last batch again. A deleted topic never comes
+// back in such a source, so if the topic is the original after the fetch, it was the original during the fetch.
 
 const (
 	// maxOffsetsPerSecond is far more than a broker appends to one partition.
@@ -27,13 +31,14 @@ const (
 
 var errReplaced = errors.New("it may have been deleted and created again")
 
-// mayBeReplaced reports whether a topic that was created at most some time ago can have reached the end of a log. The
-// added second allows for metadata that was stale then.
+// mayBeReplaced reports whether a topic that is at most age old can have reached the offset end. If it cannot, a fetch
+// that succeeds at that offset needs no confirmation. The added second allows for metadata that was stale at the last
+// confirmation.
 func mayBeReplaced(end model.Offset, age time.Duration) bool {
 	return float64(end) <= maxOffsetsPerSecond*(age.Seconds()+1)
 }
 
-// rejectReplaced gives an error to the results that would continue a log with records that may be another topic's.
+// rejectReplaced sets an error in each result whose new records may be from a recreated topic.
 func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 	if !f.source.fetchesByName.Load() {
 		return
@@ -48,13 +53,14 @@ func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 		case p.via.topicID != model.ZeroUUID:
 			withID = append(withID, r)
 		case r.From >= int64(p.end) && int64(p.progress.last.next) > max(r.LogStart, 0):
-			// Otherwise the result itself is compared with the log, or the two have no record in common.
+			// Other results need no second fetch, or allow none. A result that starts below the log's end is itself
+			// compared with the log, and a source that has deleted the last batch has no record in common with the log.
 			withoutID = append(withoutID, r)
 		}
 	}
 	f.checkIDs(ctx, withID)
 	for pending := f.checkLastBatches(ctx, withoutID, 1); len(pending) > 0; {
-		pending = f.checkLastBatches(ctx, pending, 2) // a batch that was rebuilt can be larger at the source
+		pending = f.checkLastBatches(ctx, pending, 2) // a batch can be larger in the source's old message format
 	}
 	for _, r := range slices.Concat(withID, withoutID) {
 		if r.Err == nil {
@@ -63,13 +69,14 @@ func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 	}
 }
 
-// reject hides the type of the cause, which is not about the offsets of the result.
+// reject gives a result a retriable error. It does not wrap the cause: an offset error of the second fetch would be
+// mistaken for an error at the result's own offset.
 func reject(r *fetch.Result, cause error) {
 	r.Err = fmt.Errorf("cannot confirm that the source still has the same topic: %s: %w",
 		cause.Error(), kerr.UnknownTopicOrPartition)
 }
 
-// checkIDs asks the leader for the IDs of the topics, which it has from Kafka 2.8 on.
+// checkIDs rejects the results whose topics have another ID in the leader's metadata, which has IDs from Kafka 2.8 on.
 func (f *fetcher) checkIDs(ctx context.Context, results []*fetch.Result) {
 	if len(results) == 0 {
 		return
@@ -93,8 +100,8 @@ func (f *fetcher) checkIDs(ctx context.Context, results []*fetch.Result) {
 	}
 }
 
-// checkLastBatches fetches the last batch of each log again, with a multiple of its size as the limit, and compares it.
-// It returns the results for whose batches the response had no space.
+// checkLastBatches fetches the last batch of each log again, with n times its size as the limit, and rejects the result
+// if the batch differs. It returns the results whose batches did not fit into the response.
 func (f *fetcher) checkLastBatches(ctx context.Context, results []*fetch.Result, n int32) (pending []*fetch.Result) {
 	requests := make([]fetch.Request, len(results))
 	for i, r := range results {
@@ -105,7 +112,8 @@ func (f *fetcher) checkLastBatches(ctx context.Context, results []*fetch.Result,
 	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: f.fetchBytes}
 	for i, again := range f.source.Fetch(ctx, f.broker, requests, opts) {
 		r := results[i]
-		if again.Err == nil && !again.Advanced() && i > 0 { // the first partition always gets a batch
+		// The first partition gets a batch whatever the limits are, so each call settles at least one result.
+		if again.Err == nil && !again.Advanced() && i > 0 {
 			pending = append(pending, r)
 		} else if err := f.compareAgain(ctx, f.partitionOf(r), &again); err != nil {
 			reject(r, err)
@@ -114,6 +122,7 @@ func (f *fetcher) checkLastBatches(ctx context.Context, results []*fetch.Result,
 	return pending
 }
 
+// compareAgain returns an error unless the second fetch has returned batches, and they match the log.
 func (f *fetcher) compareAgain(ctx context.Context, p *partition, again *fetch.Result) error {
 	if again.Err != nil {
 		return again.Err
@@ -130,8 +139,9 @@ func (f *fetcher) compareAgain(ctx context.Context, p *partition, again *fetch.R
 	return err
 }
 
-// parkUnwatched has the logs that were at the source's end compared again after a stall. A new topic of the same length
-// causes neither an error nor a result with records.
+// parkUnwatched makes the partitions that had caught up compare their logs again if the fetcher has stalled. A topic
+// that was recreated meanwhile with the same length causes neither an error nor a result with records, so
+// rejectReplaced would not see it.
 func (f *fetcher) parkUnwatched() {
 	if !f.source.fetchesByName.Load() || time.Since(f.lastResponse()) < maxUnwatched {
 		return

@@ -7,14 +7,19 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file finds the holes that earlier leaders of a mirror have left in doubt (doubt.go). It needs no source, since a
-// failover must know of them too.
+// This file lets a new leader of a mirror find the unresolved holes that earlier leaders have copied. A hole is an
+// offset that the source had compacted away, and it is unresolved until the later record with its key has been copied
+// too (holes.go). Leaders track that only in memory.
+//
+// Say the last checkpoint ends at offset 500, and the new leader's log at 800. A checkpoint is saved only when all
+// holes below its end are resolved, so inheritHoles suspects only offsets 500 to 799. scanForHoles then reads them, and
+// usually finds no hole. Neither step contacts the source, because a failover needs the result when the source is lost.
 
-// holeScanTime is how long a new leader looks for the first hole before it starts to copy. It includes the wait for a
-// slot, so no number of partitions delays the copy for longer.
+// holeScanTime is how long a new leader looks for the first hole before it starts to copy. It includes the wait for one
+// of the maxHoleScans slots, so the delay does not grow with the number of partitions.
 const holeScanTime = 2 * time.Second
 
-// inheritHoles doubts all offsets of a new partition that earlier leaders may have copied with holes. It does no I/O.
+// inheritHoles marks as unresolved all offsets in which earlier leaders may have left unresolved holes. It does no I/O.
 func (l *link) inheritHoles(p *partition) {
 	if !mayCompact(p.local) {
 		return
@@ -28,23 +33,27 @@ func (l *link) inheritHoles(p *partition) {
 		from:  from,
 		since: later(p.topic.Since, saved.Time),
 		until: model.NoOffset,
-		// No earlier leader of the source has served them, so they are sound if this one still leads.
+		// These offsets were fetched in this epoch of the source or later. If the source is still in this epoch, it has
+		// had no election that could have lost the replacing records.
 		epoch: max(saved.Position.Epoch, 0),
 	}
 	p.publishHoles()
 	p.publish(func(s *status) { s.holes = HolesPending })
 }
 
-// resolvedEnd returns an offset below which the log is known to have the later records of all holes.
+// resolvedEnd returns an offset below which the log is known to have no unresolved hole.
 func (p *partition) resolvedEnd(saved Saved) model.Offset {
 	log := p.local.Log()
 	if p.topic.Adopted && saved.End == 0 {
-		// What the rewind of a failback has kept was not copied. If its epoch is unknown, no offset is sound.
+		// A failback has made this cluster's own topic a mirror, and there is no checkpoint yet. The records from
+		// before that were not copied, so their holes are harmless. If the epoch of the adoption is unknown, no offset
+		// is trusted.
 		_, kept := log.EpochEnd(p.stored.AdoptionEpoch - 1)
 		return kept
 	}
-	// A checkpoint is saved only when that is true of its end. But an unclean election can lose some of its records,
-	// which may have replaced any earlier ones. If another leader has copied them again, they have its epoch.
+	// The holes below a checkpoint's end were resolved when it was saved. But an unclean election in this cluster can
+	// lose some of the checkpoint's records, which may have replaced records at any earlier offset. The log is then too
+	// short, or a later leader has copied the offsets again, in its own epoch.
 	epoch, _ := log.EpochOf(saved.End - 1)
 	isCopiedAgain := saved.NextEpoch > 0 && epoch >= saved.NextEpoch
 	if isCopiedAgain || saved.End > log.EndOffset() {
@@ -53,8 +62,8 @@ func (p *partition) resolvedEnd(saved Saved) model.Offset {
 	return saved.End
 }
 
-// scanForHoles moves an inherited doubt to its first hole, and then parks the partition. A copy that has kept up has no
-// hole, and so no doubt.
+// scanForHoles moves the start of the suspected offsets to the first actual hole, and then hands the partition to the
+// link, which starts the copy. A copy that has kept up with the source has no hole.
 func (l *link) scanForHoles(ctx context.Context, p *partition) {
 	ctx, cancel := context.WithTimeout(ctx, holeScanTime)
 	defer cancel()
@@ -68,7 +77,7 @@ func (l *link) scanForHoles(ctx context.Context, p *partition) {
 		err = ctx.Err()
 	}
 	holes := HolesKnown
-	if err != nil { // the rest stays in doubt
+	if err != nil { // the offsets that were not read stay suspected
 		holes = HolesUnknown
 	}
 	if p.holes.from >= end {
@@ -79,9 +88,10 @@ func (l *link) scanForHoles(ctx context.Context, p *partition) {
 	l.park(p)
 }
 
-// firstHole returns an offset at or just before the first hole in a range of a log, or else the end of the range. With
-// an error, it returns how far it has come.
+// firstHole returns an offset at or just before the first hole in [from, end), or end if there is no hole. With an
+// error, it returns the offset that it has reached.
 func (l *link) firstHole(ctx context.Context, p *partition, from, end model.Offset) (model.Offset, error) {
+	// The offsets that a restore or a failover has skipped never had records, so they are not holes.
 	gaps := l.gapsOf(p.local)
 	hasOffsets := func(from, to model.Offset) bool { return from < to && gaps.Count(int64(from), int64(to)) > 0 }
 	for from = max(from, p.local.StartOffset()); from < end; {
@@ -93,6 +103,7 @@ func (l *link) firstHole(ctx context.Context, p *partition, from, end model.Offs
 			return from, err
 		}
 		for _, b := range batches {
+			// A hole is either inside a batch that has fewer records than offsets, or between two batches.
 			lacksRecords := b.Count() <= b.LastOffsetDelta() && hasOffsets(b.BaseOffset(), b.NextOffset())
 			if lacksRecords || hasOffsets(from, b.BaseOffset()) {
 				return from, nil

@@ -18,20 +18,30 @@ import (
 )
 
 const (
-	// refreshInterval is how often all leaders are looked up. A former one may go on responding without an error.
+	// refreshInterval is how often the leaders of all partitions are looked up, even without an error. A deposed leader
+	// may go on responding as if it had no new records.
 	refreshInterval = 10 * time.Second
-	// At most maxSearches partitions look for the Agreed of their stops at a time, each for at most searchTime.
+	// At most maxSearches stopped partitions at a time search for the offset where they diverge from the source, each
+	// for at most searchTime.
 	maxSearches = 8
 	searchTime  = 20 * time.Second
-	// maxHoleChecks is separate, since a proof can take hours, and a resync waits for the searches.
+	// maxHoleChecks is a separate limit, since a hole check can take hours, and a resync waits for the searches.
 	maxHoleChecks = 8
-	// maxHoleScans is separate too, since a search can hang on the source, and a failover waits for the narrowings.
+	// maxHoleScans is separate too, since a search can hang on the source, and a failover waits for the scans.
 	maxHoleScans = 8
-	// maxLossesPerChange limits the size of a change.
+	// maxLossesPerChange limits the size of a request to the controller.
 	maxLossesPerChange = 200
 )
 
-// A link copies the partitions of one standby. Its goroutine finds the leaders of the parked ones, and stores verdicts.
+// A link routes the partitions of one standby to the fetchers of the source's brokers.
+//
+// Say a partition's leader in the source moves from broker 1 to broker 2. The fetcher for broker 1 gets an error and
+// parks the partition, which means that it hands it back to the link. After a backoff, the link's goroutine looks up
+// the leaders of all due partitions in one Metadata request, and gives the partition to the backlog fetcher for broker
+// 2. New partitions start parked too.
+//
+// If the error shows that the source has lost records (a lossError), the link does not retry the partition. It has the
+// controller store the loss in the metadata, where it survives restarts and leader changes.
 type link struct {
 	*Copier
 
@@ -39,11 +49,12 @@ type link struct {
 	cancel      context.CancelFunc
 	wake        wakeup.Signal
 	copiedBytes prometheus.Counter
-	searches    chan struct{} // has an element for each
-	holeChecks  chan struct{} // likewise
-	holeScans   chan struct{} // likewise
+	searches    chan struct{} // a semaphore of size maxSearches
+	holeChecks  chan struct{} // a semaphore of size maxHoleChecks
+	holeScans   chan struct{} // a semaphore of size maxHoleScans
 	running     sync.WaitGroup
-	// sources has a client for each kind of fetcher, and then one for all else. They are set before any fetcher starts.
+	// sources has a client for each kind of fetcher, and a last client for all other requests. They are set before any
+	// fetcher starts.
 	sources [fetcherKinds + 1]*source
 
 	mu       sync.Mutex
@@ -71,8 +82,8 @@ func newLink(c *Copier, standby mirror.Standby, cancel context.CancelFunc) *link
 	}
 }
 
-// setPartitions starts and ends copies, so that there is one for each lead that is not stopped. It returns the new ones
-// that it has not parked, since they need scanForHoles first.
+// setPartitions replaces the set of partitions that the link copies. It parks new partitions, except if they may have
+// unresolved holes (inherit.go). It returns these, and the caller must run scanForHoles for each.
 func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -81,6 +92,7 @@ func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 	for _, now := range leads {
 		id := now.local.ID()
 		p := old[id]
+		// A partition's state is valid for one replica in one leader epoch, and until a stop is stored or removed.
 		if p != nil && p.local == now.local && p.epoch == now.epoch &&
 			(p.stored.Stop == nil) == (now.stored.Stop == nil) {
 			l.parts[id] = p
@@ -100,6 +112,8 @@ func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 		l.parked = append(l.parked, p)
 		l.wake.Raise()
 	}
+
+	// Other goroutines may own the partitions that have ended, so only mark them.
 	for _, p := range old {
 		p.isRetired.Store(true)
 	}
@@ -109,6 +123,7 @@ func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 	return toScan
 }
 
+// sweepLocked makes each fetcher look for retired and recalled partitions before its next fetch.
 func (l *link) sweepLocked() {
 	for _, f := range l.fetchers {
 		f.mustSweep.Store(true)
@@ -154,11 +169,12 @@ func (l *link) fetcher(ctx context.Context, broker int32, kind fetcherKind) *fet
 	return f
 }
 
-// remoteLog returns a reader of the source's side of a partition that the caller owns.
+// remoteLog returns a reader of a partition's log in the source. The calling goroutine must own the partition.
 func (l *link) remoteLog(p *partition) *remoteLog {
 	return &remoteLog{source: l.sources[fetcherKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.via}
 }
 
+// run handles the parked partitions until ctx ends.
 func (l *link) run(ctx context.Context) {
 	defer l.close()
 	refreshAt := time.Now().Add(refreshInterval)
@@ -179,6 +195,7 @@ func (l *link) run(ctx context.Context) {
 
 // connectAll creates the clients that do not exist yet.
 func (l *link) connectAll() (err error) {
+	// Go backwards, because the backlog's client wraps the dialer of the last client.
 	for i := len(l.sources) - 1; i >= 0 && err == nil; i-- {
 		switch {
 		case l.sources[i] != nil:
@@ -200,7 +217,8 @@ func (l *link) close() {
 	}
 }
 
-// takeDue returns the parked partitions whose pause has ended, and when that of the next one does.
+// takeDue removes and returns the parked partitions whose backoff has ended, and drops retired partitions. next is when
+// another backoff ends.
 func (l *link) takeDue(now time.Time) (due []*partition, next time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -226,7 +244,8 @@ func (l *link) fail(p *partition, err error) {
 	l.park(p)
 }
 
-// pauseUnwritable parks the partitions that could not store what is fetched for them, and returns the others.
+// pauseUnwritable parks the partitions whose local logs accept no records now, as with a small ISR or a full disk, and
+// returns the others. Fetching for them would waste traffic.
 func (l *link) pauseUnwritable(due []*partition) []*partition {
 	return slices.DeleteFunc(due, func(p *partition) bool {
 		err := p.local.CanCopy(p.epoch)
@@ -240,8 +259,9 @@ func (l *link) pauseUnwritable(due []*partition) []*partition {
 	})
 }
 
-// assign updates the routes of some partitions, which include the due ones. It gives those to their fetchers, and recalls
-// the others if their routes have changed.
+// assign looks up the source's leaders of parts, which includes the due partitions. It gives the due partitions to
+// their backlog fetchers. It recalls any other partition from its fetcher if the leader has changed or the metadata
+// shows an error.
 func (l *link) assign(ctx context.Context, due, parts []*partition) {
 	found, lookUpErr := l.lookUp(ctx, parts)
 	now := time.Now()
@@ -258,7 +278,8 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			err = newStop(cause, "%v", err)
 		}
 		failed[p] = err
-		// A fetcher's broker may still respond while the one that was asked does not.
+		// A failed lookup recalls nothing: a fetcher's broker may still respond, although the broker that was asked
+		// does not.
 		isUnreachable := lookUpErr != nil && !errors.Is(lookUpErr, errOtherCluster)
 		if err != nil && !isUnreachable || p.route.leader != before.leader {
 			p.isRecalled.Store(true)
@@ -270,6 +291,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			l.fail(p, err)
 		} else if isListed { // otherwise it has been retired
 			p.via = p.route
+			// The source may have had an election while the partition was parked.
 			p.holes.isConfirmed = false
 			p.isRecalled.Store(false)
 			l.fetcher(ctx, p.via.leader.ID, backlog).add(p)
@@ -282,6 +304,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 	}
 }
 
+// lookUp requests the source's metadata for the topics of some partitions.
 func (l *link) lookUp(ctx context.Context, parts []*partition) (metadataIndex, error) {
 	if err := l.connectAll(); err != nil {
 		return metadataIndex{}, err
@@ -298,7 +321,8 @@ func (l *link) lookUp(ctx context.Context, parts []*partition) (metadataIndex, e
 	return indexMetadata(resp), nil
 }
 
-// storeLosses has the controller store the verdicts of partitions, and returns those that can be copied.
+// storeLosses deals with the due partitions that have a lossError or are already stopped. It returns the other
+// partitions, which can be copied.
 func (l *link) storeLosses(ctx context.Context, due []*partition) (others []*partition) {
 	var ready []*partition
 	for _, p := range due {
@@ -319,7 +343,8 @@ func (l *link) storeLosses(ctx context.Context, due []*partition) (others []*par
 	return others
 }
 
-// search completes the stop of a partition.
+// search sets the Agreed of a partition's stop, the offset below which the mirror equals the source. It then parks the
+// partition again, so that the stop is stored.
 func (l *link) search(ctx context.Context, p *partition) {
 	l.searches <- struct{}{}
 	defer func() { <-l.searches }()
@@ -328,7 +353,8 @@ func (l *link) search(ctx context.Context, p *partition) {
 	v := p.loss
 	switch {
 	case mayCompact(p.local):
-		// The lost records may have replaced any earlier ones before those were copied, and the source has them again.
+		// No offset can be trusted. The lost records may have replaced records at any earlier offset before these were
+		// copied, and the source may have the replaced records again.
 		v.stop.Agreed = model.NoOffset
 	case v.searchBelow > 0:
 		v.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), v.searchBelow)
@@ -337,8 +363,9 @@ func (l *link) search(ctx context.Context, p *partition) {
 	l.park(p)
 }
 
-// findUnstable completes the report of a stopped partition, which then belongs to no goroutine. It can replay a
-// segment, so a resync could not do that for many partitions within its timeout.
+// findUnstable computes Report.Unstable for a stopped partition, which afterwards belongs to no goroutine. That can
+// take the replay of a segment. It is done in advance, because a resync could not do it for many partitions within its
+// timeout.
 func (l *link) findUnstable(ctx context.Context, p *partition) {
 	l.searches <- struct{}{}
 	defer func() { <-l.searches }()
@@ -353,7 +380,8 @@ func (l *link) findUnstable(ctx context.Context, p *partition) {
 	p.publish(func(s *status) { s.unstable = int64(agreed - kept) })
 }
 
-// store stores verdicts. Their partitions then belong to no goroutine, and are replaced when the metadata arrives.
+// store has the controller store a stop for each partition, or restart its log if the source's retention has overtaken
+// it. After a success no goroutine owns the partitions, and setPartitions replaces them when the new metadata arrives.
 func (l *link) store(ctx context.Context, parts []*partition) {
 	change := mirror.Change{Standby: l.standby.Name}
 	for _, p := range parts {

@@ -16,71 +16,83 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// A phase is what the next fetch of a partition is for.
+// This file has the state of one partition's copy, and its handling of errors. Most errors, such as a leader change in
+// the source, cause a retry with a backoff. A lossError means that the source has lost records, and ends the copy.
+
+// A phase is the purpose of a partition's next fetch. A partition normally goes from unchecked through comparing
+// (check.go) to copying (append.go).
 type phase int8
 
 const (
 	unchecked phase = iota // the position has yet to be chosen
-	comparing              // the position is before the log end, and what arrives is compared with the log
+	comparing              // the position is before the log end, and fetched batches are compared with the log
 	probing                // the position is the log end, to see whether the source's log is shorter
 	copying                // the position is the log end
 )
 
-// A partition is the copy of a mirror partition in one leader epoch.
+// A partition is the state of the copy of a mirror partition in one local leader epoch.
+//
+// One goroutine owns it at a time: a fetcher, or the link while the partition is parked, which means that it waits for
+// a leader lookup or a retry. So most fields need no lock. The owner copies the values that other goroutines need into
+// status, with publish.
 type partition struct {
 	ledPartition
 
-	// isRetired means that the copy has ended, and isRecalled that a fetcher must park the partition.
+	// The link sets these flags for the owner. isRetired means that this copy has ended, as with a new local leader
+	// epoch. isRecalled means that the route has changed, so the fetcher must park the partition.
 	isRetired, isRecalled atomic.Bool
-	// route belongs to the link.
+	// route is the latest known leader in the source. Only the link's goroutine uses it.
 	route route
 
 	// These fields belong to the link while the partition is parked, and otherwise to its fetcher.
-	via       route // as of when it was last parked
+	via       route // route, as of the last assignment to a fetcher
 	phase     phase
 	cursor    fetch.Cursor
 	end       model.Offset // of the log
 	check     check
-	short     lossTimer // that the source's log ends before this one
+	short     lossTimer // runs while the source's log ends before the mirror's
 	progress  progress
 	holes     unresolvedHoles
 	holeCheck holeCheck
-	failures  int // consecutive ones
+	failures  int // since the last success
 	retryAt   time.Time
 	loss      *lossError
-	// epochStart is that of the last leader that has been asked for it.
+	// epochStart caches where the epoch of the source's leader starts (epochs.go).
 	epochStart epochStart
-	// identified is when a check last found that the source had not replaced the topic, or zero.
+	// identified is when the source's topic was last confirmed not to have been recreated (identity.go), or zero.
 	identified time.Time
 
 	mu     sync.Mutex
 	status status
 }
 
-// progress is what a partition remembers between the fetches of its copying phase.
+// progress is the state that a partition keeps between the fetches of its copying phase.
 type progress struct {
 	clock tombstoneClock
-	// isAtEnd means that the last response had all records. behind counts the consecutive ones that had not.
+	// isAtEnd means that the last response reached the source's high watermark. behind counts the consecutive responses
+	// that did not.
 	isAtEnd bool
 	behind  int
 	// last is the log's last batch with records, or zero.
 	last span
-	// isNew means that the log has never had a record, so it has not missed those that the source has deleted.
+	// isNew means that the log has never had a record. Records that the source has already deleted then do not count as
+	// missed.
 	isNew bool
-	// start is the source's log start, if this log has yet to be raised to it, and otherwise 0.
+	// start is the source's log start offset if the mirror's has yet to be raised to it, and otherwise 0.
 	start model.Offset
 	// endedTxn is the start of a transaction that is open here, although the last response shows that it has ended.
 	endedTxn model.Offset
 	// hasOwnTxns means that the log may have transactions open under the IDs of this cluster's producers.
 	hasOwnTxns bool
-	// gaps are those in the metadata. sourceGaps are all that the source has below sourceGapsEnd.
+	// gaps has the offsets skipped by restores and failovers, as this cluster's metadata has them. sourceGaps caches
+	// all gaps that the source has below sourceGapsEnd.
 	gaps, sourceGaps gap.List
 	sourceGapsEnd    int64
-	// committed is the outcome of the last write, or nil.
+	// committed receives the result of replicating the last append. It is nil if there is nothing to wait for.
 	committed <-chan error
 }
 
-// A span describes a batch.
+// A span has the offsets and the size of a batch.
 type span struct {
 	base, next model.Offset
 	bytes      int32
@@ -90,13 +102,15 @@ func spanOf(b batch.Batch) span {
 	return span{base: b.BaseOffset(), next: b.NextOffset(), bytes: int32(len(b))}
 }
 
-// A verdict is an error that ends the copy in this leader epoch, once the controller has stored it.
+// A lossError reports that the source no longer has records that the mirror has or needs. It ends the copy in this
+// leader epoch: the link has the controller either stop the partition or restart its log.
 type lossError struct {
 	stop   *mirror.Stop
 	missed *mirror.Range // if stop is nil: the log must restart after these offsets
-	// searchBelow, if positive, is the offset below which the stop's Agreed has yet to be searched.
+	// searchBelow, if positive, is the upper bound for the search for stop.Agreed, the offset below which both logs are
+	// equal.
 	searchBelow model.Offset
-	// isIncomplete means that the stop's Agreed is not final yet.
+	// isIncomplete means that link.search must set stop.Agreed before the stop is stored.
 	isIncomplete bool
 }
 
@@ -111,12 +125,13 @@ func newStop(cause mirror.Cause, format string, args ...any) *lossError {
 	detail := fmt.Sprintf(format, args...)
 	stop := &mirror.Stop{Cause: cause, Detail: detail, Time: time.Now(), Agreed: model.NoOffset}
 	if cause == mirror.Recreated {
+		// This lets the standby replace the mirror by itself, and keeps the old copy recoverable.
 		stop.KeepMs = mirror.KeepReplaced.Milliseconds()
 	}
 	return &lossError{stop: stop}
 }
 
-// truncated returns the stop of a log that differs from the source's at an offset, and possibly before it.
+// truncated returns the error for a log that differs from the source's at an offset, and possibly before it.
 func truncated(at model.Offset, format string, args ...any) *lossError {
 	v := newStop(mirror.Truncated, format, args...)
 	v.searchBelow = at
@@ -124,7 +139,8 @@ func truncated(at model.Offset, format string, args ...any) *lossError {
 	return v
 }
 
-// truncatedByEpoch returns the stop for a truncation that the source's leader epochs show.
+// truncatedByEpoch returns the error for a truncation that the source's leader epochs show. If they give the exact
+// offset, no search is needed.
 func truncatedByEpoch(found *fetch.TruncationError) *lossError {
 	v := truncated(model.Offset(found.Divergence), "the source has truncated its log at offset %d", found.Divergence)
 	if found.Exact {
@@ -142,7 +158,8 @@ func newPartition(l ledPartition) *partition {
 	return p
 }
 
-// interruption returns an error if nothing waits for work on the partition any more.
+// interruption returns an error if background work on the partition should end, because ctx has ended or the partition
+// is retired.
 func (p *partition) interruption(ctx context.Context) error {
 	if p.isRetired.Load() {
 		return context.Canceled
@@ -167,7 +184,7 @@ func (p *partition) request() fetch.Request {
 	return fetch.Request{Cursor: p.cursor, LeaderEpoch: p.via.leader.Epoch}
 }
 
-// requestAt returns a request for another position than that of the cursor.
+// requestAt returns a request for a given position, and leaves the partition's cursor as it is.
 func (p *partition) requestAt(at fetch.Position) fetch.Request {
 	cursor := fetch.NewCursor(p.local.Topic.Name, p.via.topicID, p.local.Index, at)
 	return fetch.Request{Cursor: cursor, LeaderEpoch: p.via.leader.Epoch}
@@ -185,11 +202,12 @@ func (p *partition) uncheck() {
 const (
 	minPause = 50 * time.Millisecond
 	maxPause = 2 * time.Second
-	// quietTime is how long after a response retriable errors are no problem yet. A leader change causes a few.
+	// quietTime is how long after the last good response retriable errors are kept out of the status. Every leader
+	// change causes a few.
 	quietTime = 3 * time.Second
 )
 
-// fail notes why the partition cannot be copied now.
+// fail records why the partition cannot be copied now, and schedules the next attempt with an exponential backoff.
 func (p *partition) fail(err error, now time.Time) {
 	pause := minPause
 	for i := 0; i < p.failures && pause < maxPause; i++ {
@@ -203,7 +221,8 @@ func (p *partition) fail(err error, now time.Time) {
 		p.loss = v
 		p.retryAt = now
 	}
-	// Without a topic ID, only the records show that it is still the same topic.
+	// The error may have been the topic's deletion. Without a topic ID, only a comparison of the records shows that the
+	// source still has the same topic.
 	mayBeRecreated := p.via.topicID == model.ZeroUUID
 	if isLoss || mayBeRecreated || errors.Is(err, broker.ErrMisplaced) || errors.Is(err, errOtherCluster) {
 		p.uncheck()
@@ -216,7 +235,7 @@ func (p *partition) fail(err error, now time.Time) {
 	})
 }
 
-// succeed notes a response that has been dealt with. The source had its state at the given time or later.
+// succeed records that a result has been copied, and resets the backoff. asked is when the fetch was sent.
 func (p *partition) succeed(r *fetch.Result, asked time.Time) {
 	p.failures = 0
 	p.short = lossTimer{}

@@ -16,21 +16,27 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// This file turns fetched batches into those of a mirror. It is pure.
+// This file converts fetched batches into batches that can be appended to a mirror. It does no I/O.
+//
+// Each appended batch must start exactly at the log's end, but a fetch does not promise that. If the log ends at offset
+// 12, a batch with offsets 10 to 14 is trimmed to start at 12. If the next batch starts at 20 because of compaction, an
+// empty placeholder batch covers 15 to 19. Producer IDs are marked as copied, so that they cannot collide with this
+// cluster's producers, and messages in the formats v0 and v1 are rebuilt as record batches.
 
 // A plan has the batches that continue a log.
 type plan struct {
 	batches []batch.Batch
-	end     model.Offset // of the log after them
-	gaps    gap.List
-	// hasHoles means that some offsets outside the gaps have no record.
+	end     model.Offset // of the log after the batches
+	gaps    gap.List     // offsets that the source has skipped in a restore or a failover
+	// hasHoles means that compaction has removed records: some offsets outside the gaps have none.
 	hasHoles bool
-	// ownTxns has the transactions that an adopted log has open under the IDs of this cluster's producers, by their
-	// copied IDs. Their batches come back with the copied ID, but must end what is open.
+	// ownTxns maps copied producer IDs to local IDs, for transactions that are open in the log from the time when this
+	// cluster was the source. After a failback, the rest of such a transaction comes back with the copied ID. It must
+	// get the local ID again, or its marker would not end the open transaction.
 	ownTxns map[int64]int64
 }
 
-// add adds a batch of the source, without the part that the log has. It modifies the batch.
+// add adds a batch of the source, without the offsets that the log already has. It modifies the batch.
 func (p *plan) add(codecs *batch.Codecs, b batch.Batch) (err error) {
 	if b.NextOffset() <= p.end {
 		return nil
@@ -40,6 +46,7 @@ func (p *plan) add(codecs *batch.Codecs, b batch.Batch) (err error) {
 			return err
 		}
 	}
+	// The next call of fill covers the offsets of an empty batch.
 	if b.Count() == 0 {
 		return nil
 	}
@@ -51,6 +58,7 @@ func (p *plan) add(codecs *batch.Codecs, b batch.Batch) (err error) {
 	return nil
 }
 
+// producerID returns the producer ID that a batch gets in the mirror.
 func (p *plan) producerID(b batch.Batch) int64 {
 	id := b.Producer().ID
 	own, isOpen := p.ownTxns[id]
@@ -63,7 +71,7 @@ func (p *plan) producerID(b batch.Batch) int64 {
 	return own
 }
 
-// addMarker adds a marker that the source does not show.
+// addMarker adds a transaction marker that the source hides from consumers (see addHiddenMarkers).
 func (p *plan) addMarker(marker batch.Batch) {
 	marker.SetBaseOffset(p.end)
 	delete(p.ownTxns, mirror.CopiedProducerID(marker.Producer().ID))
@@ -77,16 +85,18 @@ func (p *plan) fill(to model.Offset) {
 		return
 	}
 	p.hasHoles = p.hasHoles || p.gaps.Count(int64(p.end), int64(to)) > 0
+	// A placeholder is only a batch header.
 	for b := range slices.Chunk(storage.AppendPlaceholders(nil, p.end, to, model.NoEpoch), batch.HeaderSize) {
 		p.batches = append(p.batches, b)
 	}
 	p.end = to
 }
 
-// trim returns a batch with the offsets of b from one on.
+// trim returns a batch with the records of b at or after the offset from.
 func trim(codecs *batch.Codecs, b batch.Batch, from model.Offset) (batch.Batch, error) {
 	opts := batch.Like(b)
 	opts.Base = from
+	// Keep the sequence number of each remaining record. Sequence numbers wrap around at 2^31.
 	if opts.Sequence >= 0 {
 		opts.Sequence = int32((int64(opts.Sequence) + int64(from-b.BaseOffset())) & math.MaxInt32)
 	}
@@ -148,7 +158,8 @@ func rebuild(codecs *batch.Codecs, message []byte, records []*kgo.Record) (batch
 	for _, r := range records {
 		timestamp := batch.NoTimestamp
 		switch {
-		case opts.LogAppendTime: // that of a compressed message applies to all inside it
+		// The timestamp of a compressed message applies to all messages inside it.
+		case opts.LogAppendTime:
 			timestamp = int64(binary.BigEndian.Uint64(message[legacyTimestampAt:]))
 		case hasTimestamps:
 			timestamp = r.Timestamp.UnixMilli()
