@@ -12,24 +12,35 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// A proof compares the holes of a doubt with the source, once the copy has caught up. The copy goes on meanwhile, but
-// counts as not validated.
+// A holeCheck verifies a mirror's holes, the offsets that the source had compacted away before they were copied
+// (holes.go).
+//
+// Say offset 5 was missing because offset 900 had replaced it, and the source then has an election whose epochs do not
+// show that 900 has survived. If the new leader has offset 5 again and no later record with its key, the mirror lacks
+// that key for good. So the check compares both logs from the first hole on, as `ottla standby verify` does, and stops
+// the copy at any difference that compaction does not explain. A first copy that takes longer than delete.retention.ms
+// is checked in the same way (tombstones.go).
+//
+// The check starts when the copy has caught up, and runs in the background. The copy goes on meanwhile, but is reported
+// as not validated, so no checkpoint relies on it.
 type holeCheck struct {
 	isDue bool
-	// result and cancel are nil until it has started.
+	// result and cancel are nil until the check has started.
 	result <-chan error
 	cancel context.CancelFunc
 }
 
 var errOtherLeader = fmt.Errorf("the source's leader has changed: %w", kerr.FencedLeaderEpoch)
 
-// requireHoleCheck has the current leader of the source resolve an open doubt. It discards a proof that has started.
+// requireHoleCheck schedules a check of the unresolved holes against the source's current leader. It cancels a check
+// that has started.
 func (p *partition) requireHoleCheck() {
 	if p.holeCheck.cancel != nil {
 		p.holeCheck.cancel()
 	}
 	p.holeCheck = holeCheck{isDue: true}
-	// A proof accepts a hole because of any later record at the source. So the doubt outlasts it, until those are copied.
+	// The check accepts a hole because of any later record in the source, even a record that has not been copied yet.
+	// So the holes stay unresolved after the check, up to a high watermark that is not known yet.
 	p.holes.until = model.NoOffset
 	p.holes.epoch = p.via.leader.Epoch
 	p.holes.canValidate = false
@@ -38,7 +49,8 @@ func (p *partition) requireHoleCheck() {
 	p.publish(func(s *status) { s.validated = false })
 }
 
-// pollHoleCheck starts a proof that is due when the copy has caught up, and takes its result.
+// pollHoleCheck starts a due check once the copy has caught up, and returns the result of a finished check. It does not
+// block.
 func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
 	if p.holeCheck.isDue && p.holeCheck.result == nil && p.progress.isAtEnd {
 		ctx, cancel := context.WithCancel(ctx)
@@ -53,6 +65,7 @@ func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
 	}
 	select {
 	case err := <-p.holeCheck.result:
+		// A failed check stays due, so it is repeated unless its error stops the copy.
 		p.holeCheck = holeCheck{isDue: err != nil}
 		return err
 	default:
@@ -60,22 +73,23 @@ func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
 	}
 }
 
-// A prover carries out a proof in its own goroutine.
+// A holeChecker runs a holeCheck in its own goroutine.
 type holeChecker struct {
 	link   *link
-	p      *partition // of which it uses only the fields that never change
+	p      *partition // a fetcher owns it, so use only its immutable and atomic fields
 	remote *remoteLog
 	holes  unresolvedHoles
-	end    model.Offset // of the log when the proof started
+	end    model.Offset // of the log when the check started
 }
 
-// run returns a verdict unless compaction explains all that differs between the logs.
+// run returns a lossError if the logs differ in a way that compaction does not explain, and another error if it cannot
+// finish.
 func (v *holeChecker) run(ctx context.Context) error {
 	v.link.holeChecks <- struct{}{}
 	defer func() { <-v.link.holeChecks }()
 	leader := v.remote.route.leader
 	err := v.compareHoles(ctx)
-	if v.remote.route.leader != leader { // it has read two logs, which may differ
+	if v.remote.route.leader != leader { // the check has read two replicas, whose logs may differ
 		err = errOtherLeader
 	}
 	if err != nil {
@@ -89,13 +103,15 @@ func (v *holeChecker) compareHoles(ctx context.Context) error {
 	if err != nil || hole >= v.end {
 		return err
 	}
+	// While a new leader hides its latest records, the records that they have replaced would count as differences.
 	if err := v.remote.checkHighWatermark(ctx); err != nil {
 		return err
 	}
 	if err := v.compare(ctx, hole, v.end); err != nil || !v.isOverdue() {
 		return err
 	}
-	// A tombstone in a hole may have left no other trace than that the source lacks an earlier record.
+	// A hole may have held a tombstone that has expired since. Its only trace is an earlier record that the mirror has
+	// and the source lacks, so compare the offsets before the holes too.
 	return v.compare(ctx, 0, hole)
 }
 
@@ -104,7 +120,8 @@ func (v *holeChecker) isOverdue() bool {
 	return v.p.mayMiss(tombstoneClock{since: v.holes.since}, time.Now())
 }
 
-// stop returns the verdict for a difference. Nothing is agreed, so a resync copies the partition again.
+// stop returns the error for a difference. It names no offset below which the logs agree, so a resync copies the whole
+// partition again.
 func (v *holeChecker) stop(at model.Offset, what string) *lossError {
 	if v.isOverdue() {
 		return newStop(mirror.Compacted, "the copy took longer than delete.retention.ms, and has missed what the "+
@@ -124,6 +141,7 @@ func (v *holeChecker) compare(ctx context.Context, from, to model.Offset) error 
 		if err := v.finish(ctx, part); err != nil {
 			return err
 		}
+		// The verifier lowers To to the source's high watermark, but this check must cover the whole range.
 		if part.To < to {
 			return errLagging
 		}
@@ -132,7 +150,7 @@ func (v *holeChecker) compare(ctx context.Context, from, to model.Offset) error 
 	return nil
 }
 
-// finish returns a verdict if a verifier finds a difference.
+// finish runs a verifier to its end, and returns a lossError if it has found a difference.
 func (v *holeChecker) finish(ctx context.Context, part *verifier) error {
 	for isDone := false; !isDone; {
 		err := v.p.interruption(ctx)

@@ -16,17 +16,19 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file reads the two logs of a partition at any offset, which the copy itself never needs.
+// This file reads a partition's two logs, the mirror's and the source's, at arbitrary offsets. The copy itself only
+// moves forward, but comparisons need random access. For example, when the logs differ at offset 1,000, findAgreed
+// searches for the offset where they diverge, so that a resync can keep the records before it.
 
 const (
 	readBytes    = 1 << 20
-	oneBatch     = 1
+	oneBatch     = 1 // as a byte limit: a read returns its first batch whatever the size
 	readPause    = 50 * time.Millisecond
 	readAttempts = 20
 )
 
-// readLocal returns batches of a mirror from an offset below its end on, and the offset up to which there are no
-// others. That is beyond from. It also reads uncommitted and tiered records, and does not verify CRCs.
+// readLocal returns batches of a mirror, starting at an offset below its end, and the offset at which to continue,
+// which is always beyond from. It also reads uncommitted and tiered records, and does not verify CRCs.
 func readLocal(
 	ctx context.Context, p *broker.Partition, from model.Offset, maxBytes int64,
 ) (batches []batch.Batch, next model.Offset, _ error) {
@@ -40,6 +42,7 @@ func readLocal(
 		return nil, max(end, from+1), nil
 	}
 	batches, err = batchesIn(chunk)
+	// A read that does not advance would make the callers loop for ever.
 	if err == nil && (len(batches) == 0 || batches[len(batches)-1].NextOffset() <= from) {
 		err = batch.ErrCorrupt
 	}
@@ -56,6 +59,7 @@ func batchesIn(chunk storage.Chunk) (batches []batch.Batch, _ error) {
 		return nil, err
 	}
 	for b, err := range batch.All(data) {
+		// The byte limit can end a chunk in the middle of a batch.
 		if err != nil {
 			break
 		}
@@ -70,6 +74,8 @@ func readChunk(
 	if from >= p.Log().StartOffset() {
 		return p.Log().Read(from, end, maxBytes, true)
 	}
+
+	// The offset is only in tiered storage. A read returns nothing until the data has been downloaded, so poll.
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	for {
@@ -105,12 +111,14 @@ func (c *Copier) newComparison(p *broker.Partition) *comparison {
 	}
 }
 
-// compareWithLog compares the source's batches of the offsets in [from, to) with those that the mirror still has.
+// compareWithLog compares the source's batches for the offsets in [from, to) with the mirror's log. It skips offsets
+// below the mirror's log start offset.
 func (c *comparison) compareWithLog(
 	ctx context.Context, p *broker.Partition, theirs []batch.Batch, from, to model.Offset,
 ) error {
 	for from = max(from, p.StartOffset()); from < to; from = max(from, p.StartOffset()) {
 		ours, next, err := readLocal(ctx, p, from, readBytes)
+		// The log start offset has passed from during the read.
 		if err != nil && from < p.StartOffset() {
 			continue
 		}
@@ -126,8 +134,8 @@ func (c *comparison) compareWithLog(
 	return nil
 }
 
-// compareIntact is compare for batches of the mirror whose CRCs have not been verified. A corrupt one is one
-// difference.
+// compareIntact is like compare, but first verifies the CRCs of the mirror's batches. A corrupt batch counts as one
+// difference, and the comparison continues after it.
 func (c *comparison) compareIntact(ours, theirs []batch.Batch, from, to model.Offset) error {
 	first := 0
 	for i, b := range ours {
@@ -155,14 +163,16 @@ type remoteLog struct {
 	route  route
 }
 
-// A reading has all batches of the offsets in [from, next), and the end of the log at its isolation level.
+// A readResult has all batches for the offsets in [from, next). end is the end of the log at the read's isolation
+// level.
 type readResult struct {
 	batches         []batch.Batch
-	kinds           []fetch.Batch
+	kinds           []fetch.Batch // from the source only: the batches with their transactions' outcomes
 	from, next, end model.Offset
 }
 
-// read reads from an offset on, or from the log start if that is higher. It covers no offset only at or beyond the end.
+// read fetches from an offset, or from the log start offset if that is higher. The result covers at least one offset,
+// unless from is at or beyond the log's end.
 func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Options) (readResult, error) {
 	opts.KeepControl = true
 	opts.MaxWait = backlogWait
@@ -183,6 +193,7 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 		end := model.Offset(r.End(opts.Isolation))
 		switch {
 		case errors.As(r.Err, new(*fetch.DeletedError)):
+			// Try again at the log start offset.
 			from = model.Offset(r.Next())
 			err = r.Err
 		case r.Err == nil && (r.Advanced() || from >= end):
@@ -199,8 +210,9 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 	return readResult{}, fmt.Errorf("reading the source at offset %d: %w", from, err)
 }
 
-// checkHighWatermark returns an error while a new leader hides records that the last one had committed, and may have
-// compacted with. Only a request for the latest offset shows that (KIP-207).
+// checkHighWatermark returns an error while the high watermark of a new leader lags behind its predecessor's. The
+// leader then hides committed records, which may be the reason why earlier records were compacted away. A fetch does
+// not reveal that state, but a request for the latest offset fails in it (KIP-207).
 func (l *remoteLog) checkHighWatermark(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -213,7 +225,7 @@ func (l *remoteLog) checkHighWatermark(ctx context.Context) error {
 	return err
 }
 
-// locate looks up the leader, after a pause if one was known.
+// locate looks up the leader. If a leader was already known, this is a retry, so it pauses first.
 func (l *remoteLog) locate(ctx context.Context) error {
 	if l.route.leader.Epoch >= 0 {
 		if err := retry.Sleep(ctx, readPause); err != nil {
@@ -230,13 +242,13 @@ func (l *remoteLog) locate(ctx context.Context) error {
 
 // A probe is the result of comparing a few records from some offset on.
 type probe struct {
-	agreed model.Offset // as in a comparison
+	agreed model.Offset // see comparison.agreed
 	// differsAt is the offset of the first difference, or model.NoOffset.
 	differsAt model.Offset
 }
 
-// bisect returns the highest offset in (low, high] below which two logs are found to be equal, or model.NoOffset. Logs
-// that have the same record at an offset have the same history before it. It ends early at an error.
+// bisect returns the highest offset in (low, high] below which two logs are found to be equal, or model.NoOffset. A
+// binary search works because logs that have the same record at an offset have the same history before it.
 func bisect(low, high model.Offset, look func(from, to model.Offset) (probe, error)) model.Offset {
 	agreed := model.NoOffset
 	for low < high {
@@ -244,10 +256,13 @@ func bisect(low, high model.Offset, look func(from, to model.Offset) (probe, err
 		found, err := look(middle, high)
 		switch {
 		case err != nil:
+			// A result that is too low is safe: a resync then only copies more.
 			return agreed
 		case found.agreed <= middle:
+			// The probe has found no equal record, so look earlier.
 			high = middle
 		case found.differsAt != model.NoOffset:
+			// Equal records followed by a difference: the logs diverge here.
 			return found.agreed
 		default:
 			agreed = found.agreed
@@ -257,7 +272,7 @@ func bisect(low, high model.Offset, look func(from, to model.Offset) (probe, err
 	return agreed
 }
 
-// findAgreed returns the offset below which the records of both logs are equal, which is at most limit.
+// findAgreed returns the offset, at most limit, below which the mirror equals the source, or model.NoOffset.
 func (c *Copier) findAgreed(
 	ctx context.Context, p *broker.Partition, remote *remoteLog, limit model.Offset,
 ) model.Offset {
@@ -275,9 +290,9 @@ func (c *Copier) findAgreed(
 	})
 }
 
-// stableAt returns the stable offset that a log had when it ended at an offset, or model.NoOffset if that is unknown.
-// Two logs that are equal up to there can end the open transactions differently, and compaction and uploads rely on
-// the outcome.
+// stableAt returns the last stable offset that a log had when it ended at end, or model.NoOffset if that is unknown. A
+// resync rewinds to this offset. Two logs that are equal up to end can still give the open transactions different
+// outcomes, and compaction and tiered uploads rely on the outcome.
 func stableAt(log *storage.Log, end model.Offset) model.Offset {
 	if end < log.StartOffset() { // a rewind to there copies the partition again
 		return end

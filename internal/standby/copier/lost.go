@@ -13,12 +13,18 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// The source of an adopted log has been promoted, and can lose the end of its own copy after a failback has compared the
-// two. It fills those offsets, which the check of a compacted log would accept. No leader epoch of the source is known
-// yet that would show the loss, but its metadata has it (mirror.Handover.Lost).
+// This file detects a loss of records that looks like compaction, right after a failback.
+//
+// Say west has copied east up to offset 100 and has been promoted. A failback finds both logs equal below 100, and
+// makes east's log a mirror of west's (it adopts the log). Then west loses offsets 90 to 99 in an unclean election, and
+// its new leader fills them with empty batches. In a compacted topic, east's check (check.go) would accept that the
+// source lacks these records. East also knows no leader epoch of west yet that would show the loss.
+//
+// But west records the loss in its metadata (mirror.Handover.Lost). So when a fetch lacks the last batch of an adopted
+// log, the fetcher asks the source for that range, and stops the copy if the mirror has records in it.
 
-// rejectLost gives an error to the results whose lack of a log's last records is such a loss. It must follow the fetch,
-// because a leader records a loss only just before it serves.
+// rejectLost sets an error in each result that lacks the log's last records because the source has lost them. It must
+// run after the fetch, because the source's leader records a loss only just before it starts to serve.
 func (f *fetcher) rejectLost(ctx context.Context, results []fetch.Result) {
 	var req standbyop.LostRequest
 	var suspects []*fetch.Result
@@ -57,7 +63,8 @@ func (p *partition) mayBeLost(r *fetch.Result) bool {
 	return coversLast && !slices.ContainsFunc(r.Batches, overlapsLast)
 }
 
-// askLost returns a range for each partition of a request.
+// askLost returns the offsets that the source has lost, for each partition of a request. A range is empty if no loss is
+// known.
 func (f *fetcher) askLost(ctx context.Context, req standbyop.LostRequest) ([]mirror.Range, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -68,7 +75,7 @@ func (f *fetcher) askLost(ctx context.Context, req standbyop.LostRequest) ([]mir
 	return resp.Ranges, err
 }
 
-// checkLost returns a verdict if the log's last records are at offsets that the source has lost.
+// checkLost returns a lossError if the mirror has records at offsets that the source has lost.
 func (p *partition) checkLost(ctx context.Context, lost mirror.Range) error {
 	if p.progress.last.next > lost.End { // the log has passed this check before, and has copied more since
 		return nil

@@ -8,20 +8,29 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// recently is how long the end of a source's log counts as known.
+// This file reports how far each partition has been copied. The broker that coordinates standbys polls the reports of
+// all brokers, for the status, and to decide whether this cluster has all records of a checkpoint, a state of the
+// source to which a failover can return.
+//
+// The high watermark alone does not show that. A new leader's log may reach offset 100 with records that the source has
+// lost (see Validated). Or it may have holes: offsets that the source had compacted away in favor of records beyond 100
+// (see ValidFrom).
+
+// sourceEndMaxAge is how long after the source's last response its high watermark counts as known.
 const sourceEndMaxAge = 10 * time.Second
 
-// Unknown is a Report's Unstable until the leader has seen a stop, and has read its log for it.
+// Unknown is the value of Report.Unstable until the partition is stopped and its leader has found the open
+// transactions.
 const Unknown = -1
 
-// Holes is what a leader knows about the holes from a Report's HolesFrom on.
+// Holes describes whether a leader has examined its log for holes, from Report.HolesFrom on.
 type Holes int8
 
-// The values are sent between brokers.
+// The values are sent between brokers, so they must not change.
 const (
-	HolesKnown   Holes = iota + 1 // it has copied or found one there, if it has a doubt
-	HolesPending                  // it is new, and still looks for one
-	HolesUnknown                  // it has given up looking
+	HolesKnown   Holes = iota + 1 // if the report has a range of holes, the leader has seen a hole in it
+	HolesPending                  // the leader is new, and is still scanning its log
+	HolesUnknown                  // the scan has failed or timed out
 )
 
 // Report is the state of the copy of a partition.
@@ -32,20 +41,21 @@ type Report struct {
 	Stable      model.Offset           `json:"stable"`
 	High        model.Offset           `json:"high"`
 	End         model.Offset           `json:"end"`
-	// Position is the source's position at High. Its epoch is fetch.NoEpoch if that is unknown.
+	// Position is High with the source's leader epoch at that offset. The epoch is fetch.NoEpoch if it is unknown.
 	Position fetch.Position `json:"position"`
-	// SourceEnd is model.NoOffset unless the source has responded recently.
+	// SourceEnd is the source's high watermark, or model.NoOffset if the source has not responded recently.
 	SourceEnd model.Offset `json:"source_end"`
-	// ValidFrom is the lowest end of a checkpoint that this log can complete. Up to an earlier one, it lacks records
-	// that the source had then, but has compacted or deleted since.
+	// ValidFrom is the lowest offset at which a checkpoint of this log may end. Truncated to a lower offset, the log
+	// would lack records that the source had at that point, but compacted or deleted before they were copied.
 	ValidFrom model.Offset `json:"valid_from"`
-	// HolesFrom is at or before the first offset that it lacks for that reason. Unbounded means that ValidFrom is
-	// unknown for the offsets from there on.
+	// HolesFrom is at or before the first offset whose record is missing for that reason. Unbounded means that
+	// ValidFrom is not known yet for these holes.
 	HolesFrom model.Offset `json:"doubt_from,omitempty"`
 	Unbounded bool         `json:"unbounded,omitempty"`
 	Holes     Holes        `json:"holes,omitempty"`
-	// Unstable is how far below the Agreed of the stop a resync must rewind: to the start of the transactions that are
-	// open there, or to model.NoOffset.
+	// Unstable is set for a stopped partition. It is the distance from mirror.Stop.Agreed down to the offset to which a
+	// resync must rewind: the start of the transactions that are open at Agreed, or model.NoOffset to copy everything
+	// again.
 	Unstable int64 `json:"unstable,omitempty"`
 	// Appended is when this leader has last copied records, or zero.
 	Appended time.Time `json:"appended,omitzero"`
@@ -55,12 +65,12 @@ type Report struct {
 	Problem   string `json:"problem,omitempty"`
 }
 
-// MayLackKeysAt reports whether a log that is cut at an offset may have holes without the records that replaced them.
+// MayLackKeysAt reports whether the log, truncated to end, may have holes without the records that replaced them.
 func (r Report) MayLackKeysAt(end model.Offset) bool {
 	return r.HolesFrom < end && (r.Unbounded || end < r.ValidFrom)
 }
 
-// status is the part of a partition that other goroutines than its owner read.
+// status is the part of a partition's state that any goroutine may read, under partition.mu.
 type status struct {
 	cursor    fetch.Cursor // at or beyond the log end, if validated
 	validated bool
@@ -74,7 +84,8 @@ type status struct {
 
 	sourceEnd model.Offset
 	seen      time.Time // when the source had that end
-	// tail is the fetcher in whose session the partition is, or nil. Each of its responses confirms sourceEnd.
+	// tail is the fetcher whose fetch session has the partition, or nil. A session omits unchanged partitions, so each
+	// of its responses confirms sourceEnd, without an update of every idle partition.
 	tail *fetcher
 }
 
@@ -93,7 +104,7 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// Reports returns the partitions of a standby that this broker leads, in no order. It does no I/O.
+// Reports returns a report for each partition of a standby that this broker leads, in no order. It does no I/O.
 func (c *Copier) Reports(standby string) (reports []Report) {
 	c.mu.Lock()
 	l := c.links[standby]
@@ -104,7 +115,8 @@ func (c *Copier) Reports(standby string) (reports []Report) {
 	now := time.Now()
 	for _, p := range l.all() {
 		r := p.report(now)
-		if _, err := p.local.Lead(p.epoch); err == nil { // so the offsets are those of the epoch
+		// Check the leadership after reading the offsets, so that they are known to be from this epoch.
+		if _, err := p.local.Lead(p.epoch); err == nil {
 			reports = append(reports, r)
 		}
 	}
@@ -126,6 +138,7 @@ func (p *partition) report(now time.Time) Report {
 	if seen := s.lastSeen(); now.Sub(seen) < sourceEndMaxAge {
 		r.SourceEnd = s.sourceEnd
 	} else if s.validated && s.problem == "" {
+		// A fetch that hangs has not caused an error yet.
 		r.Problem = fmt.Sprintf("the source has not responded for %v", now.Sub(seen).Round(time.Second))
 	}
 	r.ValidFrom = s.validFrom

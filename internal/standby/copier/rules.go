@@ -12,19 +12,24 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// This file has the pure rules that tell a loss at the source from a passing state.
+// This file has the rules that distinguish a real loss in the source from a transient state. They do no I/O.
+//
+// For example, a broker with stale metadata can report that a topic does not exist, or name a former leader whose log
+// is too short. Stopping the copy for that would need an operator to resume it. So such a sign only pauses the copy,
+// and counts as a loss once it has lasted for confirmTime.
 
 // confirmTime is how long a sign of a loss must last if a broker with stale metadata can also show it. Nothing is
 // copied meanwhile.
 const confirmTime = 30 * time.Second
 
-// A suspicion is a sign of a loss that every response has shown since some time.
+// A lossTimer measures for how long every response has shown the same sign of a loss. Its owner resets it to the zero
+// value when a response does not.
 type lossTimer struct {
 	cause mirror.Cause
 	since time.Time
 }
 
-// confirms notes a sign, and reports whether it has lasted long enough.
+// confirms records that a response shows a sign of a loss, and reports whether that has lasted for confirmTime.
 func (s *lossTimer) confirms(cause mirror.Cause, now time.Time) bool {
 	if s.cause != cause {
 		*s = lossTimer{cause: cause, since: now}
@@ -32,15 +37,16 @@ func (s *lossTimer) confirms(cause mirror.Cause, now time.Time) bool {
 	return now.Sub(s.since) >= confirmTime
 }
 
-// A route leads to a partition of the source.
+// A route has the topic ID and the leader with which a partition is fetched from the source.
 type route struct {
-	// wantedID is the ID that the topic must have. It is zero if the mirror has its own.
+	// wantedID is the ID that the source's topic must have. It is zero if the source had no topic IDs when the mirror
+	// was created.
 	wantedID model.UUID
 	// topicID identifies the topic in a fetch. It is zero to fetch by name.
 	topicID model.UUID
 	leader  fetch.Leader
-	missing lossTimer
-	// olderSince is when the responses began to name a leader before the known one, or zero.
+	missing lossTimer // runs while the topic is absent or has another ID
+	// olderSince is when the responses began to name a lower leader epoch than leader has, or zero.
 	olderSince time.Time
 }
 
@@ -52,7 +58,8 @@ func newRoute(id model.UUID, topic mirror.Topic) route {
 	return r
 }
 
-// update applies a sighting. The error says why the partition cannot be fetched now, and a cause that this is final.
+// update applies the source's metadata of the partition. It returns an error if the partition cannot be fetched now,
+// and also a cause if the copy must stop.
 func (r *route) update(s partitionMetadata, now time.Time) (mirror.Cause, error) {
 	hasIDs := r.wantedID != model.ZeroUUID && s.topicID != model.ZeroUUID
 	switch {
@@ -85,9 +92,10 @@ func (r *route) suspect(cause mirror.Cause, now time.Time) mirror.Cause {
 	return ""
 }
 
-// follow changes the leader. A stale broker must not lead back to a former one, whose log may end too early. But a
-// source that has lost its metadata counts the epochs again.
+// follow changes the route's leader.
 func (r *route) follow(leader fetch.Leader, now time.Time) {
+	// A lower epoch usually comes from a stale broker, and would lead back to a former leader whose log may end too
+	// early. But a source that has lost its metadata starts its epochs again, so accept a lower epoch that persists.
 	if leader.Epoch < r.leader.Epoch {
 		if r.olderSince.IsZero() {
 			r.olderSince = now
@@ -100,8 +108,11 @@ func (r *route) follow(leader fetch.Leader, now time.Time) {
 	r.olderSince = time.Time{}
 }
 
-// A freshness tells whether the source can have removed a tombstone or a marker that a log needs. The source keeps each
-// for delete.retention.ms after its compaction, which cannot precede the read of a record that it removes.
+// A tombstoneClock determines whether the copy may have missed a delete. Say the mirror copies k=1 and falls behind,
+// and the source gets a tombstone for k. Compaction removes k=1, and after delete.retention.ms also the tombstone. A
+// copy that lags for so long keeps k for ever. Transaction markers expire in the same way.
+//
+// That compaction cannot have happened before k=1 was fetched, so the copy is safe for delete.retention.ms after since.
 type tombstoneClock struct {
 	// since is when the log was last at the source's end, or else when it got its first record. It is zero until then.
 	since time.Time
@@ -109,19 +120,22 @@ type tombstoneClock struct {
 	isFirstCopy bool
 }
 
-// mayMiss reports whether offsets without records at the end of the log may have had something that it needs.
+// mayMiss reports whether offsets that are fetched without records now may have held a tombstone or a marker that the
+// log needs.
 func (f tombstoneClock) mayMiss(deleteRetention time.Duration, now time.Time) bool {
 	return !f.since.IsZero() && now.Sub(f.since) >= deleteRetention
 }
 
-// hasEnded reports whether a response shows that the source has ended a transaction, whose marker a log that has caught
-// up must then have. The source's stable offset is never below its log start, even if a transaction is open there.
+// hasEnded reports whether a response shows that the source has ended the transaction that began at txnStart, and that
+// the mirror has caught up and so should have its marker.
 func hasEnded(txnStart model.Offset, r *fetch.Result) bool {
+	// A last stable offset that equals the log start offset proves nothing. The source never reports a lower value,
+	// even if an older transaction is still open.
 	return r.Next() >= r.HighWatermark && int64(txnStart) < r.LastStable && r.LastStable > r.LogStart
 }
 
-// missedRange returns what to report when the source has deleted offsets from a log's end on. If the log is empty
-// since the last such deletion, the range includes that.
+// missedRange returns the offsets that the source has deleted before they were copied. If nothing has been copied since
+// an earlier such deletion, the range includes the earlier range.
 func missedRange(earlier *mirror.Range, end, sourceStart model.Offset) *mirror.Range {
 	if earlier != nil && earlier.End == end {
 		return &mirror.Range{First: earlier.First, End: sourceStart}

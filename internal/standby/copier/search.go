@@ -12,31 +12,40 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A search is full with this many keys or records.
+// These limits bound the memory of a search. A verifier runs a full search before it compares more offsets.
 const (
 	maxSearchedKeys    = 100_000
 	maxSearchedRecords = 1_000_000
 )
 
-// A logReader reads one side from an offset on, or from its start if that is higher.
+// A logReader reads the mirror's or the source's log from an offset, or from the log start offset if that is higher.
 type logReader func(ctx context.Context, from model.Offset) (readResult, error)
 
-// A search looks for the reasons why compaction has removed records from one side: each must be aborted, or have a
-// later committed record with its key. The other side, which still has them, must show that. If only the side that
-// lacks a record has its tombstone, the two differ.
+// A search checks that compaction explains the records that one side of a verification lacks.
+//
+// Say the source has key k at offset 5, and the mirror does not. That is correct only if the record was aborted, or if
+// a later committed record has the key k. The comparison adds all such records to a search, which then reads the log
+// once from the first of them, and removes each record for which it finds that evidence. The remaining records are real
+// differences.
+//
+// The evidence must come from the side that still has the record. If only the mirror had a later tombstone for k,
+// consumers of the two clusters would end with different values.
 type search struct {
 	codecs *batch.Codecs
-	// logs has the side with the records, and then any that continues it. current is the one that is read, from next on.
+	// logs starts with the side that has the records. If that is the mirror, the source follows, for the offsets that
+	// have not been copied yet. logs[current] is being read, at the offset next.
 	logs    []logReader
 	current int
 	next    model.Offset
-	// covered is where the earlier logs have ended. Below it, the current one only shows the outcomes of transactions.
+	// covered is where the earlier logs have ended. Below it, the current log is used only for the outcomes of
+	// transactions.
 	covered model.Offset
 
-	// unexplained has the offsets of the records by key, in order. added counts all that it has had.
+	// unexplained has the ascending offsets of the records without evidence so far, by key. added counts the calls of
+	// add.
 	unexplained map[digest][]model.Offset
 	added       int
-	// undecided has the records with those keys that wait for a marker, by producer.
+	// undecided has the transactional records with an unexplained key whose marker has not been read yet, by producer.
 	undecided map[int64][]keyedOffset
 }
 
@@ -54,7 +63,8 @@ func newSearch(codecs *batch.Codecs, logs ...logReader) *search {
 	}
 }
 
-// add adds a record. The calls must be in the order of the offsets, and precede the first step.
+// add adds a record that the other side lacks. The calls must be in the order of the offsets, and precede the first
+// step.
 func (s *search) add(key digest, offset model.Offset) {
 	if s.added == 0 {
 		s.next = offset
@@ -69,7 +79,7 @@ func (s *search) isFull() bool {
 
 func (s *search) isDone() bool { return len(s.unexplained) == 0 || s.current == len(s.logs) }
 
-// step reads once.
+// step reads from the current log once, and moves on to the next log at its end.
 func (s *search) step(ctx context.Context) error {
 	got, err := s.logs[s.current](ctx, s.next)
 	if err != nil {
@@ -91,17 +101,19 @@ func (s *search) step(ctx context.Context) error {
 	if s.next >= got.end {
 		s.current++
 		s.covered = s.next
-		for _, open := range s.undecided { // the next log may show their outcome only with the records
+		// Go back to the start of the open transactions. A restored source hides some markers, and then shows the
+		// outcome only in a read_committed fetch of the records themselves.
+		for _, open := range s.undecided {
 			s.next = min(s.next, open[0].offset)
 		}
 	}
 	return nil
 }
 
-// decide applies the outcome of the transaction that a producer has at an offset to the records that wait for it.
+// decide applies the outcome of a producer's transaction, seen at the offset at, to the producer's undecided records.
 func (s *search) decide(producer int64, at model.Offset, isCommitted bool) {
 	open := s.undecided[producer]
-	if len(open) == 0 || at < open[0].offset { // an earlier transaction can be read for a second time
+	if len(open) == 0 || at < open[0].offset { // after going back, an earlier transaction can be read again
 		return
 	}
 	for _, r := range open {
@@ -110,7 +122,7 @@ func (s *search) decide(producer int64, at model.Offset, isCommitted bool) {
 	delete(s.undecided, producer)
 }
 
-// see applies a record. kind counts only if it shows the outcome of a transaction.
+// see examines a record of the log for evidence. kind is used only if it is fetch.Committed or fetch.Aborted.
 func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 	producer := copiedProducer(b)
 	if b.Control() {
@@ -129,7 +141,7 @@ func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 		s.decide(producer, r.Offset, kind == fetch.Committed)
 	}
 	switch {
-	case r.Offset < s.covered: // it is no evidence unless the side with the records has had it too
+	case r.Offset < s.covered: // a record here is evidence only if the first log has had it too
 	case isDecided:
 		s.explain(seen, kind == fetch.Committed)
 	case b.Transactional():
@@ -139,7 +151,8 @@ func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 	}
 }
 
-// explain applies a record's outcome. A committed one explains the earlier ones with its key, and an aborted one itself.
+// explain applies a record's outcome. A committed record explains the absence of all earlier records with its key. An
+// aborted record explains only its own absence.
 func (s *search) explain(r keyedOffset, isCommitted bool) {
 	offsets := s.unexplained[r.key]
 	at, isListed := slices.BinarySearch(offsets, r.offset)
@@ -155,11 +168,12 @@ func (s *search) explain(r keyedOffset, isCommitted bool) {
 	}
 }
 
-// result returns the offsets of the records that a finished search has not explained, in order. Meanwhile their side
-// may have compacted them too, together with the evidence, so it leaves out those before the first that is still there.
+// result returns the ascending offsets of the records that a finished search has not explained.
 func (s *search) result(ctx context.Context) ([]model.Offset, error) {
 	offsets := slices.Concat(slices.Collect(maps.Values(s.unexplained))...)
 	slices.Sort(offsets)
+	// During the search, this side may have compacted the records too, together with the evidence. So read them again,
+	// and drop the offsets before the first record that is still there.
 	for len(offsets) > 0 {
 		got, err := s.logs[0](ctx, offsets[0])
 		if err != nil {
@@ -179,7 +193,7 @@ func (s *search) result(ctx context.Context) ([]model.Offset, error) {
 	return nil, nil
 }
 
-// lastOfEachKey is result, but returns only the last offset of each key.
+// lastOfEachKey is like result, but returns only the last offset of each key.
 func (s *search) lastOfEachKey(ctx context.Context) (map[digest]model.Offset, error) {
 	last := map[digest]model.Offset{}
 	present, err := s.result(ctx)

@@ -19,9 +19,10 @@ import (
 )
 
 const (
-	// requestTimeout limits a request to the controller, and one to the source that franz-go would retry.
+	// requestTimeout limits a request to the controller, and a request to the source together with franz-go's retries.
 	requestTimeout = 10 * time.Second
-	// maxResponse is the most that franz-go allows. A response has its first batch whatever the size.
+	// maxResponse is the largest response that franz-go allows. A fetch returns its first batch whatever the size, so a
+	// lower limit could block the copy.
 	maxResponse = 1 << 30
 	// firstFetchByID is the first version of Fetch with topic IDs.
 	firstFetchByID = 13
@@ -30,8 +31,15 @@ const (
 // errOtherCluster means that another cluster responds at an address of the source.
 var errOtherCluster = errors.New("another cluster is at the source's address")
 
-// A source is a client of a standby's source that accepts no response from another cluster. A broker responds to the
-// fetches of a client in order, so those that must not wait for each other each have their own.
+// A source is a client of the cluster that a standby copies. It accepts no response from any other cluster.
+//
+// Say the source is restored from a backup at the same address. franz-go reconnects silently, and the restored cluster
+// even has the same topic IDs, but its records may differ. Only the cluster ID shows the change, and a fetch response
+// does not contain it. So after each new connection, the broker's cluster ID is requested before a response is used
+// (checkedBroker).
+//
+// A broker responds to the fetches of one client in order, so fetches that must not wait for each other use separate
+// clients.
 type source struct {
 	fetch.Cluster
 
@@ -41,9 +49,10 @@ type source struct {
 	fetchesByName atomic.Bool
 
 	mu sync.Mutex
-	// connects counts the connections to each broker, and checked has that count as of the last check of its cluster.
+	// connects counts the connections made to each broker, and checked has that count as of the last check of the
+	// broker's cluster ID.
 	connects, checked map[int32]int
-	slots             map[int32]*bufferSlot // by broker
+	slots             map[int32]*bufferSlot // by broker; see buffer.go
 }
 
 func (c *Copier) connect(def mirror.Standby, opts ...kgo.Opt) (*source, error) {
@@ -93,8 +102,8 @@ func (s *source) describe(ctx context.Context, via kmsg.Requestor, topics ...str
 	return resp, nil
 }
 
-// A checkedBroker holds back each response that may have come over a new connection, until it has seen the broker's
-// cluster ID. A topic ID is no proof, since a restored cluster and another standby have the same ones.
+// A checkedBroker sends requests to one broker. It holds back each response that may have come over a new connection,
+// until it has checked the broker's cluster ID.
 type checkedBroker struct {
 	source *source
 	id     int32
@@ -110,6 +119,8 @@ func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && fetched.Version < firstFetchByID {
 		s.fetchesByName.Store(true)
 	}
+
+	// Read the count after the response, because the request itself may have opened the connection.
 	s.mu.Lock()
 	connects := s.connects[b.id]
 	isChecked := s.checked[b.id] == connects
@@ -122,18 +133,19 @@ func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Store the count from before the check, so that a connection made meanwhile is checked too.
 	s.checked[b.id] = connects
 	return resp, nil
 }
 
-// A sighting is what one Metadata response has about a partition.
+// partitionMetadata describes a partition as one Metadata response has it.
 type partitionMetadata struct {
 	topicID model.UUID // zero if the source has no topic IDs
 	leader  fetch.Leader
 	err     error // kerr.UnknownTopicOrPartition if the partition is missing
 }
 
-// sightings indexes a Metadata response.
+// A metadataIndex is a Metadata response, indexed by partition.
 type metadataIndex struct {
 	partitions  map[model.TopicPartition]partitionMetadata
 	topicErrors map[string]error

@@ -17,21 +17,29 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
+// This file serves `ottla standby verify`, which compares every record of a mirror with the source. That can take
+// hours, and a request has only seconds. So each request to the partition's leader compares a part, and returns the
+// offset at which the command continues.
+//
+// In a compacted topic, even one part can take too long: if only the source has offset 5, the record that explains its
+// removal from the mirror may be at the other end of the log (search.go, deletions.go). The leader then keeps the
+// unfinished verifier in memory, and returns a token with which the next request resumes it.
+
 const (
-	// verifyTime is how long a request compares, and searchStepTime how long each then searches for the records that
-	// have replaced those which one side lacks.
+	// verifyTime is how long a request compares records. searchStepTime is how long a request then searches for
+	// evidence that compaction has removed the records that one side lacks.
 	verifyTime     = 2 * time.Second
 	searchStepTime = 5 * time.Second
-	// gatherTime is how long a verifier adds parts to one with a tombstone. Until it ends, no progress shows, and an
-	// error loses all its work.
+	// gatherTime is how long a verifier that has found a missing tombstone compares further parts. It is limited
+	// because the user sees no progress meanwhile, and an error loses all the work.
 	gatherTime = time.Minute
 	// resumeTime is how long an unfinished search waits for the next request.
 	resumeTime  = time.Minute
 	verifyBytes = 4 << 20
 )
 
-// A verifier compares a part of a range, which is what it gets through in verifyTime, and then explains what one side
-// lacks of it. Examining a tombstone can take both whole logs, so once it has one, it adds further parts first.
+// A verifier compares one part of a range of offsets, as much as it can in verifyTime, and then checks that compaction
+// explains the records that one side lacks.
 type verifier struct {
 	*comparison
 
@@ -40,10 +48,11 @@ type verifier struct {
 	from   model.Offset // as it was requested
 	remote *remoteLog
 
-	// gatherUntil is zero in a proof, which shows no progress and gains nothing from more reads.
+	// gatherUntil is the end of gatherTime. It is zero, for no limit, in a background hole check (holecheck.go), which
+	// shows no progress and would only read the logs more often.
 	gatherUntil time.Time
-	hasCompared bool // the current part
-	isChecking  bool // the tombstones, after the last part
+	hasCompared bool // the current part has been compared
+	isChecking  bool // the check of the tombstones has begun, so no part may be added
 }
 
 func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, to model.Offset) *verifier {
@@ -51,6 +60,9 @@ func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, t
 	v.remote = remote
 	v.Next = max(from, local.StartOffset())
 	v.To = to
+
+	// A search reads the side that has the record. A search of the mirror continues in the source, because the
+	// replacing record may not have been copied yet.
 	source := []logReader{v.readDecided}
 	standby := []logReader{v.readLocal, v.readDecided}
 	v.inStandby.search = newSearch(c.cfg.Codecs, source...)
@@ -76,6 +88,9 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 		return standbyop.Verification{}, err
 	}
 	defer src.client.Close()
+
+	// Resume only a verifier for the same offsets of the same log. It gets this request's client, since the previous
+	// client is closed.
 	v := c.resume(req.Resume)
 	if v == nil || v.local != local || v.epoch != local.Role().Epoch || v.from != req.From {
 		v = c.newVerifier(local, nil, req.From, c.verifiedEnd(local, req.To))
@@ -97,14 +112,16 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 	case isDone:
 		return v.Verification, nil
 	}
+	// No offset counts as verified until the searches have ended.
 	undecided := standbyop.Verification{Next: req.From, To: v.To}
 	undecided.Resume = c.suspend(v)
 	return undecided, nil
 }
 
-// verifiedEnd returns the end of the copied offsets, or a lower one that was requested.
+// verifiedEnd returns the end of the copied offsets, or the requested end if that is lower.
 func (c *Copier) verifiedEnd(local *broker.Partition, requested model.Offset) model.Offset {
 	end := local.High()
+	// In a promoted topic, the records after the handover were written here, and were not copied.
 	if handover := mirror.OfPartition(c.cfg.Broker.Image(), local.ID()).Handover; handover != nil {
 		end = min(end, handover.End)
 	}
@@ -114,7 +131,7 @@ func (c *Copier) verifiedEnd(local *broker.Partition, requested model.Offset) mo
 	return end
 }
 
-// suspend keeps a verifier for the next request, and returns the token for that.
+// suspend keeps a verifier for resumeTime, and returns the token with which the next request can resume it.
 func (c *Copier) suspend(v *verifier) string {
 	token := rand.Text()
 	c.mu.Lock()
@@ -124,7 +141,8 @@ func (c *Copier) suspend(v *verifier) string {
 	return token
 }
 
-// resume takes the verifier that has a token. It returns nil if there is none, and the work must then be done again.
+// resume removes and returns the verifier with a token. It returns nil if there is none, and the part must then be
+// compared again.
 func (c *Copier) resume(token string) *verifier {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -159,7 +177,7 @@ func notLeader(req standbyop.VerifyRequest) error {
 	return operation.Errorf(kerr.NotLeaderForPartition, "this broker does not lead %s-%d", req.Topic, req.Partition)
 }
 
-// advance works for a few seconds. The Verification is valid only when it is done.
+// advance works for a few seconds. The Verification is valid only once isDone is true.
 func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 	if !v.hasCompared {
 		v.hasCompared = true
@@ -167,6 +185,8 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 			return false, err
 		}
 	}
+
+	// Look for evidence for the missing records other than tombstones.
 	deadline := time.Now().Add(searchStepTime)
 	if isDone, err := stepUntil(ctx, deadline, v.inStandby.search, v.inSource.search); !isDone {
 		return false, err
@@ -174,6 +194,9 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 	if err := v.reportUnexplained(ctx); err != nil {
 		return false, err
 	}
+
+	// Checking even one tombstone can read both whole logs. So collect the tombstones of further parts first, and check
+	// them all together.
 	if v.wantsAnotherPart() {
 		v.hasCompared = false
 		return false, nil
@@ -207,13 +230,15 @@ func stepUntil(ctx context.Context, deadline time.Time, tasks ...task) (isDone b
 	return true, nil
 }
 
-// wantsAnotherPart reports whether it has tombstones that can wait for those of further offsets.
+// wantsAnotherPart reports whether the verifier should compare more offsets before it checks the tombstones that it has
+// collected.
 func (v *verifier) wantsAnotherPart() bool {
 	hasTombstones := v.inStandby.deletions.tombstones.added+v.inSource.deletions.tombstones.added > 0
 	hasTime := v.gatherUntil.IsZero() || time.Now().Before(v.gatherUntil)
 	return hasTombstones && hasTime && !v.isChecking && v.canCompare()
 }
 
+// canCompare reports whether offsets remain, and all searches have capacity for more records.
 func (v *verifier) canCompare() bool {
 	for _, absent := range []absences{v.inStandby, v.inSource} {
 		if absent.search.isFull() || absent.deletions.tombstones.isFull() {
@@ -223,6 +248,7 @@ func (v *verifier) canCompare() bool {
 	return v.Next < v.To
 }
 
+// compareSome compares the next part. It lowers To if the source's log ends earlier.
 func (v *verifier) compareSome(ctx context.Context) error {
 	deadline := time.Now().Add(verifyTime)
 	for v.canCompare() {
@@ -247,8 +273,9 @@ func (v *verifier) compareSome(ctx context.Context) error {
 	return nil
 }
 
-// readDecided reads the source up to its stable offset, beyond which no compaction looks. Only this isolation level shows
-// the outcome of a transaction whose marker is hidden in the gap of a restore.
+// readDecided reads the source with read_committed, so up to its last stable offset, beyond which compaction does not
+// look either. Only this isolation level shows the outcome of a transaction whose marker a restore has hidden from
+// consumers.
 func (v *verifier) readDecided(ctx context.Context, from model.Offset) (readResult, error) {
 	opts := fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true, MaxBytes: verifyBytes}
 	return v.remote.read(ctx, from, opts)
