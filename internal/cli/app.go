@@ -74,9 +74,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringSliceVar(&c.rights.consume, "consume", nil, "`topics` that it reads")
 	flags.StringSliceVar(&c.rights.groups, "group", nil, "`groups` that it joins (default: NAME, with --consume)")
 	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
-	flags.StringVar(
-		&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them",
-	)
+	flags.StringVar(&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them")
 	flags.StringVar(&c.format, "format", "", "`format` of the settings: properties, or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+RegistryURLEnv+")")

@@ -183,11 +183,8 @@ func (c *cluster) probe() error {
 	err := mismatch(*addr, listener, protocol, hasKey)
 	isSecured := listener.TLS || len(listener.Mechanisms) > 0
 	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
-		return fmt.Errorf(
-			"%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
-			err,
-			human.ShellWord(name),
-		)
+		return fmt.Errorf("%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
+			err, human.ShellWord(name))
 	}
 	return err
 }

@@ -65,8 +65,7 @@ func newClusterRebalance(h Host, c *cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "rebalance",
 		Short: "Spread replicas and leaders evenly across all brokers",
-		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\n" +
-			"few moves as possible, and moves replicas into racks that a partition lacks." +
+		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible, and moves replicas into racks that a partition lacks." +
 			fillLong,
 		Example: "  ottla cluster rebalance --execute",
 		Args:    arguments(0, 0),

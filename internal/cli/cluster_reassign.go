@@ -114,9 +114,7 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 	case f.unpin && actions+count("file", "log-dir", "throttle", "export") > 0:
 		return UsageErrorf("--unpin moves nothing itself, and takes only a topic and --partition")
 	case f.file != "" && len(args)+count("to", "replication-factor", "partition", "log-dir") > 0:
-		return UsageErrorf(
-			"--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor",
-		)
+		return UsageErrorf("--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor")
 	case f.file != "", f.unpin && len(args) == 0 && !changed("partition"):
 		return nil
 	case len(args) == 0 || f.unpin && args[0] == "":
@@ -134,8 +132,7 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 		broker, dir, _ := strings.Cut(text, "=")
 		id, err := strconv.ParseInt(broker, 10, 32)
 		if err != nil || dir == "" || f.spec.LogDirs[int32(id)] != "" {
-			return UsageErrorf("invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla",
-				text)
+			return UsageErrorf("invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla", text)
 		}
 		f.spec.LogDirs[int32(id)] = dir
 	}

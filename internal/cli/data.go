@@ -59,9 +59,7 @@ type registryCoding func(format, subject, part string) (coding, error)
 // registryFlag adds --registry to cmd. The function that it returns binds the flag to a topic.
 func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(topic string) registryCoding {
 	url := cmd.Flags().String(
-		"registry",
-		"",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
+		"registry", "", "`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
 	)
 	return func(topic string) registryCoding {
 		return func(format, subject, part string) (found coding, err error) {

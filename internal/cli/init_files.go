@@ -127,8 +127,7 @@ func (c *initCommand) writeSecrets() error {
 func (c *initCommand) loadCA() error {
 	for _, name := range []string{caFile, caKeyFile} {
 		if isMissing(c.path(name)) {
-			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates",
-				c.path(name))
+			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates", c.path(name))
 		}
 	}
 	_, err := c.authority.loadOrCreateCA(c.Host)
@@ -212,8 +211,7 @@ func (c *initCommand) saveProfile() (isDefault bool, _ error) {
 		return false, err
 	}
 	if isMissing(wanted.Config) {
-		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory",
-			c.path(adminFile))
+		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory", c.path(adminFile))
 		return false, nil
 	}
 	name := c.plan.Profile

@@ -118,8 +118,7 @@ func parseNode(text string) (plannedNode, error) {
 	if host, port, err := net.SplitHostPort(text); err == nil {
 		n.Host = host
 		if n.Port, err = strconv.Atoi(port); err != nil || n.Port < 1 || n.Port > maxPort {
-			return n, UsageErrorf("invalid host %q: expected HOST, or HOST:PORT with a port from 1 to %d",
-				text, maxPort)
+			return n, UsageErrorf("invalid host %q: expected HOST, or HOST:PORT with a port from 1 to %d", text, maxPort)
 		}
 	}
 	n.Host = strings.ToLower(n.Host)
@@ -144,11 +143,8 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 			return nil, err
 		}
 		if len(nodes) > 0 && admin.IsLoopback(n.Host) != admin.IsLoopback(nodes[0].Host) {
-			return nil, UsageErrorf(
-				"%s and %s cannot be in one cluster: other machines cannot reach a loopback address",
-				nodes[0].Host,
-				n.Host,
-			)
+			return nil, UsageErrorf("%s and %s cannot be in one cluster: other machines cannot reach a loopback address",
+				nodes[0].Host, n.Host)
 		}
 		// A loopback host is repeated to try a cluster out. Any other repeated host is more likely a typing error.
 		mayMove := n.Port == 0 && admin.IsLoopback(n.Host)

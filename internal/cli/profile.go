@@ -48,9 +48,7 @@ func (p profile) checkURLs() error {
 		case err != nil, u.Host == "", strings.Contains(u.Host, ","), u.Scheme != "http" && u.Scheme != "https":
 			return UsageErrorf("invalid URL: expected http://host:port or https://host:port, or several with commas")
 		case u.User != nil:
-			return UsageErrorf(
-				"the URL of a profile must not hold credentials: put them in the file of --command-config",
-			)
+			return UsageErrorf("the URL of a profile must not hold credentials: put them in the file of --command-config")
 		}
 	}
 	return nil

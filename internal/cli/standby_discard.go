@@ -84,9 +84,7 @@ func printDiscard(h Host, f form, plan standbyop.DiscardPlan, req standbyop.Disc
 	fmt.Fprintf(h.Out, "%s what was written here, and %s the copy\n",
 		tense(req.Execute, "discard", "discarded"), tense(req.Execute, "resume", "resumed"))
 	if req.Execute {
-		fmt.Fprintln(
-			h.Out, "delete the local state of the applications that ran here, such as Kafka Streams' state.dir",
-		)
+		fmt.Fprintln(h.Out, "delete the local state of the applications that ran here, such as Kafka Streams' state.dir")
 	}
 	return nil
 }

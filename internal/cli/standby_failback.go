@@ -127,12 +127,9 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 	var reverse *standbyctl.ReverseError
 	switch {
 	case errors.As(err, new(*standbyctl.InUseError)):
-		return exitError{
-			3,
-			fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
-				"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
-				"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name),
-		}
+		return exitError{3, fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
+			"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
+			"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name)}
 	case isLossRefusal(err):
 		return exitError{3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
 			"`%s standby promote %s --keep-retention` on the source", err, b.h.ottla(), b.pair.Name)}

@@ -126,23 +126,13 @@ func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result sta
 	outcome := fmt.Sprintf("%d of %s failed over", promoted, human.Count(len(result.Topics), "topic", "topics"))
 	switch {
 	case promoted == len(result.Topics):
-		return fmt.Errorf(
-			"%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
-			err,
-			outcome,
-			p.h.ottla(),
-		)
+		return fmt.Errorf("%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
+			err, outcome, p.h.ottla())
 	case !gaveUp:
 		return fmt.Errorf("%w\n%s so far; the same command fails over the others", err, outcome)
 	}
-	return fmt.Errorf(
-		"%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
-			"again with the same flags",
-		err,
-		outcome,
-		p.h.ottla(),
-		status.Name,
-	)
+	return fmt.Errorf("%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
+		"again with the same flags", err, outcome, p.h.ottla(), status.Name)
 }
 
 // checkHeldBack returns an error for a plan whose execution the standby would reject.

@@ -217,14 +217,8 @@ func (c *rest) explain(err error) error {
 			"the %s at %s expects HTTPS: use https://%[2]s%s in %s, %s or the profile",
 			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable))
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return fmt.Errorf(
-			"the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
-			c.peer.name,
-			c.base.Host,
-			c.base.Path,
-			c.peer.flag,
-			c.peer.variable,
-		)
+		return fmt.Errorf("the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
+			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",

@@ -104,12 +104,8 @@ func (c *Client) withoutCopied(ctx context.Context, open []OpenTransaction) []Op
 // explainCopiedTransaction is the finding of a mirror's partition in which a transaction is open.
 func explainCopiedTransaction(partition string, stable int64, standby string) Finding {
 	return Finding{
-		fmt.Sprintf(
-			"%s is a mirror: read_committed consumers are blocked at offset %d by a transaction of the source, "+
-				"until its end has been copied or the topic is promoted.",
-			partition,
-			stable,
-		),
+		fmt.Sprintf("%s is a mirror: read_committed consumers are blocked at offset %d by a transaction of the source, "+
+			"until its end has been copied or the topic is promoted.", partition, stable),
 		fmt.Sprintf("if that lasts, run `ottla standby status %s` here, and this command at the source", standby),
 	}
 }
