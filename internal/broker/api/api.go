@@ -268,7 +268,7 @@ func (s *Server) offered(key int16) *entry {
 // decode decodes a request body. For an unsupported version, which only ApiVersions can have at
 // this point, it returns an empty request.
 func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, error) {
-	req := newRequest[e.key]()
+	req := kmsg.RequestForKey(int16(e.key))
 	req.SetVersion(version)
 	if version < e.min || version > e.max {
 		return req, nil

@@ -58,14 +58,3 @@ func TestAFetchOfTheMetadataLogIsSmall(t *testing.T) {
 		t.Errorf("a controller takes a Fetch of %d bytes", got)
 	}
 }
-
-func TestEverySupportedRequestHasAConstructor(t *testing.T) {
-	for _, e := range entries {
-		if e.unsupported != "" {
-			continue
-		}
-		if f := newRequest[e.key]; f == nil || f().Key() != int16(e.key) {
-			t.Errorf("%s: newRequest has no request for it, or another one", e.key.Name())
-		}
-	}
-}
