@@ -28,7 +28,7 @@ func (b *Broker) markDeposed(p *Partition, now time.Time) {
 	if heard := b.probes.controllerHeard.Load(); heard != nil && now.Sub(*heard) >= deposedAfter {
 		p.mu.Lock()
 		p.hearWatchersLocked()
-		if p.lead != nil && (b.CutOff() || p.lead.Deserted(now.Add(-deposedAfter))) {
+		if p.lead != nil && (b.CutOff() || p.lead.ISRSilent(now.Add(-deposedAfter))) {
 			deposed = p.role.Load()
 		}
 		p.mu.Unlock()

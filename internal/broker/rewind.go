@@ -120,7 +120,7 @@ func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 		End:       log.EndOffset(),
 		Cleaned:   log.CleanedOffset(),
 		LastEpoch: model.NoEpoch,
-		Obeyed:    p.rewinds.hasApplied(order),
+		Applied:   p.rewinds.hasApplied(order),
 		Mirror:    p.Topic.isMirror(),
 		Tiered:    p.Tiered(),
 	}

@@ -87,7 +87,7 @@ func (n *Node) newBroker(lease *link.Lease) *broker.Broker {
 		Effect: func(tp model.TopicPartition, epoch model.Epoch, e any) bool {
 			return n.queue.Effect(tp, epoch, e)
 		},
-		AddGroupProgress: func(ctx context.Context, groups []group.Summary) { n.queue.Survey(ctx, groups) },
+		AddGroupProgress: func(ctx context.Context, groups []group.Summary) { n.queue.FillOffsets(ctx, groups) },
 		Applied:          n.applied,
 		Reconfigured:     n.reconfigured,
 		Progress:         n.cfg.Progress,

@@ -30,7 +30,7 @@ type Authorizer struct {
 	audit *slog.Logger
 	// closed is an authorizer that allows only super users. It is used until the first metadata
 	// image arrives, because the ACLs are unknown before that.
-	closed *acl.Authorizer
+	superOnly *acl.Authorizer
 
 	index atomic.Pointer[aclIndex]
 	mu    sync.Mutex // held while the next aclIndex is built
@@ -44,7 +44,7 @@ type aclIndex struct {
 
 // NewAuthorizer returns an Authorizer that follows the ACLs in the image returned by img.
 func NewAuthorizer(cfg acl.Config, img func() *image.Image, audit *slog.Logger) *Authorizer {
-	y := &Authorizer{image: img, audit: audit, closed: acl.New(acl.Config{SuperUsers: cfg.SuperUsers})}
+	y := &Authorizer{image: img, audit: audit, superOnly: acl.New(acl.Config{SuperUsers: cfg.SuperUsers})}
 	y.index.Store(&aclIndex{image.Empty(), acl.New(cfg)})
 	return y
 }
@@ -54,7 +54,7 @@ func (y *Authorizer) current() *acl.Authorizer {
 	have := y.index.Load()
 	img := y.image()
 	if img.Offset() < 0 {
-		return y.closed
+		return y.superOnly
 	}
 	if have.img == img {
 		return have.acl

@@ -64,8 +64,8 @@ type pipelinePart struct {
 	start atomic.Int64
 	// held is set while a follower outside the ISR has records that it has not acknowledged. It gets no more
 	// until then, so that it neither overshoots a replication quota nor fills the pipeline.
-	held  atomic.Bool
-	ended atomic.Bool
+	awaitsAck atomic.Bool
+	ended     atomic.Bool
 
 	durable  model.Offset // the latest acknowledgement; owned by the connection's reader
 	listed   bool         // the partition is in pipeline.changed; guarded by pipeline.mu
@@ -201,7 +201,7 @@ func (p *pipeline) acknowledge(ack replication.Ack, q *fetchRequest, now time.Ti
 	part.durable = ack.Durable
 	part.start.Store(int64(ack.Start))
 	part.confirm(q, now)
-	if part.held.Swap(false) {
+	if part.awaitsAck.Swap(false) {
 		part.Changed(true)
 	}
 }

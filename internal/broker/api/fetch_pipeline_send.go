@@ -145,7 +145,7 @@ func (p *pipelineSender) prepare(part *pipelinePart) bool {
 		part.local.Watch(part)
 		p.watched[part] = struct{}{}
 	}
-	return !part.held.Load()
+	return !part.awaitsAck.Load()
 }
 
 // advance moves a partition's position past the result of a read, and reports whether the follower needs
@@ -162,7 +162,7 @@ func (p *pipelineSender) advance(part *pipelinePart, it *fetchItem, now time.Tim
 	part.read.LastEpoch = model.NoEpoch
 	if it.got > 0 {
 		part.read.Offset = part.local.Log().OffsetAfter(&s.Chunk, part.read.Offset)
-		part.held.Store(!slices.Contains(s.Role.ISR, part.read.Replica))
+		part.awaitsAck.Store(!slices.Contains(s.Role.ISR, part.read.Replica))
 		if part.read.Offset < s.End {
 			part.Changed(true)
 		} else {

@@ -48,9 +48,9 @@ type gapKey struct {
 
 // A gap is a batch that was rejected with a retriable error and has not been sent again.
 type gap struct {
-	sequence  int32
-	code      int16
-	followers int16 // number of later batches that have failed with code because of this gap
+	sequence    int32
+	code        int16
+	failedAfter int16 // number of later batches that have failed with code because of this gap
 }
 
 // precedes reports whether the gap comes before a sequence number, allowing for wraparound.
@@ -151,9 +151,9 @@ func (gs *gaps) rejected(part *producePart, code int16, now int64) error {
 	if !found || !g.precedes(sequence) {
 		return part.Err
 	}
-	g.followers++
+	g.failedAfter++
 	gs.byKey[key] = g
-	if g.followers == maxPipelined {
+	if g.failedAfter == maxPipelined {
 		delete(gs.byKey, key)
 	}
 	return kerr.ErrorForCode(g.code)

@@ -135,13 +135,13 @@ func encodeRecordErrors(w *codec.Writer, err error, errCode int16) {
 // otherwise.
 func encodeErrorMessage(w *codec.Writer, err error, errCode int16) {
 	var v *broker.VerifyError
-	var words *string
+	var message *string
 	switch verified := errors.As(err, &v); {
 	case verified && (errCode == kerr.InvalidTxnState.Code || errCode == kerr.NotEnoughReplicas.Code),
 		errCode == kerr.InvalidProducerIDMapping.Code, errors.Is(err, broker.ErrReadOnly):
-		words = errorMessage(err)
+		message = errorMessage(err)
 	}
-	w.NullString(words)
+	w.NullString(message)
 }
 
 func encodeReasons(w *codec.Writer, err error, errCode int16) {

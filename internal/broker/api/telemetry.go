@@ -36,12 +36,12 @@ func (c call) getTelemetrySubscriptions() {
 	if instance == model.ZeroUUID {
 		instance = model.RandomUUID(rand.Uint64)
 	}
-	order := c.s.cfg.Telemetry.Subscribe(c.image(), c.telemetryClient(instance))
+	push := c.s.cfg.Telemetry.Subscribe(c.image(), c.telemetryClient(instance))
 	c.reply(&kmsg.GetTelemetrySubscriptionsResponse{
 		ClientInstanceID:   instance,
-		SubscriptionID:     order.ID,
-		RequestedMetrics:   order.Prefixes,
-		PushIntervalMillis: int32(order.Interval.Milliseconds()),
+		SubscriptionID:     push.ID,
+		RequestedMetrics:   push.Prefixes,
+		PushIntervalMillis: int32(push.Interval.Milliseconds()),
 		TelemetryMaxBytes:  c.s.cfg.Settings.Int(config.TelemetryMaxBytes),
 	})
 }

@@ -84,10 +84,10 @@ func (c call) deleteTopics() {
 		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 			r := kmsg.NewPtrDeleteTopicsResponse()
 			for _, name := range requested.TopicNames {
-				r.Topics = append(r.Topics, undeleted(&name, [16]byte{}, code, why))
+				r.Topics = append(r.Topics, deleteError(&name, [16]byte{}, code, why))
 			}
 			for _, t := range requested.Topics {
-				r.Topics = append(r.Topics, undeleted(t.Topic, t.TopicID, code, why))
+				r.Topics = append(r.Topics, deleteError(t.Topic, t.TopicID, code, why))
 			}
 			return r
 		}).(*kmsg.DeleteTopicsResponse)
@@ -96,7 +96,7 @@ func (c call) deleteTopics() {
 	c.reply(resp)
 }
 
-func undeleted(name *string, id [16]byte, code int16, why *string) kmsg.DeleteTopicsResponseTopic {
+func deleteError(name *string, id [16]byte, code int16, why *string) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
 	t.Topic = name
 	t.TopicID = id
@@ -132,7 +132,7 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 		},
 	)
 	for _, name := range removed {
-		rejected = append(rejected, undeleted(&name, [16]byte{}, code(why[name]), errorMessage(why[name])))
+		rejected = append(rejected, deleteError(&name, [16]byte{}, code(why[name]), errorMessage(why[name])))
 	}
 	var kept []kmsg.DeleteTopicsRequestTopic
 	for _, rt := range req.Topics {
@@ -151,7 +151,7 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 		if err == nil {
 			kept = append(kept, rt)
 		} else {
-			rejected = append(rejected, undeleted(name, rt.TopicID, code(err), errorMessage(err)))
+			rejected = append(rejected, deleteError(name, rt.TopicID, code(err), errorMessage(err)))
 		}
 	}
 	req.Topics = kept

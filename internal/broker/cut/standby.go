@@ -29,7 +29,7 @@ type service struct {
 
 	// turn has a value while this broker coordinates a cut. Cuts that overlap without end would never let a high
 	// watermark move. It guards number.
-	turn   chan struct{}
+	busy   chan struct{}
 	number int64
 
 	mu       sync.Mutex
@@ -38,7 +38,7 @@ type service struct {
 
 // Serve adds standbyop.Cut, and its steps between brokers, to a broker's operations.
 func Serve(b *broker.Broker, table *operation.Table) {
-	s := &service{broker: b, turn: make(chan struct{}, 1), sessions: map[cutID]*session{}}
+	s := &service{broker: b, busy: make(chan struct{}, 1), sessions: map[cutID]*session{}}
 	operation.Handle(table, standbyop.Cut, acl.Alter, s.serve)
 	operation.Handle(table, prepareStep, acl.ClusterAction, s.prepare)
 	operation.Handle(table, freezeStep, acl.ClusterAction, s.freeze)
@@ -49,8 +49,8 @@ func (s *service) serve(
 	ctx context.Context, _ operation.Caller, req standbyop.CutRequest,
 ) (resp standbyop.CutResponse, err error) {
 	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
+	case s.busy <- struct{}{}:
+		defer func() { <-s.busy }()
 	case <-ctx.Done():
 		return resp, ctx.Err()
 	}

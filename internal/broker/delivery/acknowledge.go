@@ -112,7 +112,7 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 			s.until = p.lockEnd(rules, now)
 		}
 	})
-	p.tidy()
+	p.normalize()
 	if renewsOnly {
 		return 0, nil
 	}
@@ -183,7 +183,7 @@ func (p *Partition) ReleaseAll(member string, rules Rules) {
 			p.release(s, rules)
 		}
 	}
-	p.tidy()
+	p.normalize()
 }
 
 // Expire releases the records whose locks have timed out. It returns when the next lock does, or the
@@ -199,6 +199,6 @@ func (p *Partition) Expire(rules Rules, now time.Time) (next time.Time) {
 			next = p.origin.Add(s.until)
 		}
 	}
-	p.tidy()
+	p.normalize()
 	return next
 }

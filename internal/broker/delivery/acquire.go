@@ -66,7 +66,7 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 			records = 1
 		case !started && rules.suspect(s.count):
 			exact = true
-			records = min(records, p.suspectShare(s.count, rules))
+			records = min(records, p.suspectLimit(s.count, rules))
 		}
 		take(max(s.first, lowest), s.last)
 	}
@@ -80,7 +80,7 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 
 // suspectShare returns how many suspect records with a delivery count to deliver together: half of
 // those that wait, and half again for each further failure.
-func (p *Partition) suspectShare(count int16, rules Rules) int64 {
+func (p *Partition) suspectLimit(count int16, rules Rules) int64 {
 	var n int64
 	for i := range p.spans {
 		if s := &p.spans[i]; s.acquirable() && rules.suspect(s.count) {
@@ -126,12 +126,12 @@ func (p *Partition) Acquire(
 		case int(s.count) >= rules.Limit: // the limit was lowered
 			p.release(s, rules)
 		default:
-			s.mark = mark{status: share.Acquired, count: s.count + 1, owner: want.Member, until: until}
+			s.state = state{status: share.Acquired, count: s.count + 1, owner: want.Member, until: until}
 			acquired = share.Append(acquired, s.export())
 			p.Stats.Acquired += s.len()
 		}
 	})
-	p.tidy()
+	p.normalize()
 	return acquired
 }
 
@@ -140,7 +140,7 @@ func (p *Partition) Truncate(logStart model.Offset) {
 	if logStart > p.start {
 		p.extend(logStart - 1)
 		p.archiveAvailable([]edit{{first: p.start, last: logStart - 1}})
-		p.tidy()
+		p.normalize()
 	}
 }
 

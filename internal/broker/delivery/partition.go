@@ -41,11 +41,11 @@ type Rules struct {
 // span is a range of records in flight.
 type span struct {
 	first, last model.Offset
-	mark
+	state
 }
 
-// mark is the state that the records of a span have in common.
-type mark struct {
+// state is the state that the records of a span have in common.
+type state struct {
 	owner    string        // the member that holds the lock, if Acquired
 	until    time.Duration // when the lock expires, counted from Partition.origin
 	write    uint64        // the write that makes this state durable; 0 if it is
@@ -90,7 +90,7 @@ type Partition struct {
 	origin time.Time
 }
 
-// lockEnd returns mark.until for a lock that starts now.
+// lockEnd returns state.until for a lock that starts now.
 func (p *Partition) lockEnd(rules Rules, now time.Time) time.Duration {
 	if p.origin.IsZero() {
 		p.origin = now
@@ -113,14 +113,15 @@ func New(stored share.State, initial model.Offset, rules Rules) *Partition {
 			continue
 		}
 		p.extend(r.First - 1)
-		m := mark{status: r.Status, count: r.Count, rejected: r.Status == share.Archiving && int(r.Count) < rules.Limit}
+		rejected := r.Status == share.Archiving && int(r.Count) < rules.Limit
+		m := state{status: r.Status, count: r.Count, rejected: rejected}
 		if !r.Status.Complete() && r.Status != share.Archiving {
 			m.status = share.Available
 		}
 		p.spans = append(p.spans, span{p.end, r.Last, m})
 		p.end = r.Last + 1
 	}
-	p.tidy()
+	p.normalize()
 	return p
 }
 
@@ -160,7 +161,7 @@ type edit struct {
 }
 
 // update calls f, in one pass, for each part of a span that lies within one of the edits, which must
-// be ascending and disjoint. f may change the part's mark.
+// be ascending and disjoint. f may change the part's state.
 func (p *Partition) update(edits []edit, f func(s *span, kind Ack)) {
 	out := p.spare[:0]
 	for _, rest := range p.spans {
@@ -184,20 +185,20 @@ func (p *Partition) update(edits []edit, f func(s *span, kind Ack)) {
 
 // tidy merges equal neighbors, advances the start offset over complete records, and drops undelivered
 // records from the end.
-func (p *Partition) tidy() {
+func (p *Partition) normalize() {
 	out := p.spans[:0]
 	for _, s := range p.spans {
 		switch n := len(out); {
 		case n == 0 && s.status.Complete():
 			p.start = s.last + 1
 			p.dirty = true
-		case n > 0 && out[n-1].mark == s.mark:
+		case n > 0 && out[n-1].state == s.state:
 			out[n-1].last = s.last
 		default:
 			out = append(out, s)
 		}
 	}
-	if n := len(out) - 1; n >= 0 && out[n].mark == (mark{}) {
+	if n := len(out) - 1; n >= 0 && out[n].state == (state{}) {
 		p.end = out[n].first
 		out = out[:n]
 	}
@@ -210,7 +211,7 @@ func (p *Partition) tidy() {
 
 // set moves a span to a status that must be written.
 func (p *Partition) set(s *span, status share.Status) {
-	s.mark = mark{status: status, count: s.count, write: p.taken + 1}
+	s.state = state{status: status, count: s.count, write: p.taken + 1}
 	p.dirty = true
 }
 
@@ -265,7 +266,7 @@ func (p *Partition) Written(w Write) {
 			p.spans[i].write = 0
 		}
 	}
-	p.tidy()
+	p.normalize()
 }
 
 // DeadLetter is a range of records for the dead-letter topic.
@@ -295,5 +296,5 @@ func (p *Partition) Archive(letters []DeadLetter) {
 			p.set(s, share.Archived)
 		}
 	})
-	p.tidy()
+	p.normalize()
 }

@@ -307,7 +307,7 @@ func (s *Service) Positions(ctx context.Context, id string, list []model.TopicPa
 
 // Survey gives each share group the committed offsets that a consumer group with the same lag would
 // have. A topic in which the position of some partition is unknown goes into Unknown instead.
-func (s *Service) Survey(ctx context.Context, groups []group.Summary) {
+func (s *Service) FillOffsets(ctx context.Context, groups []group.Summary) {
 	for i := range groups {
 		g := &groups[i]
 		if g.Kind != sharegroup.Type {

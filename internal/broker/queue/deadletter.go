@@ -52,7 +52,7 @@ func (p *partition) writeDeadLetters() {
 		p.mu.Lock()
 		letters := p.state.DeadLetters()
 		if len(letters) == 0 || !p.alive() {
-			p.lettering = false
+			p.writingLetters = false
 			p.letterErr.Store(nil)
 			p.mu.Unlock()
 			return

@@ -155,9 +155,9 @@ func (x *Exchange) apply(r *Result, acks []delivery.Acks) (err error) {
 func (x *Exchange) prepareFetch() {
 	n := x.session
 	x.results = slices.Grow(x.results, len(n.entries))
-	n.turn++
+	n.rotation++
 	for i := range n.entries {
-		e := n.entries[(n.turn+i)%len(n.entries)]
+		e := n.entries[(n.rotation+i)%len(n.entries)]
 		if e.forgotten {
 			continue
 		}
@@ -197,7 +197,7 @@ func (x *Exchange) Finish(ctx context.Context) []Result {
 		for i := range fetched {
 			r := &fetched[i]
 			r.include = r.include || r.Err != nil || len(r.Acquired) > 0
-			if !x.session.over() {
+			if !x.session.hasEnded() {
 				r.entry.failing = r.Err != nil
 			}
 		}

@@ -186,7 +186,7 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	now := time.Now()
 	rules := x.settings.rules
 	p.mu.Lock()
-	if !x.session.over() && p.alive() {
+	if !x.session.hasEnded() && p.alive() {
 		p.state.Gaps = p.local.Gaps() // a mirror gets those of its source at any time
 		r.Acquired = p.state.Acquire(
 			delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now,

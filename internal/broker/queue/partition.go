@@ -46,10 +46,10 @@ type partition struct {
 	// changes counts the events after which more records may be available.
 	changes uint64
 	// waiters maps each waiting request to the write that it waits for, or to 0 if it waits for records.
-	waiters   map[wakeup.Signal]uint64
-	timer     *time.Timer // expires locks
-	timerAt   time.Time   // zero if timer is not armed
-	lettering bool        // a goroutine writes dead letters
+	waiters        map[wakeup.Signal]uint64
+	timer          *time.Timer // expires locks
+	timerAt        time.Time   // zero if timer is not armed
+	writingLetters bool        // a goroutine writes dead letters
 	// checks counts the calls of recheck, and verified those that are done. A goroutine runs verify
 	// while they differ.
 	checks, verified uint64
@@ -291,8 +291,8 @@ func (p *partition) progressLocked() {
 			w.Raise()
 		}
 	}
-	letters := !p.lettering && p.state.Count(share.Archiving) > 0
-	p.lettering = p.lettering || letters
+	letters := !p.writingLetters && p.state.Count(share.Archiving) > 0
+	p.writingLetters = p.writingLetters || letters
 	p.commitLocked()
 	if letters {
 		p.s.spawn(p.writeDeadLetters)

@@ -33,7 +33,7 @@ type session struct {
 	epoch    int32    // the epoch of the next request
 	entries  []*entry // in the order in which they were added
 	byID     map[model.TopicIDPartition]*entry
-	turn     int // where the next fetch starts in entries, so that no partition starves
+	rotation int // where the next fetch starts in entries, so that no partition starves
 	img      *image.Image
 	settings *settings // as of img
 }
@@ -49,7 +49,7 @@ type entry struct {
 	failing   bool // the last response had an error for it, so the next must include it
 }
 
-func (n *session) over() bool {
+func (n *session) hasEnded() bool {
 	select {
 	case <-n.ended:
 		return true
@@ -80,7 +80,7 @@ func (s *Service) session(req *Request) (*session, error) {
 	}
 	n.mu.Lock()
 	switch {
-	case n.over():
+	case n.hasEnded():
 		n.mu.Unlock()
 		return nil, kerr.ShareSessionNotFound
 	case req.Epoch != CloseEpoch && req.Epoch != n.epoch:
@@ -111,7 +111,7 @@ func (s *Service) open(req *Request) (*session, error) {
 	s.mu.Unlock()
 	if old != nil {
 		old.mu.Lock()
-		if !old.over() {
+		if !old.hasEnded() {
 			close(old.ended)
 			n.entries = old.entries
 			n.byID = old.byID
@@ -140,7 +140,7 @@ func (s *Service) open(req *Request) (*session, error) {
 
 // end ends a locked session and releases the member's records.
 func (s *Service) end(n *session) {
-	if n.over() {
+	if n.hasEnded() {
 		return
 	}
 	close(n.ended) // before the release, so that a waiting fetch acquires nothing after it

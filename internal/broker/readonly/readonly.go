@@ -26,17 +26,17 @@ import (
 
 const (
 	// obeyOperation returns when a broker obeys the committed states of some topics.
-	obeyOperation = "standby.obey"
+	confirmOperation = "standby.obey"
 
 	// obeyTimeout is how long a broker waits for its writes. It then names the partition, and is asked again.
-	obeyTimeout = 2 * time.Second
+	confirmTimeout = 2 * time.Second
 	// setTimeout limits standbyop.SetReadOnly. It outlasts the failure of a leader, but not a client's request.
 	setTimeout = 20 * time.Second
 	// retryPause separates the rounds of obeyOperation.
 	retryPause = 100 * time.Millisecond
 )
 
-type obeyRequest struct {
+type confirmRequest struct {
 	Topics []model.UUID `json:"topics"`
 }
 
@@ -82,7 +82,7 @@ func (s Service) Register(table *operation.Table) {
 	s.Watch(s.changes.notify)
 	operation.Handle(table, standbyop.States, operation.CheckedByHandler, s.states)
 	operation.Handle(table, standbyop.SetReadOnly, acl.Alter, s.set)
-	operation.Handle(table, obeyOperation, acl.ClusterAction, s.obey)
+	operation.Handle(table, confirmOperation, acl.ClusterAction, s.confirm)
 }
 
 // states handles standbyop.States.
@@ -143,31 +143,31 @@ func (s Service) set(
 	change.HoldChange = req.HoldChange
 	// With IfHeld, the leaders have confirmed the state in an earlier request.
 	if err := s.Broker.ChangeMirror(ctx, change); err != nil || req.IfHeld {
-		return done, s.awaiting("the controller", err)
+		return done, s.explainTimeout("the controller", err)
 	}
 
-	var obstacle error
+	var cause error
 	for {
 		err := s.askLeaders(ctx, ids)
 		if err == nil {
 			return standbyop.ReadOnlyResponse{ReadOnly: readOnlyAmong(s.Broker.Image(), ids)}, nil
 		}
-		if ctx.Err() == nil || obstacle == nil { // the last round is cut short, and says less
-			obstacle = err
+		if ctx.Err() == nil || cause == nil { // the last round is cut short, and says less
+			cause = err
 		}
 		if retry.Sleep(ctx, retryPause) != nil {
 			return done, operation.Errorf(kerr.RequestTimedOut,
-				"the topics have their new state, but not all leaders have confirmed it: %v", obstacle)
+				"the topics have their new state, but not all leaders have confirmed it: %v", cause)
 		}
 	}
 }
 
 func (s Service) catchUp(ctx context.Context) error {
-	return s.awaiting("the latest metadata", s.CatchUp(ctx))
+	return s.explainTimeout("the latest metadata", s.CatchUp(ctx))
 }
 
 // awaiting names what a timeout has waited for, and gives it a code that invites another attempt.
-func (s Service) awaiting(what string, err error) error {
+func (s Service) explainTimeout(what string, err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
@@ -206,14 +206,14 @@ func (s Service) askLeaders(ctx context.Context, ids []model.UUID) error {
 		return err
 	}
 	leaders := leadersOf(s.Broker.Image(), ids)
-	ctx, cancel := context.WithTimeout(ctx, 2*obeyTimeout) // a leader that does not respond is about to be replaced
+	ctx, cancel := context.WithTimeout(ctx, 2*confirmTimeout) // a leader that does not respond is about to be replaced
 	defer cancel()
 	errs := make([]error, len(leaders))
 	var asking sync.WaitGroup
 	for i, leader := range leaders {
 		asking.Go(func() {
-			_, err := operation.Call[struct{}](ctx, s.Broker.Peer(leader), obeyOperation, obeyRequest{ids})
-			errs[i] = s.awaiting(fmt.Sprint("the response of broker ", leader), err)
+			_, err := operation.Call[struct{}](ctx, s.Broker.Peer(leader), confirmOperation, confirmRequest{ids})
+			errs[i] = s.explainTimeout(fmt.Sprint("the response of broker ", leader), err)
 		})
 	}
 	asking.Wait()
@@ -236,8 +236,8 @@ func leadersOf(img *image.Image, ids []model.UUID) []model.NodeID {
 }
 
 // obey handles obeyOperation.
-func (s Service) obey(ctx context.Context, _ operation.Caller, req obeyRequest) (done struct{}, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
+func (s Service) confirm(ctx context.Context, _ operation.Caller, req confirmRequest) (done struct{}, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	if err := s.catchUp(ctx); err != nil {
 		return done, err

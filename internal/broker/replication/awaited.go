@@ -21,8 +21,8 @@ func (p *Leader) Awaited() (ids []model.NodeID) {
 }
 
 // Deserted reports whether the ISR has followers, and none of them has fetched after the given time.
-func (p *Leader) Deserted(since time.Time) bool {
-	deserted := false
+func (p *Leader) ISRSilent(since time.Time) bool {
+	silent := false
 	for _, f := range p.followers {
 		if !f.member {
 			continue
@@ -30,7 +30,7 @@ func (p *Leader) Deserted(since time.Time) bool {
 		if f.fetched.After(since) || f.caught.After(since) {
 			return false
 		}
-		deserted = true
+		silent = true
 	}
-	return deserted
+	return silent
 }

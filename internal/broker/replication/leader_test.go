@@ -93,7 +93,7 @@ func TestAnIdleFollowerLagsFromItsLastRequest(t *testing.T) {
 	l.Fetched(fetch(2, 5), begin)
 	last := begin.Add(time.Hour)
 	l.Heard(2, last)
-	if l.Deserted(last.Add(-time.Second)) {
+	if l.ISRSilent(last.Add(-time.Second)) {
 		t.Error("deserted, although the follower has sent a request since")
 	}
 	l.Grown(Local{6, 6})

@@ -12,7 +12,7 @@ type Replica struct {
 	Cleaned    model.Offset // compaction has not passed it
 	LastEpoch  model.Epoch  // of the last record, or model.NoEpoch
 	// Obeyed means that this process has carried out the order before.
-	Obeyed         bool
+	Applied        bool
 	Mirror, Tiered bool
 }
 
@@ -36,7 +36,7 @@ const (
 func PlanRewind(order mirror.Rewind, r Replica) RewindStep {
 	empty := r.Start == r.End
 	switch {
-	case r.LastEpoch >= order.Epoch, empty && r.Obeyed:
+	case r.LastEpoch >= order.Epoch, empty && r.Applied:
 		return Keep
 	case empty && r.End > order.Offset && !r.Mirror:
 		// Retention has removed the evidence. A promotion never rewinds below the log start, so these offsets have been

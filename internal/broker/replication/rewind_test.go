@@ -17,7 +17,7 @@ func TestPlanRewind(t *testing.T) {
 		"a shorter log":                 {Replica{End: 30, LastEpoch: 4}, Keep, Restart},
 		"records of the order's epoch":  {Replica{End: 80, Cleaned: 70, LastEpoch: 5}, Keep, Keep},
 		"a new replica":                 {Replica{LastEpoch: none}, Keep, Restart},
-		"old records after obeying":     {Replica{End: 80, LastEpoch: 4, Obeyed: true}, Truncate, Restart},
+		"old records after obeying":     {Replica{End: 80, LastEpoch: 4, Applied: true}, Truncate, Restart},
 		"compacted up to the offset":    {Replica{End: 80, Cleaned: 50, LastEpoch: 4}, Truncate, Restart},
 		"compacted beyond it":           {Replica{End: 80, Cleaned: 51, LastEpoch: 4}, CopyAgain, Restart},
 		"a later log start":             {Replica{Start: 60, End: 80, LastEpoch: 4}, Restart, Restart},
@@ -25,7 +25,7 @@ func TestPlanRewind(t *testing.T) {
 		"expired after a promotion":     {Replica{Start: 80, End: 80, LastEpoch: none}, Keep, Keep},
 		"an empty mirror":               {Replica{Start: 80, End: 80, LastEpoch: none, Mirror: true}, Restart, Restart},
 		"a seeded mirror": {
-			Replica{Start: 80, End: 80, LastEpoch: none, Mirror: true, Tiered: true, Obeyed: true}, Keep, Keep,
+			Replica{Start: 80, End: 80, LastEpoch: none, Mirror: true, Tiered: true, Applied: true}, Keep, Keep,
 		},
 	} {
 		if got := PlanRewind(mirror.Rewind{Epoch: 5, Offset: 50}, c.replica); got != c.rewind {

@@ -80,14 +80,14 @@ func subscriptionsOf(img *image.Image) (all []subscription) {
 }
 
 // Order is what all subscriptions together ask of one client.
-type Order struct {
+type PushConfig struct {
 	ID       int32    // changes whenever the other fields do
 	Prefixes []string // of the metric names; "*" for all
 	Interval time.Duration
 }
 
-func orderFor(all []subscription, c *Client) Order {
-	o := Order{Prefixes: []string{}, Interval: defaultInterval}
+func pushConfigFor(all []subscription, c *Client) PushConfig {
+	o := PushConfig{Prefixes: []string{}, Interval: defaultInterval}
 	matched := false
 	for _, s := range all {
 		applies := true
@@ -111,7 +111,7 @@ func orderFor(all []subscription, c *Client) Order {
 	return o
 }
 
-func (o *Order) wants(name string) bool {
+func (o *PushConfig) wants(name string) bool {
 	return slices.ContainsFunc(o.Prefixes, func(prefix string) bool {
 		return prefix == "*" || strings.HasPrefix(name, prefix)
 	})

@@ -62,23 +62,23 @@ func (r *Receiver) Active(img *image.Image) bool {
 }
 
 // Subscribe returns what a client is to push.
-func (r *Receiver) Subscribe(img *image.Image, c Client) Order {
+func (r *Receiver) Subscribe(img *image.Image, c Client) PushConfig {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if known := r.clients[c.Instance]; known != nil {
 		known.next = time.Time{} // its first push comes after a random part of the interval
 	}
-	return orderFor(r.current(img), &c)
+	return pushConfigFor(r.current(img), &c)
 }
 
-// Push replaces the samples of a client with those of payload that its subscriptions ask for. order is
+// Push replaces the samples of a client with those of payload that its subscriptions ask for. id is
 // the ID of the Order that the client follows, and terminating marks its last push.
 func (r *Receiver) Push(
-	img *image.Image, now time.Time, c Client, order int32, terminating bool, payload []byte,
+	img *image.Image, now time.Time, c Client, id int32, terminating bool, payload []byte,
 ) *kerr.Error {
 	r.mu.Lock()
-	o := orderFor(r.current(img), &c)
-	state, err := r.admit(now, &c, &o, order, terminating)
+	o := pushConfigFor(r.current(img), &c)
+	state, err := r.admit(now, &c, &o, id, terminating)
 	r.mu.Unlock()
 	if err != nil {
 		return err
@@ -115,13 +115,13 @@ func (r *Receiver) Push(
 }
 
 // admit checks that a client may push now, and returns its state. The caller holds mu.
-func (r *Receiver) admit(now time.Time, c *Client, o *Order, order int32, terminating bool) (*client, *kerr.Error) {
+func (r *Receiver) admit(now time.Time, c *Client, o *PushConfig, id int32, terminating bool) (*client, *kerr.Error) {
 	r.sweep(now)
 	state := r.clients[c.Instance]
 	switch {
 	case c.Instance == model.ZeroUUID || state != nil && state.terminated:
 		return nil, kerr.InvalidRequest
-	case order != o.ID:
+	case id != o.ID:
 		return nil, kerr.UnknownSubscriptionID
 	case state == nil && len(r.clients) >= MaxClients, state != nil && !terminating && now.Before(state.next):
 		return nil, kerr.ThrottlingQuotaExceeded

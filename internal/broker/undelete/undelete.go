@@ -53,7 +53,7 @@ func (s Service) Register(t *operation.Table) {
 	operation.Handle(t, trash.ListOperation, operation.CheckedByHandler, s.list)
 	operation.Handle(t, trash.UndeleteOperation, operation.CheckedByHandler, s.undelete)
 	operation.Handle(t, trash.EraseOperation, operation.CheckedByHandler, s.erase)
-	operation.Handle(t, surveyOperation, acl.ClusterAction, s.report)
+	operation.Handle(t, reportOperation, acl.ClusterAction, s.report)
 }
 
 // image returns the latest metadata, which includes a deletion that the client has just made on another broker.
@@ -143,7 +143,7 @@ func (s Service) list(ctx context.Context, caller operation.Caller, req trash.Li
 	if req.Brief || len(entries) == 0 {
 		return resp, nil
 	}
-	holders := s.survey(ctx, img, entries, look)
+	holders := s.collectReports(ctx, img, entries, reportOnly)
 	for i, e := range entries {
 		d := &resp.Topics[i]
 		for _, h := range holders[e.ID] {
@@ -190,13 +190,13 @@ func (s Service) undelete(
 			"another topic is now named %q; choose a new name with --as, or stop that topic's clients and delete it",
 			name)
 	}
-	if err := feasible(e, s.survey(ctx, img, entries, look)[e.ID]); err != nil {
+	if err := feasible(e, s.collectReports(ctx, img, entries, reportOnly)[e.ID]); err != nil {
 		return resp, operation.Errorf(kerr.ReplicaNotAvailable, "%v", err)
 	}
 
 	result, err := s.bringBack(ctx, e, name)
 	if result.Code != 0 { // after any other error, the topic may still come back
-		s.survey(ctx, img, entries, release)
+		s.collectReports(ctx, img, entries, release)
 	}
 	if err != nil {
 		return resp, err
@@ -216,7 +216,7 @@ func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (tra
 	deadline := time.Now().Add(nameTimeout)
 	backoff := retry.Backoff{First: 2 * time.Millisecond, Max: 200 * time.Millisecond}
 	for {
-		holders := s.survey(ctx, s.Broker.Image(), []trash.Entry{e}, hold)[e.ID]
+		holders := s.collectReports(ctx, s.Broker.Image(), []trash.Entry{e}, hold)[e.ID]
 		action := &trash.Undelete{Name: name, Deleted: e.Deleted, Holders: holders}
 		result, err := s.change(ctx, trash.Change{ID: e.ID, Undelete: action})
 		heldBack := result.Code == kerr.LeaderNotAvailable.Code

@@ -13,47 +13,47 @@ import (
 
 const (
 	// surveyOperation asks a broker for the logs that it keeps of deleted topics.
-	surveyOperation = "topic.kept"
+	reportOperation = "topic.kept"
 	// surveyTimeout is how long a broker may take to respond before it counts as unavailable.
-	surveyTimeout = 5 * time.Second
+	reportTimeout = 5 * time.Second
 )
 
 // mode is the effect of a survey on the brokers.
 type mode string
 
 const (
-	look    mode = "look"    // none
-	hold    mode = "hold"    // they hold the topics
-	release mode = "release" // they stop holding them
+	reportOnly mode = "look"    // none
+	hold       mode = "hold"    // they hold the topics
+	release    mode = "release" // they stop holding them
 )
 
-type surveyRequest struct {
+type reportRequest struct {
 	Topics []model.UUID `json:"topics"`
 	Mode   mode         `json:"mode"`
 }
 
 // surveyResponse has one report for each topic of the request.
-type surveyResponse struct {
+type reportResponse struct {
 	Holders []trash.Holder `json:"holders"`
 }
 
 // survey returns the reports of the running brokers by topic ID. It omits the brokers that do not respond.
-func (s Service) survey(
+func (s Service) collectReports(
 	ctx context.Context, img *image.Image, entries []trash.Entry, m mode,
 ) map[model.UUID][]trash.Holder {
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	req := surveyRequest{Mode: m}
+	req := reportRequest{Mode: m}
 	for _, e := range entries {
 		req.Topics = append(req.Topics, e.ID)
 	}
 	brokers := running(img)
-	responses := make([]surveyResponse, len(brokers))
+	responses := make([]reportResponse, len(brokers))
 	var wg sync.WaitGroup
 	for i, id := range brokers {
 		wg.Go(func() {
 			// A plan that needs a missing report names its broker.
-			responses[i], _ = operation.Call[surveyResponse](ctx, s.Broker.Peer(id), surveyOperation, req)
+			responses[i], _ = operation.Call[reportResponse](ctx, s.Broker.Peer(id), reportOperation, req)
 		})
 	}
 	wg.Wait()
@@ -70,8 +70,8 @@ func (s Service) survey(
 }
 
 // report handles surveyOperation.
-func (s Service) report(ctx context.Context, _ operation.Caller, req surveyRequest) (resp surveyResponse, err error) {
-	if req.Mode != look { // before anything that may take long, since coordinators depend on it
+func (s Service) report(ctx context.Context, _ operation.Caller, req reportRequest) (resp reportResponse, err error) {
+	if req.Mode != reportOnly { // before anything that may take long, since coordinators depend on it
 		for _, id := range req.Topics {
 			s.Broker.Trash().Hold(id, req.Mode == hold)
 		}
