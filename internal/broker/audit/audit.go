@@ -1,5 +1,5 @@
-// Package audit writes audit log lines to a topic (ottla.audit.topic). The lines always go to the
-// node's regular log as well.
+// Package audit writes the authorizer's log lines, such as a denied read, to a topic (ottla.audit.topic), so that one
+// consumer can follow the decisions of all nodes. The lines always go to the node's regular log as well.
 //
 // Auditing never blocks a request. Each line is copied into a bounded queue, or dropped and counted
 // if the queue is full. Once per second, one goroutine produces the queued lines to one partition,
@@ -87,6 +87,7 @@ func New(cfg Config) *Writer {
 
 // Write queues one line. It never blocks and never fails.
 func (t *Writer) Write(text []byte) (int, error) {
+	// The logger may reuse its buffer after Write returns, so the line is copied.
 	l := line{time.Now(), bytes.Clone(bytes.TrimSuffix(text, []byte("\n")))}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,6 +119,7 @@ func (t *Writer) Run(ctx context.Context) error {
 			failures = 0
 			continue
 		}
+		// Warn once for each outage, and when the node stops with lines still queued.
 		if failures++; failures == warnAfter || last {
 			t.cfg.Log.Warn("cannot write to the audit topic; the audit lines are still in the node's log",
 				"topic", t.cfg.Topic, "error", err)
@@ -135,11 +137,12 @@ func (t *Writer) flush(ctx context.Context) error {
 		case err == nil:
 			t.written.Add(float64(len(lines)))
 		case isFinal(err):
+			// Give up on this batch, which would otherwise block all later lines.
 			t.cfg.Log.Error("audit topic rejected a batch; the audit lines are still in the node's log",
 				"topic", t.cfg.Topic, "lines", len(lines), "error", err)
 			t.lost.Add(float64(len(lines)))
 		default:
-			return err
+			return err // the lines stay queued for the next flush
 		}
 		t.drop(lines)
 		left -= len(lines)

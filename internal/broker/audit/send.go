@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file is the minimal producer with which a Writer sends a batch of audit lines. It finds the leader in the node's
+// own metadata image, and connects to it through the inter-broker listener. It makes one attempt, and Writer.flush
+// repeats a failed batch. There is no producer ID, so a retry after a lost response duplicates the lines.
+
 // sendTimeout limits one attempt to write a batch.
 const sendTimeout = 10 * time.Second
 
@@ -40,6 +44,7 @@ func (t *Writer) send(ctx context.Context, lines []line) error {
 		t.conns.Drop(addr, c)
 		return err
 	}
+	// The request has one partition, so the first result is the only result.
 	for _, topic := range resp.(*kmsg.ProduceResponse).Topics {
 		for _, p := range topic.Partitions {
 			return kerr.ErrorForCode(p.ErrorCode)
@@ -61,6 +66,7 @@ func (t *Writer) leader() (addr string, partition int32, err error) {
 	if !ok || topic.NumPartitions() == 0 {
 		return "", 0, fmt.Errorf("topic %s does not exist; create it", t.cfg.Topic)
 	}
+	// A node always writes to the same partition, which keeps its lines in order.
 	partition = int32(int(t.cfg.Node) % topic.NumPartitions())
 	p, ok := topic.Partition(partition)
 	if !ok || p.Leader < 0 {
@@ -77,6 +83,8 @@ func (t *Writer) leader() (addr string, partition int32, err error) {
 	return ep.Address(), partition, nil
 }
 
+// request builds a Produce request with one record for each line. A record's timestamp is the time at which its line
+// was logged, however long the line has been queued.
 func (t *Writer) request(partition int32, lines []line) (*kmsg.ProduceRequest, error) {
 	var b batch.Builder
 	b.Reset(batch.Plain(0, model.NoEpoch))

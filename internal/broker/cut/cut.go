@@ -1,11 +1,17 @@
-// Package cut takes the offsets of many partitions at one instant, for backups and for standbys.
+// Package cut reads the offsets of many partitions as of one instant. Such a set of offsets is called a cut. Backups
+// use cuts, and so do standbys, the clusters that keep a copy of this cluster.
 //
-// One broker coordinates. It has each of the [Brokers] start a [Freeze] of the partitions that it leads, which stops
-// their acknowledgements and high watermarks. Once all have done so, it has them thaw. At some instant in between, all
-// were frozen. Nothing that a client knew then is above the offsets, and nothing below them depends on anything above.
+// Reading the offsets one after another is not enough. Say we read the end of the topic orders. An application then
+// writes an order and, once that is acknowledged, its payment. If we read the end of payments now, the backup has a
+// payment without its order.
 //
-// That holds only if no other leader has accepted writes meanwhile, which [Check] shows. A freeze ends by itself after
-// [Lease], in case the coordinator fails. Cuts may overlap. After an error, another attempt may succeed.
+// So one broker, the coordinator, has each of the [Brokers] start a [Freeze] of the partitions that it leads, which
+// stops their acknowledgements and high watermarks. Once all brokers have done so, the coordinator has them thaw. At
+// some instant in between, all partitions were frozen. Every record that had been acknowledged or consumed by then is
+// inside the cut, and no record inside the cut depends on a record outside it.
+//
+// That holds only if no other leader has accepted writes meanwhile, which [Check] verifies. A freeze ends by itself
+// after [Lease], in case the coordinator fails. Cuts may overlap. After an error, another attempt may succeed.
 package cut
 
 import (
@@ -23,7 +29,7 @@ import (
 // metadataPoll is how often Check tests whether the metadata has caught up.
 const metadataPoll = 5 * time.Millisecond
 
-// Brokers returns those that take part in a cut: the unfenced ones, in ascending order.
+// Brokers returns the IDs of the brokers that take part in a cut, in ascending order. These are all unfenced brokers.
 func Brokers(img *image.Image) (ids []model.NodeID) {
 	for b := range img.Brokers() {
 		if !b.Fenced {
@@ -33,7 +39,7 @@ func Brokers(img *image.Image) (ids []model.NodeID) {
 	return ids
 }
 
-// Report is what a broker knows after its thaw.
+// Report describes one broker's freeze. Its MetadataOffset is the offset of that broker's metadata after the thaw.
 type Report struct {
 	Broker         model.NodeID
 	MetadataOffset model.Offset
@@ -41,12 +47,13 @@ type Report struct {
 	Led map[model.TopicIDPartition]model.Epoch
 }
 
-// Check returns the metadata of a cut, or an error unless the brokers have frozen all partitions of the needed topics,
-// each as its leader. The metadata is at least as new as any broker's at its thaw, so it shows every leader that could
-// have accepted writes during the freeze.
+// Check validates a cut, and returns the metadata image against which it did so. It returns an error unless every
+// partition of the needed topics was frozen by its current leader, in its current leader epoch.
 func Check(
 	ctx context.Context, b *broker.Broker, reports []Report, needed func(img *image.Image, topic string) bool,
 ) (*image.Image, error) {
+	// Wait until this broker's metadata is at least as new as any broker's at its thaw. It then shows every leader that
+	// could have accepted writes during the freeze.
 	for _, r := range reports {
 		for b.Image().Offset() < r.MetadataOffset {
 			if retry.Sleep(ctx, metadataPoll) != nil {
@@ -59,6 +66,8 @@ func Check(
 }
 
 func checkLeaders(img *image.Image, reports []Report, needed func(*image.Image, string) bool) error {
+	// Each broker must still lead the partitions that it has frozen. Comparing the epochs also detects a leadership
+	// that has moved away and back.
 	frozen := make(map[model.TopicIDPartition]bool)
 	for _, r := range reports {
 		for id, epoch := range r.Led {
@@ -73,6 +82,8 @@ func checkLeaders(img *image.Image, reports []Report, needed func(*image.Image, 
 			frozen[id] = true
 		}
 	}
+
+	// No needed partition may be missing from the reports.
 	for t := range img.Topics() {
 		if !needed(img, t.Name) {
 			continue

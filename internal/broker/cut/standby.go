@@ -20,15 +20,23 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// stepTimeout bounds each wait of a standby's cut, except for the freeze. All steps return at once.
+// A standby is a cluster that copies this cluster. To fail over to a consistent state, it needs the end offsets of its
+// topics, of the group offsets and of the transaction log as of one instant: a cut. Otherwise it could, for example,
+// have a group's committed offset but not the output that the group wrote before that commit.
+//
+// The standby sends standbyop.Cut to a broker, and this file has that broker coordinate the cut. It has all brokers
+// prepare, freeze and thaw their partitions (member.go), checks that no leader has changed, and combines their offsets.
+
+// stepTimeout limits each wait of the coordinator, except for the freeze, which Lease limits. It can be short, because
+// a healthy broker responds to every step at once.
 const stepTimeout = 2 * time.Second
 
-// service is a broker's part of standbyop.Cut.
+// service handles standbyop.Cut and its steps on one broker.
 type service struct {
 	broker *broker.Broker
 
-	// turn has a value while this broker coordinates a cut. Cuts that overlap without end would never let a high
-	// watermark move. It guards number.
+	// busy is a semaphore that lets this broker coordinate one cut at a time. An endless series of overlapping cuts
+	// would never let a high watermark move. busy also guards number, which counts the cuts.
 	busy   chan struct{}
 	number int64
 
@@ -59,13 +67,16 @@ func (s *service) serve(
 		Cut:    cutID{Coordinator: s.broker.NodeID(), Epoch: s.broker.Epoch(), Number: s.number},
 		Topics: append(req.Topics, model.OffsetsTopic, model.TxnTopic),
 	})
+	// Leader changes and timeouts pass, so they get a retriable code. A broker without support for cuts does not.
 	if err != nil && !errors.Is(err, operation.ErrUnsupported) {
 		err = operation.Errorf(kerr.LeaderNotAvailable, "%v", err)
 	}
 	return resp, err
 }
 
+// coordinate makes one attempt at a cut.
 func (s *service) coordinate(ctx context.Context, req step) (none standbyop.CutResponse, _ error) {
+	// A freeze delays producers, so first rule out the failures that can be seen without freezing.
 	img := s.broker.Image()
 	if err := checkOnline(img, req.Topics); err != nil {
 		return none, err
@@ -75,11 +86,14 @@ func (s *service) coordinate(ctx context.Context, req step) (none standbyop.CutR
 		return none, err
 	}
 	_, freezeErr := s.broadcast(ctx, nodes, freezeStep, req, Lease)
-	// Producers must not wait for the lease because one broker has failed, or because the client has left.
+	// Thaw even if the freeze has failed on some broker, or the request was canceled. Otherwise the producers of the
+	// frozen partitions would wait until the lease expires.
 	parts, thawErr := s.broadcast(context.WithoutCancel(ctx), nodes, thawStep, step{Cut: req.Cut}, stepTimeout)
 	if err := cmp.Or(freezeErr, thawErr); err != nil {
 		return none, err
 	}
+
+	// The offsets are valid only if each partition was frozen by the broker that still leads it.
 	reports := make([]Report, len(nodes))
 	for i, node := range nodes {
 		reports[i] = parts[i].report(node)
@@ -144,7 +158,8 @@ func (p part) report(node model.NodeID) Report {
 	return r
 }
 
-// join combines the parts of a cut that Check has accepted with the same metadata.
+// join combines the brokers' parts into the response. img must be the image that Check has returned for them, which is
+// known to have all their topics and partitions.
 func join(img *image.Image, parts []part) standbyop.CutResponse {
 	topics := map[string]standbyop.CutTopic{}
 	for _, p := range parts {

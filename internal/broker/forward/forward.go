@@ -1,5 +1,9 @@
-// Package forward lets any broker accept the operations (package operation) of work that one broker coordinates, such
-// as backups and standbys.
+// Package forward routes a client's request to the broker that coordinates some cluster-wide work, such as backups or
+// standbys. The requests are operations: Ottla's additions to Kafka's protocol (package operation).
+//
+// Say a client is connected to broker 3 and starts a backup, but broker 1 coordinates backups. Broker 3 authorizes the
+// client, sends the request on to broker 1 under its own identity, and relays the response. The client does not have to
+// find the coordinator.
 //
 // The coordinator is not elected: each broker derives it from its own metadata. So two brokers can both act as the
 // coordinator for a moment, and the work must tolerate that.
@@ -21,7 +25,7 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Suffix turns the name of a client's operation into that of its variant between brokers.
+// Suffix is appended to an operation's name when a broker forwards the operation.
 const Suffix = ".forwarded"
 
 // Coordinator returns the unfenced broker with the lowest ID, or model.NoNode.
@@ -40,16 +44,18 @@ type Route struct {
 	// Peer returns the target that reaches a broker, as broker.Broker.Peer does. Its failures wrap broker.ErrPeer.
 	Peer    func(model.NodeID) kmsg.Requestor
 	Timeout time.Duration
-	// Work names what is coordinated, for errors.
+	// Work names the coordinated work in error messages.
 	Work string
 }
 
-// Handle adds an operation that any broker accepts from a client with a right on the cluster, and passes on to the
-// broker that target names.
+// Handle registers an operation for clients that have the given right on the cluster. target selects the broker for a
+// request, which may be this broker, and serve runs there.
 func Handle[Request, Response any](
 	r Route, name string, right acl.Operation,
 	target func(Request) model.NodeID, serve func(context.Context, Request) (Response, error),
 ) {
+	// The forwarded request has its own name, and is always served where it arrives. Two brokers that disagree about
+	// the coordinator therefore cannot pass it back and forth. It requires ClusterAction, so only brokers can send it.
 	forwarded := name + Suffix
 	operation.Handle(r.Table, forwarded, acl.ClusterAction,
 		func(ctx context.Context, _ operation.Caller, req Request) (Response, error) { return serve(ctx, req) })
@@ -59,6 +65,7 @@ func Handle[Request, Response any](
 			defer cancel()
 			node := target(req)
 			resp, err := operation.Call[Response](ctx, r.Peer(node), forwarded, req)
+			// Name the coordinator in errors. The client would otherwise suspect the broker to which it is connected.
 			if errors.Is(err, broker.ErrPeer) {
 				err = operation.Errorf(kerr.CoordinatorNotAvailable,
 					"broker %d, which coordinates %s, is unavailable: %v", node, r.Work, err)

@@ -1,5 +1,10 @@
-// Package readonly serves the operations that the source of a standby needs for a switch-over: it makes topics
-// read-only, and reports their states. Every broker has them, whether or not it can run a standby itself.
+// Package readonly makes topics read-only, and reports which topics are read-only or mirrors of another cluster's.
+// Every broker serves these operations, whether or not it can run a standby itself.
+//
+// They are needed for a switch-over, in which clients move from this cluster to its standby, a cluster that copies it.
+// No record is lost only if the topics here stop growing before the standby copies their ends. Committing the read-only
+// state in the metadata is not enough: a leader that has not applied it yet, or has a write in progress, could still
+// acknowledge a record. standbyop.SetReadOnly therefore also waits until every leader has confirmed the state.
 package readonly
 
 import (
@@ -25,14 +30,17 @@ import (
 )
 
 const (
-	// obeyOperation returns when a broker obeys the committed states of some topics.
+	// confirmOperation is sent to the leaders of some topics. It returns when the broker has applied the topics'
+	// committed states, and the writes that it accepted before have ended.
 	confirmOperation = "standby.obey"
 
-	// obeyTimeout is how long a broker waits for its writes. It then names the partition, and is asked again.
+	// confirmTimeout is how long a leader waits for its writes. It then returns an error that names the partition, and
+	// gets another request.
 	confirmTimeout = 2 * time.Second
-	// setTimeout limits standbyop.SetReadOnly. It outlasts the failure of a leader, but not a client's request.
+	// setTimeout limits standbyop.SetReadOnly. It is long enough for a failed leader to be replaced, and shorter than
+	// the client's request timeout.
 	setTimeout = 20 * time.Second
-	// retryPause separates the rounds of obeyOperation.
+	// retryPause separates the rounds of confirmOperation.
 	retryPause = 100 * time.Millisecond
 )
 
@@ -85,7 +93,9 @@ func (s Service) Register(table *operation.Table) {
 	operation.Handle(table, confirmOperation, acl.ClusterAction, s.confirm)
 }
 
-// states handles standbyop.States.
+// states handles standbyop.States. The request can be a long poll, with which a service such as Connect learns at once
+// that it must pause because its topics now belong to another cluster. The response waits for such a state, or until
+// WaitMs has passed.
 func (s Service) states(
 	ctx context.Context, caller operation.Caller, req standbyop.StatesRequest,
 ) (standbyop.StatesResponse, error) {
@@ -93,6 +103,7 @@ func (s Service) states(
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
+		// Get the channel before reading the states, so that a change in between is not missed.
 		changed := s.changes.await()
 		resp := s.visibleStates(caller, req.Topics)
 		if ctx.Err() != nil || resp.Pause(req.Topics).Err() != nil {
@@ -105,6 +116,7 @@ func (s Service) states(
 	}
 }
 
+// visibleStates returns the states of topics, without the topics and configs that the caller may not describe.
 func (s Service) visibleStates(caller operation.Caller, topics []string) standbyop.StatesResponse {
 	resp := standbyop.StatesIn(s.Broker.Image(), topics)
 	isHidden := func(topic string) bool { return !caller.MaySee(acl.Describe, acl.Topic, topic) }
@@ -123,7 +135,7 @@ func (s Service) visibleStates(caller operation.Caller, topics []string) standby
 	return resp
 }
 
-// set handles standbyop.SetReadOnly.
+// set handles standbyop.SetReadOnly, which makes topics read-only or writable again.
 func (s Service) set(
 	ctx context.Context, _ operation.Caller, req standbyop.ReadOnlyRequest,
 ) (done standbyop.ReadOnlyResponse, _ error) {
@@ -136,23 +148,28 @@ func (s Service) set(
 	if err != nil || len(ids) == 0 {
 		return done, err
 	}
+
+	// Commit the new state. A hold is one command's claim that the topics stay read-only; see mirror.Hold.
 	change := mirror.Change{Writable: ids}
 	if req.ReadOnly {
 		change = mirror.Change{ReadOnly: ids}
 	}
 	change.HoldChange = req.HoldChange
-	// With IfHeld, the leaders have confirmed the state in an earlier request.
+	// IfHeld succeeds only if the command already holds the topics, so the leaders have confirmed the state in an
+	// earlier request.
 	if err := s.Broker.ChangeMirror(ctx, change); err != nil || req.IfHeld {
 		return done, s.explainTimeout("the controller", err)
 	}
 
+	// Wait for the leaders. Each round looks them up again, because a leader that fails is replaced.
 	var cause error
 	for {
 		err := s.askLeaders(ctx, ids)
 		if err == nil {
 			return standbyop.ReadOnlyResponse{ReadOnly: readOnlyAmong(s.Broker.Image(), ids)}, nil
 		}
-		if ctx.Err() == nil || cause == nil { // the last round is cut short, and says less
+		// The timeout interrupts the last round, so the error of an earlier round is more informative.
+		if ctx.Err() == nil || cause == nil {
 			cause = err
 		}
 		if retry.Sleep(ctx, retryPause) != nil {
@@ -166,7 +183,8 @@ func (s Service) catchUp(ctx context.Context) error {
 	return s.explainTimeout("the latest metadata", s.CatchUp(ctx))
 }
 
-// awaiting names what a timeout has waited for, and gives it a code that invites another attempt.
+// explainTimeout turns an expired deadline into REQUEST_TIMED_OUT, which clients retry, with a message that names what
+// the broker was waiting for. It returns other errors unchanged.
 func (s Service) explainTimeout(what string, err error) error {
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
@@ -174,7 +192,7 @@ func (s Service) explainTimeout(what string, err error) error {
 	return operation.Errorf(kerr.RequestTimedOut, "broker %d has timed out waiting for %s", s.Broker.NodeID(), what)
 }
 
-// selectTopics returns the IDs of the named topics, except those of mirrors.
+// selectTopics returns the IDs of the named topics. It skips mirror topics, which reject clients' writes anyway.
 func selectTopics(img *image.Image, names []string) (ids []model.UUID, _ error) {
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		t, exists := img.Topic(name)
@@ -199,8 +217,8 @@ func readOnlyAmong(img *image.Image, ids []model.UUID) (names []string) {
 	return names
 }
 
-// askLeaders sends obeyOperation to the current leaders of topics. One that is elected later has their states before
-// it leads.
+// askLeaders sends confirmOperation to the current leaders of the topics. A leader that is elected later needs no
+// request, because the topics' states precede its election in the metadata log.
 func (s Service) askLeaders(ctx context.Context, ids []model.UUID) error {
 	if err := s.catchUp(ctx); err != nil {
 		return err
@@ -235,7 +253,7 @@ func leadersOf(img *image.Image, ids []model.UUID) []model.NodeID {
 	return slices.Sorted(maps.Keys(leaders))
 }
 
-// obey handles obeyOperation.
+// confirm handles confirmOperation.
 func (s Service) confirm(ctx context.Context, _ operation.Caller, req confirmRequest) (done struct{}, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()

@@ -6,6 +6,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// In Kafka's protocol, a follower's fetch offset both requests new records and acknowledges the earlier records. An
+// Ottla follower acknowledges only what it has synced, so it could fetch nothing during a sync. A fetch pipeline
+// separates the two meanings: the leader keeps sending, say up to offset 300, while the follower reports in an Ack that
+// its disk has reached offset 200.
+//
+// The Acks of a request are concatenated in a tagged field of Fetch (feature.FetchPipelineTag). They have a fixed size,
+// so the field needs no count. Package broker encodes them, and package api decodes them.
+
 // Ack is a follower's report on one partition of a fetch pipeline.
 type Ack struct {
 	Partition model.TopicIDPartition

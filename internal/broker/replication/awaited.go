@@ -6,9 +6,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Awaited returns the followers that hold back the high watermark: those that it waits for and that
-// lack records which the leader has flushed.
+// This file has two queries with which the broker diagnoses a partition that makes no progress. Neither changes the
+// Leader.
+
+// Awaited returns the followers that hold back the high watermark, so that a report of slow writes can name them. A
+// follower counts if it is in the ISR or about to join it, and lacks the first record above the high watermark.
 func (p *Leader) Awaited() (ids []model.NodeID) {
+	// Either everything is committed, or the leader's own disk is behind. No follower is to blame then.
 	if p.local.Flushed <= p.high {
 		return nil
 	}
@@ -20,13 +24,15 @@ func (p *Leader) Awaited() (ids []model.NodeID) {
 	return ids
 }
 
-// Deserted reports whether the ISR has followers, and none of them has fetched after the given time.
+// ISRSilent reports whether the ISR has followers, and none of them has fetched after the given time. For a broker that
+// cannot reach the controller, this is a sign that the followers have moved on to a new leader.
 func (p *Leader) ISRSilent(since time.Time) bool {
 	silent := false
 	for _, f := range p.followers {
 		if !f.member {
 			continue
 		}
+		// caught covers a member that has had no chance to fetch yet: it is set to the start of the leader epoch.
 		if f.fetched.After(since) || f.caught.After(since) {
 			return false
 		}

@@ -30,8 +30,14 @@ type Local struct {
 	Flushed model.Offset // all records below it are on disk; ≤ End
 }
 
-// Leader is the leader's view of one partition in one leader epoch. It is not safe for concurrent
-// use; the partition's lock guards it.
+// Leader is the leader's view of one partition in one leader epoch. It is not safe for concurrent use; the partition's
+// lock guards it.
+//
+// Say broker 1 has flushed its log up to offset 100, and its followers 2 and 3 have fetched at offsets 100 and 80. The
+// high watermark is 80, because broker 3 could be elected next. If broker 3 stays behind, Propose returns the ISR {1,
+// 2}. The high watermark still waits for broker 3 until the metadata shows that change, because the controller may
+// reject it. The replicas that count in the meantime, the union of the current and the proposed ISR, are called the
+// maximal ISR.
 //
 // INV-REPL-1: the high watermark never decreases within a Leader.
 //
@@ -81,8 +87,8 @@ type follower struct {
 	fetched time.Time
 	endThen model.Offset
 
-	// sentEnd was the log end offset at sentAt, when a pipeline sent the follower all records. It is
-	// NoOffset once the follower has acknowledged them.
+	// sentEnd was the log end offset at sentAt, when a fetch pipeline had sent the follower the whole log (see
+	// SentAll). It is NoOffset once the follower has acknowledged that offset.
 	sentEnd model.Offset
 	sentAt  time.Time
 
@@ -98,7 +104,7 @@ type follower struct {
 	// load.
 	member, joining bool
 
-	// evicted is set for an ISR member that must leave the ISR although it keeps up.
+	// evicted is set for an ISR member that must leave the ISR although it keeps up; see EvictShort.
 	evicted bool
 }
 
@@ -118,11 +124,12 @@ func NewLeader(self model.NodeID, s State, l Local, high model.Offset, lag time.
 // High returns the high watermark. Consumers can read the records below it.
 func (p *Leader) High() model.Offset { return p.high }
 
-// Settled reports whether the high watermark has reached the start of this epoch. Until then it may
-// be lower than one that the previous leader gave to consumers.
+// Settled reports whether the high watermark has reached the start of this epoch. Until then it may be lower than a
+// high watermark that the previous leader has already reported to consumers.
 func (p *Leader) Settled() bool { return p.high >= p.epochStart }
 
-// Pause stops the high watermark until each call has had its Resume.
+// Pause stops the high watermark, so that the offsets of many partitions can be read at one instant (package cut).
+// Pauses may overlap: the high watermark moves again when every Pause has had its Resume.
 func (p *Leader) Pause() { p.pauses++ }
 
 // Paused reports whether Pause is in effect.
@@ -167,6 +174,8 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 		return false, false
 	}
 
+	// Find the latest time at which the follower had the whole log. Under steady load the log grows between any two
+	// fetches, so reaching an earlier log end offset counts too, as of that earlier time.
 	switch {
 	case by.Offset >= p.local.End:
 		f.caught = now
@@ -187,6 +196,8 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	f.fetched = now
 	f.endThen = p.local.End
 
+	// Decide whether the high watermark waits for a follower outside the ISR. A follower with a bad disk would slow
+	// producers down, so it is wanted only if acks=all writes fail without it.
 	wanted := by.Eligible && (!by.Impaired || !p.EnoughISR())
 	f.joining = !f.member && wanted && !p.behind(f, now)
 	p.dropStuck(now)
@@ -194,25 +205,31 @@ func (p *Leader) Fetched(by Fetch, now time.Time) (moved, join bool) {
 	return moved, p.proposed == nil && p.mayJoin(f)
 }
 
-// SentAll records that a fetch pipeline has sent a follower the log up to end, which is its end offset now.
-// Acknowledging that offset makes the follower caught up as of now. Kafka's rule would not suffice: under
-// steady load, each acknowledgement is for records that were sent before the previous one arrived.
+// SentAll records that a fetch pipeline has sent a follower the log up to end, the current log end offset. When the
+// follower acknowledges that offset, it counts as caught up as of now.
+//
+// Kafka's rule, that a fetch must reach the log end offset as of the previous fetch, would drop a healthy follower from
+// the ISR. A pipeline has several responses in flight, so under steady load each acknowledgement is for records that
+// were sent before the previous acknowledgement arrived.
 func (p *Leader) SentAll(id model.NodeID, end model.Offset, now time.Time) {
+	// Keep an unacknowledged offset. If each response replaced it, the follower would never reach it.
 	if f := p.follower(id); f != nil && f.sentEnd == model.NoOffset {
 		f.sentEnd = end
 		f.sentAt = now
 	}
 }
 
-// Idle reports whether another fetch at the same offset would change nothing but the follower's times: it is in the
-// ISR and has the whole log, and that is committed. Heard may then stand in for its fetches.
+// Idle reports whether another fetch at the same offset would change nothing but the follower's timestamps. That is so
+// if the follower is in the ISR and has the whole log, and the whole log is committed. The caller may then call Heard
+// when the timestamps are needed, instead of calling Fetched for every request.
 func (p *Leader) Idle(id model.NodeID) bool {
 	f := p.follower(id)
 	return f != nil && f.offset == p.local.End && p.high == p.local.End && slices.Contains(p.state.ISR, id)
 }
 
-// Heard records that a follower was still fetching at some time since its last Fetched. That counts only while it has
-// the whole log, so it must be called before Grown, and before Deserted.
+// Heard records that an idle follower was still sending requests at the given time. This proves that the follower was
+// caught up only while it has the whole log, so Heard must be called before Grown extends the log. It must also be
+// called before ISRSilent, which reads the timestamps.
 func (p *Leader) Heard(id model.NodeID, at time.Time) {
 	if f := p.follower(id); f != nil && f.offset == p.local.End && at.After(f.fetched) {
 		f.fetched = at
@@ -304,9 +321,9 @@ func (p *Leader) Rejected(now time.Time) bool {
 	return p.advance()
 }
 
-// Lagging reports whether an ISR member has fallen behind. It must be called periodically, because
-// a silent follower triggers no event. It also reports whether the high watermark moved, since that
-// stops waiting for a joining follower that has gone silent.
+// Lagging reports whether an ISR member has fallen behind. It must be called periodically, because a silent follower
+// triggers no event. It also stops waiting for joining followers that have gone silent, and reports whether the high
+// watermark has moved as a result.
 func (p *Leader) Lagging(now time.Time) (lagging, moved bool) {
 	p.dropStuck(now)
 	for i := range p.followers {
@@ -318,7 +335,8 @@ func (p *Leader) Lagging(now time.Time) (lagging, moved bool) {
 	return lagging, p.advance()
 }
 
-// Unreplicated returns the offsets that the slowest follower lacks, of those that have fetched in this epoch.
+// Unreplicated returns the range of offsets that the slowest follower lacks. It ignores followers that have not fetched
+// in this epoch, because their offsets are unknown.
 func (p *Leader) Unreplicated() (from, to model.Offset) {
 	from = p.local.End
 	for i := range p.followers {
@@ -342,6 +360,7 @@ func (p *Leader) Nearest(offset model.Offset, near func(model.NodeID) bool) mode
 		if f.offset < offset || f.start > offset || !slices.Contains(p.state.ISR, f.id) || !near(f.id) {
 			continue
 		}
+		// Prefer the highest offset, then the most recent catch-up. The ID breaks a tie.
 		if best == nil ||
 			cmp.Or(cmp.Compare(best.offset, f.offset), best.caught.Compare(f.caught), cmp.Compare(best.id, f.id)) < 0 {
 			best = f
@@ -401,11 +420,12 @@ func (p *Leader) follower(id model.NodeID) *follower {
 
 // behind reports whether a follower has not caught up for longer than the lag limit.
 func (p *Leader) behind(f *follower, now time.Time) bool {
+	// A follower that has the whole log is never behind, however long ago it fetched.
 	return f.offset != p.local.End && now.Sub(f.caught) > p.lag
 }
 
-// stuckDivisor is the lag limit divided by the time for which a joining follower may make no
-// progress.
+// stuckDivisor sets how long a joining follower may make no progress: a sixth of replica.lag.time.max.ms, or 5 s by
+// default.
 const stuckDivisor = 6
 
 // dropStuck stops waiting for joining followers that make no progress, for example because their

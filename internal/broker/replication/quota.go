@@ -2,6 +2,10 @@ package replication
 
 import "time"
 
+// A reassignment that copies a large partition at full speed can take all of a broker's bandwidth from its clients.
+// Operators limit it with leader.replication.throttled.rate and follower.replication.throttled.rate, and the broker
+// enforces each of these with a Quota.
+
 // A Quota measures the rate of throttled replication and reports when it exceeds the limit, like
 // Kafka's replication quotas (KIP-73). Bytes are counted after they are sent, and later requests
 // wait while the rate is too high. So a large response may exceed the limit briefly, and the
@@ -22,6 +26,7 @@ type Quota struct {
 	total   float64  // total bytes in all windows
 }
 
+// window counts the bytes of one interval. Record starts a window on demand, so an idle period has none.
 type window struct {
 	start time.Time
 	bytes float64

@@ -6,16 +6,24 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A follower whose log starts above the leader's can get the records in between only by discarding its
-// log and copying the leader's again. It must be outside the ISR for that, so the followers take turns.
+// The replicas of a tiered partition can have different local logs: say the leader's starts at offset 0, and that of a
+// follower that joined late starts at 500. When tiering is switched off, the remote segments are to be deleted, and an
+// election of that follower would then lose offsets 0 to 499.
+//
+// A log cannot grow at its start, so the follower must be rebuilt: it discards its log and copies the leader's again.
+// That is safe only outside the ISR. The leader therefore removes such followers from the ISR one at a time
+// (EvictShort), and then lets each start over (AllowRebuild).
 
-// EvictShort makes Propose remove one follower from the ISR whose log starts above start, and reports
-// whether it found one. It does so only while all replicas are in sync and the rest suffice for acks=all.
+// EvictShort selects one follower whose log starts above start, which the next Propose then removes from the ISR. It
+// reports whether a follower is selected.
 func (p *Leader) EvictShort(start model.Offset) bool {
 	inSync := len(p.state.ISR)
+	// Wait until all replicas are in sync, including the follower that was rebuilt last. The remaining members must
+	// also suffice for acks=all writes.
 	if inSync < len(p.state.Replicas) || inSync <= p.state.MinISR || p.proposed != nil {
 		return false
 	}
+	// A follower that an earlier call has selected comes first, so that no proposal removes two.
 	next := slices.IndexFunc(p.followers, func(f follower) bool { return f.evicted })
 	if next < 0 {
 		next = slices.IndexFunc(p.followers, func(f follower) bool { return f.start > start })
@@ -27,11 +35,11 @@ func (p *Leader) EvictShort(start model.Offset) bool {
 	return true
 }
 
-// AllowRebuild reports whether a follower may discard its log now, and if so forgets its progress. No
-// guarantee may depend on it: it is not in the maximal ISR, and there are no eligible leader replicas,
-// which exist only while the ISR is too small (KIP-966).
+// AllowRebuild reports whether a follower may discard its log now, and if so forgets the follower's progress.
 func (p *Leader) AllowRebuild(id model.NodeID) bool {
 	f := p.follower(id)
+	// The controller must be unable to elect the follower. So the follower must be in neither the ISR nor a proposed
+	// ISR, and must not be an eligible leader replica. Such replicas exist only while the ISR is too small (KIP-966).
 	if f == nil || f.member || !p.EnoughISR() {
 		return false
 	}
@@ -39,8 +47,8 @@ func (p *Leader) AllowRebuild(id model.NodeID) bool {
 	return true
 }
 
-// Starts returns the range of the replicas' log start offsets, given this one's. lowest is NoOffset until all
-// followers have reported theirs.
+// Starts returns the lowest and the highest log start offset of all replicas. own is the leader's. lowest is NoOffset
+// until every follower has reported its log start offset in a fetch.
 func (p *Leader) Starts(own model.Offset) (lowest, highest model.Offset) {
 	lowest = own
 	highest = own

@@ -11,7 +11,12 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// This file reads the gauges and sums of an OpenTelemetry MetricsData message, version 1.
+// Kafka clients push their metrics as an OpenTelemetry (OTLP) MetricsData message, version 1 (KIP-714). This file
+// flattens the gauges and sums of such a message into Samples. It needs only a few fields, so it reads the Protobuf
+// wire format directly, without generated types. The constants are the field numbers of OpenTelemetry's schema, whose
+// messages nest like this:
+//
+//	MetricsData > ResourceMetrics > ScopeMetrics > Metric > Gauge or Sum > NumberDataPoint > KeyValue
 
 // Sample is the value of one of a client's metrics.
 type Sample struct {
@@ -26,13 +31,15 @@ const maxText = 512
 
 var errMalformed = errors.New("malformed OpenTelemetry metrics")
 
-// field is one field of a Protobuf message: bytes for a string or message, else bits.
+// field is one field of a Protobuf message. The value of a string or a nested message is in bytes, and the raw value of
+// a number is in bits.
 type field struct {
 	number protowire.Number
 	bytes  []byte
 	bits   uint64
 }
 
+// eachField calls f for each top-level field of a Protobuf message, and stops at the first error.
 func eachField(message []byte, f func(field) error) error {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
@@ -49,7 +56,7 @@ func eachField(message []byte, f func(field) error) error {
 		case protowire.Fixed64Type:
 			v.bits, n = protowire.ConsumeFixed64(message)
 		case protowire.Fixed32Type:
-			_, n = protowire.ConsumeFixed32(message)
+			_, n = protowire.ConsumeFixed32(message) // no field that this file reads has 32 bits
 		default:
 			n = -1
 		}
@@ -93,6 +100,7 @@ func decode(payload []byte, emit func(Sample)) error {
 	)
 	const cumulative = 2
 	return descend(payload, []protowire.Number{1, 2, 2}, func(metric []byte) error { // resource_metrics, scope_metrics, metrics
+		// Protobuf fields can come in any order, so find the name and the kind before emitting any data point.
 		var s Sample
 		var data []byte
 		err := eachField(metric, func(v field) error {
@@ -107,6 +115,8 @@ func decode(payload []byte, emit func(Sample)) error {
 		if err != nil {
 			return err
 		}
+
+		// Only a sum that never decreases and is not a delta is a counter. A Gauge has neither field.
 		var flags [monotonic + 1]uint64
 		if err := eachField(data, func(v field) error {
 			if v.number == temporality || v.number == monotonic {
@@ -126,6 +136,7 @@ func decode(payload []byte, emit func(Sample)) error {
 	})
 }
 
+// decodePoint returns the value and the attributes of a NumberDataPoint.
 func decodePoint(point []byte) (value float64, labels string, err error) {
 	const (
 		asDouble   = 4
@@ -146,10 +157,13 @@ func decodePoint(point []byte) (value float64, labels string, err error) {
 		}
 		return nil
 	})
+	// The labels identify a series, so they must not depend on the order in which the client sent them.
 	slices.Sort(pairs)
 	return value, strings.Join(pairs, ","), err
 }
 
+// decodeAttribute formats a KeyValue as key=value. A boolean becomes 0 or 1, and a value that is neither a string, a
+// boolean nor an integer is left empty.
 func decodeAttribute(attribute []byte) (string, error) {
 	const (
 		asString = 1
@@ -175,7 +189,7 @@ func decodeAttribute(attribute []byte) (string, error) {
 	return key + "=" + value, err
 }
 
-// valid reports whether the sample's texts can be label values.
+// valid reports whether the sample's name and labels can be exported as Prometheus label values.
 func (s *Sample) valid() bool {
 	return len(s.Name) <= maxText && len(s.Labels) <= maxText && utf8.ValidString(s.Name) && utf8.ValidString(s.Labels)
 }

@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// An operator chooses which metrics clients push by creating subscriptions (KIP-714), and several can match one client.
+// Say one subscription asks all clients for their producer metrics every 5 minutes, and another asks client_id=billing
+// for its consumer metrics every 10 seconds. The client billing then pushes both sets every 10 seconds. This file reads
+// the subscriptions from the metadata, and merges them into a client's PushConfig.
+
 // defaultInterval is the default of a subscription's interval.ms.
 const defaultInterval = 5 * time.Minute
 
@@ -47,6 +52,7 @@ type subscription struct {
 	match    map[string]*regexp.Regexp // by selector; a nil pattern matches nothing
 }
 
+// list splits a comma-separated config value, and drops empty items.
 func list(text string) (items []string) {
 	for item := range strings.SplitSeq(text, ",") {
 		if item = strings.TrimSpace(item); item != "" {
@@ -71,7 +77,8 @@ func subscriptionsOf(img *image.Image) (all []subscription) {
 		}
 		for _, item := range list(configs["match"]) {
 			selector, pattern, _ := strings.Cut(item, "=")
-			// Apache Kafka may have stored a pattern that only Java supports.
+			// A cluster that was migrated from Apache Kafka may have a pattern that only Java can compile. The pattern
+			// is then nil, and the subscription matches no client.
 			s.match[strings.TrimSpace(selector)], _ = regexp.Compile(`^(?:` + strings.TrimSpace(pattern) + `)$`)
 		}
 		all = append(all, s)
@@ -79,13 +86,15 @@ func subscriptionsOf(img *image.Image) (all []subscription) {
 	return all
 }
 
-// Order is what all subscriptions together ask of one client.
+// PushConfig specifies which metrics one client pushes, and how often.
 type PushConfig struct {
-	ID       int32    // changes whenever the other fields do
+	ID       int32    // the protocol's subscription ID; changes whenever the other fields do
 	Prefixes []string // of the metric names; "*" for all
 	Interval time.Duration
 }
 
+// pushConfigFor merges the subscriptions that match a client. The result has all their prefixes, and the shortest of
+// their intervals.
 func pushConfigFor(all []subscription, c *Client) PushConfig {
 	o := PushConfig{Prefixes: []string{}, Interval: defaultInterval}
 	matched := false
@@ -107,6 +116,8 @@ func pushConfigFor(all []subscription, c *Client) PushConfig {
 	if o.Prefixes = slices.Compact(o.Prefixes); slices.Contains(o.Prefixes, "*") {
 		o.Prefixes = []string{"*"}
 	}
+	// The ID is a checksum, so the broker need not remember what it has told a client. After a change of the
+	// subscriptions, the ID in the client's next push no longer matches, and the client requests its config again.
 	o.ID = int32(crc32.ChecksumIEEE([]byte(c.Instance.String() + o.Interval.String() + strings.Join(o.Prefixes, ","))))
 	return o
 }

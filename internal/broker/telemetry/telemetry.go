@@ -19,11 +19,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Limits of a Receiver.
+// Limits of a Receiver. Pushing needs no ACL, so any client could otherwise fill the broker's memory.
 const (
 	MaxClients = 16384  // as in Kafka
 	MaxSamples = 20_000 // of all clients together
-	// MaxClientSamples keeps one client with many topics from taking the room of all others.
+	// MaxClientSamples keeps one client with many topics from using up MaxSamples.
 	MaxClientSamples = 1000
 )
 
@@ -38,6 +38,7 @@ type Receiver struct {
 	swept         time.Time
 }
 
+// client is the state of one client instance that has pushed.
 type client struct {
 	id          string
 	samples     []Sample
@@ -61,18 +62,19 @@ func (r *Receiver) Active(img *image.Image) bool {
 	return len(r.current(img)) > 0
 }
 
-// Subscribe returns what a client is to push.
+// Subscribe returns which metrics a client is to push, and how often.
 func (r *Receiver) Subscribe(img *image.Image, c Client) PushConfig {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if known := r.clients[c.Instance]; known != nil {
-		known.next = time.Time{} // its first push comes after a random part of the interval
+		// A client's first push after subscribing comes after a random part of the interval, and must not be throttled.
+		known.next = time.Time{}
 	}
 	return pushConfigFor(r.current(img), &c)
 }
 
-// Push replaces the samples of a client with those of payload that its subscriptions ask for. id is
-// the ID of the Order that the client follows, and terminating marks its last push.
+// Push replaces a client's samples with the samples in payload that its subscriptions select. id is the ID of the
+// PushConfig that the client follows, and terminating marks the client's last push.
 func (r *Receiver) Push(
 	img *image.Image, now time.Time, c Client, id int32, terminating bool, payload []byte,
 ) *kerr.Error {
@@ -83,13 +85,15 @@ func (r *Receiver) Push(
 	if err != nil {
 		return err
 	}
+
+	// Decode without the lock, so that a large payload does not delay other clients.
 	var samples []Sample
 	var dropped int64
 	seen := map[[2]string]bool{}
 	malformed := decode(payload, func(s Sample) {
 		switch key := [2]string{s.Name, s.Labels}; {
 		case !o.wants(s.Name):
-		case !s.valid(): // before the lookup, which would hash a name of any length for each of its data points
+		case !s.valid(): // precedes the lookup in seen, which would hash a huge name for each of its data points
 			dropped++
 		case seen[key]:
 		case len(samples) == MaxClientSamples:
@@ -102,9 +106,12 @@ func (r *Receiver) Push(
 	if malformed != nil {
 		return kerr.InvalidRecord
 	}
+
+	// Store as many samples as the overall limit allows. The slice is replaced and never modified, because Each reads
+	// it without the lock.
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.clients[c.Instance] != state { // it has expired meanwhile
+	if r.clients[c.Instance] != state { // the client has expired meanwhile
 		return nil
 	}
 	r.samples -= len(state.samples)
@@ -133,7 +140,8 @@ func (r *Receiver) admit(now time.Time, c *Client, o *PushConfig, id int32, term
 		r.clients[c.Instance] = state
 	}
 	state.id = strings.ToValidUTF8(strings.Clone(c.ID[:min(len(c.ID), maxText)]), "?")
-	// Half of the interval allows for delays of the previous push.
+	// Accept the next push after half of the interval. If this push was delayed on its way, a punctual next push
+	// follows in less than a whole interval.
 	state.next = now.Add(o.Interval / 2)
 	state.stale = now.Add(max(time.Minute, 3*o.Interval))
 	state.terminated = terminating
@@ -161,6 +169,7 @@ func (r *Receiver) sweep(now time.Time) {
 func (r *Receiver) Each(now time.Time, f func(clientID string, instance model.UUID, s Sample)) (dropped int64) {
 	r.mu.Lock()
 	r.sweep(now)
+	// Copy the clients, so that a slow f does not block pushes.
 	clients := make(map[model.UUID]client, len(r.clients))
 	for instance, c := range r.clients {
 		clients[instance] = *c

@@ -11,20 +11,28 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
+// The metadata says which deleted topics can come back, but only the brokers know which logs still exist: a broker may
+// have erased its copy to free disk space. The broker that serves an undelete or a listing therefore collects a report
+// from every running broker. This file has both sides of that request.
+//
+// A report could be out of date by the time the controller acts on it. So the request can also make the brokers hold
+// the topic: for up to storage.KeptHold they do not erase its logs for space, and their group coordinators make
+// consumers wait for its offsets.
+
 const (
-	// surveyOperation asks a broker for the logs that it keeps of deleted topics.
+	// reportOperation asks a broker which logs of some deleted topics it keeps.
 	reportOperation = "topic.kept"
-	// surveyTimeout is how long a broker may take to respond before it counts as unavailable.
+	// reportTimeout is how long a broker may take to respond before it counts as unavailable.
 	reportTimeout = 5 * time.Second
 )
 
-// mode is the effect of a survey on the brokers.
+// mode is the side effect of a reportRequest.
 type mode string
 
 const (
 	reportOnly mode = "look"    // none
-	hold       mode = "hold"    // they hold the topics
-	release    mode = "release" // they stop holding them
+	hold       mode = "hold"    // the broker holds the topics
+	release    mode = "release" // the broker stops holding the topics, and reports nothing
 )
 
 type reportRequest struct {
@@ -32,12 +40,12 @@ type reportRequest struct {
 	Mode   mode         `json:"mode"`
 }
 
-// surveyResponse has one report for each topic of the request.
+// reportResponse has one report for each topic of the request, in the same order.
 type reportResponse struct {
 	Holders []trash.Holder `json:"holders"`
 }
 
-// survey returns the reports of the running brokers by topic ID. It omits the brokers that do not respond.
+// collectReports returns the reports of the running brokers by topic ID. It omits the brokers that do not respond.
 func (s Service) collectReports(
 	ctx context.Context, img *image.Image, entries []trash.Entry, m mode,
 ) map[model.UUID][]trash.Holder {
@@ -52,7 +60,8 @@ func (s Service) collectReports(
 	var wg sync.WaitGroup
 	for i, id := range brokers {
 		wg.Go(func() {
-			// A plan that needs a missing report names its broker.
+			// The error is ignored, because the other replicas may suffice. If they do not, the error of trash.NewPlan
+			// names the broker whose report is missing.
 			responses[i], _ = operation.Call[reportResponse](ctx, s.Broker.Peer(id), reportOperation, req)
 		})
 	}
@@ -69,9 +78,11 @@ func (s Service) collectReports(
 	return holders
 }
 
-// report handles surveyOperation.
+// report handles reportOperation.
 func (s Service) report(ctx context.Context, _ operation.Caller, req reportRequest) (resp reportResponse, err error) {
-	if req.Mode != reportOnly { // before anything that may take long, since coordinators depend on it
+	// Change the hold before the wait for metadata, which may take long or fail. This broker's group coordinators
+	// depend on the hold, even if its report comes too late.
+	if req.Mode != reportOnly {
 		for _, id := range req.Topics {
 			s.Broker.Trash().Hold(id, req.Mode == hold)
 		}
@@ -85,7 +96,9 @@ func (s Service) report(ctx context.Context, _ operation.Caller, req reportReque
 	}
 	for _, id := range req.Topics {
 		if req.Mode == hold {
-			s.Broker.Trash().Hold(id, true) // the logs may only now have been set aside
+			// Hold the topic again: if the deletion was applied only during CatchUp, the first call found no logs to
+			// protect.
+			s.Broker.Trash().Hold(id, true)
 		}
 		resp.Holders = append(resp.Holders, trash.Holder{
 			Broker: s.Broker.NodeID(),

@@ -1,5 +1,8 @@
 // Package undelete serves the operations that list deleted topics, bring them back and erase them.
-// Package trash describes the state that they act on.
+//
+// If an operator deletes a topic by mistake, its records are not lost at once. For ottla.topic.undelete.ms, the
+// metadata keeps an entry for the topic (package trash), and the brokers keep its logs unless they need the space. An
+// undelete recreates the topic from these logs, with its old ID.
 //
 // Any broker can coordinate an undeletion, and keeps no state about it:
 //
@@ -31,13 +34,13 @@ import (
 )
 
 const (
-	// catchUpTimeout limits the wait for the latest metadata, after which an older image must do.
+	// catchUpTimeout limits the wait for the latest metadata. After it, a handler uses the image that it has.
 	catchUpTimeout = 2 * time.Second
-	// changeTimeout limits a request to the controller. Together with surveyTimeout it stays below
-	// storage.KeptHold.
+	// changeTimeout limits a request to the controller. Together with reportTimeout it stays below storage.KeptHold, so
+	// that the brokers' holds outlast the request.
 	changeTimeout = 10 * time.Second
-	// nameTimeout limits the wait for a name that the controller holds back. It is short, so that the error with the
-	// cause arrives before the client's timeout.
+	// nameTimeout limits the retries while the controller does not allow a name to be reused yet; see bringBack. It is
+	// short, so that the error with the cause arrives before the client's timeout.
 	nameTimeout = 3 * time.Second
 )
 
@@ -60,11 +63,12 @@ func (s Service) Register(t *operation.Table) {
 func (s Service) image(ctx context.Context) *image.Image {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	_ = s.CatchUp(ctx) // the controller checks every change against its own image
+	_ = s.CatchUp(ctx) // a stale image is safe, because the controller checks every change against its own
 	return s.Broker.Image()
 }
 
-// kept returns the deleted topics that can come back and whose names are selected, by name and time.
+// kept returns the deleted topics that can still come back and whose names are selected, sorted by name and then by the
+// time of deletion.
 func kept(img *image.Image, selected func(name string) bool) (entries []trash.Entry) {
 	for e := range trash.All(img) {
 		if e.RestoredAs == "" && selected(e.Name) {
@@ -77,7 +81,8 @@ func kept(img *image.Image, selected func(name string) bool) (entries []trash.En
 	return entries
 }
 
-// find returns the deleted topics that have a name and, unless id is "", that ID. There is at least one.
+// find returns the deleted topics with the given name and, unless id is "", the given ID. A name that was reused can
+// have several. It returns an error if there is none.
 func find(img *image.Image, name, id string) ([]trash.Entry, error) {
 	entries := kept(img, func(other string) bool { return other == name })
 	if len(entries) == 0 {
@@ -127,6 +132,7 @@ func describe(e trash.Entry) trash.Deleted {
 	return d
 }
 
+// list handles trash.ListOperation.
 func (s Service) list(ctx context.Context, caller operation.Caller, req trash.ListRequest) (trash.ListResponse, error) {
 	names := make(map[string]bool)
 	for _, name := range req.Names {
@@ -143,6 +149,8 @@ func (s Service) list(ctx context.Context, caller operation.Caller, req trash.Li
 	if req.Brief || len(entries) == 0 {
 		return resp, nil
 	}
+
+	// Only the brokers know how large the kept logs are, and whether they suffice for an undelete.
 	holders := s.collectReports(ctx, img, entries, reportOnly)
 	for i, e := range entries {
 		d := &resp.Topics[i]
@@ -158,7 +166,7 @@ func (s Service) list(ctx context.Context, caller operation.Caller, req trash.Li
 	return resp, nil
 }
 
-// feasible returns an error unless the holders have all records of a deleted topic.
+// feasible returns an error unless the brokers' reports show that all records of a deleted topic still exist.
 func feasible(e trash.Entry, holders []trash.Holder) error {
 	partitions, err := e.Partitions()
 	if err == nil {
@@ -167,6 +175,7 @@ func feasible(e trash.Entry, holders []trash.Holder) error {
 	return err
 }
 
+// undelete handles trash.UndeleteOperation, in the steps of the package comment.
 func (s Service) undelete(
 	ctx context.Context, caller operation.Caller, req trash.UndeleteRequest,
 ) (resp trash.UndeleteResponse, err error) {
@@ -179,7 +188,9 @@ func (s Service) undelete(
 	if err != nil {
 		return resp, err
 	}
-	if len(entries) > 1 { // the latest is often an empty topic that a client has created again
+	// Do not default to the latest deletion: that is often an empty topic which a client has auto-created under the
+	// same name.
+	if len(entries) > 1 {
 		return resp, operation.Errorf(kerr.InvalidRequest,
 			"%d deleted topics are named %q; see `ottla topic list --deleted`, and choose one with --id",
 			len(entries), req.Name)
@@ -190,18 +201,21 @@ func (s Service) undelete(
 			"another topic is now named %q; choose a new name with --as, or stop that topic's clients and delete it",
 			name)
 	}
+
+	// Check without a hold first, so that an undelete that cannot succeed makes no consumer wait.
 	if err := feasible(e, s.collectReports(ctx, img, entries, reportOnly)[e.ID]); err != nil {
 		return resp, operation.Errorf(kerr.ReplicaNotAvailable, "%v", err)
 	}
 
 	result, err := s.bringBack(ctx, e, name)
-	if result.Code != 0 { // after any other error, the topic may still come back
+	// Release the holds only after a definite rejection. After a timeout, the controller may still create the topic.
+	if result.Code != 0 {
 		s.collectReports(ctx, img, entries, release)
 	}
 	if err != nil {
 		return resp, err
 	}
-	s.image(ctx) // the client's next request to this broker finds the topic
+	s.image(ctx) // catch up, so that the client's next request to this broker finds the topic
 	return trash.UndeleteResponse{
 		Name:       name,
 		ID:         e.ID.String(),
@@ -210,8 +224,7 @@ func (s Service) undelete(
 	}, nil
 }
 
-// bringBack holds a deleted topic's logs, and has the controller create it. It waits for up to nameTimeout while a
-// broker may still serve another deleted topic of the new name.
+// bringBack holds a deleted topic's logs, and has the controller create the topic.
 func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (trash.ChangeResult, error) {
 	deadline := time.Now().Add(nameTimeout)
 	backoff := retry.Backoff{First: 2 * time.Millisecond, Max: 200 * time.Millisecond}
@@ -219,6 +232,8 @@ func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (tra
 		holders := s.collectReports(ctx, s.Broker.Image(), []trash.Entry{e}, hold)[e.ID]
 		action := &trash.Undelete{Name: name, Deleted: e.Deleted, Holders: holders}
 		result, err := s.change(ctx, trash.Change{ID: e.ID, Undelete: action})
+		// The controller returns this code while some broker may still serve another deleted topic of the new name.
+		// That usually ends within milliseconds.
 		heldBack := result.Code == kerr.LeaderNotAvailable.Code
 		if !heldBack || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
 			return result, err
@@ -226,8 +241,9 @@ func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (tra
 	}
 }
 
-// authorizeUndelete checks the rights to read a deleted topic and to create it, under its old and its
-// new name. The right to read matters because other ACLs apply to the new name.
+// authorizeUndelete checks the right to read a deleted topic, and the right to create it under its old and its new
+// name. Without the first check, a user could read any deleted topic by restoring it under a name that the user's own
+// ACLs cover.
 func authorizeUndelete(caller operation.Caller, old, name string) error {
 	creates := func(topic string) bool {
 		return caller.MaySee(acl.Create, acl.Cluster, acl.ClusterName) || caller.May(acl.Create, acl.Topic, topic)
@@ -242,6 +258,8 @@ func authorizeUndelete(caller operation.Caller, old, name string) error {
 	return nil
 }
 
+// erase handles trash.EraseOperation, which gives up deleted topics before their deadline. Without an ID, it erases all
+// deleted topics of the name.
 func (s Service) erase(
 	ctx context.Context, caller operation.Caller, req trash.EraseRequest,
 ) (resp trash.ListResponse, err error) {
