@@ -9,7 +9,15 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Ack is a type of acknowledgement. The values are those on the wire.
+// A member of a share group holds a lock on each record that it has acquired. This file has the ways in which a lock
+// ends: the member acknowledges the record, its session ends, or the lock times out.
+//
+// Say a member holds offsets 10 to 12, and accepts 10, releases 11 and rejects 12. Offset 10 is complete. Offset 11 is
+// delivered again, unless it has reached the delivery limit. Offset 12 is archived, which means never delivered again;
+// if the group has a dead-letter topic, the record is first reported there. A timeout and the end of a session count as
+// releases.
+
+// Ack is a type of acknowledgement, with the values of Kafka's protocol.
 type Ack = int8
 
 // The types of acknowledgement.
@@ -64,17 +72,22 @@ func Validate(list []Acks, renews bool) error {
 	return nil
 }
 
-// Acknowledge applies a member's valid acknowledgements: all of them, or none if it returns an
-// error. Offsets below the start offset are ignored. The outcome is durable after write number wait,
-// which is 0 if there is nothing to wait for.
+// Acknowledge applies a member's acknowledgements, which must have passed Validate. It applies all of them, or none if
+// it returns an error. Offsets below the start offset are ignored.
+//
+// wait is the number of the write to the share coordinator that makes the outcome durable (see TakeWrite), or 0 if
+// there is nothing to wait for.
 func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now time.Time) (wait uint64, _ error) {
+	// Turn the acknowledgements into ranges of one type each, merging adjacent offsets.
 	var few [4]edit
 	edits := few[:0]
 	renewsOnly := true
 	for _, a := range list {
 		for i, t := range a.Types {
 			if n := len(edits) - 1; n >= 0 && edits[n].last >= p.end || n > 0 && edits[n].first <= edits[n-1].last {
-				break // checkHeld fails at that edit, so the records in flight bound the memory, not the request
+				// The last edit is beyond the records in flight, or overlaps its predecessor, so checkHeld will reject
+				// it. Stopping here keeps a huge request from allocating more edits than there are records in flight.
+				break
 			}
 			e := edit{max(a.First, p.start), a.Last, t}
 			if len(a.Types) > 1 {
@@ -83,7 +96,7 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 			}
 			renewsOnly = renewsOnly && t == Renew
 			switch n := len(edits) - 1; {
-			case e.first > e.last:
+			case e.first > e.last: // entirely below the start offset
 			case n >= 0 && edits[n].kind == t && edits[n].last+1 == e.first:
 				edits[n].last = e.last
 			default:
@@ -91,6 +104,8 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 			}
 		}
 	}
+
+	// Check every range before changing any, because a change cannot be rolled back.
 	if err := p.checkHeld(member, edits, rules); err != nil {
 		return 0, err
 	}
@@ -113,6 +128,7 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 		}
 	})
 	p.normalize()
+	// Locks exist only in memory, so a renewal needs no write.
 	if renewsOnly {
 		return 0, nil
 	}
@@ -130,6 +146,7 @@ func (p *Partition) checkHeld(member string, edits []edit, rules Rules) error {
 		case e.last >= p.end:
 			return &Error{kerr.InvalidRequest, "The acknowledged offset is past the acquired records."}
 		}
+		// The spans cover every offset below p.end, so this loop finds a span.
 		for spans[0].last < e.first {
 			spans = spans[1:]
 		}
@@ -165,7 +182,8 @@ func (p *Partition) release(s *span, rules Rules) {
 	p.giveUp(s, rules, false)
 }
 
-// giveUp ends the delivery of records that were not processed.
+// giveUp ends the delivery of records that were rejected or have reached the delivery limit. With a dead-letter topic
+// they stay Archiving until the caller has written their dead letters and calls Archive.
 func (p *Partition) giveUp(s *span, rules Rules, rejected bool) {
 	if !rules.DeadLetters {
 		p.set(s, share.Archived)
@@ -186,8 +204,8 @@ func (p *Partition) ReleaseAll(member string, rules Rules) {
 	p.normalize()
 }
 
-// Expire releases the records whose locks have timed out. It returns when the next lock does, or the
-// zero time if there is none.
+// Expire releases the records whose locks have timed out. It returns the time at which the next lock expires, or the
+// zero time if no lock remains.
 func (p *Partition) Expire(rules Rules, now time.Time) (next time.Time) {
 	for i := range p.spans {
 		switch s := &p.spans[i]; {

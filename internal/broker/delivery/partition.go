@@ -1,5 +1,11 @@
-// Package delivery holds the rules by which the leader of a partition delivers its records to a share
-// group (KIP-932): acquisition locks, acknowledgements, delivery counts and their limits.
+// Package delivery holds the rules by which the leader of a partition delivers its records to a share group (KIP-932):
+// acquisition locks, acknowledgements, delivery counts and their limits.
+//
+// The members of a share group read the same partition and finish in any order, so one committed offset cannot describe
+// their progress. If member A still holds offsets 0 to 9 when member B accepts 10 to 19, the group's start offset stays
+// at 0, and the leader must remember not to deliver 10 to 19 again. When A accepts its records, the start offset moves
+// to 20. The records from the start offset to the last delivered record are "in flight", and each has one of the
+// following states. Acknowledged and Archived records are "complete".
 //
 //	            ┌─────── release, lock timeout ───────┐
 //	            ▼                                     │
@@ -44,12 +50,12 @@ type span struct {
 	state
 }
 
-// state is the state that the records of a span have in common.
+// state is the delivery state that the records of a span have in common. The zero value means never delivered.
 type state struct {
 	owner    string        // the member that holds the lock, if Acquired
 	until    time.Duration // when the lock expires, counted from Partition.origin
-	write    uint64        // the write that makes this state durable; 0 if it is
-	count    int16
+	write    uint64        // number of the write that makes this state durable; 0 if no write is outstanding
+	count    int16         // the delivery count
 	status   share.Status
 	rejected bool // Archiving because of a rejection, not the delivery limit
 }
@@ -67,18 +73,19 @@ type Stats struct {
 	Exhausted                                       int64 // records that reached the delivery limit
 }
 
-// Partition is the delivery state of one share-partition.
+// Partition is the delivery state of one share-partition: one partition as one share group sees it.
 type Partition struct {
 	// Stats is only ever incremented. The caller may reset it.
 	Stats Stats
-	// Gaps are archived like all offsets without records, but count neither as complete records nor in the window.
+	// Gaps are the ranges of offsets that a restore or a failover has skipped. They are archived like all offsets
+	// without records, but count neither as complete records nor towards Rules.Window, which one gap could fill.
 	Gaps gap.List
 
-	// spans covers the offsets from start to end without gaps. The records below start are complete,
-	// and those from end on have never been delivered.
+	// spans covers every offset from start up to, but not including, end. The records below start are complete, and the
+	// records from end on have never been delivered.
 	start, end model.Offset
 	spans      []span
-	spare      []span
+	spare      []span // the buffer in which update builds the next spans
 
 	durable model.Offset // the start offset in the share coordinator; -1 if it has none
 	taken   uint64       // number of the last write that TakeWrite returned
@@ -98,8 +105,8 @@ func (p *Partition) lockEnd(rules Rules, now time.Time) time.Duration {
 	return now.Sub(p.origin) + rules.Lock
 }
 
-// New returns the Partition for a stored state. If that has no start offset, initial is used, and
-// nothing is delivered until it is durable.
+// New returns the Partition for a state that the share coordinator has stored. If the state has no start offset yet,
+// initial is used, and nothing is delivered until that offset is durable.
 func New(stored share.State, initial model.Offset, rules Rules) *Partition {
 	p := &Partition{start: stored.Start, durable: stored.Start}
 	if stored.Start < 0 {
@@ -113,8 +120,10 @@ func New(stored share.State, initial model.Offset, rules Rules) *Partition {
 			continue
 		}
 		p.extend(r.First - 1)
+		// The reason for Archiving is not stored. Below the delivery limit, it is taken to be a rejection.
 		rejected := r.Status == share.Archiving && int(r.Count) < rules.Limit
 		m := state{status: r.Status, count: r.Count, rejected: rejected}
+		// Locks do not survive a leader change, so every other unfinished record is available again.
 		if !r.Status.Complete() && r.Status != share.Archiving {
 			m.status = share.Available
 		}
@@ -154,7 +163,7 @@ func (p *Partition) extend(last model.Offset) {
 	}
 }
 
-// edit selects a range of offsets for update. kind is for the caller's use.
+// edit selects a range of offsets for update, which passes kind on to its callback.
 type edit struct {
 	first, last model.Offset
 	kind        Ack
@@ -169,6 +178,8 @@ func (p *Partition) update(edits []edit, f func(s *span, kind Ack)) {
 			for len(edits) > 0 && edits[0].last < rest.first {
 				edits = edits[1:]
 			}
+			// Split off the next part of the span. It ends either just before the next edit, or with the edit that it
+			// is in.
 			out = append(out, rest)
 			part := &out[len(out)-1]
 			if len(edits) > 0 && edits[0].first > part.first {
@@ -183,8 +194,8 @@ func (p *Partition) update(edits []edit, f func(s *span, kind Ack)) {
 	p.spans, p.spare = out, p.spans
 }
 
-// tidy merges equal neighbors, advances the start offset over complete records, and drops undelivered
-// records from the end.
+// normalize merges adjacent spans with equal states, advances the start offset over complete records, and drops
+// undelivered records from the end. It runs after each change.
 func (p *Partition) normalize() {
 	out := p.spans[:0]
 	for _, s := range p.spans {
@@ -203,13 +214,14 @@ func (p *Partition) normalize() {
 		out = out[:n]
 	}
 	p.spans = out
+	// Free the memory that a burst of many small spans has left behind.
 	if cap(out) > 64 && len(out) < cap(out)/4 {
 		p.spans = slices.Clone(out)
 		p.spare = nil
 	}
 }
 
-// set moves a span to a status that must be written.
+// set changes a span's status, ends its lock, and includes the span in the next write to the share coordinator.
 func (p *Partition) set(s *span, status share.Status) {
 	s.state = state{status: status, count: s.count, write: p.taken + 1}
 	p.dirty = true
@@ -221,7 +233,7 @@ type Write struct {
 	share.State
 }
 
-// Pending returns the number of the write that makes all changes so far durable, or 0 if they are.
+// Pending returns the number of the write that makes all changes so far durable, or 0 if they are already durable.
 func (p *Partition) Pending() uint64 {
 	switch {
 	case p.dirty:
@@ -243,6 +255,8 @@ func (p *Partition) TakeWrite() (w Write, ok bool) {
 	p.dirty = false
 	w.Number = p.taken
 	w.Start = p.start
+	// Only changed spans are written. The count covers all complete records above the start offset, because the group's
+	// lag is computed from it.
 	var complete int64
 	for i := range p.spans {
 		s := &p.spans[i]
@@ -262,6 +276,7 @@ func (p *Partition) Written(w Write) {
 	p.written = w.Number
 	p.durable = w.Start
 	for i := range p.spans {
+		// A span that has changed again since TakeWrite has a higher number, and keeps waiting.
 		if p.spans[i].write == w.Number {
 			p.spans[i].write = 0
 		}

@@ -21,6 +21,14 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A share group's progress in a partition is stored by a share coordinator, the leader of one partition of
+// __share_group_state. This file is the client of these coordinators. It finds the coordinator of a request, on this
+// node or another, and retries while the coordinator moves or loads.
+//
+// It has three users: a partition's leader, which reads and writes its delivery state (partition.go); the group
+// coordinator, which initializes and deletes that state (Effect); and the queries for a group's offsets and lag
+// (Positions and FillOffsets).
+
 func unavailable(why error) *share.Response {
 	return &share.Response{
 		Err:     kerr.CoordinatorNotAvailable,
@@ -73,20 +81,20 @@ func withTimeout(timeout time.Duration, done func(kmsg.Response, error)) func(km
 	}
 }
 
-// retriable reports whether a request that got a response may still succeed.
+// retriable reports whether a request has failed with an error after which another attempt may succeed.
 func (s *Service) retriable(req *share.Request, r *share.Response) bool {
 	switch r.Err {
 	case nil, kerr.FencedLeaderEpoch, kerr.FencedStateEpoch, kerr.InvalidRequest:
 		return false
-	case kerr.UnknownTopicOrPartition: // the coordinator's metadata may lag
+	case kerr.UnknownTopicOrPartition: // if this broker knows the partition, the coordinator's metadata may lag
 		t, ok := s.cfg.Broker.Image().TopicByID(req.Of.Topic)
 		return ok && req.Of.Partition >= 0 && int(req.Of.Partition) < t.NumPartitions()
 	}
 	return true
 }
 
-// quietFailures is the number of consecutive failures, about 12 seconds' worth, that an election of
-// a coordinator or the creation of its topic explains.
+// quietFailures is the number of consecutive failures before a warning is logged. They take about 12 seconds, which
+// allows for the election of a coordinator or the creation of its topic.
 const quietFailures = 30
 
 func (s *Service) noteRetry(req *share.Request, r *share.Response, failures int) {
@@ -114,6 +122,7 @@ func (s *Service) call(ctx context.Context, req *share.Request, wanted func() bo
 		if wanted != nil && !wanted() {
 			return &share.Response{Err: kerr.NotCoordinator}
 		}
+		// The channel is buffered, so that a response after the end of ctx does not block its sender.
 		got := make(chan *share.Response, 1)
 		if ctx.Err() == nil {
 			s.send(req, func(r *share.Response) { got <- r })
@@ -121,6 +130,7 @@ func (s *Service) call(ctx context.Context, req *share.Request, wanted func() bo
 		select {
 		case last = <-got:
 		case <-ctx.Done():
+			// The previous attempt's error, if there is one, says more than the context's.
 			if last == nil {
 				last = unavailable(ctx.Err())
 			}
@@ -152,8 +162,9 @@ func (s *Service) callAll(ctx context.Context, reqs []*share.Request, wanted fun
 	return results
 }
 
-// Effect performs an effect that the coordinator of tp requested in the given leader epoch, and
-// reports whether it is one of share groups. It does not block.
+// Effect starts work that a coordinator cannot do itself, because coordinators are state machines without I/O. tp and
+// epoch identify the coordinator's partition and its leader epoch. Effect returns false if the work does not belong to
+// share groups. It does not block.
 func (s *Service) Effect(tp model.TopicPartition, epoch model.Epoch, effect any) bool {
 	switch e := effect.(type) {
 	case *sharegroup.Task:
@@ -173,12 +184,14 @@ func (s *Service) Effect(tp model.TopicPartition, epoch model.Epoch, effect any)
 	return true
 }
 
-// runTask sends the requests of a group coordinator, and reports their results to it.
+// runTask sends a group coordinator's requests to the share coordinators, and passes the results back to the group
+// coordinator.
 func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegroup.Task) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.stateTimeout())
 	defer cancel()
 	b := s.cfg.Broker
 	result := &sharegroup.TaskResult{Task: t}
+	// The first share group of a cluster creates the state topic.
 	if err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: model.ShareStateTopic}); err != nil {
 		s.stateLog.Do(func() {
 			s.cfg.Log.Warn("share coordinator not available: cannot create its internal topic; "+
@@ -189,11 +202,13 @@ func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegr
 			result.Results = append(result.Results, unavailable(err))
 		}
 	} else {
-		// A former coordinator must not undo the work of its successor.
+		// Stop retrying when this node is no longer the group's coordinator. A late request could undo the work of its
+		// successor.
 		result.Results = s.callAll(ctx, t.Requests, func() bool { return b.Coordinates(tp, epoch) })
 	}
 	shard, err := b.CoordinatorOf(tp)
-	broker.Decide(shard, err, result, coord.Client{}, func(kmsg.Response, error) {}) // a failure discards the task too
+	// The outcome is ignored: a coordinator that fails or has moved discards the task with the rest of its state.
+	broker.Decide(shard, err, result, coord.Client{}, func(kmsg.Response, error) {})
 }
 
 // Position is the progress of a share group in one partition.
@@ -205,8 +220,8 @@ type Position struct {
 	Err         error
 
 	key      share.Key
-	gaps     gap.List
-	complete int32
+	gaps     gap.List // offsets that a restore or a failover has skipped, which are not lag
+	complete int32    // number of finished records above Start; negative if unknown
 }
 
 // take sets the position from the share coordinator's summary.
@@ -263,6 +278,7 @@ func (s *Service) Partitions(ctx context.Context, id string) ([]model.TopicParti
 func (s *Service) starts(ctx context.Context, id string, list []model.TopicPartition) []Position {
 	img := s.cfg.Broker.Image()
 	out := make([]Position, len(list))
+	// Without the state topic no share group has stored anything, and there is no coordinator to ask.
 	_, used := img.Topic(model.ShareStateTopic)
 	var reqs []*share.Request
 	var asked []*Position
@@ -277,6 +293,8 @@ func (s *Service) starts(ctx context.Context, id string, list []model.TopicParti
 	for i, r := range s.callAll(ctx, reqs, nil) {
 		asked[i].take(r)
 	}
+
+	// Correct the stored offsets that do not match the log: after a truncation, and inside a range of skipped offsets.
 	s.allowForTruncation(ctx, asked)
 	for _, p := range asked {
 		p.gaps = gap.OfPartition(img, p.TopicPartition)
@@ -305,8 +323,9 @@ func (s *Service) Positions(ctx context.Context, id string, list []model.TopicPa
 	return out
 }
 
-// Survey gives each share group the committed offsets that a consumer group with the same lag would
-// have. A topic in which the position of some partition is unknown goes into Unknown instead.
+// FillOffsets lets the broker's lag monitoring treat share groups like consumer groups. It gives each share group the
+// committed offsets that a consumer group with the same lag would have: a start offset of 100 with 30 finished records
+// above it becomes offset 130.
 func (s *Service) FillOffsets(ctx context.Context, groups []group.Summary) {
 	for i := range groups {
 		g := &groups[i]
@@ -315,6 +334,8 @@ func (s *Service) FillOffsets(ctx context.Context, groups []group.Summary) {
 		}
 		list, _ := s.Partitions(ctx, g.ID)
 		positions := s.starts(ctx, g.ID, list)
+		// If one partition's position is unknown, its whole topic is listed as unknown. The sum of the other partitions
+		// would understate the lag.
 		unknown := map[string]bool{}
 		for _, p := range positions {
 			if p.Err != nil && !unknown[p.Topic] {

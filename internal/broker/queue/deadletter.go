@@ -26,27 +26,35 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// Dead letters (KIP-1191) take three steps: the records become Archiving in the share coordinator,
-// they are written to the dead-letter topic, and they become Archived. A new leader resumes at the
-// second step, so a dead letter can be written twice but is not lost.
+// When a member of a share group rejects a record, or the record reaches the delivery limit, it is not delivered again.
+// So that it does not vanish unnoticed, the partition's leader writes a dead letter to the group's dead-letter topic
+// (KIP-1191): a record whose headers identify the original, optionally with its key and value.
 //
-// Kafka archives the records without dead letters if the topic cannot be used. Here they wait for it,
-// which stops their share-partition when its window is full.
+// That takes three steps: the records become Archiving in the share coordinator, their dead letters are written, and
+// the records become Archived. A new leader resumes at the second step, so a dead letter can be written twice but is
+// not lost.
+//
+// Kafka archives the records without dead letters if the topic cannot be used. Here the records wait for the topic.
+// They hold back the group's start offset, so deliveries from the partition stop once share.partition.max.record.locks
+// records are in flight.
 
-// errNoTopic ends the wait: the records are archived as in a group that never had a dead-letter topic.
+// errNoTopic means that the dead-letter topic was removed from the group's config. The waiting records are then
+// archived without dead letters.
 var errNoTopic = errors.New("the group no longer has a dead-letter topic")
 
 // errDownloading makes the writer of dead letters try again after a pause.
 var errDownloading = errors.New("the original records are being read from the object store")
 
-// letterBytes limits a batch of dead letters, unless it has only one, and a read of their originals.
+// letterBytes limits the size of a batch of dead letters, and of one read of the original records. A single dead letter
+// may be larger.
 const letterBytes = 1 << 20
 
 // failuresPerRecheck is the number of failed attempts, about five seconds' worth, after which the state is
 // compared with the coordinator's. Nothing else tells a waiting leader that the group was deleted or reset.
 const failuresPerRecheck = 10
 
-// writeDeadLetters runs until no record waits for the dead-letter topic.
+// writeDeadLetters runs until no record waits for the dead-letter topic. Each share-partition has at most one such
+// goroutine, which progressLocked starts.
 func (p *partition) writeDeadLetters() {
 	for failures := 0; ; {
 		p.mu.Lock()
@@ -74,6 +82,7 @@ func (p *partition) writeDeadLetters() {
 				"error", err,
 			)
 		default:
+			// Retry without a limit, but report the error once it has lasted longer than a failover would.
 			if failures >= quietFailures {
 				p.letterErr.Store(&err)
 				p.s.letterLog.Do(func() {
@@ -90,6 +99,8 @@ func (p *partition) writeDeadLetters() {
 			}
 			continue
 		}
+
+		// The records of this batch can become Archived. commitLocked releases mu.
 		failures = 0
 		p.letterErr.Store(nil)
 		p.mu.Lock()
@@ -98,7 +109,8 @@ func (p *partition) writeDeadLetters() {
 	}
 }
 
-// Conditions returns one condition for all share-partitions whose dead letters keep failing. It does no I/O.
+// Conditions reports the share-partitions whose dead letters keep failing, as a single problem for the node's health
+// report. It does no I/O.
 func (s *Service) Conditions() []condition.Condition {
 	var causes []string
 	for _, p := range s.loaded() {
@@ -121,7 +133,8 @@ func total(letters []delivery.DeadLetter) (n int64) {
 	return n
 }
 
-// sendDeadLetters writes one batch, and returns the leading part of letters that its outcome concerns.
+// sendDeadLetters writes one batch of dead letters, and returns the prefix of letters that the batch covered. If it
+// fails before it has a batch, it returns all of letters with the error.
 func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.DeadLetter, error) {
 	ctx, cancel := context.WithTimeout(p.s.ctx, p.s.stateTimeout())
 	defer cancel()
@@ -130,7 +143,8 @@ func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.D
 	if err != nil {
 		return letters, err
 	}
-	// After a jump of this node's clock, the topic's leader decides which time is the right one.
+	// After a jump of the wall clock, this node has two candidates for the time, and cannot tell which is right. If the
+	// topic's leader rejects the first timestamp, try the second.
 	now := p.s.cfg.Broker.Clock().Read()
 	var done []delivery.DeadLetter
 	for _, at := range []time.Time{now.Latest, now.Earliest} {
@@ -189,6 +203,8 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 	if !ok || t.NumPartitions() == 0 {
 		return nil, 0, kerr.UnknownTopicOrPartition
 	}
+	// The broker writes with its own rights, so the topic must have opted in. Otherwise a group's config could direct
+	// records into any topic.
 	settings := b.Settings().Topic(img.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
 	if !settings.DeadLetter {
 		return nil, 0, fmt.Errorf("%s lacks errors.deadletterqueue.group.enable=true", name)
@@ -196,8 +212,8 @@ func (s *Service) deadLetterTopic(ctx context.Context, name string) (_ *image.To
 	return t, int(settings.MaxMessageBytes), nil
 }
 
-// buildDeadLetters returns a batch for a leading part of letters, and that part. A record whose
-// original is missing or does not fit within limit gets a dead letter without key and value.
+// buildDeadLetters returns a batch for a prefix of letters, and that prefix. If copies is set, the dead letters include
+// the original keys and values. limit is the topic's max.message.bytes.
 func (p *partition) buildDeadLetters(
 	letters []delivery.DeadLetter, copies bool, limit int, now time.Time,
 ) (_ batch.Batch, done []delivery.DeadLetter, err error) {
@@ -208,7 +224,7 @@ func (p *partition) buildDeadLetters(
 			return nil, nil, err
 		}
 	}
-	// upper bounds on the encoded lengths and deltas
+	// Upper bounds on the bytes that the lengths and deltas of a record and of a header take.
 	const (
 		recordOverhead = 32
 		headerOverhead = 8
@@ -223,9 +239,12 @@ func (p *partition) buildDeadLetters(
 			for _, h := range headers {
 				size += len(h.Key) + len(h.Value) + headerOverhead
 			}
+			// The topic would reject this record for ever, so its dead letter goes without key and value. So does the
+			// dead letter of a record whose original is missing.
 			if batch.HeaderSize+size+len(r.Key)+len(r.Value) > limit {
 				r = batch.Record{}
 			}
+			// The batch is full. Lowering end also skips the remaining ranges.
 			if b.Len() > 0 && batch.HeaderSize+b.Size()+size+len(r.Key)+len(r.Value) > min(limit, letterBytes) {
 				end = at
 				break
@@ -257,8 +276,9 @@ func (p *partition) headers(l delivery.DeadLetter, at model.Offset) []batch.Head
 	}
 }
 
-// originals reads the keys and values of the first of letters, except those larger than limit. The
-// result covers the offsets below end, which is above the first.
+// originals reads the keys and values of the records in a prefix of letters, omitting records larger than limit. The
+// result covers the offsets below end. That includes at least the first offset of letters, so the caller always makes
+// progress.
 func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 	found map[model.Offset]batch.Record, end model.Offset, _ error,
 ) {
@@ -267,10 +287,12 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 	if err := p.leads(); err != nil {
 		return nil, 0, err
 	}
+	// Retention has deleted the first records.
 	if start := p.local.StartOffset(); from < start {
 		return nil, start, nil
 	}
 	high := p.local.High()
+	// The records were delivered, so they were committed. A new leader's high watermark may just not show that yet.
 	if from >= high && !p.local.Settled() {
 		return nil, 0, errUnsettled
 	}
@@ -292,6 +314,8 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 	if _, err := got.Chunk.ReadAt(data, 0); err != nil {
 		return nil, 0, err
 	}
+
+	// Pick the wanted records from the batches.
 	found = map[model.Offset]batch.Record{}
 	kept := 0
 	for b, err := range batch.All(data) {
@@ -312,6 +336,7 @@ func (p *partition) originals(letters []delivery.DeadLetter, limit int) (
 				continue
 			}
 			found[r.Offset] = batch.Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)}
+			// The read was limited in compressed bytes, so the decompressed records need their own limit.
 			if kept += len(r.Key) + len(r.Value); kept >= letterBytes {
 				return found, r.Offset + 1, nil
 			}
@@ -332,7 +357,8 @@ func (s *Service) produce(ctx context.Context, t *image.Topic, index int32, reco
 		if local == nil || local.Partition(index) == nil {
 			return broker.ErrNotLeader
 		}
-		// The append may block in the kernel, on a disk other than that of the share-partition.
+		// The append gets its own goroutine, because it may block in the kernel if the dead-letter topic's disk hangs.
+		// The caller must still time out, so that it can retry with the next leader.
 		go func() { got <- s.writeLocally(ctx, local.Partition(index), records) }()
 	default:
 		req := &kmsg.ProduceRequest{

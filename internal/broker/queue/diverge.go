@@ -8,16 +8,24 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file has the broker's part in detecting that a log has diverged from a share group's state.
-// Package share has the rule.
+// Say a share group has finished all records below offset 100, and an unclean election then truncates the log to 80.
+// Producers write new records at offsets 80 to 99, which the group would skip.
+//
+// To prevent that, a leader sends its leader epoch history when it reads the group's state. The share coordinator finds
+// the offset at which the log has diverged from the state, and rewinds the state to it; package share has that rule.
+// This file builds the history, reports the rewinds, and corrects the lag of a group that has not fetched since the
+// truncation.
 
 // history returns the leader epoch history of the log. The caller must check afterwards that this
 // broker still leads the partition, because a follower truncates its log.
 func (p *partition) history() share.History {
 	log := p.local.Log()
+	// In epoch 0 there has been no election, so the log cannot have diverged.
 	if p.epoch == 0 || log == nil {
 		return share.History{}
 	}
+
+	// The epochs of tiered segments come first. They can overlap the epochs of the local log, so add skips repeats.
 	var epochs []share.EpochStart
 	add := func(epoch model.Epoch, start model.Offset) {
 		if epoch < p.epoch && (len(epochs) == 0 || epoch > epochs[len(epochs)-1].Epoch) {
@@ -56,6 +64,8 @@ func (s *Service) reportRewind(r share.Rewind) {
 // allowForTruncation corrects the positions that refer to a log that has since been truncated. The
 // stored state changes only with the next fetch, but the lag must not hide records until then.
 func (s *Service) allowForTruncation(ctx context.Context, positions []*Position) {
+	// Only a partition whose leader epoch has changed since the state was written can have been truncated. Ask its
+	// leader where the state's epoch ends.
 	img := s.cfg.Broker.Image()
 	epochs := map[model.TopicPartition]model.Epoch{}
 	for _, p := range positions {
@@ -72,9 +82,12 @@ func (s *Service) allowForTruncation(ctx context.Context, positions []*Position)
 	var suspects []*Position
 	for _, p := range positions {
 		end, ok := ends[p.TopicPartition]
+		// The position is right if the group has finished nothing beyond the end of that epoch. The summary does not
+		// say where the finished records above Start are, so any such record needs a second query.
 		if !ok || p.Start <= end && p.complete <= 0 {
 			continue
 		}
+		// Given a history, the coordinator summarizes the state as a rewind would leave it, and stores nothing.
 		log := share.History{Epochs: []share.EpochStart{{Epoch: p.LeaderEpoch + 1, Start: end}}, End: model.NoOffset}
 		reqs = append(reqs, &share.Request{Op: share.Summarize, Of: p.key, Log: log})
 		suspects = append(suspects, p)

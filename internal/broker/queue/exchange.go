@@ -15,6 +15,14 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
+// A member of a share group typically acknowledges its previous records and requests more in one ShareFetch. The
+// acknowledgements must take effect in the order of the connection's requests, but the response has to wait, first for
+// the share coordinator and then for records.
+//
+// Package api therefore serves a ShareFetch or ShareAcknowledge request in two calls. Begin runs on the connection's
+// goroutine, and changes only memory. Finish runs on its own goroutine, and does the waiting. An Exchange carries the
+// state from the first call to the second.
+
 // Request is a ShareFetch or ShareAcknowledge request.
 type Request struct {
 	Group, Member string
@@ -25,7 +33,7 @@ type Request struct {
 	// Resolve returns the local replica of a partition that the client may read. Only Begin calls it.
 	Resolve func(model.TopicIDPartition) (*broker.Partition, error)
 
-	// The remaining fields are those of ShareFetch.
+	// The remaining fields are set only for ShareFetch.
 	Fetch                 bool
 	Forget                []model.TopicIDPartition
 	MaxWait               time.Duration
@@ -59,13 +67,13 @@ type Result struct {
 	Chunk    storage.Chunk // the caller must close it
 	Acquired []share.Range
 
-	include bool       // the response must have this partition
-	p       *partition // set if there is something to fetch or to wait for
-	write   uint64     // the write that the acknowledgements wait for
-	entry   *entry     // set if the partition is fetched
-	check   uint64     // entry.check
-	saw     broker.Slice
-	changes uint64 // partition.changes at the last attempt
+	include bool         // the response must have this partition
+	p       *partition   // set if there is something to fetch or to wait for
+	write   uint64       // the write that the acknowledgements wait for
+	entry   *entry       // set if the partition is fetched
+	check   uint64       // the check of the state that must be done before records are acquired; see partition.recheck
+	saw     broker.Slice // the replica's role and high watermark at the last attempt
+	changes uint64       // partition.changes at the last attempt
 }
 
 // Exchange is a request between its arrival and its response. It is owned by one goroutine at a time.
@@ -99,9 +107,11 @@ func (s *Service) Begin(req *Request) (*Exchange, error) {
 	if !req.Fetch || req.hasAcks() {
 		x.acknowledge()
 	}
+	// Ending the session releases the member's records, so its final acknowledgements must be applied first.
 	if req.Epoch == CloseEpoch {
 		s.end(n)
 	}
+	// A ShareFetch with limits of 0, such as a renewal of locks, only acknowledges.
 	if fetches && req.MaxRecords > 0 && req.MaxBytes > 0 {
 		x.prepareFetch()
 	}
@@ -111,7 +121,7 @@ func (s *Service) Begin(req *Request) (*Exchange, error) {
 // LockTimeout returns how long the member may hold the records that it acquires or renews.
 func (x *Exchange) LockTimeout() time.Duration { return x.settings.rules.Lock }
 
-// acknowledge adds a result for each partition that the request names.
+// acknowledge applies the request's acknowledgements, and adds a result for each partition that the request names.
 func (x *Exchange) acknowledge() {
 	x.results = make([]Result, 0, max(len(x.req.Partitions), len(x.session.entries)))
 	for _, named := range x.req.Partitions {
@@ -123,6 +133,7 @@ func (x *Exchange) acknowledge() {
 	}
 }
 
+// apply applies the acknowledgements of one partition, and notes in r which write makes them durable.
 func (x *Exchange) apply(r *Result, acks []delivery.Acks) (err error) {
 	if err := delivery.Validate(acks, x.req.Renews); err != nil {
 		return err
@@ -130,6 +141,8 @@ func (x *Exchange) apply(r *Result, acks []delivery.Acks) (err error) {
 	if _, err := r.Local.Lead(model.NoEpoch); err != nil {
 		return err
 	}
+	// Do not load the share-partition. Locks exist only in memory, so the member holds none in a partition that is not
+	// loaded.
 	var p *partition
 	if e := x.session.byID[r.ID]; e != nil && e.p != nil {
 		p = e.p
@@ -155,12 +168,14 @@ func (x *Exchange) apply(r *Result, acks []delivery.Acks) (err error) {
 func (x *Exchange) prepareFetch() {
 	n := x.session
 	x.results = slices.Grow(x.results, len(n.entries))
+	// Start at another partition each time, because the first partition may fill the whole response.
 	n.rotation++
 	for i := range n.entries {
 		e := n.entries[(n.rotation+i)%len(n.entries)]
 		if e.forgotten {
 			continue
 		}
+		// Drop a share-partition that was discarded or belongs to an earlier leader epoch. It is loaded again below.
 		if e.p != nil && (!e.p.alive() || e.p.leads() != nil) {
 			e.p.unuse()
 			e.p = nil
@@ -170,10 +185,11 @@ func (x *Exchange) prepareFetch() {
 		if r.Local, r.Err = x.req.Resolve(e.id); r.Err == nil && e.p == nil {
 			e.p, r.Err = x.s.use(share.Key{Group: n.group, Topic: e.id.ID, Partition: e.id.Partition}, r.Local)
 		}
+		// The group's offsets may have been reset while the share-partition stayed in memory.
 		if starts && e.p != nil {
 			e.check = e.p.recheck()
 		}
-		// An error that the client has already seen does not cut the wait short, or it would spin.
+		// Only a new error ends the wait for records. If a lasting error did, the client would fetch in a busy loop.
 		x.urgent = x.urgent || r.Err != nil && !e.failing
 		r.p = e.p
 		r.check = e.check
@@ -186,6 +202,7 @@ func (x *Exchange) prepareFetch() {
 // of the response, grouped by topic. Canceling ctx ends both waits.
 func (x *Exchange) Finish(ctx context.Context) []Result {
 	deadline := time.Now().Add(x.req.MaxWait)
+	// The results of the acknowledgements come first, followed by the results that prepareFetch has added.
 	first := slices.IndexFunc(x.results, func(r Result) bool { return r.entry != nil })
 	if first < 0 {
 		first = len(x.results)
@@ -197,6 +214,7 @@ func (x *Exchange) Finish(ctx context.Context) []Result {
 		for i := range fetched {
 			r := &fetched[i]
 			r.include = r.include || r.Err != nil || len(r.Acquired) > 0
+			// The entries of an ended session may belong to its successor, whose lock is not held here.
 			if !x.session.hasEnded() {
 				r.entry.failing = r.Err != nil
 			}
@@ -206,8 +224,8 @@ func (x *Exchange) Finish(ctx context.Context) []Result {
 	return combine(slices.DeleteFunc(x.results, func(r Result) bool { return !r.include }))
 }
 
-// combine sorts results and merges those of the same partition. A partition's fetch result, if any,
-// is its last.
+// combine sorts results by partition, and merges the results of the same partition. The sort is stable, so a
+// partition's fetch result comes last. That result is kept, with the first acknowledgement error.
 func combine(results []Result) []Result {
 	slices.SortStableFunc(results, func(a, b Result) int {
 		if c := slices.Compare(a.ID.ID[:], b.ID.ID[:]); c != 0 {
@@ -230,8 +248,8 @@ func combine(results []Result) []Result {
 	return out
 }
 
-// awaitWrites waits until the acknowledgements are durable, and sets the errors of those that are
-// not. These stay applied, and may still become durable.
+// awaitWrites waits until the acknowledgements are durable, and sets AckErr where they are not. Acknowledgements that
+// time out are not rolled back, and may still become durable.
 func (x *Exchange) awaitWrites(ctx context.Context, results []Result) {
 	var timeout *time.Timer
 	late := false
@@ -249,6 +267,7 @@ func (x *Exchange) awaitWrites(ctx context.Context, results []Result) {
 				r.AckErr = err
 				break
 			}
+			// All partitions share one timeout. After it, each remaining partition is checked once without waiting.
 			if timeout == nil {
 				timeout = time.NewTimer(x.s.stateTimeout())
 			}

@@ -13,10 +13,20 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// fetch acquires records, and waits for some until the deadline.
+// This file is the part of a ShareFetch that finds records and locks them for the member. For each partition, it asks
+// the delivery state which offsets are available, reads the headers of their batches from the log, and acquires the
+// records.
+//
+// Unlike an ordinary Fetch, it cannot read first and discard the result if that is too small, because acquiring a
+// record uses up one of its delivery attempts. So it checks MinBytes before it acquires anything, and responds as soon
+// as it has acquired a record.
+
+// fetch acquires records for results. If there are too few, it waits until the deadline.
 func (x *Exchange) fetch(ctx context.Context, results []Result, deadline time.Time) {
 	var timeout *time.Timer
-	for last := false; !x.req.Conn.ReadClosed(); { // records for a client that has disconnected would use up a delivery attempt
+	// Stop if the client has disconnected: records that are acquired for it would lose a delivery attempt.
+	for last := false; !x.req.Conn.ReadClosed(); {
+		// The last attempt takes whatever is available, even below MinBytes. An attempt can itself set x.urgent.
 		last = last || x.urgent || !time.Now().Before(deadline)
 		if (last || x.enough(results)) && x.acquire(results) || last || x.urgent {
 			break
@@ -27,6 +37,9 @@ func (x *Exchange) fetch(ctx context.Context, results []Result, deadline time.Ti
 		if timeout == nil {
 			timeout = time.NewTimer(time.Until(deadline))
 		}
+
+		// Records become available in two ways, so wait for both: the delivery state changes, as when another member
+		// releases records, or the high watermark advances.
 		poll := &broker.Poll{Fire: x.wake.Raise}
 		each(results, func(r *Result) {
 			r.p.awaitRecords(x.wake, r.changes)
@@ -78,8 +91,8 @@ func each(results []Result, f func(*Result)) {
 	}
 }
 
-// next returns the read that finds up to records records for the member. ok is false if there are
-// none now. It notes what the partition looked like, so that a wait misses no later change.
+// next returns the log read that finds at most the given number of records for the member. ok is false if no record is
+// available now. It notes the partition's current state in r, so that a following wait misses no change.
 func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bool) {
 	p := r.p
 	r.saw.Role = r.Local.Role()
@@ -88,6 +101,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	if r.Err = p.err(); r.Err == nil {
 		r.Err = p.leads()
 	}
+	// A leader that is cut off from the cluster does not learn of its successor. Make the client look the leader up.
 	if r.Err == nil && r.Local.ProbablyDeposed() {
 		r.Err = broker.ErrNotLeader
 	}
@@ -103,6 +117,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	start := r.Local.StartOffset()
 	p.mu.Lock()
 	r.changes = p.changes
+	// The state is still being loaded, or compared with the share coordinator's. The end of either wakes the request.
 	if p.state == nil || p.verified < r.check {
 		p.mu.Unlock()
 		return read, false
@@ -110,7 +125,7 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 	p.rules = x.settings.rules
 	p.state.Truncate(start)
 	read.From, read.Through, ok = p.state.Next(records, x.settings.rules)
-	p.commitLocked()
+	p.commitLocked() // releases mu
 	return read, ok && read.From < read.Limit
 }
 
@@ -125,6 +140,8 @@ func (x *Exchange) enough(results []Result) bool {
 			log := r.Local.Log()
 			c, err := log.Read(read.From, read.Limit, need, true)
 			need -= c.Len()
+			// Waiting would not help after an error, or if the log has more than this read could return. A read covers
+			// only one segment.
 			if err != nil || c.More() || !log.OnActive(read.From) {
 				need = 0
 			}
@@ -154,20 +171,25 @@ func (x *Exchange) acquire(results []Result) (found bool) {
 	return found
 }
 
+// acquireFrom acquires records from one partition, within the given limits. first means that the response is still
+// empty, so one batch is returned even if it exceeds the byte limit.
 func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	p := r.p
+	// Without this lock, concurrent fetches would all read the same batches, and only one could acquire them.
 	p.reading.Lock()
 	defer p.reading.Unlock()
 	read, ok := x.next(r, records)
 	if !ok {
 		return
 	}
+
+	// Read the log without mu, so that acknowledgements do not wait for the disk.
 	read.MaxBytes = bytes
 	read.MinOne = first
 	got, summaries := r.Local.ReadBatches(read)
 	r.saw.Pending = got.Pending
 	if errors.Is(got.Err, storage.ErrOutOfRange) && read.From < r.Local.StartOffset() {
-		x.wake.Raise() // retention has just advanced the log start offset
+		x.wake.Raise() // retention has just advanced the log start offset; try again from there
 		return
 	}
 	if got.Err != nil {
@@ -186,8 +208,12 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	now := time.Now()
 	rules := x.settings.rules
 	p.mu.Lock()
+	// If the session has ended during the read, its records have been released, and new locks would stay until they
+	// time out.
 	if !x.session.hasEnded() && p.alive() {
-		p.state.Gaps = p.local.Gaps() // a mirror gets those of its source at any time
+		// Refresh the ranges of offsets that restores and failovers have skipped. A mirror topic can get new ranges
+		// from its source cluster at any time.
+		p.state.Gaps = p.local.Gaps()
 		r.Acquired = p.state.Acquire(
 			delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now,
 		)

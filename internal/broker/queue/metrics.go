@@ -8,6 +8,9 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
+// This file exports the broker's metrics for share groups. The counters are totals of the whole Service, so they
+// outlive the share-partitions, which are discarded when they are idle. The gauges are computed during a scrape.
+
 // counts holds the counters of all share-partitions.
 type counts struct {
 	acquired, accepted, released, rejected, renewed, expired, exhausted atomic.Int64
@@ -17,8 +20,10 @@ type counts struct {
 	rewinds                 atomic.Int64
 }
 
-// add moves a share-partition's counts to the totals.
+// add adds a share-partition's counts to the totals, and resets them. The caller holds the share-partition's lock.
+// Package delivery is pure, so it only counts in plain fields.
 func (c *counts) add(s *delivery.Stats) {
+	// add runs after every access to the state, including each empty fetch. Skip the shared counters then.
 	if *s == (delivery.Stats{}) {
 		return
 	}
@@ -72,7 +77,7 @@ func (s *Service) registerMetrics() {
 		held := int64(0)
 		for _, p := range all {
 			p.mu.Lock()
-			if p.state != nil {
+			if p.state != nil { // nil while the share-partition is loading
 				held += p.state.Count(share.Acquired)
 			}
 			p.mu.Unlock()

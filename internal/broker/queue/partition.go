@@ -18,6 +18,15 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
+// A share-partition is one share group's delivery state in one partition: which records are locked, finished or
+// available. Package delivery has the rules for that state. This file adds the lock, the timer and the I/O: it loads
+// the state from the share coordinator, writes the changes back, and wakes the requests that wait.
+//
+// Only one write is in flight. If ten members acknowledge records during write 7, write 8 carries all their changes,
+// and their requests wait for that number. A failed write is repeated. If it cannot succeed, for example because a
+// newer leader has fenced this broker, nothing is rolled back: the share-partition is discarded, and the next fetch
+// loads the stored state again.
+
 // Error is a Kafka error with a specific message.
 type Error = delivery.Error
 
@@ -31,7 +40,8 @@ type partition struct {
 	sessions atomic.Int32 // number of sessions that use it; incremented only under Service.mu
 	failed   atomic.Pointer[error]
 
-	// letterErr is why dead letters have kept failing for longer than a failover takes, or nil.
+	// letterErr is the latest error of the dead-letter topic, once writes to it have failed for longer than a failover
+	// takes. Otherwise it is nil.
 	letterErr atomic.Pointer[error]
 
 	// reading lets one fetch at a time read the log, so that fetches do not read the same batches.
@@ -50,8 +60,8 @@ type partition struct {
 	timer          *time.Timer // expires locks
 	timerAt        time.Time   // zero if timer is not armed
 	writingLetters bool        // a goroutine writes dead letters
-	// checks counts the calls of recheck, and verified those that are done. A goroutine runs verify
-	// while they differ.
+	// checks counts the calls of recheck, and verified is the number of the last completed check. A goroutine runs
+	// verify while they differ.
 	checks, verified uint64
 }
 
@@ -64,6 +74,7 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 	s.mu.Lock()
 	p := s.partitions[key]
 	old := (*partition)(nil)
+	// Replace a share-partition that has failed, or belongs to an earlier leader epoch.
 	if p != nil && (p.err() != nil || p.leads() != nil) {
 		p, old = nil, p
 	}
@@ -74,6 +85,7 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 	}
 	p.sessions.Add(1)
 	s.mu.Unlock()
+	// Both fail and spawn take s.mu.
 	if old != nil {
 		old.fail(broker.ErrNotLeader)
 	}
@@ -96,6 +108,7 @@ func (p *partition) evictIfIdle() {
 	}
 	p.s.mu.Lock()
 	p.mu.Lock()
+	// Check the sessions again under Service.mu, which keeps use from adding one.
 	idle := p.sessions.Load() == 0 && (p.state == nil || p.state.Idle())
 	if idle {
 		p.failLocked(broker.ErrNotLeader)
@@ -159,20 +172,25 @@ func (p *partition) failBy(r *share.Response) {
 	case kerr.UnknownTopicOrPartition:
 		p.fail(r.Err)
 	default:
+		// The leader epoch or the state epoch was fenced. This error makes the client refresh its metadata and fetch
+		// again.
 		p.fail(broker.ErrNotLeader)
 	}
 }
 
+// read requests the stored state from the share coordinator, with retries.
 func (p *partition) read() *share.Response {
 	req := &share.Request{Op: share.Read, Of: p.key, State: share.State{LeaderEpoch: p.epoch}, Log: p.history()}
+	// Checked after history: a replica that has become a follower may have truncated its log meanwhile, and the
+	// coordinator would rewind the state to match that log.
 	if p.leads() != nil {
 		return &share.Response{Err: kerr.FencedLeaderEpoch}
 	}
 	return p.s.call(p.s.ctx, req, p.alive)
 }
 
-// load reads the state from the share coordinator, which fences earlier leaders and discards the state
-// of records that the log has lost.
+// load reads the state from the share coordinator. On that request, the coordinator fences earlier leaders, and
+// discards the state of records that the log has lost (see diverge.go).
 func (p *partition) load() {
 	r := p.read()
 	if r.Err != nil {
@@ -180,6 +198,7 @@ func (p *partition) load() {
 		return
 	}
 	settings := p.s.settings(p.s.cfg.Broker.Image(), p.key.Group)
+	// A group that is new to the partition has no start offset, so share.auto.offset.reset chooses it.
 	initial := r.Start
 	for failures := 0; initial < 0; failures++ {
 		var err error
@@ -188,7 +207,8 @@ func (p *partition) load() {
 			continue
 		}
 		if errors.Is(err, broker.ErrRemoteLost) {
-			_ = retry.Sleep(p.s.ctx, maxBackoff) // the clients fetch again at once, which repeats the search
+			// Delay the error. Clients fetch again at once, and each fetch would repeat the search in the object store.
+			_ = retry.Sleep(p.s.ctx, maxBackoff)
 		}
 		if err != nil {
 			p.fail(err)
@@ -206,7 +226,8 @@ func (p *partition) load() {
 // errUnsettled means that a new leader's high watermark may still be below that of its predecessor.
 var errUnsettled = kerr.OffsetNotAvailable
 
-// isTemporary reports whether an error of initial is likely to end without anyone's help.
+// isTemporary reports whether an error of the method initial is likely to pass: the leader is new, or the object store
+// is unavailable.
 func isTemporary(err error) bool {
 	return errors.Is(err, errUnsettled) || errors.Is(err, broker.ErrChainUnknown) || errors.Is(err, broker.ErrRemote)
 }
@@ -236,15 +257,16 @@ func (p *partition) initial(reset config.OffsetReset) (model.Offset, error) {
 	return at.Offset, nil
 }
 
-// recheck has the state compared with the coordinator's, for dead letters that wait, or for a session
-// that starts or resumes to fetch the partition. The session must acquire nothing until verified has
-// reached the result.
+// recheck starts a comparison of the state in memory with the share coordinator's, and returns the number of that
+// check. A session that starts or resumes fetching the partition calls it, and must acquire nothing until p.verified
+// has reached the number. The writer of dead letters also calls it while it keeps failing.
 //
-// The state is reset or deleted only in an empty group, but a client that has left the group may have
-// kept its session open, and with it the share-partition.
+// The leader is not notified when an operator resets or deletes a group's offsets. That is allowed only in an empty
+// group, but a client that has left the group may have kept its session open, and with it the share-partition. Without
+// the check, the next member would continue from the old offsets.
 func (p *partition) recheck() (check uint64) {
 	p.mu.Lock()
-	if p.state == nil { // it is being read anyway
+	if p.state == nil { // load is reading the state anyway
 		p.mu.Unlock()
 		return 0
 	}
@@ -268,24 +290,27 @@ func (p *partition) verify() {
 		p.mu.Unlock()
 		r := p.read()
 		p.mu.Lock()
-		// A group that was deleted and created again can have the same state epoch.
+		// The state epoch alone is not enough, because a group that was deleted and created again can have the same
+		// epoch. The stored start offset must also be one that this leader could have written.
 		if r.Err != nil || r.StateEpoch != p.stateEpoch || r.Start < durable || r.Start > p.state.Start() {
 			p.mu.Unlock()
 			p.fail(broker.ErrNotLeader)
 			return
 		}
+		// A check that was requested during the read needs another read.
 		p.verified = check
 		more = check < p.checks
 		p.progressLocked()
 	}
 }
 
-// progressLocked wakes the requests that can proceed after a load or a write, starts to write dead
-// letters, and calls commitLocked.
+// progressLocked runs after a load, a check or a write. It wakes the requests that can now proceed, and starts to write
+// dead letters if any are due. It releases mu.
 func (p *partition) progressLocked() {
 	p.changes++
 	from, _, acquirable := p.state.Next(1, p.rules)
-	acquirable = acquirable && from < p.local.High() // otherwise the waiting fetches hear from the partition
+	// If the next record is not in the log yet, the replica wakes the fetches when its high watermark advances.
+	acquirable = acquirable && from < p.local.High()
 	for w, write := range p.waiters {
 		if write == 0 && acquirable || write > 0 && write <= p.written {
 			w.Raise()
@@ -304,6 +329,7 @@ func (p *partition) progressLocked() {
 func (p *partition) commitLocked() {
 	p.s.counts.add(&p.state.Stats)
 	w, due := p.state.TakeWrite()
+	// Unlock first: the write's callback takes mu, and may run on this goroutine.
 	p.mu.Unlock()
 	if due {
 		w.StateEpoch = p.stateEpoch
@@ -382,8 +408,8 @@ func (p *partition) release(member string, rules delivery.Rules) {
 	p.commitLocked()
 }
 
-// awaitWrite reports whether a write is durable. If not, it returns why it never will be, or
-// registers c to be signaled.
+// awaitWrite reports whether a write is durable, without blocking. If it is not, c is registered for a signal. An error
+// means that the share-partition was discarded, so no signal will come.
 func (p *partition) awaitWrite(c wakeup.Signal, write uint64) (durable bool, _ error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -397,7 +423,8 @@ func (p *partition) awaitWrite(c wakeup.Signal, write uint64) (durable bool, _ e
 	return false, p.err()
 }
 
-// awaitRecords registers c to be signaled after the next change since the given count.
+// awaitRecords registers c for a signal when records may have become available. changes is the value of p.changes at
+// the caller's last attempt. If it is out of date, c is signaled at once.
 func (p *partition) awaitRecords(c wakeup.Signal, changes uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

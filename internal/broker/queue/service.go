@@ -1,6 +1,9 @@
-// Package queue runs share groups (KIP-932) on a broker. It performs the effects of three pure
-// packages: delivery, which decides what a partition's leader delivers; coord/share, which stores the
-// outcome; and coord/sharegroup, which manages the members.
+// Package queue runs share groups (KIP-932) on a broker. The members of a share group use a topic as a queue: several
+// members read the same partition, and acknowledge each record separately.
+//
+// The rules are in three packages without I/O: delivery decides which records a partition's leader delivers,
+// coord/share stores the outcome, and coord/sharegroup manages the members. This package performs their reads, writes
+// and waits. Its unit of state is the share-partition, one group's progress in one partition.
 //
 //	ShareFetch ─▶ session ─▶ partition ─▶ log (batch headers only; the records go out with sendfile)
 //	                             │
@@ -79,6 +82,7 @@ func New(cfg Config) *Service {
 
 // Close stops all background work. It must be called before the broker closes.
 func (s *Service) Close() {
+	// Cancel under mu, so that spawn cannot start a goroutine after the wait below has started.
 	s.mu.Lock()
 	s.cancel()
 	s.mu.Unlock()
@@ -107,7 +111,8 @@ func (s *Service) loaded() (all []*partition) {
 	return all
 }
 
-// Changed discards the share-partitions whose leader epoch a metadata change has ended.
+// Changed is called after each change of the metadata. It discards the share-partitions whose leader epoch has ended,
+// so that their waiting requests fail at once.
 func (s *Service) Changed(d *image.Delta) {
 	if len(d.Topics) == 0 {
 		return

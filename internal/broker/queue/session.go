@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// A share session (KIP-932) remembers which partitions a member of a share group fetches from this broker, so that its
+// requests list only changes. The session also ties the member's record locks to its connection. If a consumer crashes
+// while it holds 500 records, the end of its session releases them to the other members at once, instead of after the
+// lock timeout.
+//
+// A request with epoch 0 opens a session, the following requests count up from 1, and epoch -1 closes the session.
+
 // Session epochs with a special meaning.
 const (
 	OpenEpoch  = 0
@@ -42,7 +49,7 @@ type session struct {
 type entry struct {
 	id    model.TopicIDPartition
 	p     *partition // nil until a fetch has found this broker to be the leader
-	check uint64     // the result of p.recheck
+	check uint64     // the result of p.recheck, for which fetches wait
 	// forgotten means that the member no longer fetches the partition, but may still hold records of it.
 	forgotten bool
 	added     bool // no response has included the partition yet
@@ -87,12 +94,12 @@ func (s *Service) session(req *Request) (*session, error) {
 		n.mu.Unlock()
 		return nil, kerr.InvalidShareSessionEpoch
 	}
-	n.epoch = n.epoch%math.MaxInt32 + 1
+	n.epoch = n.epoch%math.MaxInt32 + 1 // wraps to 1, because 0 would open a session
 	return n, nil
 }
 
-// open returns a new, locked session. It takes over the records that the member holds in an earlier
-// one.
+// open returns a new, locked session. If the member already has a session, the new session replaces it, and the member
+// keeps its record locks.
 func (s *Service) open(req *Request) (*session, error) {
 	n := &session{
 		sessionKey: sessionKey{req.Group, req.Member},
@@ -100,6 +107,7 @@ func (s *Service) open(req *Request) (*session, error) {
 		epoch:      1,
 		byID:       map[model.TopicIDPartition]*entry{},
 	}
+	// Lock the session before publishing it, so that no other request sees it without the old session's entries.
 	n.mu.Lock()
 	s.mu.Lock()
 	old := s.sessions[n.sessionKey]
@@ -119,11 +127,14 @@ func (s *Service) open(req *Request) (*session, error) {
 			old.byID = nil
 		}
 		old.mu.Unlock()
+		// The inherited entries only keep track of the locks. The member fetches the partitions that its request lists.
 		for _, e := range n.entries {
 			e.forgotten = true
 			e.failing = false
 		}
 	}
+
+	// End the session when its connection closes.
 	disconnected := req.Conn.Done()
 	s.spawn(func() {
 		select {
@@ -153,7 +164,7 @@ func (s *Service) end(n *session) {
 	}
 	s.mu.Lock()
 	s.entries -= int64(len(n.entries))
-	if s.sessions[n.sessionKey] == n {
+	if s.sessions[n.sessionKey] == n { // a new session may have replaced n
 		delete(s.sessions, n.sessionKey)
 	}
 	s.mu.Unlock()
@@ -176,6 +187,8 @@ func (s *Service) update(n *session, req *Request) error {
 	for i := range req.Partitions {
 		id := req.Partitions[i].ID
 		if n.byID[id] == nil {
+			// A new entry starts as forgotten, so that the lines below treat it like a partition that the member
+			// resumes.
 			n.byID[id] = &entry{id: id, forgotten: true}
 			n.entries = append(n.entries, n.byID[id])
 		}
@@ -188,6 +201,9 @@ func (s *Service) update(n *session, req *Request) error {
 			e.forgotten = true
 		}
 	}
+
+	// A forgotten entry stays while its share-partition is alive: the member may still hold records there, which the
+	// end of the session must release.
 	n.entries = slices.DeleteFunc(n.entries, func(e *entry) bool {
 		if !e.forgotten || e.p != nil && e.p.alive() {
 			return false
@@ -203,6 +219,7 @@ func (s *Service) update(n *session, req *Request) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// Count the entries even if they exceed the budget. The caller then ends the session, which subtracts them.
 	s.entries += int64(len(n.entries) - before)
 	if len(n.entries) > before && s.entries*entryBytes > s.cfg.SessionBytes {
 		return &Error{
