@@ -50,6 +50,18 @@ func New(cl *kgo.Client, opts Options) *Client {
 	}
 }
 
+// Kafka returns the client that was passed to New.
+func (c *Client) Kafka() *kgo.Client { return c.cl }
+
+// Kadm returns franz-go's admin client for the same connections.
+func (c *Client) Kadm() *kadm.Client { return c.adm }
+
+// Timeout returns the time limit for one step of an operation.
+func (c *Client) Timeout() time.Duration { return c.timeout }
+
+// Annotate applies Options.Annotate to err.
+func (c *Client) Annotate(err error) error { return c.annotate(err) }
+
 // step returns the context for one step of an operation.
 func (c *Client) step(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, c.timeout)

@@ -89,6 +89,9 @@ type Voter struct {
 // seconds, lags by at most 1000 records, can write the next one, and is not known to be dead.
 func (v Voter) Healthy() bool { return v.caughtUp() && !v.cannotWrite && !v.dead }
 
+// Dead reports whether the voter's node has stopped, although its last fetch is recent.
+func (v Voter) Dead() bool { return v.dead }
+
 func (v Voter) caughtUp() bool { return v.Lag <= 1000 && v.Silent >= 0 && v.Silent <= 5000 }
 
 // Reassigning reports whether the partition has a running reassignment.

@@ -112,6 +112,9 @@ type GroupPartition struct {
 	gaps gap.List
 }
 
+// Gaps returns the ranges of offsets that hold no records, and therefore do not count as lag.
+func (p *GroupPartition) Gaps() gap.List { return p.gaps }
+
 // recordsFrom returns the number of records from an offset to the end, which must be known.
 func (p *GroupPartition) recordsFrom(offset int64) int64 { return p.gaps.Count(offset, *p.End) }
 

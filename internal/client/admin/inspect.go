@@ -107,17 +107,27 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 // InspectNodes returns the problems of single nodes, by node ID. Cluster.Health returns them too,
 // and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
 func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) {
+	s, err := c.DescribeNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := make(map[int32][]Problem)
+	for _, n := range s.nodes {
+		found[n.id] = append(s.problemsOf(n), n.partProblems(func(condition.Part) bool { return true })...)
+	}
+	return found, nil
+}
+
+// DescribeNodes is a cheaper InspectCluster. Its result has only the brokers and the reports of all nodes.
+func (c *Client) DescribeNodes(ctx context.Context) (*Cluster, error) {
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	s, source, err := c.inspectBrokers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found := make(map[int32][]Problem)
-	for _, n := range slices.Concat(s.nodes, askControllers(ctx, source)) {
-		found[n.id] = append(s.problemsOf(n), n.partProblems(func(condition.Part) bool { return true })...)
-	}
-	return found, nil
+	s.nodes = slices.Concat(s.nodes, askControllers(ctx, source))
+	return s, nil
 }
 
 // inspectBrokers returns a Cluster that has only the brokers and their states, and the source from
