@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -45,7 +46,7 @@ func newClusterHealth(h Host, c *cluster) *cobra.Command {
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) (err error) {
-				found := s.Health()
+				found := health.Problems(s)
 				switch {
 				case all:
 					err = printParts(h, f, s)
@@ -91,7 +92,7 @@ func printParts(h Host, f form, s *admin.Cluster) error {
 	if len(rows) == 0 {
 		warning(h.Err, "no node lists what should run; Apache Kafka and earlier releases of Ottla do not")
 	}
-	for _, p := range s.HealthWithoutParts() {
+	for _, p := range health.ProblemsWithoutParts(s) {
 		fmt.Fprintf(h.Err, "%s: %s\n", p.Level, output.Escape(p.String()))
 	}
 	return nil
@@ -117,7 +118,7 @@ wait for 0 before it stops each node.`,
 				if err != nil {
 					return err
 				}
-				found := s.RestartCheck(id)
+				found := health.RestartCheck(s, id)
 				if len(found) == 0 && f.IsText() {
 					fmt.Fprintf(h.Out, "node %d may be stopped\n", id)
 					return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -77,7 +78,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 	if f.connect != "" && h.Services == nil {
 		return errCoreBuild("--connect-url")
 	}
-	machine, err := admin.CheckMachine(f.dir)
+	machine, err := health.CheckMachine(f.dir)
 	if err != nil {
 		return err
 	}
@@ -95,8 +96,8 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 			checked,
 		)
 		reported = s.PartList()
-		found, err = a.Diagnose(ctx, s, f.over)
-		inStore, hasStore := a.CheckStore(ctx, s)
+		found, err = health.Diagnose(ctx, a, s, f.over)
+		inStore, hasStore := health.CheckStore(ctx, a, s)
 		found = append(found, inStore...)
 		if hasStore {
 			checked = "the object store, " + checked

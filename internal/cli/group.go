@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 )
 
 func newGroup(h Host) *cobra.Command {
@@ -142,7 +143,7 @@ With -o json a group is one object.`,
 							warning(h.Err, "group %s: %v", name, unread)
 						}
 						err = f.Print(h.Out, []admin.Group{*g})
-						if uncommitted := g.Uncommitted(); uncommitted != "" {
+						if uncommitted := explain.Uncommitted(g); uncommitted != "" {
 							warning(h.Err, "group %s: %s", name, uncommitted)
 						}
 					}

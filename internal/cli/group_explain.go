@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 )
 
 const groupExplainLong = `Explains why a group makes no progress, and suggests a fix. It detects a group without members,
@@ -39,7 +40,7 @@ func newGroupExplain(h Host, c *cluster) *cobra.Command {
 				return usageError{fmt.Errorf("invalid --for %v: must not be negative", over)}
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				found, err := a.ExplainGroup(ctx, args[0], over)
+				found, err := explain.Group(ctx, a, args[0], over)
 				if err != nil {
 					return err
 				}

@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/baseline"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/node"
@@ -155,7 +157,7 @@ func (m *migration) clusterObstacles(ctx context.Context, view *migrationView) (
 	}
 	if view.HasSteps() {
 		for _, n := range view.Nodes {
-			for _, p := range view.state.RestartCheck(n.ID) {
+			for _, p := range health.RestartCheck(view.state, n.ID) {
 				obstacles = append(obstacles, fmt.Errorf("while node %d is stopped, %v", n.ID, p))
 			}
 		}
@@ -193,7 +195,7 @@ func (m *migration) saveBaseline(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	baseline, err := m.admin.ReadBaseline(ctx, scanOptions(m.h, m.quick))
+	baseline, err := baseline.Read(ctx, m.admin, scanOptions(m.h, m.quick))
 	if err != nil {
 		return err
 	}
@@ -215,15 +217,15 @@ func (m *migration) saveBaseline(ctx context.Context, name string) error {
 }
 
 // scanOptions returns options that print how much has been read, now and then.
-func scanOptions(h Host, quick bool) admin.ScanOptions {
+func scanOptions(h Host, quick bool) baseline.ScanOptions {
 	reported := time.Now()
-	progress := func(p admin.ScanProgress) {
+	progress := func(p baseline.ScanProgress) {
 		if time.Since(reported) >= migrateProgress {
 			fmt.Fprintf(h.Err, "read %d of %d partitions, %d MiB\n", p.Done, p.Total, p.Bytes>>20)
 			reported = time.Now()
 		}
 	}
-	return admin.ScanOptions{Quick: quick, Progress: progress}
+	return baseline.ScanOptions{Quick: quick, Progress: progress}
 }
 
 func newMigrateVerify(h Host, c *cluster) *cobra.Command {
@@ -246,16 +248,16 @@ has deleted since. The command runs on any machine, in any phase.`,
 		Example: "  ottla migrate verify --baseline baseline.json",
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			baseline, err := readBaseline(name)
+			before, err := readBaseline(name)
 			if err != nil {
 				return err
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				v, err := a.Verify(ctx, baseline, scanOptions(h, quick))
+				v, err := baseline.Verify(ctx, a, before, scanOptions(h, quick))
 				if err != nil {
 					return err
 				}
-				return printVerification(h, baseline, v)
+				return printVerification(h, before, v)
 			})
 		},
 	}
@@ -282,7 +284,7 @@ func readBaseline(name string) (*migrate.Baseline, error) {
 	return baseline, nil
 }
 
-func printVerification(h Host, baseline *migrate.Baseline, v *admin.Verification) error {
+func printVerification(h Host, baseline *migrate.Baseline, v *baseline.Verification) error {
 	counts := make(map[migrate.Outcome]int)
 	for _, f := range v.Findings {
 		counts[f.Outcome]++

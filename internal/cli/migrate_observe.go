@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/node"
 )
@@ -64,7 +65,7 @@ func (m *migration) observeBrokers(ctx context.Context, view *migrationView, nod
 			"the right Describe on the cluster; " + standbyInstead)
 	}
 	view.Leader = s.ActiveController
-	for _, p := range s.RestartCheck(int32(m.settings.NodeID())) {
+	for _, p := range health.RestartCheck(s, int32(m.settings.NodeID())) {
 		view.Objections = append(view.Objections, p.String())
 	}
 	for _, p := range s.Partitions { // Kafka 3.9 does not list the brokers that are down

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 )
 
 const txnExplainLong = `For a transactional ID, explains what its transaction blocks and since when, which producer
@@ -25,7 +26,7 @@ func newTxnExplain(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				found, err := a.ExplainTransaction(ctx, args[0])
+				found, err := explain.Transaction(ctx, a, args[0])
 				if err != nil {
 					return err
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
@@ -67,7 +68,7 @@ func TestAClusterGrownFromOnePodGetsItsMinInsyncReplicas(t *testing.T) {
 				time.Sleep(time.Minute)
 				c.create(clientOf(first), "orders", 1, 2, 3)
 				doctor := admin.New(c.Client(), admin.Options{Timeout: healthTimeout})
-				problems, err := doctor.Diagnose(t.Context(), c.inspect(), time.Second)
+				problems, err := health.Diagnose(t.Context(), doctor, c.inspect(), time.Second)
 				must(t, err)
 				if reported := strings.Contains(fmt.Sprint(problems), key+"=2"); reported == (tc.want == rejected) {
 					t.Errorf("doctor must report the property only if it has no effect: %v", problems)

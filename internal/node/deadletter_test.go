@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 )
 
 func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
@@ -28,7 +29,7 @@ func TestDeadLettersWaitForAUsableTopic(t *testing.T) {
 			t.Helper()
 			cluster, err := admin.New(q.cl, admin.Options{}).InspectCluster(q.ctx)
 			q.must(err)
-			if got := fmt.Sprint(cluster.Health()); strings.Contains(got, cause) != want {
+			if got := fmt.Sprint(health.Problems(cluster)); strings.Contains(got, cause) != want {
 				t.Errorf("the health is %s; want %q in it: %t", got, cause, want)
 			}
 		}
@@ -73,7 +74,7 @@ func TestDeadLettersOfADeletedGroupStopWaiting(t *testing.T) {
 			time.Sleep(30 * time.Second)
 			cluster, err := a.InspectCluster(q.ctx)
 			q.must(err)
-			return strings.Contains(fmt.Sprint(cluster.Health()), "dead letters")
+			return strings.Contains(fmt.Sprint(health.Problems(cluster)), "dead letters")
 		}
 		if !waiting() {
 			t.Fatal("the dead letter of a group without members does not wait")

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 )
 
 // wantDiagnosis checks that the explanation of the group g has a text, and that doctor's report has another. Neither
@@ -84,7 +85,7 @@ func TestOnePartitionThatAMemberSetsAsideIsFound(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		old := time.Now().Add(-2 * time.Minute)
 		producer.ProduceSync(ctx, &kgo.Record{Partition: 1, Timestamp: old}, &kgo.Record{Partition: 1, Timestamp: old})
-		if found, err := a.ExplainGroup(ctx, "g", 0); err != nil || strings.Contains(fmt.Sprint(found), "paused") {
+		if found, err := explain.Group(ctx, a, "g", 0); err != nil || strings.Contains(fmt.Sprint(found), "paused") {
 			t.Error(found, err)
 		}
 

@@ -13,13 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
+	"ottla.dev/ottla/internal/client/health"
 )
 
 // diagnoseGroup returns the output of `ottla group explain g` and `ottla doctor`, with their default
 // intervals.
 func (c *inspected) diagnoseGroup(a *admin.Client) (explanation, problems string) {
 	c.T.Helper()
-	findings, err := a.ExplainGroup(c.T.Context(), "g", 2*time.Second)
+	findings, err := explain.Group(c.T.Context(), a, "g", 2*time.Second)
 	if err != nil {
 		c.T.Fatal(err)
 	}
@@ -27,7 +29,7 @@ func (c *inspected) diagnoseGroup(a *admin.Client) (explanation, problems string
 	if err != nil {
 		c.T.Fatal(err)
 	}
-	found, err := a.Diagnose(c.T.Context(), s, 6*time.Second)
+	found, err := health.Diagnose(c.T.Context(), a, s, 6*time.Second)
 	if err != nil {
 		c.T.Fatal(err)
 	}
@@ -188,7 +190,7 @@ func TestABackfillIsNotReportedAsCatchingUp(t *testing.T) {
 			!strings.Contains(explanation, "--for 90s") {
 			t.Errorf("two seconds do not show the pace: %s", explanation)
 		}
-		findings, err := a.ExplainGroup(t.Context(), "g", 90*time.Second)
+		findings, err := explain.Group(t.Context(), a, "g", 90*time.Second)
 		if err != nil || !strings.Contains(fmt.Sprint(findings), "is too slow") {
 			t.Errorf("the slow group is not reported: %v, %v", findings, err)
 		}

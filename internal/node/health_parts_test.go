@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/cert"
@@ -186,7 +187,7 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 		})
 		wantHealthy := func(when string) {
 			time.Sleep(reportLimit)
-			if found := c.inspect().Health(); len(found) > 0 {
+			if found := health.Problems(c.inspect()); len(found) > 0 {
 				t.Fatalf("%s: health reports %v", when, found)
 			}
 		}
@@ -209,7 +210,7 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 			repair := fault.inject(c)
 			time.Sleep(reportLimit)
 			s := c.inspect()
-			got := lines(s.Health())
+			got := lines(health.Problems(s))
 			if strings.Contains(fault.health, "listener CONTROLLER") {
 				// If that controller is the active one, a broker that needs a new connection to it cannot ask it.
 				got = slices.DeleteFunc(got, func(line string) bool {
@@ -241,7 +242,7 @@ func TestAFullHTTPListenerIsAWarningAndStillServes(t *testing.T) {
 		c := newChecked(t, nil)
 		defer c.leak(c.Node(2).HTTPAddr(), listener.MaxConnections)()
 		time.Sleep(time.Second)
-		got := lines(c.inspect().Health())
+		got := lines(health.Problems(c.inspect()))
 		if len(got) != 1 || !strings.HasPrefix(got[0], "warn: broker 2: listener http: ") {
 			t.Errorf("health reports %q", got)
 		}
@@ -283,18 +284,18 @@ func TestHealthNamesCoordinatorsWhoseTopicsCannotBeCreated(t *testing.T) {
 			fmt.Sprintf(format, "warn", "transaction.state.log", model.TxnTopic, "transaction"),
 		}
 		s := c.inspect()
-		if got := lines(s.Health()); !slices.Equal(got, want) {
+		if got := lines(health.Problems(s)); !slices.Equal(got, want) {
 			t.Errorf("health reports %q, want %q", got, want)
 		}
-		found, err := admin.New(c.Client(), admin.Options{}).Diagnose(t.Context(), s, 0)
+		found, err := health.Diagnose(t.Context(), admin.New(c.Client(), admin.Options{}), s, 0)
 		if got := lines(found); err != nil || !slices.Equal(got, want) {
 			t.Errorf("doctor reports %q, %v; want %q", got, err, want)
 		}
 
 		c.Join()
 		time.Sleep(reportLimit)
-		if s := c.inspect(); len(s.Health()) > 0 || len(s.Partitions) > 0 {
-			t.Errorf("with two brokers: %v, and the partitions %v", s.Health(), s.Partitions)
+		if s := c.inspect(); len(health.Problems(s)) > 0 || len(s.Partitions) > 0 {
+			t.Errorf("with two brokers: %v, and the partitions %v", health.Problems(s), s.Partitions)
 		}
 	})
 }
@@ -308,7 +309,8 @@ func TestHealthNamesABackupScheduleWithoutAStore(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		s := c.inspect()
-		if got := lines(s.Health()); len(got) != 1 || !strings.Contains(got[0], "scheduled backups do not run") {
+		if got := lines(health.Problems(s)); len(got) != 1 ||
+			!strings.Contains(got[0], "scheduled backups do not run") {
 			t.Errorf("health reports %q", got)
 		}
 		failed := func(e condition.Entry) bool {
@@ -371,7 +373,9 @@ func TestAFailedCatalogKeepsItsKindOfCondition(t *testing.T) {
 		c.Node(1).AddParts(func() []condition.Part {
 			return []condition.Part{{Kind: condition.Service, Name: "iceberg", State: condition.Failed, Cause: "lost"}}
 		})
-		if got := lines(c.inspect().Health()); !slices.Equal(got, []string{"bad: broker 1: service iceberg: lost"}) {
+		if got := lines(health.Problems(c.inspect())); !slices.Equal(got, []string{
+			"bad: broker 1: service iceberg: lost",
+		}) {
 			t.Errorf("health reports %q", got)
 		}
 		const series = `ottla_node_conditions{condition="catalog_unavailable",level="bad"}`
@@ -395,17 +399,17 @@ func TestAVoterThatHasJustDiedCountsAsDown(t *testing.T) {
 			s := c.inspect()
 			dead := s.ActiveController%3 + 1
 			other := dead%3 + 1
-			if found := s.RestartCheck(other); len(found) > 0 {
+			if found := health.RestartCheck(s, other); len(found) > 0 {
 				t.Errorf("%s: without a fault: %v", roles, found)
 			}
 
 			c.Node(dead).Kill()
 			time.Sleep(500 * time.Millisecond)
 			s = c.inspect()
-			if found := fmt.Sprint(s.RestartCheck(other)); !strings.Contains(found, "would lose its majority") {
+			if found := fmt.Sprint(health.RestartCheck(s, other)); !strings.Contains(found, "would lose its majority") {
 				t.Errorf("%s: the obstacles are %s", roles, found)
 			}
-			if found := fmt.Sprint(s.Health()); !strings.Contains(found, "2 of 3 voters up") {
+			if found := fmt.Sprint(health.Problems(s)); !strings.Contains(found, "2 of 3 voters up") {
 				t.Errorf("%s: health reports %s", roles, found)
 			}
 		})
@@ -417,7 +421,7 @@ func TestAVoterThatOnlyTheCommandCannotReachCountsAsUp(t *testing.T) {
 		c := newChecked(t, nil)
 		hidden := c.Node(c.inspect().ActiveController%3 + 1)
 		c.Net.Cut(hidden.Host, memcluster.ClientHost, true)
-		if found := fmt.Sprint(c.inspect().Health()); strings.Contains(found, "voters up") {
+		if found := fmt.Sprint(health.Problems(c.inspect())); strings.Contains(found, "voters up") {
 			t.Errorf("health reports %s", found)
 		}
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
@@ -71,21 +72,21 @@ func TestHealthNamesACertificateThatPeersReject(t *testing.T) {
 			c.install(c.Node(2), foreign, "n2")
 			const rejected = "bad: broker 2: certificate CN=n2: other nodes will reject it"
 			s := c.inspect()
-			wantProblem(t, s.Health(), rejected)
-			if len(s.RestartCheck(1)) == 0 {
+			wantProblem(t, health.Problems(s), rejected)
+			if len(health.RestartCheck(s, 1)) == 0 {
 				t.Error("node 1 may be stopped")
 			}
-			wantProblem(t, s.RestartCheck(2), rejected)
+			wantProblem(t, health.RestartCheck(s, 2), rejected)
 			c.wantStatuses("/readyz", 200, 200, 200)
 			c.wantStatuses(restartProbe, 200, 503, 200)
 
 			c.install(c.Node(2), c.ca, "n2")
 			time.Sleep(reportLimit)
-			if found := c.inspect().Health(); len(found) > 0 {
+			if found := health.Problems(c.inspect()); len(found) > 0 {
 				t.Errorf("after the repair: %v", found)
 			}
 			c.install(c.Node(2), c.ca, "n3")
-			wantProblem(t, c.inspect().RestartCheck(2), "would not start again")
+			wantProblem(t, health.RestartCheck(c.inspect(), 2), "would not start again")
 			c.wantStatuses(restartProbe, 200, 200, 200)
 
 			for _, m := range c.Nodes {
@@ -115,9 +116,9 @@ func TestHealthNamesABrokerThatTheClientDoesNotTrust(t *testing.T) {
 		for range 10 { // the client draws brokers at random
 			s, err := a.InspectCluster(t.Context())
 			must(t, err)
-			wantProblem(t, s.Health(), "unknown authority")
-			wantProblem(t, s.RestartCheck(2), "unable to rejoin")
-			if len(s.RestartCheck(1)) == 0 {
+			wantProblem(t, health.Problems(s), "unknown authority")
+			wantProblem(t, health.RestartCheck(s, 2), "unable to rejoin")
+			if len(health.RestartCheck(s, 1)) == 0 {
 				t.Error("node 1 may be stopped")
 			}
 		}
@@ -135,7 +136,7 @@ func TestHealthReportsWhileOneBrokerResponds(t *testing.T) {
 			cl := c.Client(kgo.SeedBrokers(c.Node(1).BrokerAddr()), kgo.RequestRetries(0))
 			wg.Go(func() {
 				s, err := admin.New(cl, admin.Options{}).InspectCluster(t.Context())
-				if err != nil || !admin.AnyBad(s.Health()) {
+				if err != nil || !admin.AnyBad(health.Problems(s)) {
 					t.Errorf("the outage is not reported; the error is %v", err)
 				}
 			})

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
@@ -77,7 +78,7 @@ func (c *inspected) health() (lines []string) {
 	if took := time.Since(began); took > healthTimeout {
 		c.T.Errorf("the inspection took %v", took)
 	}
-	for _, p := range s.Health() {
+	for _, p := range health.Problems(s) {
 		if p.Fix == "" {
 			c.T.Errorf("%q has no fix", p.What)
 		}
@@ -278,7 +279,7 @@ func TestAVoterThatCannotWriteDoesNotCountTowardTheMajority(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return s.RestartCheck(good)
+			return health.RestartCheck(s, good)
 		}
 		if found := obstacles(); len(found) > 0 {
 			t.Errorf("without a fault: %v", found)
@@ -318,8 +319,8 @@ func TestHealthNamesACoordinatorThatCannotWrite(t *testing.T) {
 		c.wantHealth(`^bad: broker 1: the group coordinator cannot write to 1 partition .* waits for broker 2$`)
 		failed := func(e condition.Entry) bool { return e.Name == "group" && e.State == condition.Failed }
 		if s := c.inspect(); !slices.ContainsFunc(s.PartList(), failed) ||
-			strings.Count(fmt.Sprint(s.Health()), "group coordinator") != 1 {
-			t.Errorf("the list is %+v, and health reports %v", s.PartList(), s.Health())
+			strings.Count(fmt.Sprint(health.Problems(s)), "group coordinator") != 1 {
+			t.Errorf("the list is %+v, and health reports %v", s.PartList(), health.Problems(s))
 		}
 	})
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
@@ -66,7 +67,7 @@ func (c checked) secure(m *memcluster.Node) {
 
 func (c *cluster) wantFinding(pattern string) {
 	c.T.Helper()
-	if got := lines(c.inspect().Health()); !slices.ContainsFunc(got, regexp.MustCompile(pattern).MatchString) {
+	if got := lines(health.Problems(c.inspect())); !slices.ContainsFunc(got, regexp.MustCompile(pattern).MatchString) {
 		c.T.Errorf("health reports %q, want %q", got, pattern)
 	}
 }
@@ -74,7 +75,7 @@ func (c *cluster) wantFinding(pattern string) {
 func (c *cluster) wantLoginsToWork() {
 	c.T.Helper()
 	time.Sleep(10 * time.Second)
-	if found := c.inspect().Health(); len(found) > 0 {
+	if found := health.Problems(c.inspect()); len(found) > 0 {
 		c.T.Errorf("health reports %v", found)
 	}
 	c.wantStatuses(restartProbe, 200, 200, 200)
@@ -146,7 +147,7 @@ func TestAFailedLoginBetweenBrokersIsReportedUntilItIsRepaired(t *testing.T) {
 				if len(c.Node(fault.to).Logged(fault.received)) == 0 {
 					t.Errorf("the other side has not logged %q", fault.received)
 				}
-				if len(c.inspect().RestartCheck(3)) == 0 {
+				if len(health.RestartCheck(c.inspect(), 3)) == 0 {
 					t.Error("node 3 may be stopped")
 				}
 				if got := c.statuses(restartProbe); !slices.Contains(got, 503) || !slices.Contains(got, 200) {
@@ -178,7 +179,7 @@ func TestTheBrokersSCRAMUserIsMissingOrChanged(t *testing.T) {
 			})
 		})
 		time.Sleep(5 * time.Second)
-		if found := c.inspect().Health(); len(found) > 0 {
+		if found := health.Problems(c.inspect()); len(found) > 0 {
 			t.Errorf("in the first seconds, health reports %v", found)
 		}
 		c.wantStatuses(restartProbe, 503, 503, 503)
@@ -194,7 +195,7 @@ func TestTheBrokersSCRAMUserIsMissingOrChanged(t *testing.T) {
 		clientOf(c.Node(1)).addUser(config.ScramSHA256, "node", "changed", 4096)
 		time.Sleep(25 * time.Second)
 		c.wantStatuses(restartProbe, 200, 503, 503)
-		wantProblem(t, c.inspect().RestartCheck(1), "would not rejoin")
+		wantProblem(t, health.RestartCheck(c.inspect(), 1), "would not rejoin")
 	})
 }
 
@@ -226,10 +227,10 @@ func TestOnlyTheNodeThatRejectsAllLoginsMayBeRestarted(t *testing.T) {
 		time.Sleep(35 * time.Second)
 		c.wantFinding("cannot log in to broker 3 .*user node")
 		s := c.inspect()
-		if found := s.RestartCheck(3); len(found) > 0 {
+		if found := health.RestartCheck(s, 3); len(found) > 0 {
 			t.Errorf("the repair has the obstacles %v", found)
 		}
-		if len(s.RestartCheck(1)) == 0 {
+		if len(health.RestartCheck(s, 1)) == 0 {
 			t.Error("node 1 may be stopped")
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
@@ -98,7 +99,7 @@ func (c diskBed) diagnosis() string {
 	doctor := admin.New(c.Client(), admin.Options{})
 	cluster, err := doctor.InspectCluster(c.Context())
 	must(c.T, err)
-	problems, _ := doctor.Diagnose(c.Context(), cluster, time.Millisecond) // some checks need the offline partitions
+	problems, _ := health.Diagnose(c.Context(), doctor, cluster, time.Millisecond) // some checks need the offline partitions
 	return fmt.Sprint(problems)
 }
 

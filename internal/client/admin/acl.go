@@ -40,7 +40,7 @@ func CheckOperation(op acl.Operation, t acl.ResourceType) error {
 
 // ListACLs returns all ACLs of the cluster, sorted.
 func (c *Client) ListACLs(ctx context.Context) ([]acl.Binding, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	return ListACLsVia(ctx, Retrying(c.cl))
 }
@@ -79,7 +79,7 @@ func ListACLsVia(ctx context.Context, via kmsg.Requestor) (all []acl.Binding, er
 // CreateACLs creates ACLs. It returns those that were created, together with the errors of the
 // others.
 func (c *Client) CreateACLs(ctx context.Context, add []acl.Binding) ([]acl.Binding, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrCreateACLsRequest()
 	for i := range add {
@@ -109,7 +109,7 @@ func (c *Client) CreateACLs(ctx context.Context, add []acl.Binding) ([]acl.Bindi
 // DeleteACLs deletes exactly the given ACLs. It returns those that were deleted, together with the
 // errors of the others.
 func (c *Client) DeleteACLs(ctx context.Context, remove []acl.Binding) ([]acl.Binding, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrDeleteACLsRequest()
 	for i := range remove {

@@ -62,7 +62,7 @@ func (c *Client) Timeout() time.Duration { return c.timeout }
 // Annotate applies Options.Annotate to err.
 func (c *Client) Annotate(err error) error { return c.annotate(err) }
 
-// step returns the context for one step of an operation.
-func (c *Client) step(ctx context.Context) (context.Context, context.CancelFunc) {
+// Step returns the context for one step of an operation.
+func (c *Client) Step(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, c.timeout)
 }

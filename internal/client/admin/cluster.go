@@ -19,30 +19,30 @@ type Cluster struct {
 	Voters           []Voter     // sorted by ID; nil if the quorum could not be described
 	ActiveController int32       // node ID of the active controller, or -1 if unknown
 	QuorumErr        error       // error of DescribeQuorum; nil if the request is unsupported or not authorized
-	controllerTime   int64       // the active controller's clock during DescribeQuorum, in Unix milliseconds; 0 if unknown
-	localTime        time.Time   // the local clock at the same moment
+	ControllerTime   int64       // the active controller's clock during DescribeQuorum, in Unix milliseconds; 0 if unknown
+	LocalTime        time.Time   // the local clock at the same moment
 
 	// Errors for the parts that could not be read. Commands that only display the cluster continue
 	// without those parts; commands that plan changes fail.
 	ReassignmentsErr error // the error from listing the running reassignments
 	TasksErr         error // the error from reading a live broker's rebalance task
 
-	minISRErr    error // why the MinISR of some partitions is unknown, and so 0
-	quorumDenied bool  // the user may not describe the quorum
+	MinISRErr    error // why the MinISR of some partitions is unknown, and so 0
+	QuorumDenied bool  // the user may not describe the quorum
 
 	hidesFenced bool // Brokers has only the live ones, because the cluster is older than Kafka 4.0
 
-	// factors maps each *.replication.factor broker property to its largest value on any broker.
-	factors map[string]int
-	// minInsync has the brokers' values of min.insync.replicas.
-	minInsync minInsyncValues
+	// Factors maps each *.replication.factor broker property to its largest value on any broker.
+	Factors map[string]int
+	// MinInsync has the brokers' values of min.insync.replicas.
+	MinInsync minInsyncValues
 
-	// balancer is what Ottla's balancer knows. It is empty if balancerErr is set.
-	balancer    balance.View
-	balancerErr error
+	// Balancer is what Ottla's balancer knows. It is empty if BalancerErr is set.
+	Balancer    balance.View
+	BalancerErr error
 
-	// nodes holds what InspectCluster has learned from the nodes themselves.
-	nodes []nodeState
+	// Nodes holds what InspectCluster has learned from the nodes themselves.
+	Nodes []NodeState
 }
 
 // Broker describes a registered broker.
@@ -60,7 +60,7 @@ type Broker struct {
 	Behind    int `json:"behind"`
 
 	dialAddress string // Address, with brackets around an IPv6 host
-	reserve     int64  // ottla.log.dir.reserve.bytes; 0 if unknown
+	Reserve     int64  `json:"-" show:"-"` // ottla.log.dir.reserve.bytes; 0 if unknown
 }
 
 // Partition describes the replica assignment and leadership of a partition.
@@ -87,27 +87,28 @@ type Voter struct {
 
 // Healthy reports whether the voter counts toward the majority: it has fetched in the last 5
 // seconds, lags by at most 1000 records, can write the next one, and is not known to be dead.
-func (v Voter) Healthy() bool { return v.caughtUp() && !v.cannotWrite && !v.dead }
+func (v Voter) Healthy() bool { return v.CaughtUp() && !v.cannotWrite && !v.dead }
 
 // Dead reports whether the voter's node has stopped, although its last fetch is recent.
 func (v Voter) Dead() bool { return v.dead }
 
-func (v Voter) caughtUp() bool { return v.Lag <= 1000 && v.Silent >= 0 && v.Silent <= 5000 }
+// CaughtUp reports whether the voter has fetched in the last 5 seconds, and lags by at most 1000 records.
+func (v Voter) CaughtUp() bool { return v.Lag <= 1000 && v.Silent >= 0 && v.Silent <= 5000 }
 
 // Reassigning reports whether the partition has a running reassignment.
 func (p *Partition) Reassigning() bool { return len(p.Adding)+len(p.Removing) > 0 }
 
-// target returns the replicas that the partition will have when its running reassignment, if any,
+// Target returns the replicas that the partition will have when its running reassignment, if any,
 // completes.
-func (p *Partition) target() []int32 {
+func (p *Partition) Target() []int32 {
 	if !p.Reassigning() {
 		return slices.Clone(p.Replicas)
 	}
 	return slices.DeleteFunc(slices.Clone(p.assigned), func(id int32) bool { return slices.Contains(p.Removing, id) })
 }
 
-// outOfSync returns the number of replicas that are not in the ISR, excluding those being added.
-func (p *Partition) outOfSync() (n int) {
+// OutOfSync returns the number of replicas that are not in the ISR, excluding those being added.
+func (p *Partition) OutOfSync() (n int) {
 	for _, id := range p.Replicas {
 		if !slices.Contains(p.ISR, id) {
 			n++
@@ -205,7 +206,7 @@ func (s *Cluster) Status() Status {
 	moves := []RunningMove{}
 	for _, p := range s.Partitions {
 		if p.Reassigning() {
-			reason := string(s.balancer.Repairs[p.String()])
+			reason := string(s.Balancer.Repairs[p.String()])
 			moves = append(moves, RunningMove{p.Topic, p.Partition, p.Replicas, p.Adding, p.Removing, reason})
 		}
 	}

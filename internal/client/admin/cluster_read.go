@@ -20,19 +20,20 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // DescribeCluster reads the state of the cluster. Parts that need the active controller or a
 // particular broker may be missing; the error fields of Cluster report that.
 func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	s, err := c.readCluster(ctx, AnyBroker(c.cl), nil)
 	switch { // only health checks can do without these parts
 	case err != nil:
 		return nil, err
-	case s.minISRErr != nil:
-		return nil, s.minISRErr
+	case s.MinISRErr != nil:
+		return nil, s.MinISRErr
 	case errclass.Denied(s.TasksErr):
 		return nil, s.TasksErr
 	}
@@ -44,7 +45,7 @@ func (c *Client) DescribeCluster(ctx context.Context) (*Cluster, error) {
 func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid []int32) (*Cluster, error) {
 	source = Retrying(source)
 	s := &Cluster{ActiveController: -1}
-	meta, err := readMetadata(ctx, source)
+	meta, err := ReadMetadata(ctx, source)
 	if err != nil {
 		return nil, err
 	}
@@ -55,14 +56,14 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 	if err != nil && ctx.Err() != nil { // the next requests would fail too, which would look like a lost controller
 		return nil, err
 	}
-	s.minISRErr = err
+	s.MinISRErr = err
 	s.readBalancer(ctx, source)
 	// These requests depend on the active controller or on individual brokers, and any of them may
 	// use up the timeout, so they run concurrently. They write to different fields.
 	var moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition
 	var wg sync.WaitGroup
 	wg.Go(func() { moves, s.ReassignmentsErr = listReassignments(ctx, source) })
-	wg.Go(func() { s.readVoters(ctx, source) })
+	wg.Go(func() { s.ReadVoters(ctx, source) })
 	live := slices.DeleteFunc(meta.Brokers.NodeIDs(), func(id int32) bool { return slices.Contains(avoid, id) })
 	err = s.readTasks(ctx, c.adm, live)
 	wg.Wait()
@@ -75,14 +76,18 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 	return s, s.addPartitions(meta, minISR, moves)
 }
 
-// readMetadata returns the live brokers and all topics. It bypasses the client's cache, from which kadm
+// ReadMetadata returns the live brokers and all topics. It bypasses the client's cache, from which kadm
 // would also list the errors of topics that other callers of the client have asked for.
-func readMetadata(ctx context.Context, cl kmsg.Requestor) (kadm.Metadata, error) {
+func ReadMetadata(ctx context.Context, cl kmsg.Requestor) (kadm.Metadata, error) {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
 	if err != nil {
 		return kadm.Metadata{}, err
 	}
-	meta := kadm.Metadata{Cluster: deref(resp.ClusterID), Controller: resp.ControllerID, Topics: kadm.TopicDetails{}}
+	meta := kadm.Metadata{
+		Cluster:    ptr.Deref(resp.ClusterID),
+		Controller: resp.ControllerID,
+		Topics:     kadm.TopicDetails{},
+	}
 	for _, b := range resp.Brokers {
 		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{
 			NodeID: b.NodeID,
@@ -93,7 +98,7 @@ func readMetadata(ctx context.Context, cl kmsg.Requestor) (kadm.Metadata, error)
 	}
 	for _, t := range resp.Topics {
 		d := kadm.TopicDetail{
-			Topic:      deref(t.Topic),
+			Topic:      ptr.Deref(t.Topic),
 			ID:         t.TopicID,
 			IsInternal: t.IsInternal,
 			Partitions: kadm.PartitionDetails{},
@@ -260,7 +265,7 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 	if err != nil {
 		s.TasksErr = fmt.Errorf("cannot determine which brokers are being drained: %w", Unshard(err))
 	}
-	s.factors = make(map[string]int)
+	s.Factors = make(map[string]int)
 	for _, r := range configs {
 		b := s.parseBroker(r.Name)
 		if b == nil {
@@ -274,24 +279,25 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 			if c.Key == balance.TaskKey && c.Value != nil {
 				b.Task = *c.Value
 			}
-			s.minInsync.add(c)
+			s.MinInsync.add(c)
 			if c.Key == string(config.OttlaLogDirReserveBytes) {
-				b.reserve, _ = strconv.ParseInt(deref(c.Value), 10, 64)
+				b.Reserve, _ = strconv.ParseInt(ptr.Deref(c.Value), 10, 64)
 			}
-			if n, err := strconv.Atoi(deref(c.Value)); err == nil && strings.HasSuffix(c.Key, ".replication.factor") {
-				s.factors[c.Key] = max(s.factors[c.Key], n)
+			if n, err := strconv.Atoi(ptr.Deref(c.Value)); err == nil &&
+				strings.HasSuffix(c.Key, ".replication.factor") {
+				s.Factors[c.Key] = max(s.Factors[c.Key], n)
 			}
 		}
 	}
 	return nil
 }
 
-// readVoters describes the controller quorum. If DescribeQuorum is unsupported or not authorized,
+// ReadVoters describes the controller quorum. If DescribeQuorum is unsupported or not authorized,
 // both Voters and QuorumErr stay nil.
-func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
+func (s *Cluster) ReadVoters(ctx context.Context, cl kmsg.Requestor) {
 	start := time.Now()
 	resp, err := describeQuorumRequest().RequestWith(ctx, cl)
-	s.localTime = start.Add(time.Since(start) / 2)
+	s.LocalTime = start.Add(time.Since(start) / 2)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -302,8 +308,8 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 		err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
 	}
 	if err != nil {
-		s.quorumDenied = errors.Is(err, kerr.ClusterAuthorizationFailed)
-		if !IsUnsupported(err) && !s.quorumDenied {
+		s.QuorumDenied = errors.Is(err, kerr.ClusterAuthorizationFailed)
+		if !IsUnsupported(err) && !s.QuorumDenied {
 			s.QuorumErr = err
 		}
 		return
@@ -320,7 +326,7 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 		if v.ReplicaID == s.ActiveController {
 			// the leader reports its current time as its own last fetch time
 			role = "active"
-			s.controllerTime = max(0, v.LastFetchTimestamp)
+			s.ControllerTime = max(0, v.LastFetchTimestamp)
 		}
 		silent := int64(-1)
 		if v.LastFetchTimestamp > 0 {
@@ -335,4 +341,23 @@ func (s *Cluster) readVoters(ctx context.Context, cl kmsg.Requestor) {
 		})
 	}
 	slices.SortStableFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// minInsyncValues has the cluster-wide min.insync.replicas, and the largest in any broker's properties; 0 if not set.
+type minInsyncValues struct{ ClusterWide, Property int }
+
+// add takes the values from a config of a broker, if that is min.insync.replicas.
+func (v *minInsyncValues) add(c kadm.Config) {
+	if c.Key != string(config.MinInsyncReplicas) {
+		return
+	}
+	for _, synonym := range c.Synonyms {
+		n, _ := strconv.Atoi(ptr.Deref(synonym.Value)) // the broker has validated it
+		if synonym.Source == kmsg.ConfigSourceStaticBrokerConfig {
+			v.Property = max(v.Property, n)
+		}
+		if synonym.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig {
+			v.ClusterWide = n
+		}
+	}
 }

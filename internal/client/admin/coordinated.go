@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // Each broker lists only the groups or transactions that it coordinates, and brokers learn of a new leader at different
@@ -25,7 +26,7 @@ import (
 var (
 	errCoordinatorMoving = WithMessage(kerr.CoordinatorNotAvailable,
 		"the list may be incomplete, because a coordinator is moving")
-	errNoCoordinator = WithMessage(kerr.CoordinatorNotAvailable,
+	ErrNoCoordinator = WithMessage(kerr.CoordinatorNotAvailable,
 		"the list is incomplete, because a coordinator is not available")
 )
 
@@ -124,7 +125,7 @@ func checkCoverage(topic string, leaders map[int32]leadership, shards []kgo.Resp
 		leader := leaders[partition].leader
 		switch {
 		case leader < 0:
-			offline = cmp.Or(offline, fmt.Errorf("%w: %s-%d has no leader", errNoCoordinator, topic, partition))
+			offline = cmp.Or(offline, fmt.Errorf("%w: %s-%d has no leader", ErrNoCoordinator, topic, partition))
 		case !slices.ContainsFunc(shards, func(s kgo.ResponseShard) bool { return s.Meta.NodeID == leader }):
 			return fmt.Errorf("%w: broker %d leads %s-%d, but is not listed",
 				errCoordinatorMoving, leader, topic, partition)
@@ -168,7 +169,7 @@ func (c *Client) confirmLeaders(ctx context.Context, topic string, leaders map[i
 func (c *Client) readLeaderships(ctx context.Context, from kmsg.Requestor, topic string) (map[int32]leadership, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	// The broker logs each denial. A request for all topics costs more, but causes none, and shows a later grant.
-	if !c.isHidden(topic) {
+	if !c.IsHidden(topic) {
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	}
 	req.AllowAutoTopicCreation = false
@@ -178,7 +179,7 @@ func (c *Client) readLeaderships(ctx context.Context, from kmsg.Requestor, topic
 	}
 	leaders := map[int32]leadership{}
 	for _, t := range resp.Topics {
-		if deref(t.Topic) != topic {
+		if ptr.Deref(t.Topic) != topic {
 			continue
 		}
 		if t.ErrorCode == kerr.TopicAuthorizationFailed.Code {

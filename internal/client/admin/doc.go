@@ -1,12 +1,12 @@
-// Package admin inspects and operates a Kafka cluster over the Kafka protocol: the state of the
-// cluster, its consumer groups and its transactions; diagnostics (health, doctor, explain); and
-// operations (offset resets, partition reassignments, transaction aborts). It works with Ottla and
-// with Apache Kafka, except where a function says otherwise.
+// Package admin reads and operates a Kafka cluster over the Kafka protocol. It reads the state of the cluster, its
+// consumer groups and its transactions, and it resets offsets, reassigns partitions and aborts transactions. Packages
+// health, explain and baseline judge that state. Everything works with Ottla and with Apache Kafka, except where a
+// function says otherwise.
 //
 //	c := admin.New(kafkaClient, admin.Options{Timeout: 15 * time.Second})
 //	cluster, err := c.InspectCluster(ctx)
 //	...
-//	for _, p := range cluster.Health() {
+//	for _, p := range health.Problems(cluster) {
 //		fmt.Println(p.Level, p.What, p.Fix)
 //	}
 //

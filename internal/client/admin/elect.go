@@ -34,7 +34,7 @@ func (s *Cluster) PlanElections(selection PartitionSet, unclean bool) (
 		if selection != nil && (!ok || numbers != nil && !slices.Contains(numbers, p.Partition)) {
 			continue
 		}
-		replicas := p.target()
+		replicas := p.Target()
 		if unclean && p.Leader >= 0 || !unclean && p.Leader == replicas[0] {
 			continue
 		}
@@ -78,7 +78,7 @@ func (c *Client) Elect(ctx context.Context, plan []Election, unclean bool) error
 	if len(plan) == 0 { // an empty request would select all partitions
 		return nil
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	how := kadm.ElectPreferredReplica
 	scope := make(kadm.TopicsSet)

@@ -107,8 +107,8 @@ func noGroup(name string) error {
 	)
 }
 
-// txnError adds the transactional ID to err, and a hint if the ID does not exist.
-func txnError(id string, err error) error {
+// TxnError adds the transactional ID to err, and a hint if the ID does not exist.
+func TxnError(id string, err error) error {
 	if errors.Is(err, kerr.TransactionalIDNotFound) {
 		return WithMessage(
 			err, fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id),

@@ -24,7 +24,7 @@ type Feature struct {
 
 // Features lists the features of the cluster by name.
 func (c *Client) Features(ctx context.Context) ([]Feature, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName = "ottla"
@@ -94,7 +94,7 @@ func (c *Client) UpdateFeatures(ctx context.Context, changes []FeatureChange, va
 		upgrade       = 1
 		safeDowngrade = 2
 	)
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrUpdateFeaturesRequest()
 	req.ValidateOnly = validateOnly

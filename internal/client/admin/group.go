@@ -18,19 +18,20 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/lag"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // The group types that DescribeGroup supports. ListGroups may return others.
 const (
-	classicGroup  = "classic"
-	consumerGroup = "consumer"
-	shareGroup    = "share"
+	ClassicGroup  = "classic"
+	ConsumerGroup = "consumer"
+	ShareGroup    = "share"
 	streamsGroup  = "streams"
 )
 
-// errUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
-var errUnsupportedGroupType = errors.New(
+// ErrUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
+var ErrUnsupportedGroupType = errors.New(
 	"unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type",
 )
 
@@ -46,7 +47,7 @@ type ListedGroup struct {
 // ListGroups lists the groups of all brokers. If some brokers fail, or the list may be incomplete for
 // another reason, it returns the groups that it has together with the error.
 func (c *Client) ListGroups(ctx context.Context) ([]ListedGroup, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	shards, err := c.listCoordinated(ctx, model.OffsetsTopic, kmsg.NewPtrListGroupsRequest())
 	return groupsIn(shards), Unshard(err)
@@ -115,8 +116,8 @@ type GroupPartition struct {
 // Gaps returns the ranges of offsets that hold no records, and therefore do not count as lag.
 func (p *GroupPartition) Gaps() gap.List { return p.gaps }
 
-// recordsFrom returns the number of records from an offset to the end, which must be known.
-func (p *GroupPartition) recordsFrom(offset int64) int64 { return p.gaps.Count(offset, *p.End) }
+// RecordsFrom returns the number of records from an offset to the end, which must be known.
+func (p *GroupPartition) RecordsFrom(offset int64) int64 { return p.gaps.Count(offset, *p.End) }
 
 // Offsets returns the offsets that determine a consumer group's lag in the partition.
 func (p *GroupPartition) Offsets() lag.Partition {
@@ -131,7 +132,7 @@ func (p *GroupPartition) Offsets() lag.Partition {
 // LagErr returns an error if the lag leaves out a partition whose offsets are unknown.
 func (g *Group) LagErr() error {
 	for _, p := range g.Partitions {
-		if _, known := p.Offsets().Records(); known || p.Committed == nil && g.Type == shareGroup {
+		if _, known := p.Offsets().Records(); known || p.Committed == nil && g.Type == ShareGroup {
 			continue
 		}
 		which := "end"
@@ -141,7 +142,7 @@ func (g *Group) LagErr() error {
 		return fmt.Errorf(
 			"the %s offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader",
 			which,
-			p.name(),
+			p.Name(),
 			human.ShellWord(p.Topic),
 		)
 	}
@@ -161,18 +162,11 @@ func newPartitions(s kadm.TopicsSet) PartitionSet {
 
 func (ps PartitionSet) String() string { return human.Partitions(ps) }
 
-func (ps PartitionSet) has(topic string, p int32) bool { return slices.Contains(ps[topic], p) }
+// Has reports whether the set contains partition p of the topic.
+func (ps PartitionSet) Has(topic string, p int32) bool { return slices.Contains(ps[topic], p) }
 
-func (ps PartitionSet) count() int {
-	n := 0
-	for _, list := range ps {
-		n += len(list)
-	}
-	return n
-}
-
-// committedLag returns the known lag in the partitions that have a committed offset.
-func (g *Group) committedLag() int64 {
+// CommittedLag returns the known lag in the partitions that have a committed offset.
+func (g *Group) CommittedLag() int64 {
 	var sum int64
 	for _, p := range g.Partitions {
 		if p.Lag != nil {
@@ -184,13 +178,13 @@ func (g *Group) committedLag() int64 {
 
 // DescribeGroup returns the members, committed offsets and lag of a group of any type.
 func (c *Client) DescribeGroup(ctx context.Context, name string) (*Group, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	g, err := c.members(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	if g.Type == shareGroup {
+	if g.Type == ShareGroup {
 		return g, c.readShareOffsets(ctx, g)
 	}
 	return g, c.readOffsets(ctx, g)
@@ -247,7 +241,7 @@ func newConsumerGroup(g *kadm.DescribedConsumerGroup) *Group {
 		Members:     []Member{},
 		Partitions:  []GroupPartition{},
 		Group:       g.Group,
-		Type:        consumerGroup,
+		Type:        ConsumerGroup,
 		State:       g.State,
 		Protocol:    g.AssignorName,
 		Coordinator: g.Coordinator.NodeID,
@@ -256,9 +250,15 @@ func newConsumerGroup(g *kadm.DescribedConsumerGroup) *Group {
 	}
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{
-			ID: m.MemberID, Instance: deref(m.InstanceID), Client: m.ClientID, Host: m.ClientHost, Epoch: m.MemberEpoch,
-			Subscribed: m.SubscribedTopics, Regex: deref(m.SubscribedTopicRegex),
-			Assigned: newPartitions(m.Assignment), Target: newPartitions(m.TargetAssignment),
+			ID:         m.MemberID,
+			Instance:   ptr.Deref(m.InstanceID),
+			Client:     m.ClientID,
+			Host:       m.ClientHost,
+			Epoch:      m.MemberEpoch,
+			Subscribed: m.SubscribedTopics,
+			Regex:      ptr.Deref(m.SubscribedTopicRegex),
+			Assigned:   newPartitions(m.Assignment),
+			Target:     newPartitions(m.TargetAssignment),
 		})
 	}
 	return out
@@ -267,10 +267,10 @@ func newConsumerGroup(g *kadm.DescribedConsumerGroup) *Group {
 func newClassicGroup(g *kadm.DescribedGroup) *Group {
 	out := &Group{
 		Members: []Member{}, Partitions: []GroupPartition{},
-		Group: g.Group, Type: classicGroup, State: g.State, Protocol: g.Protocol, Coordinator: g.Coordinator.NodeID,
+		Group: g.Group, Type: ClassicGroup, State: g.State, Protocol: g.Protocol, Coordinator: g.Coordinator.NodeID,
 	}
 	for _, m := range g.Members {
-		s := Member{ID: m.MemberID, Instance: deref(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
+		s := Member{ID: m.MemberID, Instance: ptr.Deref(m.InstanceID), Client: m.ClientID, Host: m.ClientHost}
 		if join, ok := m.Join.AsConsumer(); ok {
 			s.Subscribed = join.Topics
 		}
@@ -289,7 +289,7 @@ func newClassicGroup(g *kadm.DescribedGroup) *Group {
 // readOffsets fills in g.Partitions and g.Lag. It includes every partition of the topics that the
 // group has committed offsets for, is assigned, or subscribes to.
 func (c *Client) readOffsets(ctx context.Context, g *Group) error {
-	committed, err := committedOffsets(ctx, c.adm, g.Group)
+	committed, err := CommittedOffsets(ctx, c.adm, g.Group)
 	if err != nil {
 		return err
 	}
@@ -317,7 +317,7 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 	for t := range all {
 		topics[t] = true
 	}
-	listed, err := c.offsetRanges(ctx, slices.Sorted(maps.Keys(topics)))
+	listed, err := c.ReadOffsetRanges(ctx, slices.Sorted(maps.Keys(topics)))
 	if err != nil {
 		return err
 	}
@@ -341,7 +341,7 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 				s.Lag = &records
 			}
 			for _, m := range g.Members {
-				if m.Assigned.has(t.Topic, p) {
+				if m.Assigned.Has(t.Topic, p) {
 					s.Member = m.ID
 				}
 			}
@@ -351,5 +351,5 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 	return nil
 }
 
-// name returns the partition's name, such as orders-0.
-func (p *GroupPartition) name() string { return p.Topic + "-" + strconv.Itoa(int(p.Partition)) }
+// Name returns the partition's name, such as orders-0.
+func (p *GroupPartition) Name() string { return p.Topic + "-" + strconv.Itoa(int(p.Partition)) }

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // Membership is the number of members of a group, what they consume, and what the client may do with the group.
@@ -28,7 +30,7 @@ type memberships map[string]Membership
 // DescribeMemberships describes many groups with one request for each type and coordinator.
 // The result has every group, if only with an error.
 func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) map[string]Membership {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	type batch struct {
 		groupType   string
@@ -36,7 +38,7 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 	}
 	batches := map[batch][]string{}
 	for _, g := range groups {
-		b := batch{groupType: cmp.Or(g.Type, classicGroup)}
+		b := batch{groupType: cmp.Or(g.Type, ClassicGroup)}
 		if g.Type == streamsGroup { // the client does not split this request
 			b.coordinator = g.Coordinator
 		}
@@ -46,11 +48,11 @@ func (c *Client) DescribeMemberships(ctx context.Context, groups []ListedGroup) 
 	for b, names := range batches {
 		var err error
 		switch b.groupType {
-		case classicGroup:
+		case ClassicGroup:
 			err = all.addClassic(ctx, c.cl, names)
-		case consumerGroup:
+		case ConsumerGroup:
 			err = all.addConsumer(ctx, c.cl, names)
-		case shareGroup:
+		case ShareGroup:
 			err = all.addShare(ctx, c.cl, names)
 		case streamsGroup:
 			err = all.addStreams(ctx, c.cl.Broker(int(b.coordinator)), names)
@@ -81,7 +83,7 @@ func (all memberships) add(group string, errorCode int16, operations int32, m Me
 func (all memberships) addClassic(ctx context.Context, cluster kmsg.Requestor, names []string) error {
 	req := kmsg.DescribeGroupsRequest{Groups: names, IncludeAuthorizedOperations: true}
 	resp, err := req.RequestWith(ctx, cluster)
-	for _, g := range deref(resp).Groups {
+	for _, g := range ptr.Deref(resp).Groups {
 		m := Membership{State: g.State, Members: len(g.Members)}
 		m.Topics, m.LacksTopics = classicTopics(&g)
 		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
@@ -92,7 +94,7 @@ func (all memberships) addClassic(ctx context.Context, cluster kmsg.Requestor, n
 func (all memberships) addConsumer(ctx context.Context, cluster kmsg.Requestor, names []string) error {
 	req := kmsg.ConsumerGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}
 	resp, err := req.RequestWith(ctx, cluster)
-	for _, g := range deref(resp).Groups {
+	for _, g := range ptr.Deref(resp).Groups {
 		m := Membership{State: g.State, Members: len(g.Members), Topics: consumerTopics(&g)}
 		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
@@ -102,7 +104,7 @@ func (all memberships) addConsumer(ctx context.Context, cluster kmsg.Requestor, 
 func (all memberships) addShare(ctx context.Context, cluster kmsg.Requestor, names []string) error {
 	req := kmsg.ShareGroupDescribeRequest{GroupIDs: names, IncludeAuthorizedOperations: true}
 	resp, err := req.RequestWith(ctx, cluster)
-	for _, g := range deref(resp).Groups {
+	for _, g := range ptr.Deref(resp).Groups {
 		m := Membership{State: g.GroupState, Members: len(g.Members)}
 		for _, member := range g.Members {
 			m.Topics = append(m.Topics, member.SubscribedTopicNames...)
@@ -115,7 +117,7 @@ func (all memberships) addShare(ctx context.Context, cluster kmsg.Requestor, nam
 func (all memberships) addStreams(ctx context.Context, coordinator kmsg.Requestor, names []string) error {
 	req := kmsg.StreamsGroupDescribeRequest{Groups: names, IncludeAuthorizedOperations: true}
 	resp, err := req.RequestWith(ctx, coordinator)
-	for _, g := range deref(resp).Groups {
+	for _, g := range ptr.Deref(resp).Groups {
 		m := Membership{State: g.State, Members: len(g.Members), Topics: streamsTopics(&g)}
 		all.add(g.Group, g.ErrorCode, g.AuthorizedOperations, m)
 	}
@@ -154,7 +156,7 @@ func streamsTopics(g *kmsg.StreamsGroupDescribeResponseGroup) (topics []string) 
 	if len(g.Members) == 0 {
 		return nil
 	}
-	for _, s := range deref(g.Topology).Subtopologies {
+	for _, s := range ptr.Deref(g.Topology).Subtopologies {
 		topics = append(topics, s.SourceTopics...)
 		for _, t := range s.RepartitionSourceTopics {
 			topics = append(topics, t.Topic)
@@ -166,7 +168,7 @@ func streamsTopics(g *kmsg.StreamsGroupDescribeResponseGroup) (topics []string) 
 // DeleteGroups deletes groups, and waits for their coordinators. The result has the error of each group whose
 // coordinator has responded.
 func (c *Client) DeleteGroups(ctx context.Context, names ...string) (kadm.DeleteGroupResponses, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	results := make(kadm.DeleteGroupResponses)
 	pending := slices.Clone(names)

@@ -19,69 +19,71 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 const (
-	// probeShare is the part of the timeout for which a live broker may stay silent: one quarter.
-	probeShare = 4
+	// ProbeShare is the part of the timeout for which a live broker may stay silent: one quarter.
+	ProbeShare = 4
 	// fencedTimeout limits the wait for a fenced broker, which is usually down.
 	fencedTimeout = 2 * time.Second
 	// hedgeAfter is how long a request that any broker can serve waits before another one gets it too.
 	hedgeAfter = 500 * time.Millisecond
 )
 
-// nodeState is what a node has reported about itself.
-type nodeState struct {
-	id         int32
+// NodeState is what a node has reported about itself.
+type NodeState struct {
+	ID         int32
 	controller bool  // it is a dedicated controller
-	fenced     bool  // it was fenced when it was asked
-	err        error // why there is no report
-	// report is nil for Apache Kafka and for earlier releases of Ottla. They describe their log
+	Fenced     bool  // it was fenced when it was asked
+	Err        error // why there is no report
+	// Report is nil for Apache Kafka and for earlier releases of Ottla. They describe their log
 	// directories instead.
-	report *condition.Report
-	dirs   []kmsg.DescribeLogDirsResponseDir
-	// staleAt is the offset of the newest metadata, if the node has stopped applying it; otherwise 0.
-	staleAt int64
+	Report *condition.Report
+	Dirs   []kmsg.DescribeLogDirsResponseDir
+	// StaleAt is the offset of the newest metadata, if the node has stopped applying it; otherwise 0.
+	StaleAt int64
 }
 
-// node returns the state of a node, which is empty if it was not asked.
-func (s *Cluster) node(id int32) nodeState {
-	if at := slices.IndexFunc(s.nodes, func(n nodeState) bool { return n.id == id }); at >= 0 {
-		return s.nodes[at]
+// Node returns the state of a node, which is empty if it was not asked.
+func (s *Cluster) Node(id int32) NodeState {
+	if at := slices.IndexFunc(s.Nodes, func(n NodeState) bool { return n.ID == id }); at >= 0 {
+		return s.Nodes[at]
 	}
-	return nodeState{id: id}
+	return NodeState{ID: id}
 }
 
-func (n nodeState) name() string {
+// Name returns the role and the ID of the node, such as "broker 1".
+func (n NodeState) Name() string {
 	if n.controller {
-		return fmt.Sprintf("controller %d", n.id)
+		return fmt.Sprintf("controller %d", n.ID)
 	}
-	return fmt.Sprintf("broker %d", n.id)
+	return fmt.Sprintf("broker %d", n.ID)
 }
 
-// silent reports whether the node has sent no response, not even an error code.
-func (n nodeState) silent() bool {
-	return n.err != nil && !errors.As(n.err, new(*kerr.Error)) && !IsUnsupported(n.err)
+// Silent reports whether the node has sent no response, not even an error code.
+func (n NodeState) Silent() bool {
+	return n.Err != nil && !errors.As(n.Err, new(*kerr.Error)) && !IsUnsupported(n.Err)
 }
 
-// has reports whether the node has reported a condition of one of the kinds.
-func (n nodeState) has(kinds ...condition.Kind) bool {
-	return slices.ContainsFunc(deref(n.report).Conditions, func(c condition.Condition) bool {
+// Has reports whether the node has reported a condition of one of the kinds.
+func (n NodeState) Has(kinds ...condition.Kind) bool {
+	return slices.ContainsFunc(ptr.Deref(n.Report).Conditions, func(c condition.Condition) bool {
 		return slices.Contains(kinds, c.Kind)
 	})
 }
 
-// impaired reports whether the node has a condition that gets it fenced and may keep it from
+// Impaired reports whether the node has a condition that gets it fenced and may keep it from
 // applying metadata.
-func (n nodeState) impaired() bool {
-	return n.has(condition.DiskFull, condition.DiskStalled, condition.ControllerUnreachable)
+func (n NodeState) Impaired() bool {
+	return n.Has(condition.DiskFull, condition.DiskStalled, condition.ControllerUnreachable)
 }
 
 // InspectCluster is DescribeCluster for health checks. It also asks every node for its conditions,
-// which Cluster.Health then includes, and it reads the metadata from a broker that works. It
+// which health.Problems then includes, and it reads the metadata from a broker that works. It
 // returns within the client's timeout even if some brokers hang.
 func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	s, source, err := c.inspectBrokers(ctx)
 	if err != nil {
@@ -89,44 +91,30 @@ func (c *Client) InspectCluster(ctx context.Context) (*Cluster, error) {
 	}
 	// A broker responds in order, so this request must precede those that wait for the active controller.
 	controllers := askControllers(ctx, source)
-	full, err := c.readCluster(ctx, preferring{source, AnyBroker(c.cl)}, silentNodes(s.nodes))
+	full, err := c.readCluster(ctx, preferring{source, AnyBroker(c.cl)}, silentNodes(s.Nodes))
 	if err != nil {
 		return nil, err
 	}
-	full.nodes = slices.Concat(s.nodes, controllers)
+	full.Nodes = slices.Concat(s.Nodes, controllers)
 	for i, v := range full.Voters {
 		// In an idle cluster such a voter has no lag, and it still responds to heartbeats.
-		full.Voters[i].cannotWrite = slices.ContainsFunc(full.nodes, func(n nodeState) bool {
-			return n.id == v.ID && deref(n.report).MetadataBlocked
+		full.Voters[i].cannotWrite = slices.ContainsFunc(full.Nodes, func(n NodeState) bool {
+			return n.ID == v.ID && ptr.Deref(n.Report).MetadataBlocked
 		})
 	}
 	full.findDeadVoters(ctx, source)
 	return full, nil
 }
 
-// InspectNodes returns the problems of single nodes, by node ID. Cluster.Health returns them too,
-// and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
-func (c *Client) InspectNodes(ctx context.Context) (map[int32][]Problem, error) {
-	s, err := c.DescribeNodes(ctx)
-	if err != nil {
-		return nil, err
-	}
-	found := make(map[int32][]Problem)
-	for _, n := range s.nodes {
-		found[n.id] = append(s.problemsOf(n), n.partProblems(func(condition.Part) bool { return true })...)
-	}
-	return found, nil
-}
-
 // DescribeNodes is a cheaper InspectCluster. Its result has only the brokers and the reports of all nodes.
 func (c *Client) DescribeNodes(ctx context.Context) (*Cluster, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	s, source, err := c.inspectBrokers(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.nodes = slices.Concat(s.nodes, askControllers(ctx, source))
+	s.Nodes = slices.Concat(s.Nodes, askControllers(ctx, source))
 	return s, nil
 }
 
@@ -149,23 +137,23 @@ func (c *Client) inspectBrokers(ctx context.Context) (*Cluster, kmsg.Requestor, 
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes := make([]nodeState, len(brokers))
+	nodes := make([]NodeState, len(brokers))
 	var wg sync.WaitGroup
 	for i, b := range brokers {
 		wg.Go(func() {
-			nodes[i] = c.probe(ctx, b, deref(meta.ClusterID))
-			nodes[i].fenced = b.State != "live"
+			nodes[i] = c.probe(ctx, b, ptr.Deref(meta.ClusterID))
+			nodes[i].Fenced = b.State != "live"
 		})
 	}
 	wg.Wait()
 	c.findStale(ctx, nodes)
-	return &Cluster{Brokers: brokers, nodes: nodes}, c.bestSource(nodes, meta.ControllerID), nil
+	return &Cluster{Brokers: brokers, Nodes: nodes}, c.bestSource(nodes, meta.ControllerID), nil
 }
 
-func silentNodes(nodes []nodeState) (ids []int32) {
+func silentNodes(nodes []NodeState) (ids []int32) {
 	for _, n := range nodes {
-		if n.silent() {
-			ids = append(ids, n.id)
+		if n.Silent() {
+			ids = append(ids, n.ID)
 		}
 	}
 	return ids
@@ -200,25 +188,25 @@ func hedge[T any](ctx context.Context, attempt func(context.Context) (T, error))
 }
 
 // probe asks one broker for its conditions.
-func (c *Client) probe(ctx context.Context, b Broker, cluster string) nodeState {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+func (c *Client) probe(ctx context.Context, b Broker, cluster string) NodeState {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	if b.State != "live" {
 		return c.probeFenced(ctx, b, cluster)
 	}
 	// A broker that has just stopped is fenced by the time that the retries end.
 	n, _ := retryWhile(ctx,
-		func() (nodeState, error) {
+		func() (NodeState, error) {
 			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID)
-			return n, n.err
+			return n, n.Err
 		},
-		func(_ nodeState, err error) bool { return errclass.Disconnected(err) && !errclass.Untrusted(err) })
+		func(_ NodeState, err error) bool { return errclass.Disconnected(err) && !errclass.Untrusted(err) })
 	return n
 }
 
 // probeFenced asks a fenced broker, which may be running with a full or stalled disk. The metadata
 // does not list it, so it takes a client of its own.
-func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) nodeState {
+func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) NodeState {
 	ctx, cancel := context.WithTimeout(ctx, fencedTimeout)
 	defer cancel()
 	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
@@ -229,36 +217,36 @@ func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) node
 		kgo.DisableClientMetrics(),
 	)
 	if err != nil {
-		return nodeState{id: b.ID, err: err}
+		return NodeState{ID: b.ID, Err: err}
 	}
 	defer direct.Close()
 	n := askBroker(ctx, direct.SeedBrokers()[0], b.ID)
-	if n.report != nil && (n.report.Node != b.ID || n.report.Cluster != cluster) {
-		return nodeState{id: b.ID, err: errors.New("another node has its address")}
+	if n.Report != nil && (n.Report.Node != b.ID || n.Report.Cluster != cluster) {
+		return NodeState{ID: b.ID, Err: errors.New("another node has its address")}
 	}
 	return n
 }
 
-func askBroker(ctx context.Context, to kmsg.Requestor, id int32) nodeState {
+func askBroker(ctx context.Context, to kmsg.Requestor, id int32) NodeState {
 	resp, reports, err := requestReports(ctx, to, feature.OfNode)
 	switch {
 	case err != nil:
-		return nodeState{id: id, err: err}
+		return NodeState{ID: id, Err: err}
 	case len(reports) > 0:
-		return nodeState{id: id, report: &reports[0]}
+		return NodeState{ID: id, Report: &reports[0]}
 	}
-	return nodeState{id: id, dirs: resp.Dirs}
+	return NodeState{ID: id, Dirs: resp.Dirs}
 }
 
 // askControllers returns the states of the dedicated controllers that a broker can reach. The
 // others, and all of them if this fails, are judged by DescribeQuorum alone.
-func askControllers(ctx context.Context, broker kmsg.Requestor) (nodes []nodeState) {
+func askControllers(ctx context.Context, broker kmsg.Requestor) (nodes []NodeState) {
 	if _, pinned := broker.(*kgo.Broker); !pinned { // the client would send the request to all brokers
 		return nil
 	}
 	_, reports, _ := requestReports(ctx, broker, feature.OfControllers)
 	for i, r := range reports {
-		nodes = append(nodes, nodeState{id: r.Node, controller: true, report: &reports[i]})
+		nodes = append(nodes, NodeState{ID: r.Node, controller: true, Report: &reports[i]})
 	}
 	return nodes
 }
@@ -284,28 +272,28 @@ func requestReports(
 
 // findStale marks the live brokers that are behind another broker's metadata and do not advance.
 // Such a broker rejects writes to partitions without knowing that it leads them.
-func (c *Client) findStale(ctx context.Context, nodes []nodeState) {
+func (c *Client) findStale(ctx context.Context, nodes []NodeState) {
 	var newest int64
 	for _, n := range nodes {
-		newest = max(newest, deref(n.report).MetadataOffset)
+		newest = max(newest, ptr.Deref(n.Report).MetadataOffset)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	var wg sync.WaitGroup
 	for i, n := range nodes {
-		if n.fenced || n.report == nil || n.report.MetadataOffset == newest || n.impaired() {
+		if n.Fenced || n.Report == nil || n.Report.MetadataOffset == newest || n.Impaired() {
 			continue
 		}
-		unchanged := func(now nodeState, _ error) bool {
-			return now.report != nil && now.report.MetadataOffset == n.report.MetadataOffset
+		unchanged := func(now NodeState, _ error) bool {
+			return now.Report != nil && now.Report.MetadataOffset == n.Report.MetadataOffset
 		}
 		wg.Go(func() {
-			last, err := retryWhile(ctx, func() (nodeState, error) {
-				now := askBroker(ctx, c.cl.Broker(int(n.id)), n.id)
-				return now, now.err
+			last, err := retryWhile(ctx, func() (NodeState, error) {
+				now := askBroker(ctx, c.cl.Broker(int(n.ID)), n.ID)
+				return now, now.Err
 			}, unchanged)
 			if unchanged(last, err) {
-				nodes[i].staleAt = newest
+				nodes[i].StaleAt = newest
 			}
 		})
 	}
@@ -314,23 +302,23 @@ func (c *Client) findStale(ctx context.Context, nodes []nodeState) {
 
 // bestSource returns the broker that is most likely to have current metadata and to reach the
 // active controller, or the whole client if no live broker has responded.
-func (c *Client) bestSource(nodes []nodeState, controller int32) kmsg.Requestor {
+func (c *Client) bestSource(nodes []NodeState, controller int32) kmsg.Requestor {
 	var source kmsg.Requestor = c.cl
 	best := 0
 	for _, n := range nodes {
 		var rank int
 		switch {
-		case n.fenced || n.silent():
-		case n.staleAt > 0 || n.impaired():
+		case n.Fenced || n.Silent():
+		case n.StaleAt > 0 || n.Impaired():
 			rank = 1
-		case n.id != controller:
+		case n.ID != controller:
 			rank = 2
 		default: // with ZooKeeper, only this broker lists the reassignments
 			rank = 3
 		}
 		if rank > best {
 			best = rank
-			source = c.cl.Broker(int(n.id))
+			source = c.cl.Broker(int(n.ID))
 		}
 	}
 	return source

@@ -40,7 +40,7 @@ type Loss struct {
 // PlanLoss chooses the replica that leads a partition if its data loss is accepted, which
 // determines the lost records. It requires Ottla brokers.
 func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	meta, live, err := partitionMetadata(ctx, c.cl, tp)
 	if err != nil {
@@ -50,7 +50,7 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 	for _, id := range meta.Replicas {
 		var found []Replica
 		if slices.Contains(live, id) {
-			if found, err = readIntegrity(ctx, c.cl, id, &tp); err != nil {
+			if found, err = ReadIntegrity(ctx, c.cl, id, &tp); err != nil {
 				return nil, err
 			}
 		}
@@ -106,7 +106,7 @@ func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err 
 	if !plan.Needed {
 		return plan.Leader, nil
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	if leader, err = makeLeader(ctx, c.cl, plan.Best); err != nil {
 		return -1, fmt.Errorf("%s: accepting the loss on broker %d: %w",
@@ -118,9 +118,9 @@ func (c *Client) AcceptLoss(ctx context.Context, plan *Loss) (leader int32, err 
 // AwaitingDirs returns the partitions that are offline because their only replica is in a missing log directory of a
 // broker.
 func (c *Client) AwaitingDirs(ctx context.Context, broker int32) (found []model.TopicPartition, _ error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	replicas, err := readIntegrity(ctx, c.cl, broker, nil)
+	replicas, err := ReadIntegrity(ctx, c.cl, broker, nil)
 	for _, r := range replicas {
 		if r.DirMissing {
 			found = append(found, r.TopicPartition)
@@ -158,9 +158,9 @@ func (r Replica) LostOffsets() string {
 	return strings.Join(ranges, ", ")
 }
 
-// readIntegrity returns a broker's integrity report for one partition or, if only is nil, for all
+// ReadIntegrity returns a broker's integrity report for one partition or, if only is nil, for all
 // of its replicas that are or were corrupt. Apache Kafka brokers return no reports.
-func readIntegrity(
+func ReadIntegrity(
 	ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition,
 ) (found []Replica, err error) {
 	req := kmsg.NewPtrDescribeLogDirsRequest()
@@ -291,54 +291,4 @@ func electUnclean(ctx context.Context, cl *kgo.Client, r Replica) (bool, error) 
 		return false, nil
 	}
 	return false, kerr.ErrorForCode(code)
-}
-
-// checkCorruption finds replicas that have lost records, and quarantined files.
-func (c *Client) checkCorruption(ctx context.Context, s *Cluster) (found []Problem, err error) {
-	ctx, cancel := c.step(ctx)
-	defer cancel()
-	for _, id := range s.responsive() {
-		replicas, failed := readIntegrity(ctx, c.cl, id, nil)
-		err = errors.Join(err, failed)
-		for _, r := range replicas {
-			if r.DirMissing { // the broker reports one condition for all of these
-				continue
-			}
-			leader := int32(-1)
-			i := slices.IndexFunc(s.Partitions, func(p Partition) bool { return p.TopicPartition == r.TopicPartition })
-			if i >= 0 {
-				leader = s.Partitions[i].Leader
-			}
-			found = append(found, r.problem(leader))
-		}
-	}
-	return found, err
-}
-
-func (r Replica) problem(leader int32) Problem {
-	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
-		r.TopicPartition, r.Broker, r.LostOffsets())
-	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
-	switch {
-	case len(r.Lost) == 0:
-		return Problem{
-			Warn,
-			fmt.Sprintf("corruption was found in %s on broker %d, which is back in service",
-				r.TopicPartition, r.Broker),
-			"check the disk, then delete " + r.Quarantine,
-		}
-	case leader == r.Broker:
-		return Problem{
-			Bad,
-			what + ", and reading them fails",
-			"`ottla restore --topic` copies those of a backup into a new topic; skip them here with " + command,
-		}
-	case leader < 0:
-		return Problem{
-			Bad,
-			what + ", and no complete replica is available",
-			"start the other replicas' brokers, or accept the loss with " + command,
-		}
-	}
-	return Problem{Warn, fmt.Sprintf("%s and is being repaired from broker %d", what, leader), "check the disk"}
 }

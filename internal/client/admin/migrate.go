@@ -11,7 +11,7 @@ import (
 
 // BrokerPrograms asks each of the brokers whether it is Apache Kafka or Ottla.
 func (c *Client) BrokerPrograms(ctx context.Context, ids []int32) map[int32]migrate.Program {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	found := make([]migrate.Program, len(ids))
 	var wg sync.WaitGroup
@@ -41,7 +41,7 @@ func (c *Client) brokerProgram(ctx context.Context, id int32) migrate.Program {
 
 // ClusterID returns the ID of the cluster.
 func (c *Client) ClusterID(ctx context.Context) (string, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	meta, err := c.adm.BrokerMetadata(ctx)
 	return meta.Cluster, err

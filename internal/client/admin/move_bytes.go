@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // MoveBytes is the amount of data that moves concern, summed over the new replicas.
@@ -24,7 +25,7 @@ type MoveBytes struct {
 func (m Move) added() int64 {
 	var n int64
 	for _, id := range m.To {
-		if !slices.Contains(m.From, id) && !slices.Contains(deref(m.partition).Replicas, id) {
+		if !slices.Contains(m.From, id) && !slices.Contains(ptr.Deref(m.partition).Replicas, id) {
 			n++
 		}
 	}
@@ -63,7 +64,7 @@ func (c *Client) MeasureMoves(ctx context.Context, moves []Move) (MoveBytes, err
 func (c *Client) replicaSizes(
 	ctx context.Context, partitions kadm.TopicsSet,
 ) (map[model.TopicPartition]MoveBytes, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	sizes := make(map[model.TopicPartition]MoveBytes)
 	brokers, err := c.adm.DescribeAllLogDirs(ctx, partitions)

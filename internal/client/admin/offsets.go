@@ -94,19 +94,20 @@ func LookupOffset(l kadm.ListedOffsets, topic string, p int32) *int64 {
 // OffsetRanges holds the log start offsets, last stable offsets and end offsets of topics.
 type OffsetRanges struct {
 	Starts, Stable, Ends kadm.ListedOffsets
-	gaps                 gap.Topics
+	Gaps                 gap.Topics
 }
 
-// offsetRanges is ListOffsetRanges for a caller that counts records.
-func (c *Client) offsetRanges(ctx context.Context, topics []string) (OffsetRanges, error) {
+// ReadOffsetRanges is ListOffsetRanges for a caller that counts records.
+func (c *Client) ReadOffsetRanges(ctx context.Context, topics []string) (OffsetRanges, error) {
 	ranges, err := ListOffsetRanges(ctx, c.adm, topics)
 	if err == nil {
-		ranges.gaps, err = c.gapsBelow(ctx, ranges.Ends)
+		ranges.Gaps, err = c.GapsBelow(ctx, ranges.Ends)
 	}
 	return ranges, err
 }
 
-func (c *Client) gapsBelow(ctx context.Context, ends kadm.ListedOffsets) (gap.Topics, error) {
+// GapsBelow returns the ranges of offsets that hold no records, in the partitions of ends.
+func (c *Client) GapsBelow(ctx context.Context, ends kadm.ListedOffsets) (gap.Topics, error) {
 	return Retry(ctx, func() (gap.Topics, error) { return fetch.GapsBelow(ctx, c.cl, ends) })
 }
 
@@ -118,7 +119,7 @@ func (r OffsetRanges) groupPartition(topic string, partition int32) GroupPartiti
 		Start:     LookupOffset(r.Starts, topic, partition),
 		Stable:    LookupOffset(r.Stable, topic, partition),
 		End:       LookupOffset(r.Ends, topic, partition),
-		gaps:      r.gaps.Of(topic, partition),
+		gaps:      r.Gaps.Of(topic, partition),
 	}
 }
 
@@ -145,10 +146,10 @@ func ListOffsetRanges(ctx context.Context, adm *kadm.Client, topics []string) (e
 	return e, err
 }
 
-// committedOffsets fetches a group's committed offsets. An error for any partition of an existing
+// CommittedOffsets fetches a group's committed offsets. An error for any partition of an existing
 // topic fails the whole call, because that partition would otherwise appear to have no committed
 // offset.
-func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
+func CommittedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
 	committed, err := Retry(ctx, func() (kadm.OffsetResponses, error) { return adm.FetchOffsets(ctx, group) })
 	for _, o := range committed.Sorted() {
 		if o.Err != nil && !errors.Is(o.Err, kerr.UnknownTopicOrPartition) && !errors.Is(o.Err, kerr.UnknownTopicID) {

@@ -36,7 +36,7 @@ func awaitOffsets(ctx context.Context, list ListFunc, scope kadm.TopicsSet) (kad
 func ListEach(ctx context.Context, list ListFunc, topics []string) (kadm.ListedOffsets, error) {
 	timeout := displayTimeout
 	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/probeShare) // the caller has further requests to make
+		timeout = min(timeout, time.Until(deadline)/ProbeShare) // the caller has further requests to make
 	}
 	retries, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -44,7 +44,7 @@ type QuorumReplica struct {
 
 // DescribeQuorum asks the active controller for the state of the quorum.
 func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	resp, err := describeQuorumRequest().RequestWith(ctx, Retrying(c.cl))
 	if err == nil {
@@ -193,7 +193,7 @@ func ParseEndpoints(words []string) (listeners []kmsg.AddRaftVoterRequestListene
 
 // AddVoter makes an observer a voter that the other controllers reach at the listeners.
 func (c *Client) AddVoter(ctx context.Context, r QuorumReplica, listeners []kmsg.AddRaftVoterRequestListener) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrAddRaftVoterRequest()
 	req.VoterID = r.ID
@@ -210,7 +210,7 @@ func (c *Client) AddVoter(ctx context.Context, r QuorumReplica, listeners []kmsg
 
 // RemoveVoter makes a voter an observer.
 func (c *Client) RemoveVoter(ctx context.Context, id int32, directory model.UUID) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID = id
@@ -224,7 +224,7 @@ func (c *Client) RemoveVoter(ctx context.Context, id int32, directory model.UUID
 
 // UnregisterBroker removes a broker's registration.
 func (c *Client) UnregisterBroker(ctx context.Context, id int32) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/quota"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // DefaultEntity is the name of the default entity of a type, in Kafka's notation.
@@ -45,12 +46,14 @@ type Quota struct {
 }
 
 // Entity returns the entity that the quota applies to.
-func (q Quota) Entity() QuotaEntity { return QuotaEntity{deref(q.User), deref(q.Client), deref(q.IP)} }
+func (q Quota) Entity() QuotaEntity {
+	return QuotaEntity{ptr.Deref(q.User), ptr.Deref(q.Client), ptr.Deref(q.IP)}
+}
 
 // ListQuotas returns the quotas of the entities that have the components of filter. The zero
 // filter matches all.
 func (c *Client) ListQuotas(ctx context.Context, filter QuotaEntity) (items []Quota, err error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	var components []kadm.DescribeClientQuotaComponent
 	for _, p := range filter.parts() {
@@ -112,7 +115,7 @@ type QuotaChange struct {
 
 // AlterQuotas changes the quotas of an entity.
 func (c *Client) AlterQuotas(ctx context.Context, entity QuotaEntity, changes []QuotaChange) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	entry := kadm.AlterClientQuotaEntry{Entity: entity.parts()}
 	for _, change := range changes {

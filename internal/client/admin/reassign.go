@@ -98,9 +98,9 @@ func (s *Cluster) PlanReassignment(spec ReassignSpec) (*Reassignment, error) {
 		case spec.Cancel:
 			to = p.Replicas
 		case spec.Continue:
-			to = p.target()
+			to = p.Target()
 		case to == nil && len(spec.LogDirs) > 0:
-			to = p.target()
+			to = p.Target()
 			if !slices.ContainsFunc(to, func(id int32) bool { return spec.LogDirs[id] != "" }) {
 				continue
 			}
@@ -125,7 +125,7 @@ func (plan *Reassignment) add(p *Partition, to []int32) {
 		plan.Running++
 		plan.want[p.TopicPartition] = to
 	}
-	m := Move{Topic: p.Topic, Partition: p.Partition, From: p.target(), To: to, partition: p}
+	m := Move{Topic: p.Topic, Partition: p.Partition, From: p.Target(), To: to, partition: p}
 	plan.selected = append(plan.selected, m)
 	if !slices.Equal(m.From, to) {
 		plan.Moves = append(plan.Moves, m)
@@ -252,7 +252,7 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 // replicas. It adds replicas on the least used rack, and within it on the least loaded broker. It
 // removes out-of-sync replicas first, then those that share a rack, then the last in the list.
 func (s *Cluster) withReplicationFactor(p *Partition, factor int, loads map[int32]int) ([]int32, error) {
-	to := slices.Clone(p.target())
+	to := slices.Clone(p.Target())
 	racks := func() map[string]int {
 		m := make(map[string]int)
 		for _, id := range to {

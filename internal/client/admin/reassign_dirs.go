@@ -36,7 +36,7 @@ func (c *Client) logDirs(ctx context.Context, brokers []int32) (kadm.DescribedAl
 	all := kadm.DescribedAllLogDirs{}
 	var errs []error
 	for _, id := range brokers {
-		step, cancel := c.step(ctx)
+		step, cancel := c.Step(ctx)
 		dirs, err := Retry(step, func() (kadm.DescribedLogDirs, error) {
 			return c.adm.DescribeBrokerLogDirs(step, id, nil)
 		})
@@ -74,7 +74,7 @@ type DirMove struct {
 
 // DirMoves returns the running moves between log directories. The error concerns the brokers that did not respond.
 func (c *Client) DirMoves(ctx context.Context) (moves []DirMove, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/probeShare)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	all, err := c.adm.DescribeAllLogDirs(ctx, nil)
 	for _, id := range slices.Sorted(maps.Keys(all)) {
@@ -198,7 +198,7 @@ func (plan *Reassignment) addDir(m *Move, index int, wanted map[ReplicaID]string
 // remembers the directory for it (KIP-113). So this comes before the reassignment, and the new replica is
 // copied only once. If early is not set, it instead waits for such replicas.
 func (c *Client) startDirMoves(ctx context.Context, plan *Reassignment, early bool) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	isMissing := func(err error) bool { return errors.Is(err, kerr.ReplicaNotAvailable) }
 	for _, id := range plan.dirBrokers() {

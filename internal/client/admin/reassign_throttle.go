@@ -21,7 +21,7 @@ import (
 // sets the same configs as kafka-reassign-partitions.sh. Call it before StartReassignment, and call
 // RemoveThrottle in the end, also after an error.
 func (c *Client) SetThrottle(ctx context.Context, s *Cluster, plan *Reassignment, rate int64) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	lists, rates, err := s.throttlesOf(plan)
 	if err != nil {
@@ -153,7 +153,7 @@ func (c *Client) RemoveThrottle(ctx context.Context, plan *Reassignment) error {
 	if len(plan.intent.Throttles) == 0 {
 		return nil
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	err := c.checkNoMoves(ctx, plan)
 	if err == nil {

@@ -11,8 +11,8 @@ import (
 // PlanUnpin returns the partitions of a topic, or of all topics if it is "", that automatic rebalancing
 // leaves alone because an operator has, or may have, assigned them. No Move of the result changes replicas.
 func (s *Cluster) PlanUnpin(topic string, partitions []int32) ([]Move, error) {
-	if s.balancerErr != nil {
-		return nil, fmt.Errorf("cannot read which partitions are pinned: %w", s.balancerErr)
+	if s.BalancerErr != nil {
+		return nil, fmt.Errorf("cannot read which partitions are pinned: %w", s.BalancerErr)
 	}
 	if s.ReassignmentsErr != nil {
 		return nil, s.ReassignmentsErr
@@ -29,9 +29,9 @@ func (s *Cluster) PlanUnpin(topic string, partitions []int32) ([]Move, error) {
 	}
 	pinned := []Move{}
 	for _, p := range parts {
-		if s.pin(p.TopicPartition) != balance.Unpinned {
+		if s.Pin(p.TopicPartition) != balance.Unpinned {
 			// The request names the current replicas, so a controller that ignores its intent moves nothing.
-			pinned = append(pinned, Move{Topic: p.Topic, Partition: p.Partition, From: p.target(), To: p.target()})
+			pinned = append(pinned, Move{Topic: p.Topic, Partition: p.Partition, From: p.Target(), To: p.Target()})
 		}
 	}
 	return pinned, nil

@@ -21,9 +21,9 @@ func (s *Cluster) reassignmentWarnings(plan *Reassignment) (warnings []string) {
 		}
 	}
 
-	racks := balance.NewRacks(s.plannerBrokers())
+	racks := balance.NewRacks(s.PlannerBrokers())
 	warn("the plan leaves %s in fewer racks than possible (first: %s), so the loss of one zone takes several replicas",
-		func(m Move) bool { return racks.Narrow(nodeIDs(m.To)) })
+		func(m Move) bool { return racks.Narrow(NodeIDs(m.To)) })
 	warn("the plan leaves %s with fewer replicas than min.insync.replicas (first: %s)",
 		func(m Move) bool { return len(m.To) < m.partition.MinISR })
 	warn("the plan leaves %s with no more replicas than min.insync.replicas (first: %s), "+

@@ -80,7 +80,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
 	plan.Warnings = s.moveWarnings(candidates, moves, task)
 	if task == Drain {
-		for _, p := range after.impossibleFactors() {
+		for _, p := range after.ImpossibleFactors() {
 			plan.Warnings = append(plan.Warnings, "once the drain starts, "+p.What)
 		}
 	}
@@ -168,14 +168,14 @@ func (s *Cluster) blocked() bool {
 
 // The fixes for replicas on unregistered brokers that no rebalance can replace.
 const (
-	fixOffline = "start the broker again with its disks, or its records are lost; `ottla doctor` shows the options"
-	fixTooFew  = "add a broker, or lower the replication factor with `ottla cluster reassign TOPIC --replication-factor N`"
+	FixOffline = "start the broker again with its disks, or its records are lost; `ottla doctor` shows the options"
+	FixTooFew  = "add a broker, or lower the replication factor with `ottla cluster reassign TOPIC --replication-factor N`"
 )
 
-// orphanFix returns "" unless the partition has replicas on unregistered brokers that no rebalance can replace.
-func (s *Cluster) orphanFix(p *Partition) string {
+// OrphanFix returns "" unless the partition has replicas on unregistered brokers that no rebalance can replace.
+func (s *Cluster) OrphanFix(p *Partition) string {
 	gone := 0
-	target := p.target()
+	target := p.Target()
 	for _, id := range target {
 		if s.Broker(id) == nil {
 			gone++
@@ -185,7 +185,7 @@ func (s *Cluster) orphanFix(p *Partition) string {
 		return ""
 	}
 	if p.Leader < 0 {
-		return fixOffline
+		return FixOffline
 	}
 	for _, b := range s.Brokers {
 		if b.State == "live" && b.Task != balance.TaskDrain && !slices.Contains(target, b.ID) {
@@ -193,7 +193,7 @@ func (s *Cluster) orphanFix(p *Partition) string {
 		}
 	}
 	if gone > 0 {
-		return fixTooFew
+		return FixTooFew
 	}
 	return ""
 }
@@ -202,11 +202,11 @@ func (s *Cluster) orphanFix(p *Partition) string {
 func (s *Cluster) orphans() error {
 	var errs []error
 	for _, kind := range []struct{ why, fix string }{
-		{"there is no leader to copy from", fixOffline}, {"there are too few brokers", fixTooFew},
+		{"there is no leader to copy from", FixOffline}, {"there are too few brokers", FixTooFew},
 	} {
 		var found []model.TopicPartition
 		for i := range s.Partitions {
-			if p := &s.Partitions[i]; s.orphanFix(p) == kind.fix {
+			if p := &s.Partitions[i]; s.OrphanFix(p) == kind.fix {
 				found = append(found, p.TopicPartition)
 			}
 		}
@@ -292,15 +292,15 @@ func (s *Cluster) plannerInput() (candidates []balance.Broker, parts []balance.P
 	for _, p := range s.Partitions {
 		placed := balance.Placement{
 			TopicPartition: p.TopicPartition,
-			Replicas:       nodeIDs(p.target()),
-			Pin:            s.pin(p.TopicPartition),
+			Replicas:       NodeIDs(p.Target()),
+			Pin:            s.Pin(p.TopicPartition),
 			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
 				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
 			}),
 		}
 		parts = append(parts, placed)
 	}
-	return s.plannerBrokers(), parts
+	return s.PlannerBrokers(), parts
 }
 
 // Remaining returns the number of partitions that are moving or that the brokers' tasks will still

@@ -27,46 +27,37 @@ type Position struct {
 // if it could not be read before ctx ended, for example without the right to read the topic.
 func (c *Client) RecordTimes(ctx context.Context, positions []Position) map[Position]time.Time {
 	times := make(map[Position]time.Time)
-	found, _ := c.firstRecords(ctx, positions, recordQuery{count: 1, pastStable: true})
+	found, _ := c.FirstRecords(ctx, positions, RecordQuery{Count: 1, pastStable: true})
 	for p, records := range found {
 		if len(records) == 0 {
 			times[p] = time.Time{}
-		} else if records[0].at.UnixMilli() >= 0 {
-			times[p] = records[0].at
+		} else if records[0].At.UnixMilli() >= 0 {
+			times[p] = records[0].At
 		}
 	}
 	return times
 }
 
-// A recordStamp is where and when a record was written.
-type recordStamp struct {
-	offset        int64
-	at            time.Time
-	transactional bool
+// A RecordStamp is where and when a record was written.
+type RecordStamp struct {
+	Offset        int64
+	At            time.Time
+	Transactional bool
 }
 
-// writtenBy returns the record's timestamp, unless that is well after now. It is then from a wrong clock, and the
-// record may be of any age.
-func (r recordStamp) writtenBy(now time.Time) time.Time {
-	if r.at.Sub(now) > minStallTimeout {
-		return time.UnixMilli(0)
-	}
-	return r.at
-}
-
-// A recordQuery selects the first records that are not aborted.
-type recordQuery struct {
-	count int
+// A RecordQuery selects the first records that are not aborted.
+type RecordQuery struct {
+	Count int
 	// pastStable includes the records from an open transaction on, which only read_uncommitted consumers see.
 	pastStable bool
 }
 
-// firstRecords returns the first records at or after each position. It omits the positions that it cannot read, and
+// FirstRecords returns the first records at or after each position. It omits the positions that it cannot read, and
 // returns the first error.
-func (c *Client) firstRecords(
-	ctx context.Context, positions []Position, query recordQuery,
-) (map[Position][]recordStamp, error) {
-	found := make(map[Position][]recordStamp)
+func (c *Client) FirstRecords(
+	ctx context.Context, positions []Position, query RecordQuery,
+) (map[Position][]RecordStamp, error) {
+	found := make(map[Position][]RecordStamp)
 	topics := make(kadm.TopicsSet)
 	for _, p := range positions {
 		topics.Add(p.Topic)
@@ -74,7 +65,7 @@ func (c *Client) firstRecords(
 	if len(topics) == 0 {
 		return found, nil
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	details, failed := c.adm.ListTopicsWithInternal(ctx, topics.Topics()...)
 	if failed != nil {
@@ -95,10 +86,10 @@ func (c *Client) firstRecords(
 	return found, failed
 }
 
-// recordsAt is firstRecords for one position.
+// recordsAt is FirstRecords for one position.
 func (c *Client) recordsAt(
-	ctx context.Context, codecs *batch.Codecs, topic kadm.TopicDetail, p Position, query recordQuery,
-) (found []recordStamp, _ error) {
+	ctx context.Context, codecs *batch.Codecs, topic kadm.TopicDetail, p Position, query RecordQuery,
+) (found []RecordStamp, _ error) {
 	// The first batch usually suffices, but an aborted transaction can be long, so the fetches grow.
 	const (
 		maxFetches    = 16
@@ -125,10 +116,10 @@ func (c *Client) recordsAt(
 					return nil, err
 				}
 				if int64(r.Offset) >= p.Offset {
-					stamp := recordStamp{int64(r.Offset), time.UnixMilli(r.Timestamp), b.Kind != fetch.Plain}
+					stamp := RecordStamp{int64(r.Offset), time.UnixMilli(r.Timestamp), b.Kind != fetch.Plain}
 					found = append(found, stamp)
 				}
-				if len(found) == query.count {
+				if len(found) == query.Count {
 					return found, nil
 				}
 			}

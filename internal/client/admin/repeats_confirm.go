@@ -34,7 +34,7 @@ func (c *Client) ConfirmTopic(ctx context.Context, want TopicSpec, err error) er
 	if !c.repeats.Lost(kmsg.CreateTopics) || !errors.Is(err, kerr.TopicAlreadyExists) {
 		return err
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	err = c.comparePartitions(ctx, want, 1)
 	if err == nil {
@@ -51,7 +51,7 @@ func (c *Client) ConfirmPartitions(ctx context.Context, want TopicSpec, err erro
 	if !c.repeats.Lost(kmsg.CreatePartitions) || !errors.Is(err, kerr.InvalidPartitions) {
 		return err
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	if want.Partitions < 1 { // unlike at a creation, this does not select a default
 		return err

@@ -59,16 +59,16 @@ func (m *OffsetChange) Records() int64 { return max(m.To-*m.From, *m.From-m.To) 
 // PlanReset returns the new offset of each partition, limited to the range of its log. It fails
 // if the group has members. The group need not exist.
 func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	g, err := c.checkInactive(ctx, spec.Group)
 	if err != nil {
 		return nil, err
 	}
-	if g != nil && spec.Share && g.Type != shareGroup {
+	if g != nil && spec.Share && g.Type != ShareGroup {
 		return nil, notShareGroup(g)
 	}
-	share := spec.Share || g != nil && g.Type == shareGroup
+	share := spec.Share || g != nil && g.Type == ShareGroup
 	scope, committed, err := c.selectOffsets(ctx, spec.Group, share, spec.Partitions)
 	if err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (c *Client) PlanReset(ctx context.Context, spec ResetSpec) ([]OffsetChange,
 	if ranges.Ends, err = awaitOffsets(ctx, c.adm.ListEndOffsets, scope); err != nil {
 		return nil, err
 	}
-	if ranges.gaps, err = c.gapsBelow(ctx, ranges.Ends); err != nil {
+	if ranges.Gaps, err = c.GapsBelow(ctx, ranges.Ends); err != nil {
 		return nil, err
 	}
 	var atTime kadm.ListedOffsets
@@ -112,7 +112,7 @@ func (m *OffsetChange) resolve(spec ResetSpec, ranges OffsetRanges, atTime kadm.
 	if err := cmp.Or(startErr, endErr); err != nil {
 		return err
 	}
-	gaps := ranges.gaps.Of(m.Topic, m.Partition)
+	gaps := ranges.Gaps.Of(m.Topic, m.Partition)
 	switch spec.Strategy {
 	case ToEarliest:
 		m.To = start
@@ -153,9 +153,9 @@ func (c *Client) selectOffsets(
 	ctx context.Context, group string, share bool, selection PartitionSet,
 ) (_ kadm.TopicsSet, committed kadm.OffsetResponses, err error) {
 	if share {
-		committed, err = c.shareStarts(ctx, group)
+		committed, err = c.ShareStarts(ctx, group)
 	} else {
-		committed, err = committedOffsets(ctx, c.adm, group)
+		committed, err = CommittedOffsets(ctx, c.adm, group)
 	}
 	if err != nil {
 		return nil, nil, GroupError(group, err)
@@ -230,7 +230,7 @@ func (m *OffsetChange) clamp(start, end int64) {
 // ResetOffsets commits the new offsets without joining the group, like a consumer with manually
 // assigned partitions. For a share group it sets the start offsets. changes must come from PlanReset.
 func (c *Client) ResetOffsets(ctx context.Context, group string, changes []OffsetChange) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	if len(changes) > 0 && changes[0].share {
 		return c.alterShareOffsets(ctx, group, changes)
@@ -259,17 +259,17 @@ func (c *Client) ResetOffsets(ctx context.Context, group string, changes []Offse
 func (c *Client) DeleteOffsets(
 	ctx context.Context, group string, selection PartitionSet,
 ) (deleted []model.TopicPartition, err error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	g, err := c.members(ctx, group)
 	if err != nil {
 		return nil, GroupError(group, err)
 	}
-	scope, _, err := c.selectOffsets(ctx, group, g.Type == shareGroup, selection)
+	scope, _, err := c.selectOffsets(ctx, group, g.Type == ShareGroup, selection)
 	if err != nil {
 		return nil, err
 	}
-	if g.Type == shareGroup {
+	if g.Type == ShareGroup {
 		return c.deleteShareOffsets(ctx, group, selection, scope)
 	}
 	resp, err := Retry(ctx, func() (kadm.DeleteOffsetsResponses, error) {

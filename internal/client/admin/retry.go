@@ -93,7 +93,7 @@ func (p preferring) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 
 // isTransient reports whether a request that failed with err is likely to succeed soon.
 func isTransient(err error) bool {
-	if errors.Is(err, errNoCoordinator) { // its partition is offline
+	if errors.Is(err, ErrNoCoordinator) { // its partition is offline
 		return false
 	}
 	var shards *kadm.ShardErrors

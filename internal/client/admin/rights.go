@@ -8,25 +8,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// isHidden reports whether a listing has shown that the user may not describe a coordinator's topic.
-func (c *Client) isHidden(topic string) bool {
+// IsHidden reports whether a listing has shown that the user may not describe a coordinator's topic.
+func (c *Client) IsHidden(topic string) bool {
 	_, hidden := c.hidden.Load(topic)
 	return hidden
 }
 
-// forbidden returns, in order, the topics on which the user is known not to have a right. It is not the complement of
+// Forbidden returns, in order, the topics on which the user is known not to have a right. It is not the complement of
 // permitted: if the request fails, or a topic has been deleted, neither function returns the topic.
-func (c *Client) forbidden(ctx context.Context, op kmsg.ACLOperation, topics []string) []string {
-	_, denied := c.splitByRight(ctx, op, topics)
+func (c *Client) Forbidden(ctx context.Context, op kmsg.ACLOperation, topics []string) []string {
+	_, denied := c.SplitByRight(ctx, op, topics)
 	slices.Sort(denied)
 	return denied
 }
 
-// withoutHiddenTxns removes the transactions that may only seem to hang, and reports whether there were any.
+// WithoutHiddenTxns removes the transactions that may only seem to hang, and reports whether there were any.
 // Coordinators silently omit the transactional IDs that the user may not describe, so another application's running
 // transaction looks like a transaction that no coordinator knows.
-func withoutHiddenTxns(open []OpenTransaction) (visible []OpenTransaction, hidden bool) {
-	visible = slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.hidden })
+func WithoutHiddenTxns(open []OpenTransaction) (visible []OpenTransaction, hidden bool) {
+	visible = slices.DeleteFunc(open, func(o OpenTransaction) bool { return o.Hidden })
 	return visible, len(visible) < len(open)
 }
 

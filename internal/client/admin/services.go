@@ -25,13 +25,13 @@ type ServiceLocation struct {
 // LocateService asks all brokers for the URL of a service, which needs Describe on the cluster. It leaves out a broker
 // that denies the request, does not respond in time, or is not Ottla.
 func (c *Client) LocateService(ctx context.Context, name string) (ServiceLocation, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	cluster, err := c.adm.BrokerMetadata(ctx)
 	if err != nil {
 		return ServiceLocation{}, err
 	}
-	nodes := make([]nodeState, len(cluster.Brokers))
+	nodes := make([]NodeState, len(cluster.Brokers))
 	var requests sync.WaitGroup
 	for i, b := range cluster.Brokers {
 		requests.Go(func() { nodes[i] = askBroker(ctx, c.cl.Broker(int(b.NodeID)), b.NodeID) })
@@ -40,8 +40,8 @@ func (c *Client) LocateService(ctx context.Context, name string) (ServiceLocatio
 
 	found := ServiceLocation{ClusterID: cluster.Cluster}
 	for i, n := range nodes {
-		found.Denied = found.Denied || errclass.Denied(n.err)
-		for _, part := range n.ownParts() {
+		found.Denied = found.Denied || errclass.Denied(n.Err)
+		for _, part := range n.OwnParts() {
 			if part.Name != name {
 				continue
 			}

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // A share group (KIP-932) has no committed offsets. Its start offset, below which it has finished
@@ -29,7 +29,7 @@ func shareMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	g, ok := described[name]
 	switch err = cmp.Or(g.Err, Unshard(err)); {
 	case IsUnsupported(err) || errors.Is(err, kerr.GroupIDNotFound):
-		return nil, errUnsupportedGroupType
+		return nil, ErrUnsupportedGroupType
 	case err != nil:
 		return nil, err
 	case !ok:
@@ -37,7 +37,7 @@ func shareMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	}
 	out := &Group{
 		Members: []Member{}, Partitions: []GroupPartition{},
-		Group: name, Type: shareGroup, State: g.GroupState, Protocol: g.Assignor, Coordinator: g.Coordinator.NodeID,
+		Group: name, Type: ShareGroup, State: g.GroupState, Protocol: g.Assignor, Coordinator: g.Coordinator.NodeID,
 		Epoch: g.GroupEpoch, TargetEpoch: g.AssignmentEpoch,
 	}
 	for _, m := range g.Members {
@@ -83,8 +83,8 @@ func (c *Client) sharePositions(ctx context.Context, name string) (map[model.Top
 	return all, nil
 }
 
-// shareStarts returns a share group's start offsets in the form of committed offsets.
-func (c *Client) shareStarts(ctx context.Context, name string) (kadm.OffsetResponses, error) {
+// ShareStarts returns a share group's start offsets in the form of committed offsets.
+func (c *Client) ShareStarts(ctx context.Context, name string) (kadm.OffsetResponses, error) {
 	positions, err := c.sharePositions(ctx, name)
 	starts := kadm.OffsetResponses{}
 	for tp, p := range positions {
@@ -108,7 +108,7 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 			topics[t] = true
 		}
 	}
-	listed, err := c.offsetRanges(ctx, slices.Sorted(maps.Keys(topics)))
+	listed, err := c.ReadOffsetRanges(ctx, slices.Sorted(maps.Keys(topics)))
 	if err != nil {
 		return err
 	}
@@ -129,12 +129,12 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 				if at.lag >= 0 {
 					p.Lag = &at.lag
 				} else if p.End != nil { // brokers before Kafka 4.2 report no lag
-					p.Lag = new(p.recordsFrom(at.start))
+					p.Lag = new(p.RecordsFrom(at.start))
 				}
 			}
 			var members []string
 			for _, m := range g.Members {
-				if m.Assigned.has(t.Topic, n) {
+				if m.Assigned.Has(t.Topic, n) {
 					members = append(members, m.ID)
 				}
 			}
@@ -142,7 +142,7 @@ func (c *Client) readShareOffsets(ctx context.Context, g *Group) error {
 			g.Partitions = append(g.Partitions, p)
 		}
 	}
-	g.Lag = g.committedLag()
+	g.Lag = g.CommittedLag()
 	return nil
 }
 
@@ -229,13 +229,13 @@ func notShareGroup(g *Group) error {
 // CheckShareWorker returns an error if a worker could not consume a topic in a share group. skips
 // reports that the group is about to skip the records that the topic already has.
 func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (skips bool, _ error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	if _, err := TopicDetail(ctx, c.adm, topic); err != nil {
 		return false, err
 	}
 	switch g, err := c.members(ctx, group); {
-	case err == nil && g.Type != shareGroup:
+	case err == nil && g.Type != ShareGroup:
 		return false, notShareGroup(g)
 	case err != nil && !errors.Is(err, kerr.GroupIDNotFound):
 		return false, GroupError(group, err)
@@ -249,10 +249,10 @@ func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (ski
 		c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)["share.auto.offset.reset"] != "latest" {
 		return false, nil //nolint:nilerr // the result is only a hint
 	}
-	listed, _ := c.offsetRanges(ctx, []string{topic})
+	listed, _ := c.ReadOffsetRanges(ctx, []string{topic})
 	listed.Ends.Each(func(end kadm.ListedOffset) {
 		start, _ := listed.Starts.Lookup(topic, end.Partition)
-		skips = skips || listed.gaps.Of(topic, end.Partition).Count(start.Offset, end.Offset) > 0
+		skips = skips || listed.Gaps.Of(topic, end.Partition).Count(start.Offset, end.Offset) > 0
 	})
 	return skips, nil
 }
@@ -286,59 +286,9 @@ func (c *Client) configValues(ctx context.Context, kind kmsg.ConfigResourceType,
 	}
 	values := map[string]string{}
 	for _, e := range resp.Resources[0].Configs {
-		values[e.Name] = deref(e.Value)
+		values[e.Name] = ptr.Deref(e.Value)
 	}
 	return values
-}
-
-// beyondEndProblems reports a share group whose start offset is beyond the log end offset.
-func (g *Group) beyondEndProblems() []Problem {
-	var ahead []GroupPartition
-	for _, p := range g.Partitions {
-		if p.Committed != nil && p.End != nil && *p.Committed > *p.End {
-			ahead = append(ahead, p)
-		}
-	}
-	if len(ahead) == 0 {
-		return nil
-	}
-	p := ahead[0]
-	what := fmt.Sprintf(
-		"share group %s skips new records in %s (first: %s): its start offset %d is beyond the log end offset %d",
-		g.Group, human.Count(len(ahead), "partition", "partitions"), p.name(), *p.Committed, *p.End,
-	)
-	fix := fmt.Sprintf(
-		"the log was truncated, or the offset was reset too far; stop the group's members, and run "+
-			"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
-		human.ShellWord(g.Group), p.Topic, p.Partition,
-	)
-	return []Problem{{Bad, what, fix}}
-}
-
-// shareProblems reports a share group whose members get no partitions, that is about to skip records,
-// or whose dead-letter topic cannot be used.
-func (c *Client) shareProblems(ctx context.Context, was, now *Group) (found []Problem) {
-	if now.Type != shareGroup {
-		return nil
-	}
-	idle := func(g *Group) bool {
-		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
-			!slices.ContainsFunc(g.Partitions, func(p GroupPartition) bool {
-				return p.Member != "" || p.Committed != nil
-			})
-	}
-	if idle(was) && idle(now) {
-		found = append(found, Problem{
-			Warn,
-			fmt.Sprintf("share group %s has members but no assigned partitions: its state cannot be initialized in %s",
-				now.Group, model.ShareStateTopic),
-			"check with `ottla topic describe " + model.ShareStateTopic +
-				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
-		})
-	}
-	found = append(found, now.beyondEndProblems()...)
-	topic, _ := c.ShareSettings(ctx, now.Group)
-	return append(found, c.DeadLetterProblems(ctx, now.Group, topic)...)
 }
 
 // DeadLetterTopicKey is the group config that names a share group's dead-letter topic.
@@ -347,7 +297,7 @@ const DeadLetterTopicKey = "errors.deadletterqueue.topic.name"
 // ShareSettings returns a share group's dead-letter topic and delivery count limit, or zero values if
 // they cannot be read.
 func (c *Client) ShareSettings(ctx context.Context, group string) (deadLetterTopic string, limit int) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	values := c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)
 	limit, _ = strconv.Atoi(values["share.delivery.count.limit"])
@@ -359,7 +309,7 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 	if topic == "" {
 		return nil
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	meta, err := c.adm.BrokerMetadata(ctx)
 	if err != nil || len(meta.Brokers) == 0 {
@@ -387,32 +337,4 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 		fmt.Sprintf("share group %s cannot write dead letters: its dead-letter topic %s %s", group, topic, why),
 		fix,
 	})
-}
-
-// explainShare returns the findings from two samples of a share group.
-func (c *Client) explainShare(ctx context.Context, was, now *Group) []Finding {
-	found := now.topicFindings()
-	for _, p := range c.shareProblems(ctx, was, now) {
-		found = append(found, Finding{"The " + p.What + ".", p.Fix})
-	}
-	switch why := c.shareStall(ctx, was, now); {
-	case len(now.Members) == 0:
-		found = append(found, now.stateFindings(false, 0, nil)...)
-	case why != "":
-		found = append(found, Finding{
-			"The group " + why + ".",
-			"its consumers may be slow, or hold records without acknowledging them; " +
-				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
-				"which is delivered again after share.record.lock.duration.ms",
-		})
-	case now.Lag > 0:
-		found = append(found, Finding{
-			fmt.Sprintf("The group is making progress, and has %s left.", human.Count(now.Lag, "record", "records")),
-			"add consumers to finish sooner; they may outnumber the partitions",
-		})
-	}
-	if len(found) == 0 {
-		return []Finding{{fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State), ""}}
-	}
-	return found
 }

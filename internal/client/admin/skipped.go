@@ -1,12 +1,9 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/errclass"
 )
@@ -15,9 +12,9 @@ import (
 // would pass for health. So a check that cannot run becomes a warning that names it, and the other checks go on.
 // Scripts know only the levels bad and warn, so a fixed wording marks these warnings instead of a third level.
 const (
-	notChecked    = " could not be checked"
-	deniedSuffix  = notChecked + ": access is denied"
-	skippedPrefix = "skipped: "
+	NotChecked    = " could not be checked"
+	deniedSuffix  = NotChecked + ": access is denied"
+	SkippedPrefix = "skipped: "
 )
 
 // A Check describes a health check, for the report that it was skipped.
@@ -27,25 +24,8 @@ type Check struct {
 	Remedy  string // for an error other than a denial; the default is to try again
 }
 
-const describeCluster = "Describe on the cluster"
-
-// The checks of a cluster that need a right.
-var (
-	nodeCheck         = Check{Subject: "the disks and writes of the nodes", Right: describeCluster}
-	quorumCheck       = Check{Subject: "the controller quorum", Right: describeCluster}
-	serviceCheck      = Check{Subject: "listeners and services", Right: describeCluster}
-	spaceCheck        = Check{Subject: "free disk space", Right: describeCluster}
-	corruptionCheck   = Check{Subject: "corrupt replicas", Right: describeCluster}
-	groupListCheck    = Check{Subject: "the full list of groups", Right: describeCluster}
-	reassignmentCheck = Check{
-		Subject: "running reassignments", Right: describeCluster, Remedy: "check the active controller",
-	}
-	minISRCheck       = Check{Subject: "min.insync.replicas", Right: "DescribeConfigs on the topics"}
-	brokerConfigCheck = Check{Subject: "the brokers' settings and drains", Right: "DescribeConfigs on the cluster"}
-	hiddenTopicCheck  = Check{Subject: "topics that are hidden from this user", Right: "Describe on all topics"}
-	openTxnCheck      = Check{Subject: "open transactions", Right: "Read on the topics"}
-	hangingTxnCheck   = Check{Subject: "hanging transactions", Right: "Describe on all transactional IDs"}
-)
+// HangingTxnCheck is the check for transactions that no coordinator will complete.
+var HangingTxnCheck = Check{Subject: "hanging transactions", Right: "Describe on all transactional IDs"}
 
 // Skipped returns the warning that err has kept the check from running, or nothing if err is nil.
 func (c Check) Skipped(err error) []Problem {
@@ -60,16 +40,16 @@ func (c Check) Skipped(err error) []Problem {
 		remedy = "run this again, or raise --timeout"
 	}
 	cause := strings.ReplaceAll(Unshard(err).Error(), "\n", "; ")
-	return []Problem{{Warn, c.Subject + notChecked + ": " + cause, skippedPrefix + remedy}}
+	return []Problem{{Warn, c.Subject + NotChecked + ": " + cause, SkippedPrefix + remedy}}
 }
 
 // Denied returns the warning that the user lacks the check's right.
 func (c Check) Denied() []Problem {
-	return []Problem{{Warn, c.Subject + deniedSuffix, skippedPrefix + "this needs " + c.Right}}
+	return []Problem{{Warn, c.Subject + deniedSuffix, SkippedPrefix + "this needs " + c.Right}}
 }
 
 // IsSkipped reports whether p only says that a check did not run.
-func (p Problem) IsSkipped() bool { return strings.HasPrefix(p.Fix, skippedPrefix) }
+func (p Problem) IsSkipped() bool { return strings.HasPrefix(p.Fix, SkippedPrefix) }
 
 // IsDenied reports whether p only says that the user lacks the right for a check.
 func (p Problem) IsDenied() bool { return p.IsSkipped() && strings.HasSuffix(p.What, deniedSuffix) }
@@ -108,25 +88,4 @@ func listSubjects(subjects []string) string {
 		return strings.Join(subjects, ", ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(subjects[:maxListed], ", "), len(subjects)-maxListed)
-}
-
-// skippedHealth returns the checks of Health whose input could not be read.
-func (s *Cluster) skippedHealth() (out []Problem) {
-	if s.nodesDenied() {
-		out = nodeCheck.Denied()
-	}
-	if s.quorumDenied { // the nodes' lists of what should run need the same right
-		out = slices.Concat(out, serviceCheck.Denied(), quorumCheck.Denied())
-	}
-	if s.QuorumErr == nil { // otherwise quorumHealth reports the cause
-		out = slices.Concat(out, reassignmentCheck.Skipped(s.ReassignmentsErr), brokerConfigCheck.Skipped(s.TasksErr))
-	}
-	return append(out, minISRCheck.Skipped(s.minISRErr)...)
-}
-
-// nodesDenied reports whether a node has refused to describe itself to this user.
-func (s *Cluster) nodesDenied() bool {
-	return slices.ContainsFunc(s.nodes, func(n nodeState) bool {
-		return errors.Is(n.err, kerr.ClusterAuthorizationFailed)
-	})
 }

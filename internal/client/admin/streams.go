@@ -20,7 +20,7 @@ import (
 // if the group does not exist.
 func (c *Client) members(ctx context.Context, name string) (*Group, error) {
 	g, err := groupMembers(ctx, c.adm, name)
-	if errors.Is(err, errUnsupportedGroupType) {
+	if errors.Is(err, ErrUnsupportedGroupType) {
 		return c.streamsMembers(ctx, name)
 	}
 	return g, err
@@ -44,7 +44,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 		err = ResponseError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 	}
 	if IsUnsupported(err) || errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, errUnsupportedGroupType
+		return nil, ErrUnsupportedGroupType
 	} else if err != nil {
 		return nil, err
 	}
@@ -105,8 +105,8 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	return out, nil
 }
 
-// notReady explains the state NotReady of a streams group.
-func (g *Group) notReady() Finding {
+// NotReady explains the state NotReady of a streams group.
+func (g *Group) NotReady() Finding {
 	if len(g.missing) > 0 {
 		return Finding{
 			fmt.Sprintf("The group gets no tasks, because its topology reads topics that do not exist: %s.",

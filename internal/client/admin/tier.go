@@ -15,23 +15,23 @@ import (
 	"ottla.dev/ottla/internal/metadata/status"
 )
 
-// An answer is one broker's result of an operation.
-type answer[T any] struct {
-	broker int32
-	value  T
-	err    error
+// An BrokerResponse is one broker's result of an operation.
+type BrokerResponse[T any] struct {
+	Broker int32
+	Value  T
+	Err    error
 }
 
-// askEach runs an operation on some brokers at once.
-func askEach[T any](ctx context.Context, c *Client, brokers []int32, name string, req any) []answer[T] {
-	ctx, cancel := c.step(ctx)
+// AskEach runs an operation on some brokers at once.
+func AskEach[T any](ctx context.Context, c *Client, brokers []int32, name string, req any) []BrokerResponse[T] {
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	answers := make([]answer[T], len(brokers))
+	answers := make([]BrokerResponse[T], len(brokers))
 	var wg sync.WaitGroup
 	for i, id := range brokers {
 		wg.Go(func() {
 			value, err := operation.Call[T](ctx, c.cl.Broker(int(id)), name, req)
-			answers[i] = answer[T]{broker: id, value: value, err: err}
+			answers[i] = BrokerResponse[T]{Broker: id, Value: value, Err: err}
 		})
 	}
 	wg.Wait()
@@ -43,10 +43,10 @@ func askEach[T any](ctx context.Context, c *Client, brokers []int32, name string
 func (c *Client) TieredPartitions(ctx context.Context, brokers []int32, topics ...string) ([]status.Partition, error) {
 	var all []status.Partition
 	var errs []error
-	for _, a := range askEach[status.Response](ctx, c, brokers, status.Describe, status.Request{Topics: topics}) {
-		all = append(all, a.value.Partitions...)
-		if a.err != nil && !errors.Is(a.err, operation.ErrUnsupported) {
-			errs = append(errs, fmt.Errorf("reading the state of tiered storage from broker %d: %w", a.broker, a.err))
+	for _, a := range AskEach[status.Response](ctx, c, brokers, status.Describe, status.Request{Topics: topics}) {
+		all = append(all, a.Value.Partitions...)
+		if a.Err != nil && !errors.Is(a.Err, operation.ErrUnsupported) {
+			errs = append(errs, fmt.Errorf("reading the state of tiered storage from broker %d: %w", a.Broker, a.Err))
 		}
 	}
 	// During a change of leader, two brokers may report a partition. The one with more records is the newer.

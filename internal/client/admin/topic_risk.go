@@ -57,7 +57,7 @@ func (c *Client) TopicRisks(ctx context.Context, change TopicChange, topics ...s
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	var risks []TopicRisk
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(topics))) {
@@ -115,7 +115,7 @@ type topicConfig struct {
 func (c *Client) retentionConfigs(ctx context.Context, topics ...string) map[string]topicConfigs {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.IncludeSynonyms = true
-	for _, topic := range c.permitted(ctx, kmsg.ACLOperationDescribeConfigs, topics) {
+	for _, topic := range c.Permitted(ctx, kmsg.ACLOperationDescribeConfigs, topics) {
 		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
 			ResourceType: kmsg.ConfigResourceTypeTopic,
 			ResourceName: topic,

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/connecttopic"
@@ -131,8 +132,8 @@ func (r TopicRole) facts() roleFacts {
 // Holds describes the contents of a topic with the role, such as "the schemas of a schema registry".
 func (r TopicRole) Holds() string { return r.facts().holds }
 
-// sqlCatalog is catalog.Topic, which the core build does not have. The names of SQL's topics are fixed.
-const sqlCatalog = "_ottla_sql"
+// SQLCatalogName is catalog.Topic, which the core build does not have. The names of SQL's topics are fixed.
+const SQLCatalogName = "_ottla_sql"
 
 // RoleByName returns the role of a topic that has a fixed or default name. exists reports whether the
 // cluster has a topic; a registry under any name is known by its ID topic.
@@ -158,12 +159,12 @@ func RoleByName(name string, exists func(topic string) bool) TopicRole {
 		return ConnectOffsetsTopic
 	case "connect-status", "connect-offsets-witness": // `ottla connect run` has the second in place of the first
 		return ConnectStatusTopic
-	case sqlCatalog:
+	case SQLCatalogName:
 		return SQLCatalogTopic
-	case sqlCatalog + "_status":
+	case SQLCatalogName + "_status":
 		return SQLReportsTopic
 	}
-	ofQuery := strings.HasPrefix(name, sqlCatalog+"-")
+	ofQuery := strings.HasPrefix(name, SQLCatalogName+"-")
 	switch {
 	case ofQuery && strings.HasSuffix(name, "-changelog"):
 		return SQLChangelogTopic
@@ -214,4 +215,12 @@ func RoleByRecord(key, value []byte) TopicRole {
 		return ConnectOffsetsTopic
 	}
 	return UserTopic
+}
+
+// HoldsState reports whether a service keeps its state in the topic through package statetopic.
+func (r TopicRole) HoldsState() bool {
+	return slices.Contains([]TopicRole{
+		SchemasTopic, SchemaIDsTopic, ConnectConfigsTopic, ConnectOffsetsTopic, ConnectStatusTopic, SQLCatalogTopic,
+		IcebergTopic,
+	}, r)
 }

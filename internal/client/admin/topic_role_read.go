@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// roleTimeout limits each search for evidence of a role, so that a broker that is down delays little.
-	roleTimeout = 3 * time.Second
+	// RoleTimeout limits each search for evidence of a role, so that a broker that is down delays little.
+	RoleTimeout = 3 * time.Second
 	// sampledRecords is how many records from the start of a partition may show the format of its topic.
 	sampledRecords = 32
 	// parallelSamples is how many topics are read at a time.
@@ -93,7 +93,7 @@ func SuggestsService(topic string) bool {
 
 // topicNames returns the topics that the user may describe.
 func (c *Client) topicNames(ctx context.Context) (map[string]bool, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.cl)
 	if err != nil {
@@ -111,7 +111,7 @@ func (c *Client) topicNames(ctx context.Context) (map[string]bool, error) {
 // compactedTopics returns those of the topics that are compacted. undescribed reports that the policy of
 // some is not known.
 func (c *Client) compactedTopics(ctx context.Context, topics []string) (compacted []string, undescribed bool) {
-	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RoleTimeout)
 	defer cancel()
 	configs := c.retentionConfigs(ctx, topics...)
 	for _, topic := range topics {
@@ -122,15 +122,15 @@ func (c *Client) compactedTopics(ctx context.Context, topics []string) (compacte
 	return compacted, len(configs) < len(topics)
 }
 
-// permitted returns those of the topics on which the user may perform an operation. Asking first keeps
+// Permitted returns those of the topics on which the user may perform an operation. Asking first keeps
 // denials, which the user did not cause, out of the cluster's audit log.
-func (c *Client) permitted(ctx context.Context, op kmsg.ACLOperation, topics []string) []string {
-	allowed, _ := c.splitByRight(ctx, op, topics)
+func (c *Client) Permitted(ctx context.Context, op kmsg.ACLOperation, topics []string) []string {
+	allowed, _ := c.SplitByRight(ctx, op, topics)
 	return allowed
 }
 
-// splitByRight sorts topics by whether the user may perform an operation. It omits a topic if that is unknown.
-func (c *Client) splitByRight(ctx context.Context, op kmsg.ACLOperation, topics []string) (allowed, denied []string) {
+// SplitByRight sorts topics by whether the user may perform an operation. It omits a topic if that is unknown.
+func (c *Client) SplitByRight(ctx context.Context, op kmsg.ACLOperation, topics []string) (allowed, denied []string) {
 	if len(topics) == 0 {
 		return nil, nil
 	}
@@ -158,7 +158,7 @@ func (c *Client) splitByRight(ctx context.Context, op kmsg.ACLOperation, topics 
 
 // announcedRoles returns the topics that Ottla's Connect workers name when they join their groups.
 func (c *Client) announcedRoles(ctx context.Context) map[string]TopicRole {
-	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RoleTimeout)
 	defer cancel()
 	roles := map[string]TopicRole{}
 	groups, _ := c.GroupsByName(ctx) // after an error, it has the groups of the brokers that responded
@@ -196,9 +196,9 @@ func (c *Client) announcedRoles(ctx context.Context) map[string]TopicRole {
 
 // rolesByRecords reads the start of one partition of each topic.
 func (c *Client) rolesByRecords(ctx context.Context, topics []string) map[string]TopicRole {
-	ctx, cancel := context.WithTimeout(ctx, roleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RoleTimeout)
 	defer cancel()
-	topics = c.permitted(ctx, kmsg.ACLOperationRead, topics)
+	topics = c.Permitted(ctx, kmsg.ACLOperationRead, topics)
 	if len(topics) == 0 {
 		return nil
 	}

@@ -29,7 +29,7 @@ type ListedTransaction struct {
 func (c *Client) ListTransactions(
 	ctx context.Context, producers []int64, states []string,
 ) (listed []ListedTransaction, err error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	var filter []string
 	for _, state := range states {
@@ -71,15 +71,15 @@ type Transaction struct {
 
 // txnStates lists all states of a transactional ID.
 var txnStates = []string{
-	"Empty", txnOngoing, txnPrepareCommit, txnPrepareAbort, "CompleteCommit", "CompleteAbort", "Dead", txnPrepareFence,
+	"Empty", TxnOngoing, TxnPrepareCommit, TxnPrepareAbort, "CompleteCommit", "CompleteAbort", "Dead", TxnPrepareFence,
 }
 
 // The states in which a transaction is open or completing, as named by DescribeTransactions.
 const (
-	txnOngoing       = "Ongoing"
-	txnPrepareCommit = "PrepareCommit"
-	txnPrepareAbort  = "PrepareAbort"
-	txnPrepareFence  = "PrepareEpochFence"
+	TxnOngoing       = "Ongoing"
+	TxnPrepareCommit = "PrepareCommit"
+	TxnPrepareAbort  = "PrepareAbort"
+	TxnPrepareFence  = "PrepareEpochFence"
 )
 
 func newTxnState(t *kadm.DescribedTransaction) Transaction {
@@ -87,7 +87,7 @@ func newTxnState(t *kadm.DescribedTransaction) Transaction {
 		t.TxnID, t.State, t.ProducerID, t.ProducerEpoch, t.TimeoutMillis, nil, t.Coordinator, newPartitions(t.Topics),
 	}
 	switch t.State {
-	case txnOngoing, txnPrepareCommit, txnPrepareAbort, txnPrepareFence:
+	case TxnOngoing, TxnPrepareCommit, TxnPrepareAbort, TxnPrepareFence:
 		if t.StartTimestamp >= 0 {
 			s.Started = new(human.Timestamp(t.StartTimestamp))
 		}
@@ -95,24 +95,25 @@ func newTxnState(t *kadm.DescribedTransaction) Transaction {
 	return s
 }
 
-func (t *Transaction) timeout() time.Duration {
+// TimeoutDuration returns the transaction timeout of the producer.
+func (t *Transaction) TimeoutDuration() time.Duration {
 	return time.Duration(t.TimeoutMs) * time.Millisecond
 }
 
 // DescribeTransaction returns the state of a transactional ID.
 func (c *Client) DescribeTransaction(ctx context.Context, id string) (*Transaction, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	t, err := describeTxn(ctx, c.adm, id)
+	t, err := DescribeTxn(ctx, c.adm, id)
 	if err != nil {
-		return nil, txnError(id, err)
+		return nil, TxnError(id, err)
 	}
 	return t, nil
 }
 
-// describeTxn queries the coordinator of a transactional ID. It returns
+// DescribeTxn queries the coordinator of a transactional ID. It returns
 // kerr.TransactionalIDNotFound if the ID does not exist.
-func describeTxn(ctx context.Context, adm *kadm.Client, id string) (*Transaction, error) {
+func DescribeTxn(ctx context.Context, adm *kadm.Client, id string) (*Transaction, error) {
 	if err := awaitCoordinator(ctx, func() error { return adm.FindTxnCoordinators(ctx, id)[id].Err }); err != nil {
 		return nil, err
 	}
@@ -139,7 +140,7 @@ func (c *Client) DescribeTransactions(ctx context.Context, ids []string) map[str
 	if len(ids) == 0 { // kadm would describe all
 		return found
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	described, _ := c.adm.DescribeTransactions(ctx, ids...)
 	for id, t := range described {

@@ -20,22 +20,22 @@ import (
 // a new producer would. The coordinator aborts the transaction and fences the old producer. The
 // result is the state before the abort.
 func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	t, err := describeTxn(ctx, c.adm, id)
+	t, err := DescribeTxn(ctx, c.adm, id)
 	if err != nil {
-		return nil, txnError(id, err)
+		return nil, TxnError(id, err)
 	}
 	switch t.State {
-	case txnOngoing:
-	case txnPrepareCommit:
+	case TxnOngoing:
+	case TxnPrepareCommit:
 		return nil, fmt.Errorf(
 			"transactional id %s: the transaction is already committing and cannot be aborted; "+
 				"`ottla txn explain %s` shows what it is waiting for",
 			id,
 			human.ShellWord(id),
 		)
-	case txnPrepareAbort, txnPrepareFence:
+	case TxnPrepareAbort, TxnPrepareFence:
 		return nil, fmt.Errorf(
 			"transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for",
 			id,
@@ -45,7 +45,7 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction,
 		return nil, fmt.Errorf("transactional id %s has no open transaction: its state is %s", id, t.State)
 	}
 	if err := initProducer(ctx, c.cl, t); err != nil {
-		return nil, txnError(id, err)
+		return nil, TxnError(id, err)
 	}
 	return t, nil
 }
@@ -78,11 +78,11 @@ func initProducer(ctx context.Context, client *kgo.Client, t *Transaction) error
 // marker directly to the partition (KIP-664). It fails if a coordinator still manages the
 // transaction.
 func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start int64) (*OpenTransaction, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	scope := make(kadm.TopicsSet)
 	scope.Add(topic, p)
-	open, err := c.openTxns(ctx, scope)
+	open, err := c.OpenTransactionsIn(ctx, scope)
 	if err != nil {
 		return nil, err
 	}

@@ -26,18 +26,18 @@ type OpenTransaction struct {
 	Txn         *Transaction    `json:"transaction,omitempty" show:"-"` // the coordinator's state for the producer, or nil
 	Hanging     string          `json:"hanging,omitempty"`              // why no coordinator will complete it; "" if it is not hanging
 
-	// hidden means that Txn may be nil only because the user may not describe the transactional ID.
-	hidden bool
+	// Hidden means that Txn may be nil only because the user may not describe the transactional ID.
+	Hidden bool `json:"-" show:"-"`
 }
 
 func (o *OpenTransaction) compare(b *OpenTransaction) int {
 	return cmp.Or(cmp.Compare(o.Topic, b.Topic), cmp.Compare(o.Partition, b.Partition), cmp.Compare(o.Start, b.Start))
 }
 
-// openTxns queries the partition leaders for open transactions, and the coordinators for the state
+// OpenTransactionsIn queries the partition leaders for open transactions, and the coordinators for the state
 // of each. A transaction may complete between the two queries, so it is reported as hanging only if
 // a second query of the leader still shows it as open. Those in mirror topics are left out.
-func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTransaction, error) {
+func (c *Client) OpenTransactionsIn(ctx context.Context, scope kadm.TopicsSet) ([]OpenTransaction, error) {
 	open, failed := openProducers(ctx, c.adm, scope)
 	open = c.withoutCopied(ctx, open)
 	if len(open) == 0 {
@@ -52,8 +52,8 @@ func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTran
 	again := make(kadm.TopicsSet)
 	for i := range open {
 		o := &open[i]
-		o.hidden = hides && isUnknown(*o)
-		o.classify(known[o.Producer])
+		o.Hidden = hides && isUnknown(*o)
+		o.Classify(known[o.Producer])
 		if o.Hanging != "" {
 			again.Add(o.Topic, o.Partition)
 		}
@@ -74,8 +74,8 @@ func (c *Client) openTxns(ctx context.Context, scope kadm.TopicsSet) ([]OpenTran
 	return open, failed
 }
 
-// classify sets Txn and Hanging from the coordinator's state t.
-func (o *OpenTransaction) classify(t *Transaction) {
+// Classify sets Txn and Hanging from the coordinator's state t.
+func (o *OpenTransaction) Classify(t *Transaction) {
 	o.Txn = t
 	o.Hanging = o.HangingReason(human.Piped)
 }
@@ -84,13 +84,13 @@ func (o *OpenTransaction) classify(t *Transaction) {
 // open or completing transaction that includes the partition.
 func (o *OpenTransaction) HangingReason(w human.Wording) string {
 	switch {
-	case o.hidden:
-		return "it may be running: to tell, this user needs " + hangingTxnCheck.Right
+	case o.Hidden:
+		return "it may be running: to tell, this user needs " + HangingTxnCheck.Right
 	case o.Txn == nil:
 		return "no coordinator knows its producer id"
 	case o.Txn.Started == nil:
 		return w.Pick("its transactional id has no open transaction", "its transactional id has no transaction open")
-	case !o.Txn.Partitions.has(o.Topic, o.Partition):
+	case !o.Txn.Partitions.Has(o.Topic, o.Partition):
 		return w.Pick("the current transaction of its transactional id does not include this partition",
 			"the transaction of its transactional id does not have this partition in it")
 	}
@@ -152,10 +152,10 @@ func (c *Client) txnsOf(ctx context.Context, open []OpenTransaction) (map[int64]
 	}
 	known := make(map[int64]*Transaction)
 	for _, l := range listed {
-		switch t, err := describeTxn(ctx, c.adm, l.ID); {
+		switch t, err := DescribeTxn(ctx, c.adm, l.ID); {
 		case errors.Is(err, kerr.TransactionalIDNotFound):
 		case err != nil:
-			return nil, txnError(l.ID, err)
+			return nil, TxnError(l.ID, err)
 		default:
 			known[l.Producer] = t
 		}
@@ -174,7 +174,7 @@ func (c *Client) FindHanging(ctx context.Context, topics []string, minAge time.D
 
 // OpenTransactions is like FindHanging, but returns all transactions that are open.
 func (c *Client) OpenTransactions(ctx context.Context, topics []string) ([]OpenTransaction, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	details, err := c.adm.ListTopicsWithInternal(ctx, topics...)
 	if err != nil {
@@ -185,5 +185,5 @@ func (c *Client) OpenTransactions(ctx context.Context, topics []string) ([]OpenT
 			return nil, TopicError(t.Topic, t.Err)
 		}
 	}
-	return c.openTxns(ctx, details.TopicsSet())
+	return c.OpenTransactionsIn(ctx, details.TopicsSet())
 }

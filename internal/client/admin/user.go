@@ -35,7 +35,7 @@ func scramMechanism(name string) (kadm.ScramMechanism, error) {
 
 // ListCredentials returns the SCRAM credentials of the given users, or of all users.
 func (c *Client) ListCredentials(ctx context.Context, users ...string) (items []Credential, err error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	described, err := Retry(ctx, func() (kadm.DescribedUserSCRAMs, error) {
 		return c.adm.DescribeUserSCRAMs(ctx, users...)
@@ -60,7 +60,7 @@ func (c *Client) SetPassword(ctx context.Context, of Credential, password string
 	if err != nil {
 		return err
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	salt := sasl.NewSalt()
 	salted := sasl.SaltedPassword(of.Mechanism, password, salt, int(of.Iterations))
@@ -76,7 +76,7 @@ func (c *Client) SetPassword(ctx context.Context, of Credential, password string
 // DeleteCredentials deletes a user's credential for a mechanism, or all of them if mechanism is
 // empty. It returns their number.
 func (c *Client) DeleteCredentials(ctx context.Context, user, mechanism string) (int, error) {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	have, err := c.ListCredentials(ctx, user)
 	if err != nil {

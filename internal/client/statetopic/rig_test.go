@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -176,7 +177,7 @@ func (r *rig) diagnosis() string {
 	doctor := admin.New(cl, admin.Options{})
 	cluster, err := doctor.InspectCluster(r.Context())
 	r.must(err)
-	problems, err := doctor.Diagnose(r.Context(), cluster, time.Millisecond)
+	problems, err := health.Diagnose(r.Context(), doctor, cluster, time.Millisecond)
 	r.must(err)
 	return fmt.Sprint(problems)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -205,7 +206,7 @@ func offsetsTab(r *web.Request, s *snapshot) ui.Node {
 	explanation := ui.Path("groups", s.Group.Group, "explain")
 	return []ui.Node{
 		ui.Error(s.LagErr()),
-		ui.If(s.Uncommitted() != "", ui.Notice(ui.Info, s.Uncommitted()+".")),
+		ui.If(explain.Uncommitted(s.Group) != "", ui.Notice(ui.Info, explain.Uncommitted(s.Group)+".")),
 		ui.Grid(
 			ui.Card("Lag", ui.PeriodLinks(r.URL), ui.Chart{
 				Label:  "Lag in records",
@@ -372,15 +373,15 @@ func assignment(set admin.PartitionSet) ui.Node {
 	}), "; ")
 }
 
-// explain compares two samples of the group, which takes seconds, so the page loads it as a
+// explainGroup compares two samples of the group, which takes seconds, so the page loads it as a
 // fragment.
-func explain(r *web.Request) (ui.Node, error) {
+func explainGroup(r *web.Request) (ui.Node, error) {
 	name := r.Name("group")
 	interval := explainInterval
 	if s, err := describe(r); err == nil && (len(s.Members) == 0 || s.Lag == 0 && s.State == "Stable") {
 		interval = 500 * time.Millisecond // there are no commits to wait for
 	}
-	found, err := r.Admin.ExplainGroup(r.Ctx, name, interval)
+	found, err := explain.Group(r.Ctx, r.Admin, name, interval)
 	again := ui.Link(r.URL.EscapedPath(), ui.A("data-target", "diagnosis"), "Check again")
 	return []ui.Node{
 		ui.Error(err), ui.Findings(found, ui.Warn, 1), ui.E("p.notes", "As of ", ui.Time(time.Now()), ". ", again),

@@ -28,7 +28,7 @@ func Section() web.Section {
 			m.Page("GET /groups", list)
 			m.Page("GET /groups/{group}", tab(offsetsTab))
 			m.Page("GET /groups/{group}/members", tab(membersTab))
-			m.Fragment("GET /groups/{group}/explain", explain)
+			m.Fragment("GET /groups/{group}/explain", explainGroup)
 			m.Change("/groups/{group}/reset", web.Change{Form: resetForm, Plan: planReset})
 			m.Change("/groups/{group}/delete-offsets", web.Change{Form: deleteOffsetsForm, Plan: planDeleteOffsets})
 			m.Change("/groups/{group}/delete", web.Change{Plan: planDelete})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/console/web"
 )
 
@@ -23,6 +24,6 @@ func NodeProblemsWithin(r *web.Request, wait time.Duration) (map[int32][]admin.P
 		if err != nil {
 			return nil, err
 		}
-		return a.InspectNodes(ctx)
+		return health.InspectNodes(ctx, a)
 	})
 }

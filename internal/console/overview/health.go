@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/connectors"
 	"ottla.dev/ottla/internal/console/inventory"
@@ -53,7 +54,7 @@ func diagnose(r *web.Request) (diagnosis, error) {
 		}
 		d.moves = c.Status().Moves
 		d.parts = c.PartList()
-		found, err := a.Diagnose(ctx, c, sampleInterval)
+		found, err := health.Diagnose(ctx, a, c, sampleInterval)
 		found = append(found, failedConnectors(ctx, r.Connect(), d.parts)...)
 		for _, p := range admin.Summarize(found) {
 			if p.IsSkipped() {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/text/human"
@@ -245,7 +246,7 @@ func show(r *web.Request) (*ui.Page, error) {
 	if t.State != ongoing {
 		abort.Disabled = "No transaction is ongoing"
 	}
-	found, err := r.Admin.ExplainTransaction(r.Ctx, t.ID)
+	found, err := explain.Transaction(r.Ctx, r.Admin, t.ID)
 	return &ui.Page{
 		Title:   t.ID,
 		Crumbs:  crumbs(),

@@ -37,7 +37,7 @@ type fence struct {
 const kafkaClients = "internal/client/admin internal/client internal/client/httpauth internal/registry/... internal/worker/... " +
 	"internal/client/load internal/cli/... internal/data/decode internal/client/apply " +
 	"internal/client/fetch internal/client/statetopic internal/engine/runtime internal/iceberg/catalog " +
-	"internal/client/servicetopic " +
+	"internal/client/health internal/client/explain internal/client/baseline internal/client/servicetopic " +
 	"internal/client/errclass internal/client/standbyctl internal/client/cleanup internal/data/changetopic " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +

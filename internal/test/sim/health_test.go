@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -53,7 +54,7 @@ func (w *world) health() diagnosis {
 	cluster, err := admin.New(cl, admin.Options{}).InspectCluster(context.Background())
 	d.err = err
 	if err == nil {
-		d.problems = cluster.Health()
+		d.problems = health.Problems(cluster)
 	}
 	w.note("HEALTH %v", d)
 	return d

@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
@@ -24,7 +26,7 @@ func diagnose(t *testing.T, s *standbytest.Site) []admin.Problem {
 	c := admin.New(s.Client(), admin.Options{})
 	cluster, err := c.InspectCluster(s.Context())
 	must(t, err)
-	problems, err := c.Diagnose(s.Context(), cluster, time.Second)
+	problems, err := health.Diagnose(s.Context(), c, cluster, time.Second)
 	must(t, err)
 	return problems
 }
@@ -57,10 +59,10 @@ func TestCopiedGroupsAndTransactionsAreNoFaults(t *testing.T) {
 
 		lacks(t, diagnose(t, p.B), "billing", "hanging")
 		c := admin.New(p.B.Client(), admin.Options{})
-		found, err := c.ExplainGroup(p.B.Context(), "billing", time.Second)
+		found, err := explain.Group(p.B.Context(), c, "billing", time.Second)
 		must(t, err)
 		mentions(t, found, "mirror topics of the standby "+name)
-		found, err = c.ExplainTransaction(p.B.Context(), "orders-0")
+		found, err = explain.Transaction(p.B.Context(), c, "orders-0")
 		must(t, err)
 		mentions(t, found, "by a transaction of the source")
 		if exportsLag(t, p.B) {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -96,10 +97,10 @@ func (r *lossReader) observe(ctx context.Context, at cluster) ([]finding, error)
 	}
 	var found []finding
 	if r.schemasLost {
-		found = append(found, topicFinding(name, admin.LostSchemas(name), 0))
+		found = append(found, topicFinding(name, health.LostSchemas(name), 0))
 	}
 	if lost := r.marks.Gap(name, removed); lost != nil {
-		found = append(found, topicFinding(name, admin.StateGap(lost), 0))
+		found = append(found, topicFinding(name, health.StateGap(lost), 0))
 	}
 	return slices.Concat(found, at.risksOf(name), at.unserved(name, role)), nil
 }
@@ -109,7 +110,7 @@ func (r *lossReader) read(ctx context.Context, at cluster, role admin.TopicRole)
 	err := r.first.readFirst(ctx, at, func(record *kgo.Record) error {
 		r.marks.Apply(record)
 		if role == admin.SchemasTopic && !statetopic.IsMark(record) {
-			r.schemasLost = admin.IsSchemaLossMarker(record.Value)
+			r.schemasLost = health.IsSchemaLossMarker(record.Value)
 		}
 		return r.sample(record)
 	})
@@ -161,7 +162,7 @@ func (r *lossReader) checkCatalogExists(at cluster) []finding {
 	if gap.OfPartition(at.image, tp).Count(0, int64(end)) == 0 || at.hasTopic(catalog.Topic) {
 		return nil
 	}
-	return []finding{topicFinding(catalog.Topic, admin.DeletedSQLCatalog(), crashGrace)}
+	return []finding{topicFinding(catalog.Topic, health.DeletedSQLCatalog(), crashGrace)}
 }
 
 // checkSchemasExist is for the ID topic of a registry.
@@ -175,7 +176,7 @@ func (r *lossReader) checkSchemasExist(ctx context.Context, at cluster) ([]findi
 		return nil, err
 	}
 	// The extent may be from before the first registration.
-	return []finding{topicFinding(topic, admin.MissingSchemas(topic), restartGrace)}, nil
+	return []finding{topicFinding(topic, health.MissingSchemas(topic), restartGrace)}, nil
 }
 
 // extentOf sends requests only if this broker lacks a replica, and then once in slowInterval. A reader always passes
@@ -231,11 +232,11 @@ func (c cluster) risksOf(name string) (found []finding) {
 	t := settings.Topic(c.image.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
 	unlimited := t.RetentionMs < 0 && t.RetentionBytes < 0
 	for _, invalid := range []*statetopic.InvalidError{
-		admin.StateSpec(name).CheckPolicy(cleanupPolicy(t), unlimited),
+		health.StateSpec(name).CheckPolicy(cleanupPolicy(t), unlimited),
 		statetopic.CheckMessageLimit(name, int(t.MaxMessageBytes)),
 	} {
 		if invalid != nil {
-			found = append(found, topicFinding(name, admin.InvalidStateTopic(name, invalid), 0))
+			found = append(found, topicFinding(name, health.InvalidStateTopic(name, invalid), 0))
 		}
 	}
 
@@ -247,7 +248,7 @@ func (c cluster) risksOf(name string) (found []finding) {
 	}
 	configured := max(
 		settings.Int(config.DefaultReplicationFactor), settings.Int(config.TransactionStateLogReplicationFactor))
-	for _, few := range admin.FewStateReplicas(name, fewest, int(configured), c.image.NumBrokers()) {
+	for _, few := range health.FewStateReplicas(name, fewest, int(configured), c.image.NumBrokers()) {
 		found = append(found, topicFinding(name, few, restartGrace)) // a registry adds replicas by itself
 	}
 	return found

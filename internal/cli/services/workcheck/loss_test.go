@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -54,12 +55,12 @@ func (c *watchedCluster) expectOnce(text string) {
 		if cluster, err = doctor.InspectCluster(c.Context()); err != nil {
 			return err
 		}
-		if health := fmt.Sprint(cluster.Health()); !strings.Contains(health, text) {
+		if health := fmt.Sprint(health.Problems(cluster)); !strings.Contains(health, text) {
 			return fmt.Errorf("it is %s, want %s", health, text)
 		}
 		return nil
 	})
-	problems, err := doctor.Diagnose(c.Context(), cluster, time.Millisecond)
+	problems, err := health.Diagnose(c.Context(), doctor, cluster, time.Millisecond)
 	c.check(err)
 	if n := strings.Count(fmt.Sprint(problems), text); n != 1 {
 		c.T.Errorf("the doctor has %q %d times: %v", text, n, problems)

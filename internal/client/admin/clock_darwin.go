@@ -1,5 +1,0 @@
-package admin
-
-// clockSynchronized always returns true, because the clock's synchronization state is not checked
-// on macOS.
-func clockSynchronized() bool { return true }

@@ -1,0 +1,138 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// ImpossibleFactors reports topics that cannot be created on first use because their replication
+// factor exceeds the brokers that take replicas. Ottla's nodes report the topics of the coordinators themselves.
+func (s *Cluster) ImpossibleFactors() (found []Problem) {
+	usable := s.placeableBrokers()
+	brokers := human.Count(usable, "live broker", "live brokers")
+	fix := "start more brokers, or lower it in the brokers' properties and restart them"
+	switch {
+	case usable < len(s.Brokers):
+		brokers = human.Count(usable, "broker that is not drained", "brokers that are not drained")
+		fix = "add a broker, or end a drain with `ottla cluster add BROKER --execute`"
+	case usable > len(s.liveBrokers()):
+		brokers = human.Count(usable, "registered broker", "registered brokers")
+	}
+	for _, c := range []struct {
+		property, topic string
+		level           Level
+		effect          string
+	}{
+		{
+			"offsets.topic.replication.factor",
+			model.OffsetsTopic,
+			Bad,
+			model.OffsetsTopic + " cannot be created, so consumer groups are unavailable",
+		},
+		{
+			"transaction.state.log.replication.factor",
+			model.TxnTopic,
+			Warn,
+			model.TxnTopic + " cannot be created, so transactions are unavailable",
+		},
+		{"default.replication.factor", "", Warn, "a topic can be created only with an explicit replication factor"},
+	} {
+		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
+		reported := c.topic != "" && s.reportsCoordinators()
+		if n := s.Factors[c.property]; n > usable && !exists && !reported {
+			what := fmt.Sprintf("%s=%d exceeds the %s: %s", c.property, n, brokers, c.effect)
+			found = append(found, Problem{c.level, what, fix})
+		}
+	}
+	return found
+}
+
+// readBalancer reads the pins, and what else the balancer knows. Apache Kafka and earlier releases have
+// neither, so a failure only makes the plans and the advice less precise.
+func (s *Cluster) readBalancer(ctx context.Context, source kmsg.Requestor) {
+	s.Balancer, s.BalancerErr = operation.Call[balance.View](ctx, source, balance.DescribeOperation, struct{}{})
+}
+
+// Pin returns why the balancer leaves the replicas of a partition where they are, if it does.
+func (s *Cluster) Pin(tp model.TopicPartition) balance.Pin {
+	if pins := s.Balancer.Pins[tp.Topic]; int(tp.Partition) < len(pins) {
+		return pins[tp.Partition]
+	}
+	return balance.Unpinned
+}
+
+// PlannerBrokers returns the brokers as the controller's balancer sees them, but with the tasks of s.
+func (s *Cluster) PlannerBrokers() (brokers []balance.Broker) {
+	for _, b := range s.Brokers {
+		planned := balance.Broker{
+			ID:    model.NodeID(b.ID),
+			Rack:  b.Rack,
+			Open:  b.State == "live",
+			Down:  b.State != "live",
+			Fill:  b.Task == balance.TaskFill,
+			Drain: b.Task == balance.TaskDrain,
+		}
+		at := slices.IndexFunc(s.Balancer.Brokers, func(known balance.Broker) bool { return known.ID == planned.ID })
+		if at >= 0 {
+			known := s.Balancer.Brokers[at]
+			if planned.Down { // a fenced broker cannot be asked for its task
+				planned.Drain = known.Drain
+			}
+			planned.Open = known.Open
+			planned.Down = known.Down
+			planned.Joining = planned.Fill && known.Joining
+			planned.Widen = planned.Fill && !planned.Joining && s.Balancer.Tracked
+		}
+		brokers = append(brokers, planned)
+	}
+	return brokers
+}
+
+// placeableBrokers returns the highest replication factor that a new topic can have. A fenced broker counts, because
+// it is given followers.
+func (s *Cluster) placeableBrokers() int {
+	return len(slices.DeleteFunc(s.PlannerBrokers(), func(b balance.Broker) bool { return b.Drain }))
+}
+
+// moveWarnings returns what an operator should know before the planned moves of a task start.
+func (s *Cluster) moveWarnings(brokers []balance.Broker, moves []balance.Move, task Task) (warnings []string) {
+	racks := balance.NewRacks(brokers)
+	var narrowed, pinned []balance.Move
+	for _, m := range moves {
+		if racks.Narrows(m) {
+			narrowed = append(narrowed, m)
+		}
+		if task == Fill && s.Pin(m.TopicPartition) == balance.Pinned {
+			pinned = append(pinned, m)
+		}
+	}
+	if len(narrowed) > 0 {
+		first := narrowed[0]
+		warnings = append(warnings, fmt.Sprintf("the drain leaves %s in fewer racks (first: %s, in %d instead of %d), "+
+			"so the loss of one zone takes several replicas; to avoid that, first add a broker in the same rack",
+			human.Count(len(narrowed), "partition", "partitions"),
+			first.TopicPartition, racks.Span(first.To), racks.Span(first.From)))
+	}
+	if len(pinned) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the plan changes %s that an operator has assigned (first: %s)",
+			human.Count(len(pinned), "partition", "partitions"), pinned[0].TopicPartition))
+	}
+	return warnings
+}
+
+// NodeIDs converts the broker IDs of the protocol to the type that package balance uses.
+func NodeIDs(ids []int32) []model.NodeID {
+	nodes := make([]model.NodeID, len(ids))
+	for i, id := range ids {
+		nodes[i] = model.NodeID(id)
+	}
+	return nodes
+}

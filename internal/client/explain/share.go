@@ -1,0 +1,93 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// beyondEndProblems reports a share group whose start offset is beyond the log end offset.
+func beyondEndProblems(g *admin.Group) []admin.Problem {
+	var ahead []admin.GroupPartition
+	for _, p := range g.Partitions {
+		if p.Committed != nil && p.End != nil && *p.Committed > *p.End {
+			ahead = append(ahead, p)
+		}
+	}
+	if len(ahead) == 0 {
+		return nil
+	}
+	p := ahead[0]
+	what := fmt.Sprintf(
+		"share group %s skips new records in %s (first: %s): its start offset %d is beyond the log end offset %d",
+		g.Group, human.Count(len(ahead), "partition", "partitions"), p.Name(), *p.Committed, *p.End,
+	)
+	fix := fmt.Sprintf(
+		"the log was truncated, or the offset was reset too far; stop the group's members, and run "+
+			"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
+		human.ShellWord(g.Group), p.Topic, p.Partition,
+	)
+	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fix}}
+}
+
+// ShareProblems reports a share group whose members get no partitions, that is about to skip records,
+// or whose dead-letter topic cannot be used.
+func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) (found []admin.Problem) {
+	if now.Type != admin.ShareGroup {
+		return nil
+	}
+	idle := func(g *admin.Group) bool {
+		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
+			!slices.ContainsFunc(g.Partitions, func(p admin.GroupPartition) bool {
+				return p.Member != "" || p.Committed != nil
+			})
+	}
+	if idle(was) && idle(now) {
+		found = append(found, admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf(
+				"share group %s has members but no assigned partitions: its state cannot be initialized in %s",
+				now.Group,
+				model.ShareStateTopic,
+			),
+			Fix: "check with `ottla topic describe " + model.ShareStateTopic +
+				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
+		})
+	}
+	found = append(found, beyondEndProblems(now)...)
+	topic, _ := c.ShareSettings(ctx, now.Group)
+	return append(found, c.DeadLetterProblems(ctx, now.Group, topic)...)
+}
+
+// explainShare returns the findings from two samples of a share group.
+func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) []admin.Finding {
+	found := topicFindings(now)
+	for _, p := range ShareProblems(ctx, c, was, now) {
+		found = append(found, admin.Finding{What: "The " + p.What + ".", Fix: p.Fix})
+	}
+	switch why := shareStall(ctx, c, was, now); {
+	case len(now.Members) == 0:
+		found = append(found, stateFindings(now, false, 0, nil)...)
+	case why != "":
+		found = append(found, admin.Finding{
+			What: "The group " + why + ".",
+			Fix: "its consumers may be slow, or hold records without acknowledging them; " +
+				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
+				"which is delivered again after share.record.lock.duration.ms",
+		})
+	case now.Lag > 0:
+		found = append(found, admin.Finding{
+			What: fmt.Sprintf("The group is making progress, and has %s left.",
+				human.Count(now.Lag, "record", "records")),
+			Fix: "add consumers to finish sooner; they may outnumber the partitions",
+		})
+	}
+	if len(found) == 0 {
+		return []admin.Finding{{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State)}}
+	}
+	return found
+}

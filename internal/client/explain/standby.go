@@ -1,0 +1,50 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/metadata/mirror"
+)
+
+// copiedBy returns the standby of a group that has no members, and reads only mirror topics. Otherwise it returns "".
+func copiedBy(ctx context.Context, c *admin.Client, g *admin.Group) (standby string) {
+	if len(g.Members) > 0 || len(g.Partitions) == 0 {
+		return ""
+	}
+	topics := map[string]bool{}
+	for _, p := range g.Partitions {
+		topics[p.Topic] = true
+	}
+	states := c.StandbyStatesOrNone(ctx, slices.Collect(maps.Keys(topics))...)
+	for name := range topics {
+		if states.Topics[name].State != mirror.Mirroring {
+			return ""
+		}
+	}
+	return states.Topics[g.Partitions[0].Topic].Standby
+}
+
+// explainCopiedGroup is the finding of a group for which copiedBy has returned a standby.
+func explainCopiedGroup(standby string) admin.Finding {
+	return admin.Finding{
+		What: fmt.Sprintf("The group has no members here, and reads only mirror topics of the standby %s, which "+
+			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.", standby),
+	}
+}
+
+// explainCopiedTransaction is the finding of a mirror's partition in which a transaction is open.
+func explainCopiedTransaction(partition string, stable int64, standby string) admin.Finding {
+	return admin.Finding{
+		What: fmt.Sprintf(
+			"%s is a mirror: read_committed consumers are blocked at offset %d by a transaction of the source, "+
+				"until its end has been copied or the topic is promoted.",
+			partition,
+			stable,
+		),
+		Fix: fmt.Sprintf("if that lasts, run `ottla standby status %s` here, and this command at the source", standby),
+	}
+}

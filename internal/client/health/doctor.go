@@ -1,0 +1,264 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// Diagnose returns the problems of s, a result of InspectCluster, and those of further checks: replica placement, clock
+// skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
+// interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
+func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration) ([]admin.Problem, error) {
+	found := slices.Concat(Problems(s), placement(s), s.ImpossibleFactors(), hiddenMinInsync(s))
+	if s.ControllerTime != 0 {
+		found = append(found, checkClockSkew(time.UnixMilli(s.ControllerTime).Sub(s.LocalTime))...)
+	}
+	run := func(check admin.Check, find func(context.Context, *admin.Client, *admin.Cluster) ([]admin.Problem, error)) {
+		problems, err := find(ctx, c, s)
+		found = slices.Concat(found, problems, check.Skipped(err))
+	}
+	if nodesDenied(s) { // without that right, brokers list only the user's own groups, and report no error
+		found = slices.Concat(found, spaceCheck.Denied(), corruptionCheck.Denied(), groupListCheck.Denied())
+	} else {
+		run(spaceCheck, checkDisks)
+		run(corruptionCheck, checkCorruption)
+	}
+	own := withoutCopiedServices(s, c.StandbyStatesOrNone(ctx))
+	ofServices := slices.Concat(checkSchemaTopics(ctx, c, own), checkStateTopics(ctx, c, own))
+	found = slices.Concat(found, withoutReported(s, ofServices), checkGroups(ctx, c, interval))
+	run(openTxnCheck, checkTransactions)
+	if c.IsHidden(model.OffsetsTopic) { // the listing of the groups has tried it; other topics are omitted silently
+		found = append(found, hiddenTopicCheck.Denied()...)
+	}
+	return found, ctx.Err()
+}
+
+// placement reports topics with replication factor 1, and leader imbalance between brokers.
+func placement(s *admin.Cluster) (found []admin.Problem) {
+	if len(s.Brokers) < 2 {
+		return nil
+	}
+	var single []string
+	for _, p := range s.Partitions {
+		if len(p.Target()) == 1 && !slices.Contains(single, p.Topic) {
+			single = append(single, p.Topic)
+		}
+	}
+	if len(single) > 0 {
+		found = append(found, admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf(
+				"%s with replication factor 1 (first: %s): a broker outage makes partitions unavailable, "+
+					"and a disk failure loses their records",
+				human.Count(len(single), "topic", "topics"),
+				single[0],
+			),
+			Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
+				single[0], min(3, len(s.Brokers))),
+		})
+	}
+	most := s.Brokers[0]
+	least := s.Brokers[0]
+	for _, b := range s.Brokers {
+		if b.State != "live" || b.Task != "" {
+			return found // leader imbalance is expected while a broker is fenced or has a rebalance task
+		}
+		if b.Leaders > most.Leaders {
+			most = b
+		}
+		if b.Leaders < least.Leaders {
+			least = b
+		}
+	}
+	if most.Leaders > 2*least.Leaders+2 {
+		found = append(found, admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf("leader imbalance: broker %d leads %s and broker %d only %d",
+				most.ID, human.Count(most.Leaders, "partition", "partitions"), least.ID, least.Leaders),
+			Fix: "preview a fix with `ottla cluster rebalance`, or with Apache Kafka use `ottla cluster reassign`",
+		})
+	}
+	return found
+}
+
+// checkDisks reports log directories that are nearly full. Problems reports those that are full or
+// offline.
+func checkDisks(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]admin.Problem, error) {
+	ctx, cancel := c.Step(ctx)
+	defer cancel()
+	brokers := responsive(s)
+	found := make([][]admin.Problem, len(brokers))
+	errs := make([]error, len(brokers))
+	var wg sync.WaitGroup
+	for i, id := range brokers {
+		wg.Go(func() {
+			dirs, err := c.Kadm().DescribeBrokerLogDirs(ctx, id, kadm.TopicsSet{})
+			errs[i] = err
+			for _, d := range dirs.Sorted() {
+				if d.Err == nil && !reportsFull(s, id, d.Dir) {
+					where := fmt.Sprintf("log directory %s of broker %d", d.Dir, id)
+					found[i] = append(found[i], checkSpace(where, d.TotalBytes, d.UsableBytes)...)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return slices.Concat(found...), errors.Join(errs...)
+}
+
+// reportsFull reports whether Problems already lists a log directory as full.
+func reportsFull(s *admin.Cluster, broker int32, dir string) bool {
+	return slices.ContainsFunc(problemsOf(s, s.Node(broker)), func(p admin.Problem) bool {
+		return strings.Contains(p.What, dir+" is full")
+	})
+}
+
+// checkSpace reports a disk with at most 10% free space; below 2% the level is Bad. It reports
+// nothing if the sizes are unknown (total < 1 or usable < 0).
+func checkSpace(where string, total, usable int64) []admin.Problem {
+	if total < 1 || usable < 0 || usable*10 > total {
+		return nil
+	}
+	level := admin.Warn
+	if usable*50 < total {
+		level = admin.Bad
+	}
+	return []admin.Problem{{
+		Level: level,
+		What: fmt.Sprintf("low disk space: %s has %d%% free (%d MB), and writes are rejected when it is full",
+			where, usable*100/total, usable/1e6),
+		Fix: "lower retention.ms or retention.bytes of large topics, or enlarge the disk",
+	}}
+}
+
+// longTxn is how long a transaction may be open before it is reported as long-running. For
+// comparison, transaction.max.timeout.ms defaults to 15 minutes.
+const longTxn = 5 * time.Minute
+
+// checkTransactions reports hanging and long-running transactions.
+func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, err error) {
+	scope := make(kadm.TopicsSet)
+	for _, p := range s.Partitions {
+		if p.Leader >= 0 {
+			scope.Add(p.Topic, p.Partition)
+		}
+	}
+	ctx, cancel := c.Step(ctx)
+	defer cancel()
+	// One denied topic would fail the request for all topics.
+	if denied := c.Forbidden(ctx, kmsg.ACLOperationRead, scope.Topics()); len(denied) > 0 {
+		check := openTxnCheck
+		check.Subject += fmt.Sprintf(" in %s (first: %s)", human.Count(len(denied), "topic", "topics"), denied[0])
+		found = check.Denied()
+		for _, topic := range denied {
+			delete(scope, topic)
+		}
+	}
+	open, err := c.OpenTransactionsIn(ctx, scope)
+	open, hidden := admin.WithoutHiddenTxns(open)
+	if hidden {
+		found = append(found, admin.HangingTxnCheck.Denied()...)
+	}
+	for _, o := range open {
+		name := fmt.Sprintf("%s-%d", o.Topic, o.Partition)
+		held := fmt.Sprintf("read_committed consumers of %s are blocked at offset %d", name, o.Start)
+		switch {
+		case o.Hanging != "":
+			found = append(found, admin.Problem{
+				Level: admin.Bad,
+				What:  fmt.Sprintf("hanging transaction: %s, because %s", held, o.HangingReason(human.Terminal)),
+				Fix:   fmt.Sprintf("abort it with `ottla txn abort %s --start-offset %d`", name, o.Start),
+			})
+		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:
+			found = append(found, admin.Problem{
+				Level: admin.Warn,
+				What: fmt.Sprintf(
+					"long-running transaction: transactional id %s has been in a transaction since %s, and %s",
+					o.Txn.ID,
+					o.Txn.Started,
+					held,
+				),
+				Fix: fmt.Sprintf("run `ottla txn explain %s` for details", human.ShellWord(o.Txn.ID)),
+			})
+		}
+	}
+	return found, err
+}
+
+// checkCorruption finds replicas that have lost records, and quarantined files.
+func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, err error) {
+	ctx, cancel := c.Step(ctx)
+	defer cancel()
+	for _, id := range responsive(s) {
+		replicas, failed := admin.ReadIntegrity(ctx, c.Kafka(), id, nil)
+		err = errors.Join(err, failed)
+		for _, r := range replicas {
+			if r.DirMissing { // the broker reports one condition for all of these
+				continue
+			}
+			leader := int32(-1)
+			i := slices.IndexFunc(s.Partitions, func(p admin.Partition) bool {
+				return p.TopicPartition == r.TopicPartition
+			})
+			if i >= 0 {
+				leader = s.Partitions[i].Leader
+			}
+			found = append(found, corruptionProblem(r, leader))
+		}
+	}
+	return found, err
+}
+
+func corruptionProblem(r admin.Replica, leader int32) admin.Problem {
+	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
+		r.TopicPartition, r.Broker, r.LostOffsets())
+	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
+	switch {
+	case len(r.Lost) == 0:
+		return admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf("corruption was found in %s on broker %d, which is back in service",
+				r.TopicPartition, r.Broker),
+			Fix: "check the disk, then delete " + r.Quarantine,
+		}
+	case leader == r.Broker:
+		return admin.Problem{
+			Level: admin.Bad,
+			What:  what + ", and reading them fails",
+			Fix:   "`ottla restore --topic` copies those of a backup into a new topic; skip them here with " + command,
+		}
+	case leader < 0:
+		return admin.Problem{
+			Level: admin.Bad,
+			What:  what + ", and no complete replica is available",
+			Fix:   "start the other replicas' brokers, or accept the loss with " + command,
+		}
+	}
+	return admin.Problem{
+		Level: admin.Warn,
+		What:  fmt.Sprintf("%s and is being repaired from broker %d", what, leader),
+		Fix:   "check the disk",
+	}
+}
+
+// withoutCopiedServices leaves out the topics of the services that another cluster runs, which reports their problems.
+func withoutCopiedServices(s *admin.Cluster, states standbyop.StatesResponse) *admin.Cluster {
+	own := *s
+	own.Partitions = slices.DeleteFunc(slices.Clone(s.Partitions), func(p admin.Partition) bool {
+		return states.Pause(admin.TopicsOfService(p.Topic)).Err() != nil
+	})
+	return &own
+}

@@ -1,0 +1,83 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/explain"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// checkGroups samples all groups twice, interval apart, and reports the groups that make too little progress.
+func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (found []admin.Problem) {
+	listed, err := c.ListGroups(ctx)             // after an error, it has the groups of the brokers that responded
+	if !errors.Is(err, admin.ErrNoCoordinator) { // Problems reports that
+		found = groupListCheck.Skipped(err)
+	}
+	unread := make(map[string]error)
+	before := sampleGroups(ctx, c, listed, unread)
+	if len(before) > 0 && retry.Sleep(ctx, interval) == nil {
+		after := sampleGroups(ctx, c, listed, unread)
+		sampled := time.Now()
+		for _, g := range listed {
+			if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
+				found = append(found, explain.ShareProblems(ctx, c, was, now)...)
+				found = append(found, explain.GroupProblems(ctx, c, was, now, interval, sampled)...)
+			}
+		}
+	}
+	return append(found, skippedGroups(listed, unread)...)
+}
+
+// sampleGroups describes groups, and adds their errors to unread.
+func sampleGroups(
+	ctx context.Context, c *admin.Client, listed []admin.ListedGroup, unread map[string]error,
+) map[string]*admin.Group {
+	all := make(map[string]*admin.Group)
+	for _, g := range listed {
+		now, err := c.DescribeGroup(ctx, g.Group)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err == nil {
+			all[g.Group] = now
+			err = now.LagErr()
+		}
+		hasNoOffsets := errclass.Is(err, kerr.GroupIDNotFound, admin.ErrUnsupportedGroupType)
+		if err != nil && !hasNoOffsets {
+			unread[g.Group] = err
+		}
+	}
+	return all
+}
+
+// skippedGroups reports the groups that could not be described.
+func skippedGroups(listed []admin.ListedGroup, unread map[string]error) (found []admin.Problem) {
+	var failed []string
+	for _, g := range listed {
+		if err := unread[g.Group]; errclass.Denied(err) {
+			check := admin.Check{Subject: "group " + g.Group, Right: "Describe on the groups and their topics"}
+			found = append(found, check.Denied()...)
+		} else if err != nil {
+			failed = append(failed, g.Group)
+		}
+	}
+	if len(failed) == 0 {
+		return found
+	}
+	first := failed[0]
+	what := fmt.Sprintf("%s%s (first: %s): %v",
+		human.Count(len(failed), "group", "groups"), admin.NotChecked, first, unread[first])
+	return append(found, admin.Problem{
+		Level: admin.Warn,
+		What:  what,
+		Fix:   admin.SkippedPrefix + explain.GroupHint(first),
+	})
+}

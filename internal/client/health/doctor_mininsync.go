@@ -1,0 +1,24 @@
+package health
+
+import (
+	"fmt"
+
+	"ottla.dev/ottla/internal/client/admin"
+)
+
+// hiddenMinInsync reports a min.insync.replicas in the properties that a lower cluster-wide value hides.
+func hiddenMinInsync(s *admin.Cluster) []admin.Problem {
+	v := s.MinInsync
+	if len(s.Brokers) < 2 || v.ClusterWide == 0 || v.ClusterWide >= v.Property {
+		return nil
+	}
+	return []admin.Problem{{
+		Level: admin.Warn,
+		What: fmt.Sprintf(
+			"min.insync.replicas=%d in the brokers' properties has no effect: the cluster-wide value is %d",
+			v.Property,
+			v.ClusterWide,
+		),
+		Fix: fmt.Sprintf("run `ottla config set cluster min.insync.replicas=%d`, or change the properties", v.Property),
+	}}
+}

@@ -1,0 +1,137 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sys/ptr"
+)
+
+// largeBatch is about the size of the largest batch that the defaults allow. A disk without space
+// for it rejects writes.
+const largeBatch = 1 << 20
+
+// nodeHealth returns the problems of all nodes, and the checks for which they have not provided the input.
+func nodeHealth(s *admin.Cluster) (out []admin.Problem) {
+	for _, n := range s.Nodes {
+		out = append(out, problemsOf(s, n)...)
+	}
+	return append(out, admin.Summarize(skippedHealth(s))...)
+}
+
+// problemsOf returns the problems of a node, without those of its parts.
+func problemsOf(s *admin.Cluster, n admin.NodeState) (out []admin.Problem) {
+	name := n.Name()
+	b := ptr.Deref(s.Broker(n.ID))
+	conditions := ownConditions(n)
+	switch {
+	case n.Report != nil:
+	case n.Silent() && (n.Fenced || b.State != "live"):
+		return nil // being fenced explains it
+	case errors.Is(n.Err, kerr.ClusterAuthorizationFailed) || admin.IsUnsupported(n.Err):
+		return nil // nodeHealth reports the former once
+	case n.Silent():
+		return silentBroker(s, b, n.Err)
+	case n.Err != nil:
+		return admin.Check{Subject: name, Right: describeCluster, Remedy: "check the broker's log"}.Skipped(n.Err)
+	default:
+		conditions = dirConditions(n.Dirs, b.Reserve)
+	}
+	for _, c := range conditions {
+		if !repeatsClusterProblem(s, c) {
+			out = append(out, admin.Problem{Level: admin.Level(c.Level), What: name + ": " + c.What, Fix: c.Fix})
+		}
+	}
+	if n.StaleAt > 0 {
+		out = append(out, admin.Problem{
+			Level: admin.Bad,
+			What: fmt.Sprintf("%s has stopped applying metadata at offset %d of %d, so it misses changes of leaders",
+				name, n.Report.MetadataOffset, n.StaleAt),
+			Fix: "check the broker's disk and log, and the network between it and the active controller",
+		})
+	}
+	return out
+}
+
+// repeatsClusterProblem reports whether Problems states a node's condition for the whole cluster.
+func repeatsClusterProblem(s *admin.Cluster, c condition.Condition) bool {
+	return c.Kind == condition.BelowMinISR &&
+		slices.ContainsFunc(s.Partitions, func(p admin.Partition) bool { return belowMinISR(&p) })
+}
+
+// silentBroker describes a live broker that has sent no response.
+func silentBroker(s *admin.Cluster, b admin.Broker, err error) []admin.Problem {
+	if unreachable := (*admin.UnreachableError)(nil); errors.As(s.QuorumErr, &unreachable) &&
+		unreachable.Broker == b.ID {
+		return nil // quorumHealth reports it
+	}
+	what := fmt.Sprintf("broker %d at %s is listed as live, but does not respond", b.ID, b.Address)
+	var op *net.OpError
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+	case errors.As(err, &op) && op.Op == "dial":
+		what = (&admin.UnreachableError{Broker: b.ID, Address: b.Address, Err: err}).Error()
+	default:
+		what = fmt.Sprintf("%s: %v", what, err)
+	}
+	if errclass.Untrusted(err) {
+		return []admin.Problem{{Level: admin.Bad, What: what, Fix: fixUntrusted}}
+	}
+	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fixSilent}}
+}
+
+const fixUntrusted = "replace the broker's certificate, or add its CA to this client's truststore"
+
+const fixSilent = "check the broker's process, disk and log, and the network between this machine and it"
+
+// dirConditions derives the conditions of a broker that reports none from its log directories.
+// reserve is the free space that it keeps for itself.
+func dirConditions(dirs []kmsg.DescribeLogDirsResponseDir, reserve int64) (found []condition.Condition) {
+	for _, d := range dirs {
+		name := "log directory " + d.Dir
+		sized := d.TotalBytes > 0 && d.UsableBytes >= 0
+		switch err := kerr.ErrorForCode(d.ErrorCode); {
+		case err != nil:
+			found = append(found, condition.New(condition.DiskFailed, fmt.Sprintf("%s is offline: %v", name, err)))
+		case sized && d.UsableBytes < min(reserve, d.TotalBytes/2)+largeBatch:
+			found = append(found, condition.New(condition.DiskFull, name+" is full, and rejects writes"))
+		}
+	}
+	return found
+}
+
+// responsive returns the live brokers from which further checks can expect a response.
+func responsive(s *admin.Cluster) (ids []int32) {
+	for _, b := range s.Brokers {
+		hangs := slices.ContainsFunc(s.Nodes, func(n admin.NodeState) bool {
+			return n.ID == b.ID && (n.Silent() || n.Has(condition.DiskStalled))
+		})
+		if b.State == "live" && !hangs {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// InspectNodes returns the problems of single nodes, by node ID. Problems returns them too,
+// and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
+func InspectNodes(ctx context.Context, c *admin.Client) (map[int32][]admin.Problem, error) {
+	s, err := c.DescribeNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	found := make(map[int32][]admin.Problem)
+	for _, n := range s.Nodes {
+		found[n.ID] = append(problemsOf(s, n), partProblems(n, func(condition.Part) bool { return true })...)
+	}
+	return found, nil
+}

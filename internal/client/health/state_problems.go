@@ -1,0 +1,89 @@
+package health
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// This file has the problems of the services' topics. Both Diagnose and the brokers look for them.
+
+// StateGap is the problem of a loss that has not been accepted.
+func StateGap(gap *statetopic.Gap) admin.Problem {
+	level := admin.Warn
+	if gap.Witnessed != "" {
+		level = admin.Bad
+	}
+	return admin.Problem{Level: level, What: gap.Problem(), Fix: gap.Remedy()}
+}
+
+// StateSpec returns the retention that a service's topic needs, both to keep its records and for the service to start.
+func StateSpec(topic string) statetopic.Spec {
+	startsUncompacted := topic == admin.SQLCatalogName || strings.HasPrefix(topic, model.RegistryIDsPrefix)
+	return statetopic.Spec{Name: topic, AllowUnlimited: startsUncompacted}
+}
+
+// InvalidStateTopic is the problem of a topic that cannot keep a state.
+func InvalidStateTopic(topic string, invalid *statetopic.InvalidError) admin.Problem {
+	return admin.Problem{Level: admin.Warn, What: "topic " + topic + ": " + invalid.Problem, Fix: invalid.Remedy}
+}
+
+// FewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Earlier releases
+// created such topics while a cluster was starting.
+func FewStateReplicas(topic string, replicas, configured, brokers int) []admin.Problem {
+	want := min(configured, statetopic.UsualReplicas, brokers)
+	if replicas >= want {
+		return nil
+	}
+	return []admin.Problem{{
+		Level: admin.Warn,
+		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
+			topic, human.Count(replicas, "replica", "replicas"), configured),
+		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", topic, want),
+	}}
+}
+
+// DeletedSQLCatalog is the problem of a cluster that has reports of SQL runners, but no catalog.
+func DeletedSQLCatalog() admin.Problem {
+	lost := statetopic.LostError{
+		Topic: admin.SQLCatalogName,
+		Err:   errors.New("it went missing after SQL runners had read it"),
+	}
+	return admin.Problem{
+		Level: admin.Bad,
+		What:  lost.Error(),
+		Fix: "restore it with `ottla topic undelete " + admin.SQLCatalogName + "`; " +
+			"if SQL is no longer in use, run `ottla topic delete " + admin.SQLCatalogName + "_status`",
+	}
+}
+
+// MissingSchemas is the problem of a registry whose ID topic has records, while its own topic has none.
+func MissingSchemas(topic string) admin.Problem {
+	return admin.Problem{
+		Level: admin.Bad,
+		What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
+		Fix: "do not restart the registry, and send it POST /restore; " +
+			"if it is no longer in use, run `ottla topic delete " + model.RegistryIDsPrefix + topic + "`",
+	}
+}
+
+// LostSchemas is the problem of a registry whose topic ends in its loss marker.
+func LostSchemas(topic string) admin.Problem {
+	return admin.Problem{
+		Level: admin.Bad,
+		What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
+		Fix:   "do not restart the registry, and send it POST /restore to repair topic " + topic,
+	}
+}
+
+// IsSchemaLossMarker reports whether the value of a record marks a registry's topic as lost.
+func IsSchemaLossMarker(value []byte) bool {
+	var marker struct{ Lost bool }
+	return json.Unmarshal(value, &marker) == nil && marker.Lost
+}
