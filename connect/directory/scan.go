@@ -43,11 +43,7 @@ type census struct {
 	warnings         []string
 }
 
-func (c *census) warn(text string) {
-	if len(c.warnings) < maxWarnings {
-		c.warnings = append(c.warnings, text)
-	}
-}
+func (c *census) warn(text string) { c.warnings = append(c.warnings, text) }
 
 func openDir(host connect.Host, name string) (*os.File, error) {
 	return connect.OpenFile(host, name, os.O_RDONLY|syscall.O_DIRECTORY, 0)

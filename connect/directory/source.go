@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 const (
@@ -17,6 +18,7 @@ const (
 	groupFiles = 256
 	groupTime  = time.Second
 
+	// maxWarnings bounds the warnings of a scan in the status, and the warnings about one file's content.
 	maxWarnings = 10
 )
 
@@ -29,8 +31,8 @@ type source struct {
 	known   map[string]*known
 	scans   int
 	census  census
-	waiting int      // files that are ready, besides the current one
-	recent  []string // warnings about the content of the last files
+	waiting int             // files that are ready, besides the current one
+	recent  warnlist.Recent // warnings about the content of the last files
 }
 
 func (s *source) run(ctx context.Context) (err error) {
@@ -66,14 +68,14 @@ func (s *source) run(ctx context.Context) (err error) {
 
 func (s *source) report(p connect.Progress) {
 	p.Gauges = map[string]float64{"waiting_files": float64(s.waiting + s.census.young)}
-	p.Warnings = slices.Concat(s.census.warnings, s.recent)
+	p.Warnings = slices.Concat(warnlist.Limit(s.census.warnings, maxWarnings, warnlist.NotShown), s.recent.List())
 	s.env.Host.Report(p)
 }
 
 // warn logs a warning, and shows it in the status until later ones displace it.
 func (s *source) warn(text string) {
 	s.env.Log.Warn(text)
-	s.recent = append(s.recent[max(0, len(s.recent)-maxWarnings+1):], text)
+	s.recent.Add(text)
 }
 
 // readGroup reads the first n files, and cleans up those that it has finished, also if a later one

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 // maxWarnings keeps the status of a task with many tables small.
@@ -36,11 +37,10 @@ func (s *sink) report() {
 			rowsKnown = false
 		}
 		for _, warning := range t.allWarnings() {
-			if len(progress.Warnings) < maxWarnings {
-				progress.Warnings = append(progress.Warnings, iceberg.TableWarning(name, warning))
-			}
+			progress.Warnings = append(progress.Warnings, iceberg.TableWarning(name, warning))
 		}
 	}
+	progress.Warnings = warnlist.Limit(progress.Warnings, maxWarnings, warnlist.NotShown)
 	if !rowsKnown {
 		delete(gauges, "table_rows")
 	}

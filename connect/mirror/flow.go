@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 // The two sides of a flow, as they appear in property names.
@@ -159,10 +160,7 @@ func (f *flow) report(p connect.Progress) {
 		p.Warnings = append(p.Warnings, f.warnings[subject]...)
 	}
 	f.mu.Unlock()
-	if n := len(p.Warnings); n > maxWarnings {
-		p.Warnings = append(p.Warnings[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log",
-			n-maxWarnings))
-	}
+	p.Warnings = warnlist.Limit(p.Warnings, maxWarnings, warnlist.InLog)
 	f.Host.Report(p)
 }
 

@@ -320,9 +320,9 @@ func TestIndexesOfAnOlderHistory(t *testing.T) {
 		task.emitter = cdc.NewEmitter(task.Settings, "mysql", task.env, nil)
 		must(task.newTable(r.catalog.Table(id), sourceSchema("mysql")))
 		if warned := strings.Contains(
-			fmt.Sprint(task.warnings), "rows of d.t can share the key (a)",
+			fmt.Sprint(task.warnings.List()), "rows of d.t can share the key (a)",
 		); warned == c.unique {
-			t.Errorf("after %s, the warnings are %q", c.sql, task.warnings)
+			t.Errorf("after %s, the warnings are %q", c.sql, task.warnings.List())
 		}
 	}
 }

@@ -4,17 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
-
-// maxWarnings bounds the warnings in a task's status.
-const maxWarnings = 20
 
 // task is a run of the connector.
 type task struct {
@@ -32,8 +29,8 @@ type task struct {
 	history    *history
 	dictionary dictionary
 	catalog    *ddl.Catalog
-	position   offset   // after everything that has been emitted
-	warnings   []string // until the task restarts; the emitter has the lasting ones
+	position   offset          // after everything that has been emitted
+	warnings   warnlist.Recent // until the task restarts; the emitter has the lasting ones
 	// requests are the incremental snapshots that are not complete.
 	requests *incremental.Requests
 	// noGTIDsYet is set if the position's GTID set is empty, rather than unknown.
@@ -288,15 +285,13 @@ func (t *task) moveTo(o offset) connect.Position {
 func (t *task) advance(o offset) { t.worker.Advance(t.moveTo(o)) }
 
 func (t *task) report(p connect.Progress) {
-	p.Warnings = append(t.emitter.Warnings.Messages(), t.warnings...)
+	p.Warnings = append(t.emitter.Warnings.Messages(), t.warnings.List()...)
 	t.env.Host.Report(p)
 }
 
-// warn logs a condition and shows it in the status. Beyond maxWarnings it drops the oldest there.
+// warn logs a condition and shows it in the status.
 func (t *task) warn(message string) {
-	if slices.Contains(t.warnings, message) {
-		return
+	if t.warnings.Add(message) {
+		t.env.Log.Warn("change capture needs attention", "reason", message)
 	}
-	t.env.Log.Warn("change capture needs attention", "reason", message)
-	t.warnings = append(t.warnings[max(0, len(t.warnings)+1-maxWarnings):], message)
 }

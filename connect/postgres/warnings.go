@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 const (
-	// maxWarnings bounds the warnings in a task's status.
-	maxWarnings = 20
+	// maxConditions bounds the warnings about conditions in a task's status.
+	maxConditions = 40
 	// wholeSetup stands for the OID of a table in the conditions that a review finds.
 	wholeSetup = 0
 	// wholeLedger does so in the conditions of topics that differ from their tables.
@@ -28,7 +29,7 @@ const (
 
 // warnings are what a task's status shows besides the lasting ones, which are in cdc.Warnings.
 type warnings struct {
-	events          []string            // stay until the task restarts
+	events          warnlist.Recent     // stay until the task restarts
 	conditions      map[uint32][]string // by table; each stays while it holds
 	unreported      bool
 	reportedLasting string // the lasting warnings at the last report, as they are stored
@@ -37,11 +38,11 @@ type warnings struct {
 }
 
 func (w *warnings) list() []string {
-	all := slices.Clone(w.events)
+	var conditions []string
 	for _, oid := range slices.Sorted(maps.Keys(w.conditions)) {
-		all = append(all, w.conditions[oid]...)
+		conditions = append(conditions, w.conditions[oid]...)
 	}
-	return all[:min(len(all), 2*maxWarnings)]
+	return append(w.events.List(), warnlist.Limit(conditions, maxConditions, warnlist.InLog)...)
 }
 
 // statusWarnings returns all warnings of the task.
@@ -56,14 +57,9 @@ func (t *task) hasNewWarnings() bool {
 
 // warn logs an event and shows it in the status.
 func (t *task) warn(message string) {
-	w := &t.warnings
-	if slices.Contains(w.events, message) {
-		return
-	}
-	t.env.Log.Warn("change capture needs attention", "reason", message)
-	if len(w.events) < maxWarnings {
-		w.events = append(w.events, message)
-		w.unreported = true
+	if t.warnings.events.Add(message) {
+		t.env.Log.Warn("change capture needs attention", "reason", message)
+		t.warnings.unreported = true
 	}
 }
 

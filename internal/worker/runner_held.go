@@ -2,11 +2,11 @@ package worker
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/warnlist"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -40,8 +40,5 @@ func heldWarnings(tables []connectstatus.Table) (warnings []string) {
 			warnings = append(warnings, t.String())
 		}
 	}
-	if more := len(warnings) - maxHeldWarnings; more > 0 {
-		warnings = append(warnings[:maxHeldWarnings], fmt.Sprintf("%d more topics are held", more))
-	}
-	return warnings
+	return warnlist.Limit(warnings, maxHeldWarnings, "topics are held")
 }

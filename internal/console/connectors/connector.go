@@ -143,6 +143,10 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 		notices = addProblems(notices, fmt.Sprintf("Task %d", t.ID), t.State)
 	}
 	notices = addProblems(notices, "The connector", c.Connector)
+	if omitted := len(notices) - maxNotices; omitted > 1 {
+		count := ui.Notice(ui.Warn, fmt.Sprintf("%d more notices are not shown.", omitted))
+		notices = append(notices[:maxNotices], count)
+	}
 
 	topics, err := web.Cached(r, "connectors/topics/"+c.Name,
 		5*time.Second, func(ctx context.Context) ([]string, error) { return r.Connect().Topics(ctx, c.Name) })
@@ -155,7 +159,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 
 	why := denied(r)
 	return []ui.Node{
-		notices[:min(len(notices), maxNotices)],
+		notices,
 		ui.Grid(
 			c.throughput(r),
 			ui.Card(

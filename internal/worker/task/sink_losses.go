@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/loss"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 // The kinds of the worker's own lasting warnings.
@@ -307,10 +308,7 @@ func (l *losses) publish() {
 func (l *losses) show(messages []string) {
 	slices.Sort(messages)
 	messages = slices.Compact(messages) // a sink may have one message for all partitions
-	if more := len(messages) - maxLossWarnings; more > 0 {
-		messages = append(messages[:maxLossWarnings], fmt.Sprintf("%d more losses are in the worker's log", more))
-	}
-	l.task.Meter.setLosses(messages)
+	l.task.Meter.setLosses(warnlist.Limit(messages, maxLossWarnings, "losses are in the worker's log"))
 }
 
 func (s *sink) logLoss(message string) {

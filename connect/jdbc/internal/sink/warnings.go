@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 // A warning about a condition, such as a column that cannot be widened, ends with the task, because the next task
@@ -95,10 +96,7 @@ func (s *sink) report(activity string) {
 	for _, message := range s.warnings.stored {
 		all = append(all, message+"; then delete this warning from the table "+warningsTable)
 	}
-	if more := len(all) - maxWarnings; more > 0 {
-		all = append(all[:maxWarnings], fmt.Sprintf("%d more warnings are in the worker's log", more))
-	}
-	progress := connect.Progress{Activity: activity, Warnings: all}
+	progress := connect.Progress{Activity: activity, Warnings: warnlist.Limit(all, maxWarnings, warnlist.InLog)}
 	if n := len(s.waiting.warnings); n > 0 { // the offsets have passed these rows, so the lag does not show them
 		progress.Gauges = map[string]float64{"tables_with_waiting_rows": float64(n)}
 	}

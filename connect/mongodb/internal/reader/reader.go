@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
+	"ottla.dev/ottla/internal/text/warnlist"
 )
 
 // DropProperty decides what happens when the documents of a captured collection disappear without
@@ -41,8 +42,6 @@ const (
 const (
 	// DefaultBatchSize is the number of documents or events in a response. The server also ends one at 16 MiB.
 	DefaultBatchSize = 2000
-
-	maxWarnings = 10
 )
 
 // ErrPositionLost is returned if the oplog no longer has the changes after the position.
@@ -117,7 +116,7 @@ type Reader struct {
 
 	oversized oversized
 	at        Position
-	warnings  []string
+	warnings  warnlist.Recent
 }
 
 // Run completes the copy of a position, if it has one, and follows the stream until ctx ends.
@@ -229,15 +228,13 @@ func formatTime(t bson.Timestamp) string { return time.Unix(int64(t.T), 0).UTC()
 
 // Warn logs a warning, and shows it in the status until the task stops.
 func (r *Reader) Warn(warning string) {
-	if slices.Contains(r.warnings, warning) {
-		return
+	if r.warnings.Add(warning) {
+		r.Env.Log.Warn(warning)
 	}
-	r.Env.Log.Warn(warning)
-	r.warnings = append(r.warnings[max(0, len(r.warnings)+1-maxWarnings):], warning)
 }
 
 func (r *Reader) report(p connect.Progress) {
-	p.Warnings = slices.Clone(r.warnings)
+	p.Warnings = r.warnings.List()
 	if r.Lasting != nil {
 		p.Warnings = append(r.Lasting.Messages(), p.Warnings...)
 	}
