@@ -206,6 +206,7 @@ func RoleByRecord(key, value []byte) TopicRole {
 		{keyPrefix: connecttopic.KeyTaskStatus, member: "worker_id", role: ConnectStatusTopic},
 		{keyPrefix: connecttopic.KeyWitness, member: "partitions", role: ConnectStatusTopic},
 		{keyPrefix: connecttopic.KeyTopicStatus, member: "topic", role: ConnectStatusTopic},
+		{keyPrefix: connecttopic.KeyVerify, member: "id", role: ConnectStatusTopic},
 	} {
 		if strings.HasPrefix(string(key), format.keyPrefix) && members[format.member] != nil {
 			return format.role

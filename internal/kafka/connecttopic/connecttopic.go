@@ -46,6 +46,18 @@ const (
 	KeyWitness         = KeyStatus + "witness-" // how far another topic of the workers has reached
 )
 
+// The prefixes of the keys in the status topic that describe the verifications of a connector. Each key has one writer
+// at a time, so that progress cannot overwrite a request to cancel.
+const (
+	KeyVerify       = KeyStatus + "verify-" // starts the other three
+	KeyVerifyRun    = KeyVerify + "run-"
+	KeyVerifyResult = KeyVerify + "result-"
+	KeyVerifyCancel = KeyVerify + "cancel-"
+)
+
+// VerifyKeys returns the prefixes that a connector's name follows in the keys about its verifications.
+func VerifyKeys() []string { return []string{KeyVerifyRun, KeyVerifyResult, KeyVerifyCancel} }
+
 // ownerSeparator follows the topic in a key with KeyTopicStatus. No topic has a colon in its name.
 const ownerSeparator = ":" + KeyConnector
 

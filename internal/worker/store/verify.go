@@ -8,14 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
-)
-
-// The prefixes of the keys in the status topic that describe the verifications of a connector. Each has one writer at
-// a time, so that progress cannot overwrite a request to cancel.
-const (
-	keyVerifyRun    = "status-verify-run-"
-	keyVerifyResult = "status-verify-result-"
-	keyVerifyCancel = "status-verify-cancel-"
+	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
 // VerifyRun is the verification of a connector that was started last.
@@ -49,16 +42,16 @@ func decodeOrNil[T any](value []byte) *T {
 
 // applyVerify runs with s.mu held. It reports whether the record is about a verification.
 func (s *Statuses) applyVerify(r *kgo.Record) bool {
-	for _, prefix := range []string{keyVerifyRun, keyVerifyResult, keyVerifyCancel} {
+	for _, prefix := range connecttopic.VerifyKeys() {
 		name, found := strings.CutPrefix(string(r.Key), prefix)
 		if !found {
 			continue
 		}
 		v := s.verifications[name]
 		switch prefix {
-		case keyVerifyRun:
+		case connecttopic.KeyVerifyRun:
 			v.Run = decodeOrNil[VerifyRun](r.Value)
-		case keyVerifyResult:
+		case connecttopic.KeyVerifyResult:
 			v.Result = decodeOrNil[connectstatus.Verification](r.Value)
 		default:
 			v.Canceled = ""
@@ -86,21 +79,21 @@ func (s *Statuses) Verifications(connector string) Verifications {
 func (s *Statuses) PutVerifyRun(ctx context.Context, connector string, run VerifyRun) error {
 	var batch Batch
 	run.Tables = nil
-	batch.add(keyVerifyRun+connector, run)
+	batch.add(connecttopic.KeyVerifyRun+connector, run)
 	return s.write(ctx, batch.records...)
 }
 
 // PutVerifyResult stores the result of a verification.
 func (s *Statuses) PutVerifyResult(ctx context.Context, connector string, result connectstatus.Verification) error {
 	var batch Batch
-	batch.add(keyVerifyResult+connector, result)
+	batch.add(connecttopic.KeyVerifyResult+connector, result)
 	return s.write(ctx, batch.records...)
 }
 
 // CancelVerifyRun asks the worker of a verification to stop it.
 func (s *Statuses) CancelVerifyRun(ctx context.Context, connector, id string) error {
 	var batch Batch
-	batch.add(keyVerifyCancel+connector, verifyCancel{id})
+	batch.add(connecttopic.KeyVerifyCancel+connector, verifyCancel{id})
 	return s.write(ctx, batch.records...)
 }
 
@@ -110,7 +103,7 @@ func (s *Statuses) DeleteVerifications(ctx context.Context, connector string) er
 		return nil
 	}
 	var batch Batch
-	for _, prefix := range []string{keyVerifyRun, keyVerifyResult, keyVerifyCancel} {
+	for _, prefix := range connecttopic.VerifyKeys() {
 		batch.add(prefix+connector, nil)
 	}
 	return s.write(ctx, batch.records...)
