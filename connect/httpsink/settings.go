@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/keystore"
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // settings is the parsed configuration. Its problems do not quote URLs or headers, which may be secret.
@@ -176,7 +177,7 @@ func (s *settings) addHeaders(into http.Header, property string, lines []string,
 			s.warn(property, "the value of "+name+" is sent as it is: headers have no placeholders")
 		}
 		into.Add(name, value)
-		if property == "sensitive.headers" || httpclient.SecretHeader(name) {
+		if property == "sensitive.headers" || secret.GuardedHeader(name) || secret.Cautious(name) {
 			s.secrets = append(s.secrets, value)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
 	"ottla.dev/ottla/internal/sys/listener"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 //go:embed doc.md
@@ -223,7 +224,7 @@ func checkCombinations(c connect.Config, secure bool) (problems []connect.Proble
 				strconv.Quote(name)+" is not the name of a header",
 			)
 			add(
-				httpclient.SecretHeader(name) || strings.EqualFold(name, c.String("auth.header")),
+				secret.GuardedHeader(name) || strings.EqualFold(name, c.String("auth.header")),
 				fails,
 				property,
 				"the header "+name+" may hold a credential, so it cannot be written to records",

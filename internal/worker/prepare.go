@@ -80,7 +80,7 @@ func (rt *runtime) checkSecretReferences(def connect.ConfigDef, raw map[string]s
 		for _, ref := range config.IntendedReferences(raw[name]) {
 			marked := map[string]string{name: strings.ReplaceAll(raw[name], ref.Text, marker)}
 			isDeclared := slices.Contains(rt.settings.List("config.providers"), ref.Provider)
-			if !isDeclared && slices.ContainsFunc(spec.Secrets(def, marked), hasMarker) {
+			if !isDeclared && slices.ContainsFunc(spec.GuardedSecrets(def, marked), hasMarker) {
 				problems = append(problems, connect.Problem{
 					Property: name,
 					Message: fmt.Sprintf("cannot resolve a reference: add %s to the worker's config.providers, "+

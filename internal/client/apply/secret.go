@@ -15,18 +15,13 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // The patterns are compiled on first use, so that they cost an idle node no memory.
 var (
 	// providerReference matches a reference that a worker resolves, such as ${env:PASSWORD}.
 	providerReference = pattern(`\$\{[^}:\s]+:[^}]*\}`)
-
-	secretName = pattern(
-		`(?i)passw|passphrase|pwd|(^|[._-])(pass|pin|sas|dsn)($|[._-])|secret|token($|[._-](value|string))|` +
-			`credentials?($|[._-](json|value))|jaas|user\.info|authorization|headers?$|connection[._-]?string|license$|keyfile|` +
-			`(api|access|private|account|sas|license|ssl|keystore|signing|encryption|auth|shared|client|service)[._-]?key$`,
-	)
 
 	secretInValue = pattern(`(?i)` + strings.Join([]string{
 		`://[^/\s:@]*:[^\s]+@`, // user:password@host; the password may have any character
@@ -97,7 +92,7 @@ func isSecret(name, value, propertyType string) bool {
 	case propertyType == "INT", propertyType == "LONG", propertyType == "SHORT", propertyType == "CLASS":
 		return strings.HasSuffix(name, "pin")
 	}
-	return propertyType == "" || propertyType == passwordType || secretName().MatchString(name)
+	return propertyType == "" || propertyType == passwordType || secret.Cautious(name)
 }
 
 // propertyType returns "" for a property that nothing defines.

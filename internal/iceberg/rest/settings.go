@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 const (
@@ -199,10 +200,5 @@ func IsSecret(property string) bool {
 	if strings.HasPrefix(property, "header.") {
 		return property != "header.x-iceberg-access-delegation"
 	}
-	for _, suffix := range []string{"token", "credential", "password", "secret-access-key", "secret", "sse.key"} {
-		if strings.HasSuffix(property, suffix) {
-			return true
-		}
-	}
-	return false
+	return secret.Cautious(property)
 }

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // Config is a validated configuration. It holds the values as they were set and the effective value
@@ -142,13 +143,8 @@ func (l *loader) warn(key, text string, note bool) {
 
 // looksSecret guesses from its name whether an unknown key holds a secret.
 func looksSecret(key string) bool {
-	key = strings.ToLower(key)
-	// Options of sasl.jaas.config start with user_. They are parsed as keys if the previous line
-	// lacks its continuation backslash.
-	return strings.Contains(key, "passw") || strings.Contains(key, "user_") || strings.Contains(key, "secret") ||
-		strings.Contains(key, "jaas") || strings.Contains(key, "token") || strings.Contains(key, "user.info") ||
-		strings.Contains(key, "license") || strings.Contains(key, "credential") || strings.HasSuffix(key, ".pem") ||
-		strings.HasSuffix(key, ".key")
+	// The options of sasl.jaas.config are parsed as keys if the previous line lacks its continuation backslash.
+	return secret.Cautious(key) || secret.GuardedInJAAS(key)
 }
 
 // aliasBrokerID treats broker.id as an alias of node.id: setting either one sets both.

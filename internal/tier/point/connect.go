@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // LeftOut begins the text that replaces a connector's secret. The rest is random, so that a restored
@@ -22,7 +23,6 @@ const LeftOut = "left-out-of-backup-"
 type Redactor struct {
 	codecs *batch.Codecs
 
-	named  *regexp.Regexp // the name of a property whose whole value is secret
 	within *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
 	header *regexp.Regexp // the same for a list of HTTP headers
 	// reference matches references to config providers, which are no secrets. A user name, or the name of a
@@ -34,9 +34,6 @@ type Redactor struct {
 func NewRedactor(codecs *batch.Codecs) *Redactor {
 	return &Redactor{
 		codecs: codecs,
-		named: regexp.MustCompile(`(?i)(password|passwd|passphrase|secret|token|credentials?|credentials\.json|` +
-			`keyfile|external\.id|user\.info|query\.masked|sensitive\.headers|authorization|` +
-			`(secret|secret\.access|keystore|api|private|master|account|sse\.customer)[._-]?key)$`),
 		within: regexp.MustCompile(`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token|api[_-]?key)\s*=\s*` +
 			`(?:"((?:\\.|[^"\\])+)"|'((?:\\.|[^'\\])+)'|([^&;\s"'][^&;\s]*))`),
 		header:    regexp.MustCompile(`(?i)(?:authorization|cookie|token|secret|key)"?\s*:\s*"?([^|"\s][^|"]*)`),
@@ -119,8 +116,10 @@ func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
 // property returns a property's value without secrets.
 func (r *Redactor) property(name, value string) string {
 	pattern := r.within
+	// A JAAS config loses only its passwords. If they are references, the restored connector then works unchanged.
+	isWholeSecret := secret.Strict(name) && !strings.HasSuffix(strings.ToLower(name), "jaas.config")
 	switch {
-	case r.named.MatchString(name) || r.reference.MatchString(value):
+	case isWholeSecret || r.reference.MatchString(value):
 		return r.replacement(value)
 	case strings.HasSuffix(name, "query"): // SQL compares columns with such names
 		return value

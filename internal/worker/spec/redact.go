@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // Hidden replaces a secret, as in Kafka.
@@ -20,11 +21,17 @@ const minSecret = 4
 
 // Secrets returns the secret values in props: those of passwords, of properties named like one,
 // and the passwords within URLs and JAAS configs.
-func Secrets(def connect.ConfigDef, props map[string]string) (secrets []string) {
-	named := regexp.MustCompile(
-		`(?i)(password|passwd|secret|secret\.(access\.)?key|token|jaas\.config|user\.info|keystore\.key|api\.key)$`,
-	)
+func Secrets(def connect.ConfigDef, props map[string]string) []string {
+	return findSecrets(def, props, secret.Strict)
+}
 
+// GuardedSecrets is like Secrets, for the check that rejects an unresolved reference in a secret. It recognizes a fixed
+// set of names, so that hiding a further property does not stop a connector that has been running.
+func GuardedSecrets(def connect.ConfigDef, props map[string]string) []string {
+	return findSecrets(def, props, secret.GuardedInConnector)
+}
+
+func findSecrets(def connect.ConfigDef, props map[string]string, isSecretName func(string) bool) (secrets []string) {
 	// Matches user:PASSWORD@ in a URL, and password=VALUE with double, single or no quotes. Each
 	// alternative has one group, so the secret is the only group that is not empty.
 	within := regexp.MustCompile(
@@ -32,13 +39,13 @@ func Secrets(def connect.ConfigDef, props map[string]string) (secrets []string) 
 	)
 	for name, value := range props {
 		p, _ := def.Lookup(name)
-		if p.Type == connect.PropertyPassword || named.MatchString(name) && p.Type != connect.PropertyBoolean {
+		if p.Type == connect.PropertyPassword || isSecretName(name) && p.Type != connect.PropertyBoolean {
 			secrets = append(secrets, value)
 		}
 		for _, match := range within.FindAllStringSubmatch(value, -1) {
-			secret := cmp.Or(match[1:]...)
-			decoded, _ := url.QueryUnescape(secret) // empty if it is not URL-encoded
-			secrets = append(secrets, secret, decoded)
+			password := cmp.Or(match[1:]...)
+			decoded, _ := url.QueryUnescape(password) // empty if it is not URL-encoded
+			secrets = append(secrets, password, decoded)
 		}
 	}
 	return secrets
