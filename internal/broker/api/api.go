@@ -89,10 +89,11 @@ type Config struct {
 	// It may be nil.
 	MetadataQuarantine func() string
 
-	// Operations holds the handlers of feature.OperationTag. It is nil on a controller listener.
+	// Operations holds the handlers of the requests that Ottla adds to Kafka's protocol; see operations.go. It is nil
+	// on a controller listener.
 	Operations *operation.Table
 
-	// Conditions provides the node's problems. It may be nil.
+	// Conditions provides the problems that the node has detected, for health checks. It may be nil.
 	Conditions Conditions
 
 	// KRaft returns the level of kraft.version, which is not part of the image.
@@ -164,6 +165,7 @@ func NewServer(cfg Config) *Server {
 	s.oversized.Interval = 10 * time.Second
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.forwarding, s.stopForwarding = context.WithCancel(context.Background())
+	// Index the APIs of this kind of listener by key. Some keys have one entry for brokers and another for controllers.
 	for i := range entries {
 		e := &entries[i]
 		if e.serve != nil && e.on&s.listener() != 0 {
@@ -222,6 +224,7 @@ func (s *Server) Serve(r *wire.Request) {
 		r.Close(unsupportedAPI(r))
 		return
 	}
+	// ApiVersions responds to any version, because it is how a client learns which versions to use.
 	if (r.Version < e.min || r.Version > e.max) && e.key != kmsg.ApiVersions {
 		r.Close(unsupportedVersion(r, e.min, e.max))
 		return
@@ -233,6 +236,8 @@ func (s *Server) Serve(r *wire.Request) {
 		return
 	}
 	body := r.Body
+	// The request's buffer counts against a memory budget that all connections share. A JoinGroup can wait for minutes,
+	// so such a request works on a copy and returns the buffer now.
 	if e.keeps {
 		body = bytes.Clone(body)
 		r.Release()
@@ -243,6 +248,7 @@ func (s *Server) Serve(r *wire.Request) {
 		return
 	}
 	c.msg = req
+	// Serve must not block. The barrier keeps the connection's next request from overtaking this request.
 	if e.wait {
 		r.Barrier()
 		go c.run(e)
@@ -273,6 +279,7 @@ func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, err
 	if version < e.min || version > e.max {
 		return req, nil
 	}
+	// kmsg trusts the counts in a body, so check them, and the memory that they imply, before it decodes anything.
 	memory, ok, sanitized := s.shapes[e.key].Check(body, version, req.IsFlexible())
 	if !ok {
 		return nil, fmt.Errorf(

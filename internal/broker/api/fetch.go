@@ -18,6 +18,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Most Fetch requests of a caught-up consumer find no records and have to wait. With thousands of consumers, that wait
+// must be cheap, so a waiting ("parked") request has no goroutine, and holds neither its request buffer nor any file.
+//
+// tryComplete reads all partitions. If they have too little data, park registers the request with each partition and
+// with a timer. The first event calls wake, which reads again. A read does not copy records: it returns a chunk, a byte
+// range of a segment file, which fetch_response.go sends from the file.
+
 // fetch handles Fetch (key 1, versions 4 to 18), which reads record batches from partitions and
 // waits if there are none. v7 adds sessions (KIP-227), v11 the client's rack, v12 flexible encoding
 // and the last fetched epoch (KIP-595), v13 topic IDs, v15 the replica state and v16 leader hints
@@ -30,6 +37,7 @@ func (c call) fetch() {
 	f.r = c.Request
 	f.usage = c.usage
 	if !f.parse(c.Body, c.Version) {
+		// parse also fails for a valid request that needs too much memory, which deserves its own error.
 		err := c.s.checkDecoded(kmsg.Fetch, len(c.Body), f.req.memory)
 		if err == nil {
 			err = fmt.Errorf("malformed Fetch request (version %d)", c.Version)
@@ -112,6 +120,7 @@ func (f *fetch) start() {
 		f.usage = nil // followers are exempt from client quotas
 		f.r.FromFollower()
 	}
+	// An Ottla follower may keep several requests in flight; see fetch_pipeline.go.
 	if f.req.pipelined && f.pipelined() {
 		return
 	}
@@ -149,6 +158,7 @@ func (f *fetch) resolve() {
 	var err error
 	for i := range f.items {
 		it := &f.items[i]
+		// Consecutive partitions of one topic share the lookup and the authorization.
 		if i == 0 || !it.ofTopic(&f.items[i-1]) {
 			allowed = f.s.cfg.Authorizer == nil || f.may(img, it)
 			topic, err = f.s.topic(img, byID, it.name, it.key.id)
@@ -215,7 +225,9 @@ func (f *fetch) tryComplete() {
 	for {
 		bytes, urgent := f.read()
 		wait := time.Until(f.deadline)
+		// MinBytes is capped, or a request whose minimum exceeds its maximum would always wait to the end.
 		enough := bytes >= min(int64(f.req.minBytes), f.byteCap)
+		// While a download is pending, even a request with a MinBytes of 0 waits for its first records.
 		if f.waiting > 0 {
 			wait = f.remoteWait(wait, bytes)
 			enough = enough && bytes > 0
@@ -225,6 +237,7 @@ func (f *fetch) tryComplete() {
 			f.respond()
 			return
 		}
+		// Chunks pin their segment files, so close them for the wait. The next round reads them again.
 		f.drop()
 		if f.park(min(wait, maxParkTime)) {
 			return
@@ -262,11 +275,14 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 			urgent = true
 			continue
 		}
+		// Usually only one of many partitions has woken the request. Keep the empty results of the others.
 		if (it.want.Again || it.idle) && it.local.Unchanged(&it.want, &it.slice) {
 			it.want.Again = true
 			continue
 		}
 		it.want.MaxBytes = max(0, min(it.max, left))
+		// The response's first batch may exceed the limits, or a large batch would block its consumer for ever
+		// (KIP-74).
 		it.want.MinOne = first
 		it.want.CachedOnly = downloads >= maxDownloads
 		it.slice = it.local.Read(it.want)
@@ -278,13 +294,16 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 			}
 			continue
 		}
+		// The client must act on an error, a diverging log or a preferred read replica, and waiting would only delay
+		// that.
 		if it.slice.Err != nil || it.slice.Diverges || it.slice.Nearest != model.NoNode {
 			urgent = true
 			continue
 		}
 		if it.want.Replica >= 0 && it.sess != nil && it.sentHigh != model.NoOffset && it.slice.High > it.sentHigh &&
 			f.s.cfg.Broker.Selects() {
-			urgent = true // otherwise consumers of this follower would not see the new high watermark until its next fetch
+			// This follower may serve consumers, which see new records only when it has learned the new high watermark.
+			urgent = true
 		}
 		it.got = it.slice.Chunk.Len()
 		bytes += it.got
@@ -294,6 +313,7 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 		if it.got > 0 {
 			first = false
 			left -= it.got
+			// A chunk comes from one segment. Unless that is the active segment, waiting cannot make the chunk larger.
 			urgent = urgent || it.slice.Remote || !it.local.Log().OnActive(it.want.Offset)
 		}
 	}
@@ -314,6 +334,7 @@ func (f *fetch) drop() {
 // while it was registering, in which case the caller must read again.
 func (f *fetch) park(wait time.Duration) bool {
 	f.detach()
+	// The poll fires at most once: for a partition's event, unless the timer cancels it first.
 	poll := &broker.Poll{}
 	poll.Fire = func() { go f.wake(poll) }
 	f.handoff.Store(0)
@@ -329,6 +350,7 @@ func (f *fetch) park(wait time.Duration) bool {
 	if f.s.ctx.Err() != nil && poll.Cancel() { // the Server closed while parking, so no wake-up will come
 		f.handoff.Add(1)
 	}
+	// If wake has not run yet, it will own the request, and this goroutine must not touch f again.
 	if f.handoff.Add(1) == 1 {
 		return true
 	}
@@ -341,7 +363,7 @@ func (f *fetch) park(wait time.Duration) bool {
 func (f *fetch) detach() {
 	own := "" // the partitions of a topic are adjacent and share one copy of its name
 	for i := range f.items {
-		if it := &f.items[i]; it.sess == nil {
+		if it := &f.items[i]; it.sess == nil { // a session has its own copies of the names
 			if it.name != own {
 				own = strings.Clone(it.name)
 			}
@@ -359,7 +381,7 @@ func (f *fetch) wake(poll *broker.Poll) {
 		return // park has not finished yet and will continue the request
 	}
 	f.unpark(poll)
-	f.r.WriteHere()
+	f.r.WriteHere() // this goroutine may block on the socket, which saves starting another
 	f.tryComplete()
 }
 
@@ -424,8 +446,8 @@ func (f *fetch) size() int {
 // partSize is the approximate size of a partition in a response, excluding its records.
 const partSize = 50
 
-// choose marks the partitions to include in the response: all in a full fetch, and those that
-// changed in an incremental fetch (KIP-227).
+// choose marks the partitions to include in the response: all partitions in a full fetch, and only the changed
+// partitions in an incremental fetch (KIP-227).
 func (f *fetch) choose() {
 	if f.session == nil {
 		for i := range f.items {
@@ -442,6 +464,7 @@ func (f *fetch) release() {
 	clear(f.files)
 	f.files = f.files[:0]
 	f.req.drop()
+	// Do not let one huge request pin its memory in the pool.
 	if cap(f.items) > keptPartitions {
 		f.items = nil
 		f.named = nil

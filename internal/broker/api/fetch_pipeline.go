@@ -17,12 +17,20 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// pipeline is the leader's end of a fetch pipeline, which replaces the fetch session between two Ottla
-// brokers and lasts as long as its connection. docs/internals/replication.md describes the protocol.
+// pipeline is the leader's end of a fetch pipeline, which replaces the fetch session between two Ottla brokers and
+// lasts as long as its connection. docs/internals/replication.md describes the protocol.
 //
-// The connection's reader applies each request when it arrives (this file), so an acknowledgement never
-// waits for a response. A second goroutine, the sender, responds to the requests in order
-// (fetch_pipeline_send.go).
+// In Kafka's protocol, a fetch at offset 200 both requests the records from 200 on and acknowledges the earlier
+// records. An Ottla follower acknowledges only what it has synced, so it would receive nothing during each sync. In a
+// pipeline, the follower states its position in a partition once, and keeps several requests waiting. The leader
+// continues each response where the previous response ended, and the follower reports its synced offsets separately
+// (replication.Ack).
+//
+// The connection's reader applies each request when it arrives (this file), so an acknowledgement never waits for a
+// response. A second goroutine, the sender, responds to the requests in order (fetch_pipeline_send.go).
+//
+// A partition is idle while the follower is in its ISR and has its whole log, and that log is committed. Otherwise it
+// is active. Requests do no work for idle partitions, apart from an occasional sweep.
 type pipeline struct {
 	s *Server
 
@@ -62,8 +70,9 @@ type pipelinePart struct {
 	sent atomic.Int64
 	// start is the follower's log start offset.
 	start atomic.Int64
-	// held is set while a follower outside the ISR has records that it has not acknowledged. It gets no more
-	// until then, so that it neither overshoots a replication quota nor fills the pipeline.
+	// awaitsAck is set while a follower outside the ISR has been sent records that it has not acknowledged. It gets no
+	// more records of the partition until it does, so that its catch-up neither overshoots a replication quota nor
+	// delays the partitions for which producers wait.
 	awaitsAck atomic.Bool
 	ended     atomic.Bool
 
@@ -104,6 +113,7 @@ func (f *fetch) pipelined() bool {
 	case who.pipeline == nil && !allowed:
 		return false
 	case who.pipeline == nil:
+		// The first request is an empty handshake. Repeating its tag in the response accepts the pipeline.
 		who.pipeline = newPipeline(f.s)
 		go newPipelineSender(who.pipeline).run(c.Conn().Done())
 		f.release()
@@ -126,10 +136,13 @@ func (p *pipeline) accept(f *fetch) {
 		p.forget(key)
 	}
 	if len(f.req.forget) > 0 {
-		p.flush() // the follower sends such a request in addition to those that wait, which must not pile up
+		// The follower sends this request in addition to its usual number of waiting requests. Respond to the waiting
+		// requests, or they would pile up.
+		p.flush()
 	}
 	now := time.Now()
-	// The sweep comes first: only enqueue may list a new position, or the response to an earlier request could read it.
+	// Sweep before the new positions are added to p.parts. The sweep would otherwise list them as changed, and the
+	// sender could put their records into the response to an earlier request, where the follower ignores them.
 	if now.Sub(p.swept) >= sweepEvery || f.req.broker != p.brokerEpoch {
 		p.sweep(&f.req, now)
 	}
@@ -142,13 +155,16 @@ func (p *pipeline) accept(f *fetch) {
 	}
 	f.detach()
 	if len(added) > 0 {
-		f.r.Barrier() // a later request with positions would make the sender skip this one
+		// Hold back the next request. If it had positions too, enqueue would make the sender respond to this request
+		// without reading its partitions.
+		f.r.Barrier()
 	}
 	if !p.enqueue(f, added) {
 		f.discard()
 	}
 }
 
+// forget removes a partition from the pipeline.
 func (p *pipeline) forget(key partKey) {
 	part := p.parts[key]
 	if part == nil {
@@ -156,10 +172,12 @@ func (p *pipeline) forget(key partKey) {
 	}
 	delete(p.parts, key)
 	part.ended.Store(true)
-	part.Changed(false) // lets the sender release it
+	part.Changed(false) // makes the sender stop watching the partition
 }
 
-// position returns new state for each partition that the request lists.
+// position creates a pipelinePart for each partition that the request lists, starting at the request's fetch offset. It
+// replaces any earlier part for the partition. A part with an error is returned too, so that the sender reports the
+// error.
 func (p *pipeline) position(f *fetch) (added []*pipelinePart) {
 	if len(f.req.parts) == 0 {
 		return nil
@@ -193,8 +211,10 @@ func (p *pipeline) position(f *fetch) (added []*pipelinePart) {
 	return added
 }
 
+// acknowledge applies the follower's report of its durable offset, which may advance the high watermark.
 func (p *pipeline) acknowledge(ack replication.Ack, q *fetchRequest, now time.Time) {
 	part := p.parts[partKey{id: ack.Partition.ID, partition: ack.Partition.Partition}]
+	// Only the records up to the offset that was sent are known to match this leader's log.
 	if part == nil || ack.Durable > model.Offset(part.sent.Load()) {
 		return
 	}
@@ -206,9 +226,11 @@ func (p *pipeline) acknowledge(ack replication.Ack, q *fetchRequest, now time.Ti
 	}
 }
 
-// refresh makes a request count as a fetch of all partitions. It repeats the latest acknowledgement of the active
-// ones, which lets the follower join their ISRs, and has them read again, because nothing announces the end of a
-// throttle. The idle ones call Heard when they need the time, and become active with their next change.
+// refresh makes a request count as a fetch of all partitions, which keeps the follower in their ISRs.
+//
+// For each active partition, it repeats the latest acknowledgement, which may let the follower join the ISR. It also
+// has the partition read again, because no event announces the end of a replication throttle. Idle partitions are not
+// visited: they get the request's time from Heard when they need it, and become active with their next change.
 func (p *pipeline) refresh(q *fetchRequest, now time.Time) {
 	p.refreshed.Store(&now)
 	for _, part := range p.takeActive() {
@@ -218,7 +240,8 @@ func (p *pipeline) refresh(q *fetchRequest, now time.Time) {
 	}
 }
 
-// takeActive empties p.active. It precedes the check for idleness, so a change during that check is not lost.
+// takeActive empties p.active and returns its partitions. refresh calls it before it checks them for idleness, so a
+// partition that changes during the check is listed again.
 func (p *pipeline) takeActive() []*pipelinePart {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -230,8 +253,9 @@ func (p *pipeline) takeActive() []*pipelinePart {
 	return active
 }
 
-// sweep treats all partitions as changed. They thus learn a new broker epoch, which their ISR changes must name, and
-// the follower learns of a log start offset that has moved without a notification, as when tiering is switched off.
+// sweep marks all partitions as changed, including idle partitions. That has two purposes. The partitions learn the
+// follower's new broker epoch, which their ISR proposals must name. And the follower learns of a log start offset that
+// has moved without a notification, as when tiering is switched off.
 func (p *pipeline) sweep(q *fetchRequest, now time.Time) {
 	p.swept = now
 	p.brokerEpoch = q.broker
@@ -244,11 +268,13 @@ func (p *pipeline) sweep(q *fetchRequest, now time.Time) {
 	}
 }
 
-// confirm reports the follower's progress to the partition. If the result is idle, that need not be repeated.
+// confirm reports the follower's durable offset to the partition. If idle is true, the call need not be repeated until
+// the partition changes.
 func (part *pipelinePart) confirm(q *fetchRequest, now time.Time) (idle bool) {
 	if part.ended.Load() {
 		return true
 	}
+	// The sender has not yet checked that the follower's log does not diverge.
 	if model.Offset(part.sent.Load()) == model.NoOffset {
 		return false
 	}
@@ -264,7 +290,8 @@ func (p *pipeline) enqueue(f *fetch, added []*pipelinePart) bool {
 	if p.closed {
 		return false
 	}
-	if len(added) > 0 { // the follower expects these partitions from this request's response on
+	// A new position applies from this request's response on, so all earlier requests get empty responses first.
+	if len(added) > 0 {
 		p.skip = len(p.requests)
 		p.urgent = true
 	}
@@ -272,6 +299,7 @@ func (p *pipeline) enqueue(f *fetch, added []*pipelinePart) bool {
 		p.listLocked(part)
 	}
 	p.requests = append(p.requests, f)
+	// The sender also needs to see a first request, in order to start its timer.
 	if p.urgent || len(p.requests) == 1 {
 		p.wakeSender()
 	}
@@ -309,7 +337,9 @@ func (part *pipelinePart) Hurry() {
 
 // Heard implements broker.Watcher.
 func (part *pipelinePart) Heard() (model.NodeID, time.Time) {
-	if model.Offset(part.sent.Load()) == model.NoOffset { // the follower may have lost what it acknowledged earlier
+	// After a new position, the follower's requests prove nothing until the first read: it may have lost records that
+	// it acknowledged earlier.
+	if model.Offset(part.sent.Load()) == model.NoOffset {
 		return part.follower, time.Time{}
 	}
 	return part.follower, *part.pipe.refreshed.Load()
@@ -325,6 +355,7 @@ func (p *pipeline) hurryLocked() {
 	}
 }
 
+// listLocked adds a partition to p.changed and p.active, unless it is there already.
 func (p *pipeline) listLocked(part *pipelinePart) {
 	if !part.listed {
 		part.listed = true

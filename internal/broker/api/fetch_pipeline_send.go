@@ -7,14 +7,21 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// pipelineSender is the goroutine that responds to the requests of a pipeline.
+// pipelineSender is the goroutine that responds to the requests of a fetch pipeline, a connection on which an Ottla
+// follower keeps several Fetch requests waiting (see fetch_pipeline.go).
+//
+// Say the follower replicates 10,000 partitions, and a producer appends to one. That partition adds itself to
+// pipeline.changed and wakes the sender. The sender reads only the changed partitions, each from where its previous
+// response ended, and responds to the oldest request. A change that is not urgent, as a new high watermark usually is
+// not, waits for the next response or for the end of the request's maximum wait.
 type pipelineSender struct {
 	*pipeline
 
 	watched map[*pipelinePart]struct{}
 	reading []*pipelinePart // the partitions of the current response, parallel to its items
 
-	// since is when the oldest request started to wait. It is zero if that request has not been seen yet.
+	// since is when the sender first saw the oldest request at the head of the queue, or zero if it has not yet. The
+	// maximum wait counts from then.
 	since time.Time
 
 	// timer ends a wait. It may fire early, because it is not reset for every request.
@@ -42,6 +49,7 @@ func (p *pipelineSender) run(closed <-chan struct{}) {
 		case <-p.timer.C:
 			p.armed = false
 		case <-stopping:
+			// From now on every request is due at once. The closed channel must not wake the loop again.
 			stopping = nil
 		case <-closed:
 			return
@@ -56,6 +64,7 @@ func (p *pipelineSender) step(now time.Time) bool {
 		return false
 	}
 	p.read(f, now)
+	// The changes had nothing for the follower, so the request keeps waiting.
 	if len(f.items) == 0 && !due {
 		return true
 	}
@@ -78,6 +87,7 @@ func (p *pipelineSender) next(now time.Time) (f *fetch, due bool) {
 		return nil, false
 	}
 	f = p.requests[0]
+	// This request gets an empty response, so p.reading stays empty.
 	if p.skip > 0 {
 		return f, true
 	}
@@ -93,6 +103,7 @@ func (p *pipelineSender) next(now time.Time) (f *fetch, due bool) {
 		}
 		return nil, false
 	}
+	// Swap the two slices to reuse their memory. A partition that changes during the read lists itself again.
 	p.reading, p.changed = p.changed, p.reading
 	p.urgent = false
 	for _, part := range p.reading {
@@ -141,7 +152,8 @@ func (p *pipelineSender) prepare(part *pipelinePart) bool {
 		p.release(part)
 		return false
 	}
-	if !part.read.Again && part.local != nil { // before the first read, so that no append is missed
+	// Start watching before the first read, so that no append is missed.
+	if !part.read.Again && part.local != nil {
 		part.local.Watch(part)
 		p.watched[part] = struct{}{}
 	}
@@ -152,17 +164,21 @@ func (p *pipelineSender) prepare(part *pipelinePart) bool {
 // that result.
 func (p *pipelineSender) advance(part *pipelinePart, it *fetchItem, now time.Time) bool {
 	s := &it.slice
+	// The follower has to react, for example by truncating, and then sends a new position.
 	if s.Err != nil || s.Diverges {
 		part.ended.Store(true)
 		p.release(part)
 		return true
 	}
-	// From here on the position is not durable on the follower, and its log is known to match this one.
+	// The first read has checked that the follower's log matches the leader's, so later reads skip that check. They
+	// start at offsets that were only sent, not synced, so Again keeps them from counting as acknowledgements.
 	part.read.Again = true
 	part.read.LastEpoch = model.NoEpoch
 	if it.got > 0 {
 		part.read.Offset = part.local.Log().OffsetAfter(&s.Chunk, part.read.Offset)
+		// A follower outside the ISR must acknowledge these records before it gets more.
 		part.awaitsAck.Store(!slices.Contains(s.Role.ISR, part.read.Replica))
+		// No event will announce records that are already in the log, so list the partition again if any remain.
 		if part.read.Offset < s.End {
 			part.Changed(true)
 		} else {
@@ -183,6 +199,7 @@ func (p *pipelineSender) release(part *pipelinePart) {
 	}
 }
 
+// close stops watching the partitions, and discards the waiting requests of the closed connection.
 func (p *pipelineSender) close() {
 	p.timer.Stop()
 	for part := range p.watched {

@@ -13,19 +13,24 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file decodes Fetch requests. It does so by hand, into pooled slices, because consumers and followers send them
+// continuously, and kmsg would allocate for each partition. The parser must therefore enforce two things itself: it
+// rejects the requests that Kafka could not decode, and it stops when a request lists more partitions than the memory
+// limit allows.
+
 // fetchRequest is a decoded Fetch request. Its strings alias the request body.
 type fetchRequest struct {
 	replica      model.NodeID
 	broker       model.BrokerEpoch // the follower's broker epoch, or -1 if not specified
-	impaired     bool              // the follower sent feature.ImpairedFollowerTag
-	pipelined    bool              // the follower sent feature.FetchPipelineTag
-	acks         []byte            // the value of that tag
+	impaired     bool              // the follower's disk is full or has just recovered (feature.ImpairedFollowerTag)
+	pipelined    bool              // the follower wants to keep several requests in flight (feature.FetchPipelineTag)
+	acks         []byte            // the value of that tag: encoded replication.Acks
 	maxWait      time.Duration
 	minBytes     int32
 	maxBytes     int32
-	committed    bool
+	committed    bool // read_committed
 	anywhere     bool // a follower may serve the request
-	forStore     bool // see broker.Read
+	forStore     bool // see readsForStore
 	sessionID    int32
 	sessionEpoch int32
 	parts        []fetchPart
@@ -79,14 +84,18 @@ func (q *fetchRequest) setReader(r *broker.Read) {
 	r.ForStore = q.forStore
 }
 
-// readsForStore reports whether a client is a consumer with which Kafka Streams fills its state stores. Streams appends
-// these suffixes to any client.id. The topic's name would not do: a global store reads any topic, and other readers of a
-// changelog must be able to start inside a gap.
+// readsForStore reports whether a client is a consumer with which Kafka Streams fills its state stores. The broker
+// treats such a consumer specially if its offset is inside a gap, a range of offsets that a restore or a failover has
+// skipped.
+//
+// Streams appends these suffixes to any client.id. The topic's name would not identify the consumer: a global store
+// reads any topic, and other readers of a changelog must be able to start inside a gap.
 func readsForStore(clientID string) bool {
 	return strings.HasSuffix(clientID, "-restore-consumer") || strings.HasSuffix(clientID, "-global-consumer")
 }
 
-// parse decodes a Fetch request (versions 4 to 18) in place.
+// parse decodes a Fetch request (versions 4 to 18) in place. It returns false if the request is malformed, or needs
+// more memory than Server.maxDecoded.
 func (f *fetch) parse(body []byte, version int16) bool {
 	r := codec.NewReader(body, version >= 12)
 	q := &f.req
@@ -102,10 +111,13 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		q.sessionID = r.Int32()
 		q.sessionEpoch = r.Int32()
 	}
+
+	// The partitions to fetch. Each takes at least 16 bytes.
 	for range r.Array(minTopic(r.Flexible())) {
 		key := f.parseTopic(&r, version)
 		n := r.Array(16)
-		// A session keeps a copy of the topic's name for each partition.
+		// Check the memory before allocating it. The topic's name counts for each partition, because a session copies
+		// it that often.
 		if q.memory += int64(n) * int64(fetchPartMemory+len(key.name)); q.memory > f.s.maxDecoded {
 			return false
 		}
@@ -118,6 +130,8 @@ func (f *fetch) parse(body []byte, version int16) bool {
 		}
 		r.Tags(nil)
 	}
+
+	// The partitions to remove from the session.
 	if version >= 7 {
 		for range r.Array(minTopic(r.Flexible())) {
 			key := f.parseTopic(&r, version)
@@ -132,11 +146,13 @@ func (f *fetch) parse(body []byte, version int16) bool {
 			r.Tags(nil)
 		}
 	}
+	// Clients can fetch from followers since the version that added the rack (KIP-392).
 	if q.anywhere = version >= 11; q.anywhere {
 		q.rack = r.Text()
 	}
 	r.Tags(func(tag uint32, body *codec.Reader) { q.parseTag(tag, body, version) })
 	q.forStore = q.replica < 0 && f.r != nil && f.r.ClientID != nil && readsForStore(*f.r.ClientID)
+	// This comes last, because from version 15 the replica ID is in a tagged field at the end of the request.
 	for i := range q.parts {
 		q.setReader(&q.parts[i].read)
 	}

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// This file encodes Fetch responses. kmsg would need all records in memory, so a response of 50 MB would be copied from
+// the page cache into a buffer and then to the socket. Here the buffer holds only the fields around the records. The
+// records of a partition are a chunk, a byte range of a segment file, which package wire inserts at its position while
+// it sends the buffer. Only small chunks are copied.
+
 // sendfileFrom is the chunk size from which records are sent with sendfile. Smaller chunks are
 // copied into the response, which saves a system call.
 const sendfileFrom = 64 << 10
@@ -42,6 +47,9 @@ func (f *fetch) encode(b []byte, errCode int16, sessionID int32, img *image.Imag
 		w.Int16(errCode)
 		w.Int32(sessionID)
 	}
+
+	// The items are a flat list, and the array's length comes first, so count the runs of equal topics. A session
+	// reorders its partitions, so one topic can have several runs.
 	topics := 0
 	for i := range f.items {
 		if f.items[i].included && (topics == 0 || !f.sameTopic(i)) {
@@ -69,6 +77,8 @@ func (f *fetch) encode(b []byte, errCode int16, sessionID int32, img *image.Imag
 		}
 		w.NoTags()
 	}
+
+	// From version 16, the response ends with the endpoints of the leaders that its errors name (KIP-951).
 	if v < 16 || len(hints) == 0 {
 		w.NoTags()
 		return w.Buf
@@ -104,6 +114,7 @@ func (f *fetch) topicRun(i int) (end, included int) {
 	return last + 1, included
 }
 
+// encodePart writes one partition. If its error sends a consumer to another leader, that leader is appended to hints.
 func (f *fetch) encodePart(w *codec.Writer, it *fetchItem, img *image.Image, hints []leaderNode) []leaderNode {
 	v := f.r.Version
 	s := &it.slice
@@ -122,6 +133,8 @@ func (f *fetch) encodePart(w *codec.Writer, it *fetchItem, img *image.Image, hin
 	if v < 12 {
 		return hints
 	}
+
+	// The partition's tagged fields: their number, and then the tag, the size and the value of each.
 	leader, epoch, ep, hint := it.leaderHint(img, f.r.Conn().Listener())
 	hint = hint && v >= 16
 	tags := 0
@@ -167,6 +180,7 @@ func (f *fetch) code(it *fetchItem) int16 {
 	return c
 }
 
+// encodeAborted writes the aborted transactions whose records a read_committed consumer must skip.
 func (f *fetch) encodeAborted(w *codec.Writer, it *fetchItem) {
 	switch {
 	case it.err != nil: // the partition is not hosted on this broker
@@ -239,9 +253,11 @@ func (s *Server) filePart(at int, chunk storage.Chunk, toFollower bool) wire.Fil
 	}
 	l.chunk = chunk
 	file, off := chunk.File()
-	// Producers may be waiting for another partition on a follower's connection.
+	// Reading old records from a disk delays the syncs of producers, so the connection pauses between such reads. A
+	// follower's connection does not, because producers may be waiting for it to replicate another partition.
 	paced := chunk.Competes() && !toFollower
 	part := wire.FilePart{At: at, File: file, Off: off, N: chunk.Len(), Paced: paced, Release: l.release}
+	// Without an operating system file there is no sendfile, and package wire copies the chunk through a buffer.
 	if file == nil {
 		part.Src = &l.chunk
 		part.Off = 0

@@ -14,8 +14,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Fetch sessions (KIP-227): the broker caches the set of partitions that a client fetches, so that
-// requests and responses carry only changes.
+// A consumer of 1,000 mostly idle partitions would list all of them in every request, and get all of them back in every
+// response. With a fetch session (KIP-227), the broker remembers the client's partitions and the offsets that it last
+// reported for them, so requests and responses carry only changes. The request's session epoch and ID select the mode:
 //
 //	epoch -1, id 0   full fetch without a session
 //	epoch -1, id n   close session n; full fetch
@@ -31,8 +32,8 @@ const idleEviction = 2 * time.Minute
 // topic name.
 const partCost = 300
 
-// idleRecheck is how long a session may skip the partitions that it has read to the end and that have
-// not changed. A follower's fetch must read them now and then, because that shows that it is caught up.
+// idleRecheck is how long a session may skip the unchanged partitions that it has read to the end. They cannot be
+// skipped for ever, because only a read tells a partition that its follower is still caught up.
 const idleRecheck = 50 * time.Millisecond
 
 // sessions is the cache of fetch sessions.
@@ -74,7 +75,7 @@ type sessionPart struct {
 	elem  *list.Element
 	high  model.Offset // high watermark last sent; NoOffset forces the partition into the next response
 	start model.Offset
-	idle  *broker.Role // if not nil, the last read was at the end of a fully stable log, in this role
+	idle  *broker.Role // the replica's role if the last read was at the end of a fully stable log; otherwise nil
 	known bool         // the topic ID has been resolved at least once
 }
 
@@ -93,6 +94,8 @@ func (c *sessions) count() int {
 func (c *sessions) begin(f *fetch) error {
 	q := &f.req
 	byIDs := f.r.Version >= 13
+	// A full fetch. If the cache has no space for a new session, the request is served without a session, which the
+	// protocol allows.
 	if q.sessionEpoch == 0 || q.sessionEpoch == -1 {
 		if q.sessionID != 0 {
 			c.remove(q.sessionID)
@@ -113,6 +116,8 @@ func (c *sessions) begin(f *fetch) error {
 		f.direct()
 		return nil
 	}
+
+	// An incremental fetch.
 	s := c.touch(q.sessionID)
 	if s == nil {
 		return kerr.FetchSessionIDNotFound
@@ -125,6 +130,7 @@ func (c *sessions) begin(f *fetch) error {
 	case s.byIDs != byIDs:
 		return kerr.FetchSessionTopicIDError
 	}
+	// The session has outgrown the cache. This error makes the client start over with a full fetch.
 	if !c.charge(s, s.update(q)) {
 		c.remove(s.id)
 		return kerr.FetchSessionIDNotFound
@@ -142,6 +148,7 @@ func (c *sessions) begin(f *fetch) error {
 // direct fills f.items for a request without a session. If a partition is listed more than once,
 // the last entry wins.
 func (f *fetch) direct() {
+	// Duplicates among a few partitions are found by a linear search, and among more with a map.
 	const few = 8
 	many := len(f.req.parts) > few
 	if many && f.named == nil {
@@ -181,6 +188,7 @@ func (c *sessions) charge(s *session, more int64) bool {
 	c.held += more
 	for c.held > c.memory && c.evictLocked() {
 	}
+	// A session that shrinks is always kept, even if the cache is still too large.
 	return more < 0 || c.held <= c.memory
 }
 
@@ -192,7 +200,7 @@ func (c *sessions) open(byIDs bool) *session {
 		return nil
 	}
 	s := &session{byIDs: byIDs, epoch: 0, parts: make(map[partKey]*sessionPart), order: list.New(), last: time.Now()}
-	for s.id == 0 || c.byID[s.id] != nil {
+	for s.id == 0 || c.byID[s.id] != nil { // ID 0 means no session
 		s.id = int32(c.random() & math.MaxInt32)
 	}
 	c.byID[s.id] = s
@@ -285,6 +293,7 @@ func (s *session) items(items []fetchItem, q *fetchRequest) []fetchItem {
 		it.sess = p
 		it.sentHigh = p.high
 		q.setReader(&it.want)
+		// Reconstruct the previous, empty result. fetch.read skips the partition if that result is still current.
 		if it.idle = skip && p.idle != nil; it.idle {
 			sl := &it.slice
 			sl.Role = p.idle
@@ -313,6 +322,8 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 		p.start = sl.Start
 		p.idle = nil
 		at := p.read.Offset
+		// The partition is idle if the client has read all of it, and nothing is uncommitted or in an open transaction.
+		// The first comparison fails if a later request has changed the offset meanwhile.
 		if at == it.want.Offset && at == sl.End && at == sl.High && at == sl.Stable && sl.Err == nil && !sl.Diverges &&
 			sl.Nearest == model.NoNode && sl.Pending == nil {
 			p.idle = sl.Role
@@ -320,6 +331,8 @@ func (s *session) choose(items []fetchItem, incremental bool) {
 		if sl.Err != nil {
 			p.high = model.NoOffset // include the partition again once the error clears
 		}
+		// A partition that has returned records is read last in the next request, so that it cannot fill every
+		// response. A later request may have removed it from the session.
 		if it.got > 0 && s.parts[p.key] == p {
 			s.order.MoveToBack(p.elem)
 		}

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
+// A request has two size limits. The first applies to its frame, before the body is read. That alone would not protect
+// the node's memory: a list of empty names takes a few bytes for each name on the wire, but a whole struct for each
+// once decoded. So the second limit applies to an estimate of the decoded size. A request above either limit closes its
+// connection.
+
 // maxSmall is the size limit, in bytes, for requests that are never legitimately larger: a Fetch of
 // the metadata log, which names one partition, and any request for an unsupported API.
 const maxSmall = 64 << 10
@@ -36,6 +41,8 @@ func (s *Server) checkDecoded(key kmsg.Key, size int, memory int64) error {
 	}
 	err := fmt.Errorf("request too large: %s of %d bytes needs %d bytes or more once decoded, the limit is %d (%s)",
 		key.Name(), size, memory, s.maxDecoded, config.OttlaRequestMaxDecodedBytes)
+	// The client sees only a closed connection, so the log must give the cause. The warning is rate-limited, because
+	// the client will retry.
 	s.oversized.Do(func() { s.cfg.Log.Warn("closing connection after an oversized request", "error", err) })
 	return err
 }

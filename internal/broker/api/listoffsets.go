@@ -17,6 +17,13 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// Consumers use ListOffsets to find where to start: at the beginning of a partition, at its end, or at a time. Most
+// lookups need only the local log, and run on the connection's goroutine.
+//
+// A lookup in a tiered partition may take seconds. A search by time may read from the object store, and a new leader
+// must first load the partition's chain, the list of its segments in that store. Such lookups are collected and run
+// concurrently in the background, with a timeout.
+
 // Special timestamp values in ListOffsets requests.
 const (
 	tsLatest          = -1
@@ -55,6 +62,7 @@ func (c call) listOffsets() {
 	req := c.msg.(*kmsg.ListOffsetsRequest)
 	resp := kmsg.NewPtrListOffsetsResponse()
 	img := c.image()
+	// A partition that is listed twice gets INVALID_REQUEST in both places.
 	seen := make(map[model.TopicPartition]int)
 	for _, rt := range req.Topics {
 		for _, rp := range rt.Partitions {
@@ -69,6 +77,7 @@ func (c call) listOffsets() {
 		t := kmsg.NewListOffsetsResponseTopic()
 		t.Topic = rt.Topic
 		may := c.may(acl.Describe, acl.Topic, rt.Topic)
+		// Allocate the slice in full, because the background lookups keep pointers into it.
 		t.Partitions = make([]kmsg.ListOffsetsResponseTopicPartition, len(rt.Partitions))
 		for i, rp := range rt.Partitions {
 			p := &t.Partitions[i]
@@ -125,15 +134,17 @@ func (c call) offset(
 		// The end offset that consumers see must not decrease after a leader change (KIP-207).
 		return kerr.OffsetNotAvailable
 	}
-	limit := p.High() // must be read after the Settled check
+	// Read the high watermark after the Settled check, or the value could still be from before the leader caught up.
+	limit := p.High()
 	switch {
 	case req.ReplicaID >= 0:
 		limit = p.Log().EndOffset()
-	case req.IsolationLevel == 1:
+	case req.IsolationLevel == 1: // read_committed
 		limit = p.Stable()
 	}
 	q := offsetQuery{partition: p, timestamp: rp.Timestamp, limit: limit, out: out}
-	// A replica must not hold up its fetches by waiting for the chain.
+	// A consumer's lookup waits if the chain, and with it the log start offset, is not known yet. A follower's lookup
+	// does not, because that would hold up its fetches.
 	if p.Tiered() && (byTime || !p.StartKnown() && req.ReplicaID < 0) {
 		*remote = append(*remote, q)
 		return nil
@@ -201,6 +212,7 @@ func (q *offsetQuery) search(ctx context.Context) error {
 	} else {
 		at, ok, err = p.OffsetForTime(ctx, q.timestamp, q.limit)
 	}
+	// If no record matches, there is no error and the offset stays -1.
 	if err != nil || !ok {
 		return p.ReadError(p.Role(), err)
 	}
@@ -213,12 +225,12 @@ func (q *offsetQuery) search(ctx context.Context) error {
 // maxRemoteSearches limits the partitions of one request that are searched at the same time.
 const maxRemoteSearches = 16
 
-// chainWait is how long a lookup waits for a new leader to load its chain. It then gets
-// OFFSET_NOT_AVAILABLE, because the connection's later responses wait too.
+// chainWait is how long a lookup waits for a new leader to load its chain, before it gets OFFSET_NOT_AVAILABLE. It is
+// short, because the connection's later responses wait behind this response.
 const chainWait = 2 * time.Second
 
-// searchRemote runs the lookups that may wait for the object store or the chain. Those that do not end
-// within the request's timeout get REQUEST_TIMED_OUT.
+// searchRemote runs the lookups that may wait for the object store or the chain. A lookup that does not end within the
+// request's timeout gets REQUEST_TIMED_OUT.
 func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
 	timeout := int64(timeoutMillis)
 	if c.Version < timeoutSince || timeout <= 0 {
@@ -226,7 +238,8 @@ func (c call) searchRemote(queries []offsetQuery, timeoutMillis int32) {
 	}
 	ctx, cancel := context.WithTimeout(c.s.ctx, time.Duration(timeout)*time.Millisecond)
 	defer cancel()
-	closed := c.Conn().Done() // the goroutine may outlive the request
+	// Cancel the searches if the client disconnects. The goroutine may outlive the request, so it must not use c.
+	closed := c.Conn().Done()
 	go func() {
 		select {
 		case <-closed:

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// These helpers resolve the topics and partitions that a request names. They look at this broker's replicas first, and
+// consult the cluster's metadata to choose the error if there is no replica. A partition that has moved to another
+// broker gets NOT_LEADER_OR_FOLLOWER, and a topic that does not exist gets UNKNOWN_TOPIC_OR_PARTITION or
+// UNKNOWN_TOPIC_ID.
+
 // topic looks up a hosted topic by ID or name. It returns nil and no error if the topic exists but
 // this broker hosts none of its partitions.
 func (s *Server) topic(img *image.Image, byID bool, name string, id model.UUID) (*broker.Topic, error) {
@@ -57,11 +62,11 @@ func missing(img *image.Image, topic *broker.Topic, index int32) error {
 	return kerr.UnknownTopicOrPartition
 }
 
-// leaderOf returns a partition's leader and leader epoch. It uses the local replica's role if there
-// is a live one, and the metadata image otherwise.
+// leaderOf returns a partition's leader and leader epoch. role is the state of the local replica, or nil.
 func leaderOf(
 	img *image.Image, role *broker.Role, name string, id model.UUID, index int32,
 ) (model.NodeID, model.Epoch) {
+	// Prefer a live replica's role, which changes before the new metadata image is published.
 	if role != nil && role.Dead == nil {
 		return role.Leader, role.Epoch
 	}

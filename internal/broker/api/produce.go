@@ -20,6 +20,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// A Produce request is served without a goroutine of its own and, in the steady state, without allocating or copying.
+// parse finds the batches in the request's buffer. start submits each batch (a "part") to its partition, and returns
+// without waiting for syncs or replicas. The goroutine that completes the last part sends the response.
+//
+// The connection starts its next Produce request meanwhile. Twenty pipelined requests are therefore appended back to
+// back and share one sync, instead of waiting for twenty syncs.
+
 // produce handles Produce (key 0, versions 3 to 13), which appends one batch to each requested
 // partition. v5 adds the log start offset to the response, v8 record errors (KIP-467), v9 flexible
 // encoding, v10 leader hints (KIP-951) and v13 topic IDs.
@@ -53,13 +60,13 @@ type produce struct {
 	parts     []*producePart // all topics' partitions, in request order
 	used      int            // number of parts used by this request
 	left      atomic.Int32   // unfinished parts, plus one while start is running
-	bodyUsers atomic.Int32   // see produce_memory.go
+	bodyUsers atomic.Int32   // number of references to the request body; see produce_memory.go
 	timer     *time.Timer    // for acks=all; nil until first needed
 	armed     bool
 	abandoned func() // p.expire, allocated once
 	flush     func() // p.s.flushJournals, allocated once
 
-	gaps  *gaps      // of the connection
+	gaps  *gaps      // the connection's rejected batches; see produce_gap.go
 	usage *timeUsage // nil if no request quota is set
 	until time.Time  // end of the client's throttling for this request's bytes; zero if not throttled
 }
@@ -70,6 +77,7 @@ type produceTopic struct {
 	n    int // number of partitions
 }
 
+// producePart is the batch for one partition, and the result of writing it.
 type producePart struct {
 	*broker.Write
 	index   int32
@@ -111,6 +119,7 @@ func (p *produce) parse(body []byte, version int16) bool {
 			part.index = r.Int32()
 			part.records = r.Bytes()
 			r.Tags(nil)
+			// Each partition must be paid for with record bytes; see sparePartitions.
 			limit += len(part.records) / batch.HeaderSize
 			if p.used > limit {
 				return false
@@ -159,16 +168,17 @@ func (p *produce) part() *producePart {
 	return p.parts[p.used-1]
 }
 
-// start submits every batch to its partition. The response is sent when the last write completes,
-// which may be before start returns.
-//
-// The partitions of a request, and the requests that a connection receives together, share one sync
-// of the journal. Their responses then also share one write.
+// start submits every batch to its partition. The response is sent when the last write completes, which may be before
+// start returns.
 func (p *produce) start() {
+	// Small writes to many logs are made durable by one sync of their log directory's journal. Delay that sync
+	// (part.More) until the connection has started all requests that arrived together, so that they share it. Their
+	// responses then also share one write to the socket.
 	p.r.OnPause(p.flush)
 	img := p.s.cfg.Image()
 	now := p.s.cfg.Broker.Clock().Latest().UnixMilli()
 	p.applyQuota()
+	// The extra count keeps a fast write from responding, and recycling p, while the loop below is still running.
 	p.left.Store(int32(p.used) + 1)
 	p.useBody()
 	rejected := p.transaction()
@@ -181,8 +191,10 @@ func (p *produce) start() {
 			topic = nil
 			err = denied(acl.Topic)
 		}
+		// The response needs the topic's name, which points into the request body. Use the broker's copy of the name if
+		// there is one, and otherwise keep the body until the response.
 		if topic == nil {
-			p.bodyUsers.Add(1) // the response repeats the name
+			p.bodyUsers.Add(1) // never decremented
 		} else if p.r.Version < 13 {
 			t.name = topic.Name
 		}
@@ -196,6 +208,7 @@ func (p *produce) start() {
 			p.startPart(img, topic, cmp.Or(rejected, err), part, now)
 		}
 	}
+	// Only the waits for followers and for the transaction coordinator have a timeout.
 	if (p.acks == broker.AcksAll || p.txn) && p.left.Load() > 1 {
 		p.arm()
 	}
@@ -229,6 +242,8 @@ func (p *produce) may(img *image.Image, t *produceTopic) bool {
 	return !ok || call{Request: p.r, s: p.s}.mayCached(acl.Write, acl.Topic, name)
 }
 
+// startPart submits one batch to its partition, or completes the part with an error. err is the error of the whole
+// topic or request, if there is one.
 func (p *produce) startPart(img *image.Image, topic *broker.Topic, err error, part *producePart, now int64) {
 	part.topic = topic
 	part.local = nil
@@ -265,7 +280,7 @@ func (p *produce) admit(part *producePart) error {
 	if err != nil {
 		return fmt.Errorf("partition %d: %w", part.index, err)
 	}
-	part.records = part.records[:size]
+	part.records = part.records[:size] // drop any padding
 	b := batch.Batch(part.records)
 	if b.Codec() == batch.Zstd && p.r.Version < 7 {
 		return fmt.Errorf("%w: zstd requires Produce version 7 or later", batch.ErrCodec)
@@ -276,10 +291,13 @@ func (p *produce) admit(part *producePart) error {
 // transaction sets the transaction fields of each part and checks the transactional batches. An
 // error applies to the whole request.
 func (p *produce) transaction() error {
+	// From version 12 the call to the coordinator is what adds the partition to the transaction, so it cannot be
+	// switched off.
 	verify := p.r.Version >= addsPartitions
 	if p.txn && !verify {
 		verify = p.s.cfg.Current().Bool(config.TransactionPartitionVerificationEnable)
 	}
+	// All transactional batches must be from one producer, which must be authorized for the request's transactional ID.
 	by := model.NoProducer
 	authorized := false
 	for _, part := range p.parts[:p.used] {
@@ -359,7 +377,8 @@ func (p *produce) expire() {
 	}
 }
 
-// finished is called with the result of each part, before the partition's next batch gets its own.
+// finished is called with the result of each part. It runs before the partition's next batch gets its result, so a
+// rejection is recorded in p.gaps in time for that batch.
 func (p *produce) finished(part *producePart) {
 	if part.Err != nil {
 		part.Err = p.gaps.rejected(part, p.code(part.Err), p.s.cfg.Broker.Clock().Latest().UnixMilli())

@@ -15,27 +15,28 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
-// An idempotent producer pipelines its batches. If a broker rejects batch N with a retriable error,
-// and the cause ends before it reads batch N+1, the broker itself has made a gap in the sequence. That
-// happens when a client reaches a new leader just before the leader learns of its role. Apache Kafka
-// then responds to N+1 in one of two ways, and librdkafka mishandles both:
+// An idempotent producer pipelines its batches. If a broker rejects batch N with a retriable error, and the cause ends
+// before it reads batch N+1, the broker itself has made a gap in the sequence. That happens when a client reaches a new
+// leader just before the leader learns of its role. Apache Kafka then responds to N+1 in one of two ways, and
+// librdkafka mishandles both:
 //
-//   - If the log knows the producer, with OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka bumps its epoch and
-//     sends all unacknowledged batches again, of all partitions. Those that were stored are duplicated.
+//   - If the log knows the producer, with OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka bumps its epoch and sends the
+//     unacknowledged batches of all partitions again, which duplicates the batches that were already stored.
 //   - Otherwise, with success. librdkafka takes that as proof that N was stored too, and N is lost.
 //
-// Here N+1 fails with the error of N instead, so the client retries both, in order and in the same epoch.
+// Here each connection remembers its rejected batches, and N+1 fails with the error of N. The client then retries both,
+// in order and in the same epoch.
 
 const (
-	// maxPipelined is the number of batches that can follow an unacknowledged one. After that many, a
-	// gap is reported as it is, so that no client retries for ever.
+	// maxPipelined is the number of batches that can follow a rejected batch, since an idempotent producer has at most
+	// five in flight. Later batches get the real sequence error, so that no client retries for ever.
 	maxPipelined = 4
 
 	// gapLifetimeMillis is how long a connection keeps its gaps after the last rejection. The batches
 	// that follow a rejected one have already been sent, so only throttling delays them.
 	gapLifetimeMillis = 60_000
 
-	// maxGaps limits the memory of a connection. Further gaps are reported as they are.
+	// maxGaps limits the memory of a connection. Further gaps are not recorded, and behave as in Kafka.
 	maxGaps = 4096
 )
 
@@ -77,7 +78,8 @@ func gapsOf(c *wire.Conn) *gaps {
 	return nil
 }
 
-// exist reports whether the connection has gaps. It is all that an ordinary request executes.
+// exist reports whether the connection has gaps, and discards them if they have expired. For a connection without
+// rejections, its one atomic load is the whole cost of this file.
 func (gs *gaps) exist(now int64) bool {
 	if gs == nil || gs.until.Load() == 0 {
 		return false
@@ -127,8 +129,8 @@ func (gs *gaps) before(part *producePart) bool {
 	return true
 }
 
-// rejected records the gap that a failed part leaves. It returns the error to report for the part,
-// given the code of its own.
+// rejected is called for a failed part, with the Kafka error code of part.Err. It returns the error to report to the
+// client.
 func (gs *gaps) rejected(part *producePart, code int16, now int64) error {
 	outOfOrder := errors.Is(part.Err, producer.ErrSequence)
 	if gs == nil || !outOfOrder && !isRetriedInPlace(code) {
@@ -141,6 +143,7 @@ func (gs *gaps) rejected(part *producePart, code int16, now int64) error {
 		return part.Err
 	}
 	g, found := gs.byKey[key]
+	// This is batch N: remember its sequence number and its error.
 	if !outOfOrder {
 		if found || len(gs.byKey) < maxGaps {
 			gs.byKey[key] = gap{sequence: sequence, code: code}
@@ -148,6 +151,8 @@ func (gs *gaps) rejected(part *producePart, code int16, now int64) error {
 		}
 		return part.Err
 	}
+
+	// A sequence error is replaced only if a recorded gap explains it.
 	if !found || !g.precedes(sequence) {
 		return part.Err
 	}
@@ -159,8 +164,8 @@ func (gs *gaps) rejected(part *producePart, code int16, now int64) error {
 	return kerr.ErrorForCode(g.code)
 }
 
-// isRetriedInPlace reports whether clients send a batch again with the same epoch and sequence after
-// an error, and whether the batch may be missing from the log.
+// isRetriedInPlace reports whether an error can leave a gap: the batch may be missing from the log, and clients send it
+// again with the same epoch and sequence number.
 func isRetriedInPlace(code int16) bool {
 	switch code {
 	case kerr.NotLeaderForPartition.Code, kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code,

@@ -5,11 +5,13 @@ package api
 // so would the Fetch requests with which followers let the writes complete. A request therefore frees its body as soon
 // as all its batches are in their segments.
 //
-// produce.bodyUsers counts what still refers to the body: start, each part, and each topic that was not found. A part
-// that is rejected never leaves that count, so its request keeps the body until the response.
+// produce.bodyUsers counts the references to the body: one for produce.start while it runs, one for each part (a
+// partition's batch), and one for the name of each topic that was not found. A rejected part and such a name never give
+// up their references, so their request keeps the body until the response.
 
 const (
-	// waitingCharge is about the memory of a request, and of each of its parts, without the body.
+	// waitingCharge is the approximate memory, in bytes, of a request without its body, and of each of its parts. That
+	// much stays charged to the node's request memory until the response.
 	waitingCharge = 512
 
 	// maxWaitingBytes limits the appended bytes for which one connection awaits responses. librdkafka allows a million
@@ -17,9 +19,11 @@ const (
 	maxWaitingBytes = 32 << 20
 )
 
-// useBody runs before the first part starts.
+// useBody takes the references of produce.start and of all parts, before the first part starts.
 func (p *produce) useBody() {
 	p.bodyUsers.Store(int32(p.used) + 1)
+	// Freed bodies no longer slow the client down. If it is too far ahead, start no further request until this request
+	// has completed.
 	if p.r.Conn().Detached() > maxWaitingBytes {
 		p.r.Barrier()
 	}
@@ -27,11 +31,13 @@ func (p *produce) useBody() {
 
 // detached is called when a part's batch is in its segment.
 func (p *produce) detached(part *producePart) {
-	part.records = part.Batch // if the write fails later, gaps.rejected needs the header
+	// part.Batch is now a copy of the batch's header, which gaps.rejected needs if the write fails later.
+	part.records = part.Batch
 	p.leaveBody()
 }
 
-// leaveBody frees the body after its last user. The caller still counts in p.left, so no response has been sent.
+// leaveBody drops one reference, and frees the body after the last. The caller still counts in p.left, so the response
+// has not been sent and p.r is still valid.
 func (p *produce) leaveBody() {
 	if p.bodyUsers.Add(-1) == 0 {
 		p.r.Detach((p.used + 1) * waitingCharge)

@@ -7,8 +7,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 )
 
-// Kafka splits produced records into batches using only these leading fields, before any other
-// validation:
+// A Produce request must have exactly one batch for each partition. If it has anything else, the client gets either
+// INVALID_RECORD or CORRUPT_MESSAGE, and only the latter is retriable. To return the same code as Kafka, this file
+// splits the bytes as Kafka does: by these leading fields alone, before any other validation.
 //
 //	base offset 8 | length 4 | leader epoch 4 | magic 1 | …
 //	               `-- size of the rest of the batch, at least minLength
@@ -58,6 +59,7 @@ func nextBatch(b []byte) (int, error) {
 	if len(b) < magicEnd {
 		return 0, nil
 	}
+	// The old formats 0 and 1 are well formed, and onlyBatch rejects them as invalid. Any other value is corruption.
 	if magic := int8(b[magicEnd-1]); magic < 0 || magic > 2 {
 		return 0, fmt.Errorf("%w: invalid magic %d", batch.ErrCorrupt, magic)
 	}

@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file encodes Produce responses, by hand so that a successful request allocates nothing. Most of it deals with
+// rejected batches. For example, a producer that has reached a former leader also gets the new leader's ID and address
+// (a "hint", KIP-951), so that it can retry without a Metadata request.
+
 // encode writes a Produce response (versions 3 to 13) with the given throttle time. It allocates
 // only if there are errors to report.
 func (p *produce) encode(b []byte, wait time.Duration) []byte {
@@ -75,6 +79,7 @@ func (part *producePart) startAfterError(errCode int16) model.Offset {
 	return model.NoOffset
 }
 
+// encodePart writes the result of one partition. If its error names another leader, that leader is appended to hints.
 func (p *produce) encodePart(w *codec.Writer, t *produceTopic, part *producePart, hints []leaderNode) []leaderNode {
 	v := p.r.Version
 	errCode := p.code(part.Err)
@@ -86,7 +91,8 @@ func (p *produce) encodePart(w *codec.Writer, t *produceTopic, part *producePart
 		appended = -1
 		start = part.startAfterError(errCode)
 		p.failed(part, errCode)
-	} else if part.local != nil && part.local.Tiered() { // the append has reported the local start
+	} else if part.local != nil && part.local.Tiered() {
+		// The append has reported the start of the local log, but a tiered log starts in the object store.
 		start = part.local.StartOffset()
 	}
 	w.Int32(part.index)
@@ -144,6 +150,7 @@ func encodeErrorMessage(w *codec.Writer, err error, errCode int16) {
 	w.NullString(message)
 }
 
+// encodeReasons is the error path of encodeRecordErrors.
 func encodeReasons(w *codec.Writer, err error, errCode int16) {
 	var bad *batch.RecordErrors
 	if !errors.As(err, &bad) {

@@ -19,10 +19,18 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// The members of a share group (KIP-932) use a topic as a queue: ShareFetch locks records for a member, and the member
+// acknowledges them in its next ShareFetch or in ShareAcknowledge. Package queue has the sessions and locks. This file
+// authorizes the two requests, converts them to a queue.Request, and encodes the results.
+//
+// Each handler calls Queue.Begin on the connection's goroutine, so that acknowledgements apply in the order of the
+// requests, and then waits for the results on a new goroutine.
+
 // recordLimitMode is the ShareAcquireMode in which MaxRecords is a hard limit (KIP-1206).
 const recordLimitMode = 1
 
-// shareRequest checks what ShareFetch and ShareAcknowledge have in common, and returns it.
+// shareRequest validates the fields that ShareFetch and ShareAcknowledge have in common, and returns a queue.Request
+// with them.
 func (c call) shareRequest(group, member *string, epoch int32, renews bool) (*queue.Request, error) {
 	switch {
 	case !c.shareProtocol():
@@ -107,6 +115,8 @@ func (c call) shareFetch() {
 	q, err := c.shareFetchRequest(req)
 	var x *queue.Exchange
 	if err == nil {
+		// Under a quota, cap the response, and hold back the next request so that pipelining cannot bypass throttling.
+		// A limit of 0 would fetch nothing.
 		if limit, held := rate.maxBytes(c.s); held {
 			q.MaxBytes = min(q.MaxBytes, max(1, limit))
 			c.Barrier()
@@ -122,7 +132,9 @@ func (c call) shareFetch() {
 		c.reply(resp)
 		return
 	}
-	go func() { // clients retry at once, so the response takes as long as an empty one
+	// The broker has no free session, and clients retry that error at once. Delay it for as long as an empty fetch
+	// would take.
+	go func() {
 		wait := time.NewTimer(q.MaxWait)
 		defer wait.Stop()
 		select {
@@ -134,8 +146,10 @@ func (c call) shareFetch() {
 	}()
 }
 
-// sendShareFetch encodes a ShareFetch response around the chunks of records, and sends it.
+// sendShareFetch encodes and sends a ShareFetch response. As for Fetch, it is encoded by hand, so that large chunks of
+// records can be sent straight from their segment files.
 func (c call) sendShareFetch(results []queue.Result, lock time.Duration, rate bandwidth) {
+	// size estimates the whole response, for the quota. small counts the records that may be copied into the buffer.
 	size := 64
 	small := 0
 	for i := range results {
@@ -218,8 +232,8 @@ func (e *shareEncoder) partition(r *queue.Result) {
 		at := len(w.Buf)
 		w.Grow(int(n))
 		if _, err := r.Chunk.ReadAt(w.Buf[at:], 0); err != nil {
-			// A client acknowledges acquired offsets without records as gaps, so it must not get
-			// this response. Closing the connection releases them.
+			// The client must not get this response: it would acknowledge the acquired offsets without records as gaps,
+			// and they would never be delivered. Closing the connection ends the session, which releases them.
 			e.Conn().Close(err)
 		}
 		e.inline += n
@@ -286,6 +300,7 @@ func (c call) shareAcknowledge() {
 	}()
 }
 
+// acknowledged builds a ShareAcknowledge response.
 func (c call) acknowledged(results []queue.Result) *kmsg.ShareAcknowledgeResponse {
 	resp := &kmsg.ShareAcknowledgeResponse{}
 	img := c.image()

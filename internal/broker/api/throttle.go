@@ -11,8 +11,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
-// Throttling (KIP-219): a client that exceeds its quota gets its response immediately. The response
-// includes the throttle time, during which the connection is muted.
+// This file applies client quotas to requests; package quota keeps the rates. A producer that sends 2 MB/s with a quota
+// of 1 MB/s still gets its responses immediately (KIP-219). Each includes a throttle time, and the connection is muted
+// for that time: it starts no further request, even if the client ignores the value.
 //
 // Kafka reads a connection's next request only after responding to the previous one. Ottla starts
 // the next request earlier, so it sets a barrier as soon as a request from an over-quota client
@@ -38,8 +39,8 @@ func (s *Server) quotaClient(r *wire.Request) (who quotaClient) {
 // corresponds to Kafka's request handler thread time. A nil *timeUsage measures nothing and is used
 // when no request quota is set.
 //
-// It has two references, held by the goroutine that runs the handler and by the one that responds.
-// The last to finish returns it to the pool.
+// A timeUsage has two references, one for the handler and one for the response, which can finish in either order and on
+// different goroutines. The last to finish returns it to the pool.
 type timeUsage struct {
 	quotaClient
 	began  time.Time
@@ -72,6 +73,7 @@ func (s *Server) begin(r *wire.Request) *timeUsage {
 // stop records the processing time, unless it is already recorded.
 func (w *timeUsage) stop() {
 	if w.took.Load() == 0 {
+		// Record at least 1 ns, because 0 means not stopped.
 		w.took.CompareAndSwap(0, max(int64(time.Since(w.began)-w.waited), 1))
 	}
 }
@@ -109,14 +111,15 @@ func (w *timeUsage) charge(s *Server) time.Duration {
 		return 0
 	}
 	w.stop()
+	// request_percentage is in percent of one thread, so a second of work counts as 100.
 	percent := time.Duration(w.took.Load()).Seconds() * 100
 	wait := s.cfg.Quotas.Take(quota.Request, w.user, w.client, percent, time.Now())
 	w.drop(s)
 	return wait
 }
 
-// throttle mutes the connection for the request quota's throttle time or the one set by the
-// controller, whichever is longer, and reports that time in the response.
+// throttle mutes the connection and reports the throttle time in the response. A forwarded response may already have a
+// throttle time from the controller. The longer of that and the request quota's time applies.
 func (c call) throttle(resp kmsg.Response) {
 	wait := c.usage.charge(c.s)
 	t, ok := resp.(kmsg.ThrottleResponse)
@@ -170,12 +173,12 @@ func (b *bandwidth) maxBytes(s *Server) (limit int64, held bool) {
 
 // frameSize returns a request's size as Kafka counts it: header plus body.
 func frameSize(r *wire.Request) int {
-	n := 10 + len(r.Body)
+	n := 10 + len(r.Body) // API key, version, correlation ID and the length of the client ID
 	if r.ClientID != nil {
 		n += len(*r.ClientID)
 	}
 	if wire.Flexible(r.Key, r.Version) {
-		n++
+		n++ // the header's empty set of tagged fields
 	}
 	return n
 }

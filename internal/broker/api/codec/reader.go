@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
+// Produce and Fetch are the most frequent requests, and decoding them with kmsg would allocate a struct for each topic
+// and partition. Their handlers read the fields one by one with a Reader instead. Shape.Check also uses a Reader, to
+// validate the other requests. The input comes from clients, so each length is checked against the bytes that remain.
+
 // Reader decodes Kafka's primitive types from a request body in place. Strings and byte slices
 // alias the body, so it does not allocate for valid input. After the first malformed value, Failed
 // returns true and all reads return zero values, so callers check once at the end.
@@ -45,6 +49,7 @@ func (r *Reader) take(n int) []byte {
 		r.b = nil
 		return nil
 	}
+	// Limit the capacity, so that an append to the result cannot overwrite the rest of the body.
 	v := r.b[:n:n]
 	r.b = r.b[n:]
 	return v
@@ -85,6 +90,7 @@ func (r *Reader) UUID() (id model.UUID) {
 
 func (r *Reader) uvarint() uint32 {
 	v, n := binary.Uvarint(r.b)
+	// Larger values are rejected so that a length fits an int on every platform.
 	if n <= 0 || v > 1<<31-1 {
 		r.bad = true
 		r.b = nil
@@ -97,7 +103,7 @@ func (r *Reader) uvarint() uint32 {
 // Bytes reads a nullable byte array. It returns nil only for null.
 func (r *Reader) Bytes() []byte {
 	if r.flex {
-		return r.nullable(int(r.uvarint()) - 1)
+		return r.nullable(int(r.uvarint()) - 1) // a compact length is the length plus one; 0 means null
 	}
 	return r.nullable(int(r.Int32()))
 }
@@ -120,6 +126,7 @@ func (r *Reader) NullString() (s string, ok bool) {
 		n = int(r.Int16())
 	}
 	b := r.nullable(n)
+	// The string is valid only as long as the request's buffer. A caller that keeps it longer must clone it.
 	s = unsafe.String(unsafe.SliceData(b), len(b))
 	if !utf8.ValidString(s) {
 		r.sanitized = true
@@ -141,8 +148,8 @@ func (r *Reader) nullable(n int) []byte {
 // MaxElements is the largest array length that Kafka 4.4 accepts.
 const MaxElements = 1_000_000
 
-// Array reads the length of a non-nullable array. It fails if the rest of the body cannot hold that
-// many elements of min bytes each.
+// Array reads the length of a non-nullable array. It fails if the rest of the body cannot hold that many elements of
+// min bytes each, so a few bytes cannot make the caller allocate a million elements.
 func (r *Reader) Array(min int) int {
 	n, ok := r.arrayOrNull(min)
 	r.FailIf(!ok)
@@ -186,6 +193,7 @@ func (r *Reader) Tags(f func(tag uint32, body *Reader)) {
 	}
 	for range n {
 		tag := r.uvarint()
+		// Each field gets its own Reader, so f can ignore a field, and cannot read beyond it.
 		body := Reader{b: r.take(int(r.uvarint())), flex: true}
 		if r.bad {
 			return

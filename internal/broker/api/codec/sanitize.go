@@ -8,8 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
-// SanitizeStrings replaces invalid UTF-8 in every string of a decoded request, as Kafka does when
-// it reads a request.
+// SanitizeStrings replaces invalid UTF-8 in every string of a decoded request with U+FFFD, as Kafka does when it reads
+// a request. kmsg keeps the bytes as they are, so a group ID with the byte 0xFF would otherwise be stored and returned
+// under another name than in Kafka.
+//
+// It walks the request by reflection, which is slow. Callers use it only if Shape.Check has found such a string.
 func SanitizeStrings(req kmsg.Request) { sanitize(reflect.ValueOf(req)) }
 
 func sanitize(v reflect.Value) {
@@ -23,6 +26,7 @@ func sanitize(v reflect.Value) {
 			sanitize(v.Field(i))
 		}
 	case reflect.Slice:
+		// A byte array is opaque data, and has no strings to visit.
 		if v.Type().Elem().Kind() == reflect.Uint8 {
 			return
 		}

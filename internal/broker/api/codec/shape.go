@@ -9,6 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// kmsg's decoders trust the counts in a request. A body of a few bytes that declares four billion tagged fields makes
+// them loop for minutes, and an array of tiny elements decodes into structs of many times its size. So before kmsg sees
+// a body, Shape.Check skips through it along the layout of its API. It rejects a body that Kafka would reject as
+// malformed, and estimates the memory that decoding will take.
+
 // shapes describes the wire layout of each request body, in just enough detail to skip over its
 // fields. Each API has one string, a list of fields. A field is a type, optionally followed by the
 // versions that have it: `type:from` or `type:from-to`. A `?` after the type makes it nullable, and
@@ -19,7 +24,8 @@ import (
 //	{ … }       nullable struct      < … >  non-nullable struct
 //	#           tagged field with this number, rejected in earlier versions
 //
-// In flexible versions, each struct ends with its tagged fields.
+// For example, Heartbeat's "s 4 s s?:3" is a string, four bytes, a string and, from version 3, a nullable string. In
+// flexible versions, each struct also ends with its tagged fields.
 var shapes = map[kmsg.Key]string{
 	kmsg.ListOffsets:                  "4 1:2 [s [4 4:4 8]] 4:10",
 	kmsg.Metadata:                     "[16:10 s?10]?1 1:4 1:8-10 1:8",
@@ -138,6 +144,7 @@ type field struct {
 // parseShape parses the notation of shapes. It panics on trailing input, which is a bug that shows
 // at startup.
 func parseShape(text string) Shape {
+	// Make each opening bracket a word. A closing bracket keeps its suffix, as in "]?:8".
 	text = strings.NewReplacer(
 		"[", " [ ", "]", " ]", "{", " { ", "}", " }", "(", " ( ", ")", " )", "<", " < ", ">", " >",
 	).Replace(text)
@@ -148,6 +155,7 @@ func parseShape(text string) Shape {
 	return fields
 }
 
+// parseFields parses words up to the first unmatched closing bracket, which it returns as the first word of rest.
 func parseFields(words []string) (fields []field, rest []string) {
 	for len(words) > 0 {
 		word := words[0]
@@ -158,7 +166,7 @@ func parseFields(words []string) (fields []field, rest []string) {
 		f := field{kind: word[0]}
 		if strings.Contains("[{(<", word) {
 			f.each, words = parseFields(words)
-			// the closing bracket, which carries the versions
+			// Continue with the closing bracket, whose suffix has the field's versions.
 			word = words[0]
 			words = words[1:]
 		}
@@ -180,6 +188,7 @@ func parseFields(words []string) (fields []field, rest []string) {
 	return fields, nil
 }
 
+// parseVersions parses "from" or "from-to". An empty text means all versions.
 func parseVersions(text string) (from, to int16) {
 	if text == "" {
 		return 0, math.MaxInt16
@@ -193,7 +202,8 @@ func parseVersions(text string) (from, to int16) {
 	return int16(a), int16(b)
 }
 
-// walk skips over a struct's fields, and marks the reader as failed if they are malformed.
+// walk skips over a struct's fields, and marks the reader as failed if they are malformed. tagged is false for an
+// element of an array of primitives, which has no tagged fields.
 func (r *Reader) walk(fields []field, version int16, tagged bool) {
 	for i := range fields {
 		if f := &fields[i]; version >= f.from && version <= f.to {
@@ -204,6 +214,8 @@ func (r *Reader) walk(fields []field, version int16, tagged bool) {
 		}
 	}
 	if tagged {
+		// The set itself is counted with its first field. An unknown tag is allowed, but a known tag in a version
+		// before its introduction is not.
 		some := int64(tagsMemory)
 		r.Tags(func(tag uint32, body *Reader) {
 			r.memory += some + tagMemory
@@ -225,9 +237,10 @@ func (r *Reader) walkField(f *field, version int16) {
 		r.memory += int64(len(s))
 		r.FailIf(!ok && !f.nullable(version))
 	case 'b':
+		// A byte array adds no memory, because kmsg does not copy it.
 		r.FailIf(r.Bytes() == nil && !f.nullable(version))
 	case '{':
-		if r.Int8() >= 0 {
+		if r.Int8() >= 0 { // a negative marker means null
 			r.walk(f.each, version, true)
 		}
 	case '<':

@@ -6,7 +6,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Writer appends Kafka's primitive types to a buffer.
+// Writer appends Kafka's primitive types to a buffer. The responses to Produce, Fetch and ShareFetch are written with
+// it instead of kmsg, straight into the connection's buffer and without intermediate structs.
+//
+// The methods hide the difference between the protocol's two encodings. In the classic encoding, a length is an integer
+// of fixed size, and -1 means null. In the flexible encoding (KIP-482), it is a varint of the length plus one, and 0
+// means null.
 type Writer struct {
 	Buf      []byte
 	Flexible bool // compact lengths and tagged fields
@@ -42,6 +47,7 @@ func (w *Writer) NullString(s *string) {
 	}
 }
 
+// Array writes the length of an array. The caller then writes its n elements.
 func (w *Writer) Array(n int) {
 	if w.Flexible {
 		w.Uvarint(uint64(n) + 1)
@@ -67,13 +73,14 @@ func (w *Writer) NoTags() {
 
 // Tag writes a set of tagged fields that contains only tag 0.
 func (w *Writer) Tag(body []byte) {
-	w.Uvarint(1)
-	w.Uvarint(0)
+	w.Uvarint(1) // the number of fields
+	w.Uvarint(0) // the tag
 	w.Uvarint(uint64(len(body)))
 	w.Buf = append(w.Buf, body...)
 }
 
-// Grow extends the buffer by n bytes, which the caller must fill.
+// Grow extends the buffer by n bytes, so that records can be read directly into it. The bytes are not cleared and may
+// hold an earlier response, so the caller must overwrite all of them.
 func (w *Writer) Grow(n int) {
 	if cap(w.Buf)-len(w.Buf) < n {
 		b := make([]byte, len(w.Buf), len(w.Buf)+n)
