@@ -34,8 +34,8 @@ const (
 //
 // A fill step never reduces the number of racks that a partition spans, and a drain step maximizes
 // it. Load is the number of replicas; only PlanRepairs considers their sizes.
-func Plan(seats []Broker, parts []Placement, most int) []Move {
-	p := newPlan(seats, parts)
+func Plan(brokers []Broker, parts []Placement, most int) []Move {
+	p := newPlan(brokers, parts)
 	for len(p.moved) <= most && (p.drain() || p.widen() || p.fill() || p.lead()) {
 	}
 	if len(p.moved) > most { // the last step exceeded the limit
@@ -109,13 +109,13 @@ type topicOn struct {
 	id    model.NodeID
 }
 
-func newPlan(seats []Broker, parts []Placement) *plan {
+func newPlan(brokers []Broker, parts []Placement) *plan {
 	p := &plan{
 		parts: slices.Clone(parts), replicas: make([][]model.NodeID, len(parts)),
 		on: make(map[model.NodeID][]int), leads: make(map[model.NodeID]int), topics: make(map[topicOn]int),
-		racks: NewRacks(seats), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
+		racks: NewRacks(brokers), touched: make(map[int]bool), stuck: make(map[int]map[model.NodeID]bool),
 	}
-	p.brokers = slices.Concat(p.absent(seats), slices.SortedStableFunc(slices.Values(seats), byID))
+	p.brokers = slices.Concat(p.absent(brokers), slices.SortedStableFunc(slices.Values(brokers), byID))
 	for i, part := range parts {
 		p.replicas[i] = slices.Clone(part.Replicas)
 		for j, id := range part.Replicas {
@@ -132,7 +132,7 @@ func newPlan(seats []Broker, parts []Placement) *plan {
 // absent returns entries for unregistered brokers that still have replicas. They are permanently
 // lost and are drained first. A partition that cannot move off all of them at once is marked as
 // fixed, because a new assignment must not include an unregistered broker.
-func (p *plan) absent(seats []Broker) (out []Broker) {
+func (p *plan) absent(brokers []Broker) (out []Broker) {
 	for i, part := range p.parts {
 		gone := 0
 		for _, id := range part.Replicas {
@@ -148,7 +148,7 @@ func (p *plan) absent(seats []Broker) (out []Broker) {
 			continue
 		}
 		takers := 0
-		for _, s := range seats {
+		for _, s := range brokers {
 			if s.takes() && !slices.Contains(part.Replicas, s.ID) {
 				takers++
 			}
@@ -230,7 +230,7 @@ func (p *plan) widen() bool {
 		if p.parts[i].Fixed || p.parts[i].Pin == Pinned || !p.racks.Narrow(p.replicas[i]) {
 			continue
 		}
-		to := p.racks.newcomer(p.replicas[i], p.brokers, p.load, func(b Broker) bool { return b.Widen })
+		to := p.racks.brokerInNewRack(p.replicas[i], p.brokers, p.load, func(b Broker) bool { return b.Widen })
 		if to != model.NoNode {
 			p.move(i, p.racks.surplus(p.replicas[i], p.load), to)
 			return true

@@ -95,7 +95,7 @@ func (r Racks) surplus(replicas []model.NodeID, load func(model.NodeID) int) mod
 
 // newcomer returns the accepted broker with the lowest load in a rack that has none of the replicas, or
 // model.NoNode.
-func (r Racks) newcomer(
+func (r Racks) brokerInNewRack(
 	replicas []model.NodeID, brokers []Broker, load func(model.NodeID) int, accept func(Broker) bool,
 ) model.NodeID {
 	best := model.NoNode

@@ -166,7 +166,7 @@ func (p *repairPlan) widen(part *Placement) {
 			t.bytes = bytes
 		}
 	}
-	to := p.racks.newcomer(part.Replicas, p.brokers, load, func(b Broker) bool {
+	to := p.racks.brokerInNewRack(part.Replicas, p.brokers, load, func(b Broker) bool {
 		disk := p.emptiest(b.ID, t.bytes)
 		return disk != noDisk && p.disks[disk].usageWith(t.bytes) <= limit
 	})

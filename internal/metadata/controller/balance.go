@@ -166,12 +166,12 @@ func (c *Controller) balance(env Env) []Result {
 	if !b.scheduled() || env.Now.Before(b.at) {
 		return nil
 	}
-	seats := PlanBrokers(env.Image)
-	parts, external := c.survey(env.Image)
+	brokers := PlanBrokers(env.Image)
+	parts, external := c.placements(env.Image)
 	b.repairs.observe(env, external || len(b.moving) > 0)
-	recs := append(c.sweepNotes(env, seats, external), sweepPins(env.Image)...)
+	recs := append(c.sweepNotes(env, brokers, external), sweepPins(env.Image)...)
 	if allOttla(env.Image) {
-		recs = append(recs, c.nextMoves(env, seats, parts, external)...)
+		recs = append(recs, c.nextMoves(env, brokers, parts, external)...)
 	}
 	switch {
 	case len(recs) > 0 || len(b.moving) > 0 || b.repairs.busy:
@@ -186,7 +186,7 @@ func (c *Controller) balance(env Env) []Result {
 
 // nextMoves cancels stalled moves, or else serves the brokers' tasks, or else starts repairs.
 func (c *Controller) nextMoves(
-	env Env, seats []balance.Broker, parts []balance.Placement, external bool,
+	env Env, brokers []balance.Broker, parts []balance.Placement, external bool,
 ) (recs []record.Metadata) {
 	enabled := c.balances(env.Image)
 	if enabled {
@@ -196,25 +196,25 @@ func (c *Controller) nextMoves(
 		return recs
 	}
 	if enabled && c.balancer.tasks {
-		recs = c.serveTasks(env.Image, seats, parts)
+		recs = c.serveTasks(env.Image, brokers, parts)
 	}
 	if len(recs) > 0 || len(c.balancer.moving) > 0 {
 		return recs
 	}
-	return c.repair(env, seats, parts)
+	return c.repair(env, brokers, parts)
 }
 
 // serveTasks starts the next moves of the brokers' tasks, or ends the tasks that are complete.
 func (c *Controller) serveTasks(
-	img *image.Image, seats []balance.Broker, parts []balance.Placement,
+	img *image.Image, brokers []balance.Broker, parts []balance.Placement,
 ) (recs []record.Metadata) {
 	b := &c.balancer
 	free := c.parallel(img) - len(b.moving)
 	if free <= 0 {
 		return nil
 	}
-	racks := balance.NewRacks(seats)
-	for _, m := range balance.Plan(seats, parts, free) {
+	racks := balance.NewRacks(brokers)
+	for _, m := range balance.Plan(brokers, parts, free) {
 		r, e := c.reassign(img, m.TopicPartition, ids(m.To), true)
 		if e != nil || r == nil {
 			continue
@@ -233,8 +233,8 @@ func (c *Controller) serveTasks(
 	if len(recs) > 0 {
 		return recs
 	}
-	if recs = c.takeOver(img); len(recs) == 0 && len(b.moving) == 0 {
-		recs = finished(seats, parts)
+	if recs = c.electFillingBrokers(img); len(recs) == 0 && len(b.moving) == 0 {
+		recs = finished(brokers, parts)
 	}
 	return recs
 }
@@ -280,7 +280,7 @@ func PlanBrokers(img *image.Image) []balance.Broker {
 
 // survey returns the partitions as input for balance.Plan, using the target replicas of those being
 // reassigned. external is true if a reassignment is running that the balancer did not start.
-func (c *Controller) survey(img *image.Image) (parts []balance.Placement, external bool) {
+func (c *Controller) placements(img *image.Image) (parts []balance.Placement, external bool) {
 	count := 0
 	for t := range img.Topics() {
 		count += t.NumPartitions()
@@ -351,7 +351,7 @@ func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 
 // takeOver runs a preferred leader election for partitions whose preferred leader is a broker that
 // is being filled with replicas (ottla.rebalance.task=fill).
-func (c *Controller) takeOver(img *image.Image) (recs []record.Metadata) {
+func (c *Controller) electFillingBrokers(img *image.Image) (recs []record.Metadata) {
 	for b := range img.Brokers() {
 		if Task(img, b.ID) != balance.TaskFill {
 			continue
@@ -372,15 +372,15 @@ func (c *Controller) takeOver(img *image.Image) (recs []record.Metadata) {
 
 // finished removes the fill task from brokers that have received their share of replicas. The task
 // stays while moves are only waiting for under-replicated partitions to recover.
-func finished(seats []balance.Broker, parts []balance.Placement) (recs []record.Metadata) {
+func finished(brokers []balance.Broker, parts []balance.Placement) (recs []record.Metadata) {
 	all := slices.Clone(parts)
 	for i := range all {
 		all[i].Fixed = false
 	}
-	if len(balance.Plan(seats, all, 1)) > 0 {
+	if len(balance.Plan(brokers, all, 1)) > 0 {
 		return nil
 	}
-	for _, s := range seats {
+	for _, s := range brokers {
 		if s.Fill && s.Open {
 			recs = append(recs, configRemoval(taskOf(s.ID), balance.TaskKey))
 			if s.Joining {

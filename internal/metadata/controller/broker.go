@@ -75,7 +75,7 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 		recs = append(recs, c.fillTaskRecords(env.Image, id)...)
 	}
 	if known && !same {
-		m := c.moves(env.Image)
+		m := c.newBrokerChanges(env.Image)
 		m.remove(id)
 		if env.Image.Feature(feature.EligibleLeaderVersion) > 0 && req.PreviousBrokerEpoch != int64(old.Epoch) {
 			m.unclean = &uncleanRestart{previous: old, dirs: req.LogDirs, complete: readCompleteDirs(req)}
@@ -196,9 +196,9 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 	}
 	s := c.touch(env, b.ID, b.Epoch, fastHeartbeats(b))
 	wholeBroker := s.report(req)
-	c.judgeLinks(env, b.ID, resp)
+	c.updateCutOff(env, b.ID, resp)
 
-	m := c.moves(env.Image)
+	m := c.newBrokerChanges(env.Image)
 	change := record.NewBrokerRegistrationChangeRecord()
 	change.BrokerID = int32(b.ID)
 	change.BrokerEpoch = int64(b.Epoch)
@@ -318,7 +318,7 @@ func (c *Controller) unregisterBroker(env Env, req *kmsg.UnregisterBrokerRequest
 	if !b.Fenced {
 		c.lostContact(env, b.ID)
 	}
-	m := c.moves(env.Image)
+	m := c.newBrokerChanges(env.Image)
 	m.remove(b.ID)
 	recs := m.appendTo(nil)
 	r := record.NewUnregisterBrokerRecord()

@@ -60,7 +60,7 @@ func (m *mirrorChange) run(value []byte) *apiError {
 	}
 	steps := []func() *apiError{
 		m.define, m.drop, m.adopt, m.discard, m.create, // a topic that is adopted may need more partitions
-		m.policies, m.replaceGaps, m.rewind, m.stop, m.obeyed, m.promote, m.inexact, m.lost,
+		m.policies, m.replaceGaps, m.rewind, m.stop, m.clearRewinds, m.promote, m.inexact, m.lost,
 		m.remove, m.readOnly, m.writable,
 	}
 	for _, step := range steps {

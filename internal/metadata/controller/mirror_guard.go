@@ -120,14 +120,14 @@ func checkMirrorSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestF
 	}
 	for t := range img.Topics() {
 		state := mirror.OfTopic(img, t.ID).State
-		if state.RejectsWrites() || state != "" && hasOrder(img, t) {
+		if state.RejectsWrites() || state != "" && hasRewind(img, t) {
 			return kerr.UnsupportedVersion
 		}
 	}
 	return nil
 }
 
-func hasOrder(img *image.Image, t *image.Topic) bool {
+func hasRewind(img *image.Image, t *image.Topic) bool {
 	for index := range t.Partitions() {
 		if mirror.OfPartition(img, model.TopicIDPartition{ID: t.ID, Partition: index}).Rewind != nil {
 			return true

@@ -135,7 +135,7 @@ func (m *mirrorChange) rewindTo(p mirrorPartition, want *mirror.PartitionRewind)
 	if isAdoption := mirror.OfTopic(m.before, p.id.ID).State == mirror.ReadOnly; isAdoption {
 		state.AdoptionEpoch = p.LeaderEpoch + 1
 	}
-	m.order(p, state, mirror.Rewind{Offset: want.Offset, Restart: want.Restart})
+	m.addRewind(p, state, mirror.Rewind{Offset: want.Offset, Restart: want.Restart})
 	return nil
 }
 
@@ -152,7 +152,7 @@ func repeatsRewind(want *mirror.PartitionRewind, state mirror.Partition) bool {
 }
 
 // order stores the state of a partition with a new order, and starts the order's leader epoch.
-func (m *mirrorChange) order(p mirrorPartition, state mirror.Partition, order mirror.Rewind) {
+func (m *mirrorChange) addRewind(p mirrorPartition, state mirror.Partition, order mirror.Rewind) {
 	order.Epoch = p.LeaderEpoch + 1
 	state.Rewind = order.After(state.Rewind)
 	state.Stop = nil
@@ -195,7 +195,7 @@ func (m *mirrorChange) stopWith(p mirrorPartition, want mirror.PartitionStop) *a
 	return m.checkLeaderEpoch(p, want.LeaderEpoch)
 }
 
-func (m *mirrorChange) obeyed() *apiError {
+func (m *mirrorChange) clearRewinds() *apiError {
 	for _, done := range m.Obeyed {
 		state := m.edit.Partition(done.TopicIDPartition)
 		if state.Rewind == nil {
@@ -289,7 +289,7 @@ func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
 	state := m.edit.Partition(p.id)
 	state.Handover = &h
 	state.AdoptionEpoch = 0
-	m.order(p, state, mirror.Rewind{Offset: h.End})
+	m.addRewind(p, state, mirror.Rewind{Offset: h.End})
 	if h.Next == h.End {
 		return nil
 	}

@@ -240,7 +240,7 @@ func (c *Controller) expire(env Env) []Result {
 // fence returns the records that fence brokers and move all of their leaderships.
 func (c *Controller) fence(img *image.Image, dead ...*image.Broker) []record.Metadata {
 	var recs []record.Metadata
-	m := c.moves(img)
+	m := c.newBrokerChanges(img)
 	for _, b := range dead {
 		recs = append(recs, fenceRecord(b, 1))
 		m.remove(b.ID)

@@ -59,7 +59,7 @@ const linkSettleTime = 3 * time.Second
 // judgeLinks decides whether a broker that has just sent a heartbeat is cut off, and tells it in
 // resp. A broker stays cut off while it has a broken link to one that is not, so the choice does not
 // alternate.
-func (c *Controller) judgeLinks(env Env, id model.NodeID, resp *kmsg.BrokerHeartbeatResponse) {
+func (c *Controller) updateCutOff(env Env, id model.NodeID, resp *kmsg.BrokerHeartbeatResponse) {
 	s := c.sessions[id]
 	peers := c.brokenLinks(env, id)
 	if len(peers) == 0 {
@@ -69,7 +69,7 @@ func (c *Controller) judgeLinks(env Env, id model.NodeID, resp *kmsg.BrokerHeart
 	}
 	settled := env.Now.Sub(s.brokenSince) >= linkSettleTime
 	s.cutOff = slices.ContainsFunc(peers, func(peer model.NodeID) bool {
-		return !c.sessions[peer].cutOff && (s.cutOff || settled && c.yields(env, id, peer))
+		return !c.sessions[peer].cutOff && (s.cutOff || settled && c.isEndToCutOff(env, id, peer))
 	})
 	if s.cutOff {
 		resp.UnknownTags.Set(feature.CutOffTag, nil)
@@ -100,7 +100,7 @@ func (c *Controller) brokenLinks(env Env, id model.NodeID) (peers []model.NodeID
 
 // yields reports whether a broker is the end of its broken link to peer that is cut off: the one
 // with more broken links, or else the one that leads fewer partitions.
-func (c *Controller) yields(env Env, id, peer model.NodeID) bool {
+func (c *Controller) isEndToCutOff(env Env, id, peer model.NodeID) bool {
 	return cmp.Or(
 		cmp.Compare(len(c.brokenLinks(env, id)), len(c.brokenLinks(env, peer))),
 		cmp.Compare(partitionsLedBy(env.Image, peer), partitionsLedBy(env.Image, id)),

@@ -266,7 +266,7 @@ func (l *Link) waitApplied(ctx context.Context, offset model.Offset) error {
 	}
 }
 
-func (l *Link) moved(f func()) {
+func (l *Link) updateAndNotify(f func()) {
 	l.mu.Lock()
 	f()
 	close(l.changed)
@@ -329,7 +329,7 @@ func deletesTopic(d *image.Delta) bool {
 func (l *Link) markApplied(img *image.Image) {
 	several := img.NumBrokers() > 1
 	var more bool
-	l.moved(func() {
+	l.updateAndNotify(func() {
 		more = several && !l.several
 		l.at = img.Offset()
 		l.several = several
@@ -383,7 +383,7 @@ func (l *Link) register(ctx context.Context) error {
 		if err == nil {
 			r := resp.(*kmsg.BrokerRegistrationResponse)
 			if err = kerr.ErrorForCode(r.ErrorCode); err == nil {
-				l.moved(func() {
+				l.updateAndNotify(func() {
 					l.epoch = model.BrokerEpoch(r.BrokerEpoch)
 					l.reportedFailures = len(failed)
 				})

@@ -124,14 +124,14 @@ func TestABrokerCatchesUpWithWhatAnotherNodeHasDecided(t *testing.T) {
 		c.end.Store(3)
 		c.committed.Store(5)
 		l := New(Config{Controller: c, Source: c, Follower: c})
-		l.moved(func() { l.at = 2 })
+		l.updateAndNotify(func() { l.at = 2 })
 		caught := make(chan error, 1)
 		go func() { caught <- l.WaitCaughtUp(t.Context()) }()
 		synctest.Wait()
 		if len(caught) > 0 {
 			t.Fatalf("caught up at offset 2, but 4 is committed: %v", <-caught)
 		}
-		l.moved(func() { l.at = 4 })
+		l.updateAndNotify(func() { l.at = 4 })
 		if err := <-caught; err != nil {
 			t.Fatal(err)
 		}

@@ -15,9 +15,9 @@ import (
 const (
 	// A survey starts when a term/surveyFraction has passed since the last renewal, and takes at most as long.
 	// Two of them therefore fit into the rest of the term.
-	surveyFraction = 4
+	probeFraction = 4
 	// surveyPause is the shortest time between two surveys.
-	surveyPause = 500 * time.Millisecond
+	probePause = 500 * time.Millisecond
 )
 
 // heartbeatAccepted extends the lease after a heartbeat, sent at the given time, has left the broker unfenced.
@@ -54,7 +54,7 @@ func (l *Link) regainLease(ctx context.Context) error {
 // renewAt renews the lease once the broker has applied the metadata log up to end, which was the active
 // controller's high watermark at asOf or later.
 func (l *Link) renewAt(ctx context.Context, end model.Offset, asOf time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, l.cfg.Lease.term/surveyFraction)
+	ctx, cancel := context.WithTimeout(ctx, l.cfg.Lease.term/probeFraction)
 	defer cancel()
 	if end != model.NoOffset && l.waitApplied(ctx, end-1) == nil {
 		l.cfg.Lease.renew(asOf)
@@ -64,11 +64,11 @@ func (l *Link) renewAt(ctx context.Context, end model.Offset, asOf time.Time) {
 // keepLease surveys the cluster whenever heartbeats have not renewed the lease for a while.
 func (l *Link) keepLease(ctx context.Context) error {
 	lease := l.cfg.Lease
-	interval := lease.term / surveyFraction
+	interval := lease.term / probeFraction
 	expired := false
 	for {
 		if lease.left() <= lease.term-interval {
-			l.renewBySurvey(ctx, interval)
+			l.renewByProbe(ctx, interval)
 		}
 		was := expired
 		expired = lease.Expired()
@@ -79,17 +79,17 @@ func (l *Link) keepLease(ctx context.Context) error {
 			l.cfg.Log.Info("the metadata is current again; accepting writes")
 		}
 		untilDue := lease.left() - (lease.term - interval)
-		if retry.Sleep(ctx, min(max(untilDue, surveyPause), interval)) != nil {
+		if retry.Sleep(ctx, min(max(untilDue, probePause), interval)) != nil {
 			return nil
 		}
 	}
 }
 
-func (l *Link) renewBySurvey(ctx context.Context, timeout time.Duration) {
+func (l *Link) renewByProbe(ctx context.Context, timeout time.Duration) {
 	asked := time.Now()
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found := l.cfg.Cluster.survey(limited, model.NodeID(l.cfg.Registration.BrokerID))
+	found := l.cfg.Cluster.probe(limited, model.NodeID(l.cfg.Registration.BrokerID))
 	switch found.conclusion() {
 	case controllerActive:
 		l.renewAt(ctx, found.committed(), asked)
@@ -111,7 +111,7 @@ const (
 	nothingMissed                      // as quorumDown, and all other brokers confirm that this one was not fenced
 )
 
-func (s survey) conclusion() conclusion {
+func (s probeResult) conclusion() conclusion {
 	possible := 0 // voters that may belong to a working quorum
 	for _, v := range s.voters {
 		if !v.outOfQuorum {
@@ -132,7 +132,7 @@ func (s survey) conclusion() conclusion {
 }
 
 // committed returns the active controller's high watermark, or model.NoOffset.
-func (s survey) committed() model.Offset {
+func (s probeResult) committed() model.Offset {
 	end := model.NoOffset
 	for _, v := range s.voters {
 		if v.active {

@@ -24,7 +24,7 @@ func TestConclusionsOfASurvey(t *testing.T) {
 		"a broker knows more":     {[]voterState{out}, []brokerView{noView, seesFenced}, maybeCutOff},
 		"the controller responds": {[]voterState{silent, silent, active}, []brokerView{noView}, controllerActive},
 	} {
-		if got := (survey{c.voters, c.brokers}).conclusion(); got != c.want {
+		if got := (probeResult{c.voters, c.brokers}).conclusion(); got != c.want {
 			t.Errorf("%s: conclusion %d, want %d", name, got, c.want)
 		}
 	}

@@ -27,7 +27,7 @@ type Cluster struct {
 }
 
 // A survey holds what the other nodes have reported.
-type survey struct {
+type probeResult struct {
 	voters  []voterState
 	brokers []brokerView
 }
@@ -56,10 +56,10 @@ func IsStopped(err error) bool {
 }
 
 // survey queries all nodes at once, on new connections, with requests that Apache Kafka also serves.
-func (c Cluster) survey(ctx context.Context, self model.NodeID) survey {
+func (c Cluster) probe(ctx context.Context, self model.NodeID) probeResult {
 	voters := c.Voters()
 	brokers := c.Brokers()
-	s := survey{voters: make([]voterState, len(voters)), brokers: make([]brokerView, len(brokers))}
+	s := probeResult{voters: make([]voterState, len(voters)), brokers: make([]brokerView, len(brokers))}
 	var wg sync.WaitGroup
 	for i, addr := range voters {
 		wg.Go(func() { s.voters[i] = c.askVoter(ctx, addr) })
@@ -94,13 +94,13 @@ func (c Cluster) askVoter(ctx context.Context, addr string) voterState {
 }
 
 // surveyOffset is beyond the end of any metadata log.
-const surveyOffset = math.MaxInt64
+const probeOffset = math.MaxInt64
 
 // IsSurvey reports whether a Fetch only queries a voter's state. Its sender takes a closed connection for a voter
 // that may belong to a working quorum.
 func IsSurvey(req *kmsg.FetchRequest) bool {
 	return len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
-		req.Topics[0].Partitions[0].FetchOffset == surveyOffset
+		req.Topics[0].Partitions[0].FetchOffset == probeOffset
 }
 
 // fetchNothing fetches beyond the end of the metadata log, for the leader and the high watermark in the response.
@@ -110,7 +110,7 @@ func (c Cluster) fetchNothing(
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.CurrentLeaderEpoch = epoch
 	p.LastFetchedEpoch = epoch
-	p.FetchOffset = surveyOffset
+	p.FetchOffset = probeOffset
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(17)
 	req.ClusterID = new(c.ID.String())

@@ -12,7 +12,7 @@ import (
 // moves collects broker state changes and then emits the resulting leader and ISR changes in one
 // pass over the affected partitions. A single pass keeps leadership from moving from one dead
 // broker to the next.
-type moves struct {
+type brokerChanges struct {
 	c   *Controller
 	img *image.Image
 	// gone holds the brokers to remove from every ISR and from leadership, regardless of their
@@ -28,29 +28,29 @@ type moves struct {
 	offline map[model.NodeID][]model.UUID
 }
 
-func (c *Controller) moves(img *image.Image) *moves {
-	return &moves{c: c, img: img, gone: map[model.NodeID]bool{}}
+func (c *Controller) newBrokerChanges(img *image.Image) *brokerChanges {
+	return &brokerChanges{c: c, img: img, gone: map[model.NodeID]bool{}}
 }
 
-func (m *moves) remove(id model.NodeID) { m.gone[id] = true }
+func (m *brokerChanges) remove(id model.NodeID) { m.gone[id] = true }
 
 // lost returns the replica of a partition that may have lost acknowledged records, or NoNode.
-func (m *moves) lost(p *image.Partition) model.NodeID {
+func (m *brokerChanges) lost(p *image.Partition) model.NodeID {
 	if m.unclean != nil && m.unclean.mayHaveLost(p) {
 		return m.unclean.previous.ID
 	}
 	return model.NoNode
 }
 
-func (m *moves) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }
+func (m *brokerChanges) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }
 
-func (m *moves) fail(id model.NodeID, dirs []model.UUID) {
+func (m *brokerChanges) fail(id model.NodeID, dirs []model.UUID) {
 	m.offline = map[model.NodeID][]model.UUID{id: dirs}
 }
 
 // appendTo appends the partition changes, ordered by topic ID and partition. Only partitions on the
 // affected brokers can change.
-func (m *moves) appendTo(recs []record.Metadata) []record.Metadata {
+func (m *brokerChanges) appendTo(recs []record.Metadata) []record.Metadata {
 	brokers := m.concerned()
 	for i, id := range brokers {
 		done := func(r model.NodeID) bool { return slices.Contains(brokers[:i], r) }
@@ -68,7 +68,7 @@ func (m *moves) appendTo(recs []record.Metadata) []record.Metadata {
 }
 
 // concerned returns the affected brokers in ascending order.
-func (m *moves) concerned() []model.NodeID {
+func (m *brokerChanges) concerned() []model.NodeID {
 	all := map[model.NodeID]bool{}
 	maps.Copy(all, m.gone)
 	maps.Copy(all, m.joined)
@@ -79,7 +79,7 @@ func (m *moves) concerned() []model.NodeID {
 }
 
 // touches is a cheap check of whether a partition can be affected.
-func (m *moves) touches(p *image.Partition) bool {
+func (m *brokerChanges) touches(p *image.Partition) bool {
 	if len(m.joined) > 0 && p.Leader == noLeader {
 		return true
 	}
@@ -94,7 +94,7 @@ func (m *moves) touches(p *image.Partition) bool {
 	return p.Leader != noLeader && m.gone[p.Leader]
 }
 
-func (m *moves) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
+func (m *brokerChanges) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
 	g := m.c.newChange(m.img, t, id, p)
 	g.accept = func(r model.NodeID) bool { return m.accepts(p, r) }
 	g.lost = m.lost(p)
@@ -104,7 +104,7 @@ func (m *moves) change(t *image.Topic, id int32, p *image.Partition) *record.Par
 	return g.record()
 }
 
-func (m *moves) accepts(p *image.Partition, r model.NodeID) bool {
+func (m *brokerChanges) accepts(p *image.Partition, r model.NodeID) bool {
 	if m.gone[r] || m.inOffline(p, r) {
 		return false
 	}
@@ -112,7 +112,7 @@ func (m *moves) accepts(p *image.Partition, r model.NodeID) bool {
 }
 
 // inOffline reports whether a replica is in a newly failed log directory.
-func (m *moves) inOffline(p *image.Partition, r model.NodeID) bool {
+func (m *brokerChanges) inOffline(p *image.Partition, r model.NodeID) bool {
 	dirs := m.offline[r]
 	if dirs == nil {
 		return false
