@@ -10,6 +10,9 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file has the requests that list, create and delete ACLs; authorize.go enforces them. ACLs are part of the
+// cluster's metadata, so any node lists them from its own image, while changes go to the active controller.
+
 // noAuthorizer returns the error for an ACL request to a node that has no authorizer. Tools match
 // Kafka's two messages, which differ only in their ending.
 func noAuthorizer(ending string) error {
@@ -84,6 +87,7 @@ func (c call) describeACLs() {
 			found = append(found, b)
 		}
 	}
+	// The response groups the ACLs by resource pattern, and sorting makes each group adjacent.
 	slices.SortStableFunc(found, acl.Compare)
 	for i := range found {
 		b := &found[i]
@@ -141,7 +145,9 @@ func (c call) deleteACLs() {
 	})
 }
 
+// alterACLs forwards a change of ACLs. failed builds the response for an error.
 func (c call) alterACLs(failed func(code int16, why *string) kmsg.Response) {
+	// The handler runs first on the broker and then on the controller. Only the controller's authorizer matters.
 	if c.onController() && c.s.cfg.Authorizer == nil {
 		err := noAuthorizer(".")
 		c.reply(failed(code(err), errorMessage(err)))

@@ -12,6 +12,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// ApiVersions is normally the first request on a connection. For each API, the client then uses the highest version
+// that both sides support. The response is built from the table in table.go.
+
 // softwareName matches the client software names and versions that KIP-511 allows.
 var softwareName = regexp.MustCompile(`^[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?$`)
 
@@ -39,6 +42,7 @@ func (c call) apiVersions() {
 		c.Conn().SetSoftware(req.ClientSoftwareName, req.ClientSoftwareVersion)
 		c.s.fillAPIs(resp)
 		fillFeatures(resp, c.image(), c.s.cfg.KRaft(), c.Version)
+		// A tagged field may ask to switch the connection to another principal; see assume.go.
 		c.assume(req, resp)
 	}
 	resp.SetVersion(c.Version)
@@ -47,7 +51,8 @@ func (c call) apiVersions() {
 	c.ReplyV0(resp.AppendTo(c.Buffer(1024)))
 }
 
-// misrouted returns an error if the request names another cluster or node, or only one of the two.
+// misrouted returns an error if the client meant to reach another cluster or node, as happens when an address is
+// reused. A request must name both the cluster and the node, or neither.
 func (c call) misrouted(req *kmsg.ApiVersionsRequest) *kerr.Error {
 	switch {
 	case req.ClusterID == nil && req.NodeID == -1:
@@ -93,6 +98,7 @@ func (s *Server) fillAPIs(resp *kmsg.ApiVersionsResponse) {
 // minimum level is 0 (KAFKA-17011).
 func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, version int16) {
 	for _, f := range feature.Supported() {
+		// Liveness is only a marker in a broker's registration, and is never finalized.
 		if f.Name == feature.Liveness || version < 4 && f.Min == 0 {
 			continue
 		}
@@ -107,6 +113,7 @@ func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, versi
 			kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level},
 		)
 	}
+	// kraft.version belongs to the quorum, and is not in the image.
 	if kraft > 0 {
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{
 			Name:            feature.KRaftVersion,

@@ -12,13 +12,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 )
 
-// assume handles feature.AssumeTag, with which a super user gives up its rights on a connection for
-// those of another principal and address. The web console uses it for a user whose client certificate
-// it has verified. A super user may already do everything, so no right is gained. The response
-// repeats the tag, because a broker that ignores it would leave the connection with all rights.
+// assume handles feature.AssumeTag in an ApiVersions request, with which a super user switches its connection to
+// another principal and client address.
 //
-// A node without an authorizer also requires a super user, because quotas depend on the principal,
-// and the controller, which may have an authorizer, trusts the principal of a forwarded request.
+// The web console needs this. Say User:app logs in to it with a client certificate. The brokers should apply the ACLs
+// of User:app, but the console lacks the private key to connect as that user. So it connects as the node, and then
+// assumes User:app. A super user may already do everything, so no right is gained.
 func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		p, known := c.Conn().State.(*peer)
@@ -40,16 +39,23 @@ func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsRespons
 		switch {
 		case !ok:
 			resp.ErrorCode = kerr.InvalidRequest.Code
+		// A connection can switch only once, and only after it has authenticated as a super user without a delegation
+		// token. That also applies on a node without an authorizer: quotas depend on the principal, and the controller,
+		// which may have an authorizer, trusts the principal of a forwarded request.
 		case p.host != "", p.token, p.sasl != nil && !p.sasl.authenticated, !slices.Contains(super, p.text):
 			audit("denied assuming a principal")
 			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		default:
 			audit("assumed a principal")
+			// Handlers read the peer without a lock, so the next request must not start during the change. A new peer
+			// also has an empty cache of authorization results.
 			c.Barrier()
 			next := newPeer(who, false)
 			next.host = host
 			next.sasl = p.sasl
 			*p = next
+			// Confirm the switch. A broker that does not know the tag ignores it, and the console must not go on with a
+			// connection that still has all rights.
 			resp.UnknownTags.Set(feature.AssumeTag, nil)
 		}
 	})

@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
+// An Authenticator sits between a listener's connections and the request handlers, so that no handler has to check
+// whether its client has authenticated. It also limits what an unauthenticated client can cost. On a SASL listener, a
+// client that starts with a Produce request of 100 MB is disconnected before the body is read, and a client that sends
+// nothing is disconnected after authTimeout.
+
 // authTimeout is how long a new connection may take to authenticate.
 const authTimeout = 30 * time.Second
 
@@ -85,6 +90,7 @@ func NewAuthenticator(cfg AuthenticatorConfig) *Authenticator {
 	return l
 }
 
+// Indexes into Authenticator.counts.
 const (
 	countSuccess = iota
 	countFailure
@@ -103,6 +109,7 @@ func (l *Authenticator) Opened(c *wire.Conn) error {
 	}
 	if l.cfg.SASL != nil {
 		p.sasl = &saslSession{auth: l, peer: &p, conn: c}
+		// saslSession.complete raises the limit and stops the timeout.
 		c.SetMaxFrame(min(l.cfg.MaxReceive, l.cfg.MaxFrame))
 		p.sasl.await()
 	}
@@ -147,7 +154,9 @@ const (
 func (l *Authenticator) Serve(r *wire.Request) {
 	p, ok := r.Conn().State.(*peer)
 	if ok && p.pipeline != nil && r.Key != int16(kmsg.Fetch) {
-		p.pipeline.flush() // a follower acknowledges nothing while it waits to re-authenticate
+		// An Ottla follower keeps several Fetch requests waiting, and responses leave in order. Complete these requests
+		// now, or the follower's re-authentication would wait behind them, and it acknowledges no records meanwhile.
+		p.pipeline.flush()
 	}
 	if ok && p.sasl != nil && p.sasl.serve(r) {
 		return

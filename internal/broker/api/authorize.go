@@ -16,8 +16,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Authorization. Handlers call call.may before they perform an operation. Requests that a broker
-// forwards are authorized only by the active controller.
+// This file connects the handlers to the ACLs, and writes the audit log. A handler calls call.may before it performs an
+// operation. Requests that a broker forwards are authorized only by the active controller.
+//
+// Not every denial is worth auditing. A client that lists all topics and may see 3 of 1,000 has not made 997 forbidden
+// attempts, so such checks use mayQuiet. Produce and Fetch repeat the same checks in every request, and use mayCached.
 
 // Authorizer checks the requests of broker or controller listeners against the ACLs in the metadata
 // image. The first check after the ACLs change derives the new index from the previous one
@@ -28,8 +31,8 @@ type Authorizer struct {
 	// audit logs every check: denials at INFO, allowed operations at DEBUG, and checks that only
 	// filter a response at TRACE.
 	audit *slog.Logger
-	// closed is an authorizer that allows only super users. It is used until the first metadata
-	// image arrives, because the ACLs are unknown before that.
+	// superOnly allows only super users. It is used until the first metadata image arrives, because the ACLs are
+	// unknown before that.
 	superOnly *acl.Authorizer
 
 	index atomic.Pointer[aclIndex]
@@ -66,6 +69,7 @@ func (y *Authorizer) current() *acl.Authorizer {
 	if have.img == img {
 		return have.acl
 	}
+	// Most new images have the same ACLs. Keeping the index then also keeps the connections' caches valid.
 	next := &aclIndex{img, have.acl}
 	if !img.SameACLs(have.img) {
 		added, removed := img.ACLsSince(have.img)
@@ -265,14 +269,16 @@ func (c call) mayCached(op acl.Operation, kind acl.ResourceType, name string) bo
 	d, ok := r.known[k]
 	if !ok {
 		d = a.Explain(r.who, op, kind, name)
+		// A client chooses the names, so the cache must be bounded. It simply starts over when it is full.
 		if len(r.known) == maxCachedACLs {
 			clear(r.known)
 		}
-		k.name = strings.Clone(name)
+		k.name = strings.Clone(name) // name points into the request's buffer
 		if len(name) <= maxCachedName {
 			r.known[k] = d
 		}
 	}
+	// A cached result is audited too.
 	y.logDecision(d, auditAttempt, r.who, op, kind, name, kmsg.NameForKey(c.Key))
 	return d.Allowed
 }

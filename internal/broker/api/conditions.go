@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 )
 
+// A condition is a problem that a node has detected itself, such as a full disk. Kafka's protocol has no request for
+// that, so `ottla doctor` and the console ask for conditions with a tagged field of DescribeLogDirs, and get them as
+// JSON in the same field of the response.
+//
+// Clients usually cannot reach dedicated controllers. A broker therefore also collects the controllers' reports on
+// request, with the same field in DescribeCluster.
+
 // Conditions provides the reports for feature.ConditionsTag. Package node implements it.
 type Conditions interface {
 	// Report returns this node's conditions. It never blocks.
@@ -18,8 +25,8 @@ type Conditions interface {
 	ControllerReports(ctx context.Context) []condition.Report
 }
 
-// addConditions adds the reports that a request asks for to its response, and reports whether it
-// asks for any. The caller must have authorized the request.
+// addConditions adds the requested reports to the tagged fields of a response. It returns false if it has added
+// nothing, for example because the request does not ask for conditions. The caller must have authorized the request.
 func (c call) addConditions(request, response *kmsg.Tags) bool {
 	source := c.s.cfg.Conditions
 	var reports []condition.Report
@@ -31,6 +38,7 @@ func (c call) addConditions(request, response *kmsg.Tags) bool {
 	case tagged(request, feature.ConditionsTag, feature.OfControllers) && !c.s.cfg.OnController:
 		reports = source.ControllerReports(c.s.ctx)
 	default:
+		// An unknown value is not an error, because another client might use the tag number for its own purpose.
 		return false
 	}
 	text, err := json.Marshal(reports)

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file is the controller's side of forwarding; forward.go is the broker's. A broker passes a client's request,
+// such as DeleteTopics, to the controller over its own connection. If it sent the bare request, the controller would
+// check the broker's rights instead of the client's. So the broker wraps the request in an Envelope that names the
+// client.
+
 // envelope handles Envelope (key 58, version 0, KIP-590), in which a broker forwards a client's
 // request together with the client's identity. The inner request is served as if it had arrived
 // directly, and its complete response is returned, including the header:
@@ -42,6 +47,8 @@ func (c call) envelope() {
 		c.rejectEnvelope(kerr.InvalidRequest)
 		return
 	}
+
+	// Run the ordinary handler with the client's identity, and wrap its response instead of sending it.
 	inner.sender = sender
 	inner.enclose = func(resp kmsg.Response) {
 		if link.IsNotController(resp) { // brokers check only the envelope's own error code for NOT_CONTROLLER
@@ -74,6 +81,7 @@ func (s *Server) Forward(
 	if e == nil || !e.forwarded {
 		return nil, fmt.Errorf("%s requests cannot be forwarded to the controller", kmsg.NameForKey(req.Key()))
 	}
+	// The handlers of forwarded APIs respond before they return, so resp is set afterwards.
 	e.serve(call{
 		s: s, msg: req, Request: &wire.Request{Key: req.Key(), Version: req.GetVersion(), ClientID: who.ClientID},
 		sender: &sender{peer: newPeer(who.Principal, who.Token), host: who.Host}, within: ctx,

@@ -11,9 +11,12 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// errorCounter counts the error codes in responses, at any nesting depth, so that handlers do not
-// have to. It skips the partition errors of Metadata. Produce and Fetch encode their own responses
-// and report errors by calling add.
+// errorCounter maintains the metric ottla_request_errors_total.
+//
+// Error codes can be at any depth of a response: OffsetCommit, for example, has one for each partition of each topic.
+// So that no handler has to count its own errors, call.reply passes every response to count, which finds the fields
+// named ErrorCode by reflection. It skips the partition errors of Metadata. Produce and Fetch encode their own
+// responses, and report errors by calling add.
 type errorCounter struct {
 	errors *prometheus.CounterVec
 	// places caches, by API key, the positions of the error code fields in the response. It is
@@ -45,6 +48,7 @@ func (f *errorCounter) count(resp kmsg.Response) {
 		return
 	}
 	at := f.places[key].Load()
+	// Two goroutines may both get here. They compute the same result, so no lock is needed.
 	if at == nil {
 		at = findErrors(v.Type())
 		f.places[key].Store(at)
@@ -78,6 +82,8 @@ type errorList struct {
 	*errorPlace
 }
 
+// findErrors locates the error codes in a struct type. It omits slices without any, so that walk does not visit their
+// elements.
 func findErrors(t reflect.Type) *errorPlace {
 	at := &errorPlace{code: -1}
 	for i := range t.NumField() {

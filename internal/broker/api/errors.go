@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// The packages below the handlers return ordinary Go errors, and this file turns them into Kafka's error codes. The
+// code determines what a client does next, so it is chosen for that reaction. For example, a closed log becomes
+// NOT_LEADER_OR_FOLLOWER, on which a client refreshes its metadata and retries. An error that is missing from the table
+// becomes UNKNOWN_SERVER_ERROR, which clients do not retry.
+
 // codes maps the errors of lower packages to Kafka error codes; the first match wins. This is the
 // only such mapping.
 var codes = []struct {
@@ -82,6 +87,7 @@ type rejection struct {
 	text string
 }
 
+// reject returns an error with a Kafka error code and a formatted message for the client.
 func reject(code *kerr.Error, format string, args ...any) error {
 	return &rejection{code, fmt.Sprintf(format, args...)}
 }
@@ -96,6 +102,7 @@ func code(err error) int16 {
 	if err == nil {
 		return 0
 	}
+	// An error that already has a Kafka code takes precedence over the table.
 	var k *kerr.Error
 	if errors.As(err, &k) {
 		return k.Code

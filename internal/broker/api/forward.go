@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Clients send changes such as CreateTopics to any broker, but only the active controller can make them. The handler of
+// such a request therefore runs twice. On the broker, it forwards the request with the client's identity. On the
+// controller's listener, it authorizes that client, and the same functions pass the request to the controller itself.
+//
+// The broker responds only after it has applied the resulting metadata. Otherwise a client could create a topic, and be
+// told by the same broker a moment later that the topic does not exist.
+
 // onController reports whether the request is being served on a controller listener. Forwarded
 // requests are authorized there, not on the forwarding broker.
 func (c call) onController() bool { return c.s.cfg.OnController }
@@ -38,6 +45,7 @@ func (c call) forwardAs(op acl.Operation, timeout int32, failed func(code int16,
 	c.forward(timeout, failed)
 }
 
+// forwardOrFail is like forward, but returns the response, so that the handler can add results of its own.
 func (c call) forwardOrFail(timeout int32, failed func(code int16, why *string) kmsg.Response) kmsg.Response {
 	resp, err := c.forwardWithTimeout(timeout)
 	if err != nil {
@@ -52,6 +60,8 @@ func (c call) requester() controller.Requester {
 	return controller.Requester{Principal: p.principal, Token: p.token, Host: c.host(), ClientID: c.ClientID}
 }
 
+// forwardWithTimeout calls forwardAndWait with a timeout in milliseconds. A positive timeout is raised to at least one
+// second. Any other timeout has already expired, and nothing is forwarded.
 func (c call) forwardWithTimeout(timeout int32) (kmsg.Response, error) {
 	if timeout <= 0 {
 		return nil, kerr.RequestTimedOut
@@ -75,6 +85,7 @@ func (c call) forwardWithTimeout(timeout int32) (kmsg.Response, error) {
 // forwardAndWait forwards the request to the active controller and waits until this broker has
 // applied the result.
 func (c call) forwardAndWait(ctx context.Context) (resp kmsg.Response, err error) {
+	// Waiting does not count against the client's request quota.
 	c.usage.exclude(func() {
 		if resp, err = c.s.cfg.Controller.Forward(ctx, c.msg, c.requester()); err != nil {
 			return
@@ -83,6 +94,7 @@ func (c call) forwardAndWait(ctx context.Context) (resp kmsg.Response, err error
 		applying, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(c.s.ctx, cancel)()
+		// The change is committed, so the client gets the controller's response even if this wait fails.
 		if err := c.s.cfg.Controller.WaitCaughtUp(applying); err != nil && c.s.ctx.Err() == nil {
 			c.s.cfg.Log.Warn("controller committed the change, but this broker has not applied it yet", "error", err)
 		}

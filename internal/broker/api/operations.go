@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Ottla has requests that Kafka's protocol lacks, such as starting a backup or undeleting a topic. They are called
+// operations (package operation), and travel as JSON in a tagged field of DescribeCluster. They thus need no port or
+// login of their own: any Kafka client can send them, and the usual ACLs apply. This file passes them to their
+// handlers.
+
 // serveOperation starts the operation that a request carries, and reports whether it carries one. The
 // connection's later requests start without waiting for it.
 func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) bool {
@@ -19,10 +24,11 @@ func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.Descri
 	if !ok || !bytes.HasPrefix(value, []byte("{")) || c.s.cfg.Operations == nil || c.sender != nil {
 		return false
 	}
-	// value is a view of the request's buffer, which is valid until the reply.
+	// value points into the request's buffer, which is valid until the reply. Bulk data that follows the JSON is used
+	// in place, so return the memory that the connection has reserved for decoding it.
 	_, attachment := operation.Detach(value)
 	c.Discount(len(attachment))
-	// A later request may authenticate the connection again while the handler reads its identity.
+	// Copy the client's identity, because a later request may re-authenticate the connection while the handler runs.
 	who := c
 	who.sender = &sender{peer: c.peer(), host: c.host()}
 	go func() {
@@ -32,7 +38,7 @@ func (c call) serveOperation(req *kmsg.DescribeClusterRequest, resp *kmsg.Descri
 	return true
 }
 
-// caller implements operation.Caller.
+// caller implements operation.Caller, through which an operation's handler authorizes its client.
 type caller struct{ c call }
 
 func (x caller) Identity() operation.Identity {

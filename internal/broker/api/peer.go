@@ -9,9 +9,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
-// peer is the identity of a connection's client, stored in wire.Conn.State. It is set when the
-// connection opens and changes only while the connection's next request is blocked, so handlers may
-// read it without locking.
+// Handlers need the client's identity for ACLs, quotas and the audit log. Usually that is the identity of the
+// connection. But when a broker forwards a client's CreateTopics to the controller, the connection belongs to the
+// broker, whose rights the client must not get. Handlers therefore use call.peer and call.host, which return the
+// original client in both cases.
+
+// peer is the identity of a connection's client, together with this package's other state for the connection. It is
+// stored in wire.Conn.State. The identity is set when the connection opens and changes only while the connection's next
+// request is blocked, so handlers may read it without locking.
 type peer struct {
 	principal model.Principal
 	text      string       // cached principal.String()
@@ -77,6 +82,7 @@ func parseSender(principal, address []byte) (s *sender, ok bool) {
 	if r.Int16() != 0 {
 		return nil, false
 	}
+	// The Reader's strings point into the request's buffer, which is reused.
 	who := model.Principal{Type: strings.Clone(r.Text()), Name: strings.Clone(r.Text())}
 	s = &sender{peer: newPeer(who, r.Int8() != 0)}
 	r.Tags(nil)

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
+// This file carries SASL messages between a client and a mechanism such as SCRAM, which package sasl implements. It
+// also handles re-authentication (KIP-368). Without that, a connection would keep its rights for as long as it stays
+// open, even after its password was revoked. With connections.max.reauth.ms, the client must repeat the exchange in
+// time, with the same mechanism and principal, or its next request closes the connection.
+
 // saslSession is the SASL state machine of one connection:
 //
 //	opened ─▶ SaslHandshake v1 ─▶ SaslAuthenticate … ─▶ authenticated ─▶ requests
@@ -56,7 +61,7 @@ func (s *saslSession) serve(r *wire.Request) (taken bool) {
 		return s.serveAuthenticated(r)
 	}
 	switch {
-	case s.bare && r.Key == -1:
+	case s.bare && r.Key == -1: // a bare frame has no header, and so no API key
 		s.token(r)
 	case s.exchange == nil && r.Key == int16(kmsg.ApiVersions):
 		return false
@@ -104,6 +109,7 @@ func (s *saslSession) handshake(r *wire.Request) {
 	}
 	body := codec.NewReader(r.Body, false)
 	mechanism := strings.Clone(body.Text())
+	// Re-authentication needs SaslAuthenticate requests, which version 0 does not use.
 	if body.Failed() || r.Version == 0 && s.authenticated {
 		r.Close(fmt.Errorf(
 			"SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version,
@@ -124,8 +130,8 @@ func (s *saslSession) handshake(r *wire.Request) {
 		return
 	}
 	if s.authenticated { // re-authentication has no timeout, because its response may queue behind slow requests
-		s.otherMechanism = mechanism != s.mechanism
-		r.Barrier() // earlier requests complete under the identity that sent them
+		s.otherMechanism = mechanism != s.mechanism // reported in the response to SaslAuthenticate
+		r.Barrier()                                 // earlier requests complete under the identity that sent them
 	} else {
 		s.mechanism = mechanism
 	}
@@ -148,7 +154,7 @@ func (s *saslSession) token(r *wire.Request) {
 		return
 	}
 	if done {
-		r.Barrier()
+		r.Barrier() // the next frame has a Kafka header again
 		s.conn.SetBare(false)
 		s.complete(&who)
 	}
@@ -169,6 +175,8 @@ func (s *saslSession) authenticate(r *wire.Request) {
 		r.Close(fmt.Errorf("malformed SaslAuthenticate request (version %d)", r.Version))
 		return
 	}
+
+	// Run one step of the mechanism. A re-authentication may change neither the mechanism nor the principal.
 	var response []byte
 	var who sasl.Identity
 	done := false
@@ -206,15 +214,16 @@ func (s *saslSession) authenticate(r *wire.Request) {
 	r.Reply(resp.AppendTo(r.Buffer(64 + len(response))))
 }
 
-// rejectDelayed responds to a failed request after FailureDelay and then closes the connection. It
-// releases the request's memory first, so that the delay does not affect other clients.
+// rejectDelayed responds to a failed request after FailureDelay, which slows down the guessing of passwords, and then
+// closes the connection. It releases the request's memory first, so that the delay does not affect other clients.
 func (s *saslSession) rejectDelayed(r *wire.Request, why string, response func()) {
 	r.CloseAfter(errors.New(why))
 	r.Release()
 	time.AfterFunc(s.auth.cfg.FailureDelay, response)
 }
 
-// failureMessage returns the error message that is sent to the client.
+// failureMessage returns the error message that is sent to the client. Only the text of a sasl.AuthError is meant for
+// clients. Any other error gets a generic message, which does not reveal whether the user exists.
 func (s *saslSession) failureMessage(err error) string {
 	var r *sasl.AuthError
 	if errors.As(err, &r) {
@@ -248,6 +257,7 @@ const maxLogged = 300
 // complete marks the client as authenticated and returns the session lifetime, or 0 if it is
 // unlimited.
 func (s *saslSession) complete(who *sasl.Identity) (lifetime time.Duration) {
+	// The session ends after connections.max.reauth.ms or when the credential expires, whichever is first.
 	limit := s.auth.cfg.SASL().MaxReauth(s.mechanism)
 	lifetime = limit
 	if !who.Expires.IsZero() {

@@ -10,6 +10,9 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file has the admin requests for SCRAM users; the authentication itself is in sasl.go. The credentials are part
+// of the cluster's metadata, so a broker describes them from its own image and forwards changes to the controller.
+
 // describeUserScram handles DescribeUserScramCredentials (key 50, version 0, KIP-554). It returns
 // the mechanisms and iteration counts of users' credentials, never the credentials themselves. An
 // empty user list selects all users.
@@ -22,7 +25,7 @@ func (c call) describeUserScram() {
 		resp.ErrorMessage = errorMessage(why)
 		for range req.Users {
 			user := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
-			// Kafka omits the user names here too
+			// The result has no user name, as in Kafka.
 			user.ErrorCode = why.Code
 			user.ErrorMessage = errorMessage(why)
 			resp.Results = append(resp.Results, user)
@@ -36,6 +39,7 @@ func (c call) describeUserScram() {
 		requested[u.Name]++
 	}
 	found := make(map[string]int) // index in resp.Results
+	// The metadata has one record for each user and mechanism. Collect them into one result for each user.
 	for r := range c.image().ScramUsers() {
 		if len(requested) > 0 && requested[r.Name] != 1 {
 			continue
@@ -54,6 +58,8 @@ func (c call) describeUserScram() {
 		info.Iterations = r.Iterations
 		resp.Results[at].CredentialInfos = append(resp.Results[at].CredentialInfos, info)
 	}
+
+	// A requested user that is listed twice, or has no credential, gets an error of its own.
 	for name, times := range requested {
 		var err error
 		switch _, ok := found[name]; {
@@ -100,6 +106,7 @@ func (c call) alterUserScram() {
 	req := c.msg.(*kmsg.AlterUserSCRAMCredentialsRequest)
 	c.forwardAs(acl.Alter, defaultTimeout, func(code int16, why *string) kmsg.Response {
 		resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+		// The response has one result for each user, however many changes name that user.
 		seen := make(map[string]bool)
 		add := func(name string) {
 			if !seen[name] {

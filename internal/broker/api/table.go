@@ -2,9 +2,17 @@ package api
 
 import "github.com/twmb/franz-go/pkg/kmsg"
 
+// This table is the single list of Kafka's APIs. Server.Serve dispatches requests by it, and the ApiVersions response
+// is built from it, so the two cannot drift apart. To support a new API or version, change its entry here, and its
+// layout in codec/shape.go.
+//
+// A handler runs on the connection's goroutine, and must not block unless its entry has wait. An API whose handler
+// differs between broker and controller listeners, such as Fetch, has two entries.
+
 // lastKey is the highest API key of Kafka 4.4.
 const lastKey = 94
 
+// listener is a bit set of the kinds of listener.
 type listener int8
 
 const (

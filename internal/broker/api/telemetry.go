@@ -13,10 +13,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Handlers for client telemetry (KIP-714). As in Kafka, they need no ACL.
+// With client telemetry (KIP-714), an operator can collect clients' own metrics, such as their request latency, without
+// access to the applications. A client asks which metrics are wanted (GetTelemetrySubscriptions), and then sends them
+// periodically (PushTelemetry). Package telemetry has the state. As in Kafka, the requests need no ACL.
 
-// hidesTelemetry reports whether ApiVersions omits an API. Clients start to ask for subscriptions as
-// soon as a broker offers that, so it is offered only while one exists.
+// hidesTelemetry reports whether ApiVersions omits an API. Clients start to send the telemetry requests as soon as a
+// broker advertises them, so they are advertised only while a subscription exists.
 func (s *Server) hidesTelemetry(key kmsg.Key) bool {
 	return (key == kmsg.GetTelemetrySubscriptions || key == kmsg.PushTelemetry) &&
 		(s.cfg.Telemetry == nil || !s.cfg.Telemetry.Active(s.cfg.Image()))
@@ -33,6 +35,7 @@ func (c call) telemetryClient(instance model.UUID) telemetry.Client {
 // uncompressed, cumulative values, which need no state between pushes.
 func (c call) getTelemetrySubscriptions() {
 	instance := model.UUID(c.msg.(*kmsg.GetTelemetrySubscriptionsRequest).ClientInstanceID)
+	// A new client has no instance ID yet, and gets one from the broker.
 	if instance == model.ZeroUUID {
 		instance = model.RandomUUID(rand.Uint64)
 	}

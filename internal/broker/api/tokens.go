@@ -11,8 +11,11 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 )
 
-// Delegation tokens (KIP-48, KIP-373). Requests that change tokens go to the controller after these
-// checks, in order:
+// A delegation token (KIP-48, KIP-373) is a temporary credential that a user can hand to, say, the workers of a batch
+// job instead of a password or keytab. A client that has authenticated with a token may not use these APIs, or a stolen
+// token could be used to obtain new tokens for ever.
+//
+// Requests that change tokens go to the controller after these checks, in order:
 //
 //	DELEGATION_TOKEN_REQUEST_NOT_ALLOWED   the client is unauthenticated, or authenticated with a token
 //	DELEGATION_TOKEN_AUTHORIZATION_FAILED  the owner is another user, on whom the client lacks CreateTokens
@@ -23,7 +26,7 @@ import (
 func (c call) mayRequestTokens() bool {
 	p := c.peer()
 	switch {
-	case p.token, p.host != "": // an assumed principal has not authenticated
+	case p.token, p.host != "": // host is set if the connection has only assumed its principal; see assume.go
 		return false
 	case c.sender != nil, p.sasl != nil:
 		return true
@@ -87,9 +90,8 @@ func (c call) forwardToken(failed func(code int16, why *string) kmsg.Response) {
 	c.forward(defaultTimeout, failed)
 }
 
-// describeTokens handles DescribeDelegationToken (key 41, versions 1 to 3). It returns the tokens
-// that name the client's principal, and those for which the client has Describe on the token or
-// DescribeTokens on the owner (KIP-373).
+// describeTokens handles DescribeDelegationToken (key 41, versions 1 to 3). A client sees a token if the token names
+// the client's principal, or if the client has Describe on the token or DescribeTokens on its owner (KIP-373).
 func (c call) describeTokens() {
 	req := c.msg.(*kmsg.DescribeDelegationTokenRequest)
 	resp := kmsg.NewPtrDescribeDelegationTokenResponse()
@@ -146,6 +148,7 @@ func describeToken(
 	out.ExpiryTimestamp = t.ExpirationTimestamp
 	out.MaxTimestamp = t.MaxTimestamp
 	out.TokenID = t.TokenID
+	// The HMAC is the token's password. It is not stored in the metadata, but derived from the secret key.
 	out.HMAC = secret.HMAC(t.TokenID)
 	for _, text := range t.Renewers {
 		p := principalOf(text)

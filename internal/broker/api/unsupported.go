@@ -8,8 +8,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
-// UnsupportedError closes a connection because of the API or the version of a request. The protocol has no response
-// for that, so only the node's log can show the cause.
+// UnsupportedError is the reason for closing a connection whose request has an unsupported API key or version, such as
+// Produce version 2 from a very old client. The protocol has no response for that, so the client sees only a
+// disconnect. The error carries the API and the client ID, so that the node's log can tell an operator which
+// application is affected.
 type UnsupportedError struct {
 	// API is the name of the request. It is the same for all keys that Kafka does not define.
 	API      string
@@ -23,6 +25,7 @@ func unsupported(r *wire.Request, cause string) error {
 	const maxClientID = 200
 	e := &UnsupportedError{API: kmsg.NameForKey(r.Key), cause: cause}
 	if r.ClientID != nil {
+		// The client chooses its ID, so limit how much of it reaches the log.
 		e.ClientID = fmt.Sprintf("%.*s", maxClientID, *r.ClientID)
 	}
 	return e

@@ -10,9 +10,11 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 )
 
-// Users looks up SCRAM credentials and delegation tokens in the current metadata image. The fields
-// Formatted and Own let controllers authenticate to each other before they have formed the quorum
-// that stores their credentials.
+// Users gives the SASL mechanisms the SCRAM credentials and delegation tokens in the current metadata image.
+//
+// The image alone would not let a new cluster start. Controllers that use SCRAM must authenticate to each other to form
+// a quorum, but there is no metadata until they have formed it. The fields Formatted and Own break that cycle. A
+// credential in the metadata always takes precedence over them.
 type Users struct {
 	Image func() *image.Image
 	// Secret is the secret key for delegation tokens. If it is empty, tokens are disabled.
@@ -30,7 +32,7 @@ func NewUser(name, mechanism, password string) *record.UserScramCredentialRecord
 	return sasl.NewCredential(mechanism, password, sasl.NewSalt(), sasl.MinIterations).Record(name, mechanism)
 }
 
-// all yields the valid credentials for a mechanism, starting with those in the metadata.
+// all yields the valid credentials for a mechanism, in the order of precedence: the metadata, Own, Formatted.
 func (u *Users) all(mechanism string) iter.Seq[*record.UserScramCredentialRecord] {
 	number := sasl.ScramNumber(mechanism)
 	img := u.Image()
@@ -43,6 +45,7 @@ func (u *Users) all(mechanism string) iter.Seq[*record.UserScramCredentialRecord
 		if o := u.Own; o != nil && o.Mechanism == number && !yield(o) {
 			return
 		}
+		// Once the cluster has metadata, a bootstrap user that an operator has deleted must stay deleted.
 		if img.Feature(feature.MetadataVersion) > 0 {
 			return
 		}

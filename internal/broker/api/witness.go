@@ -17,9 +17,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 )
 
-// WitnessServer serves a controller listener during a migration from Apache Kafka, while the controller
-// is a voter in Kafka's quorum or is sealed. It has the requests that Kafka sends to a follower (KIP-595,
-// KIP-996), and the operations of the migration.
+// WitnessServer serves a controller listener, in place of a Server, during a migration from Apache Kafka.
+//
+// The migration replaces Kafka's controllers one at a time, but Ottla's controllers have their own Raft protocol. If
+// two of three controllers simply left, Kafka would lose its majority. So each Ottla controller first acts as a witness
+// (quorum.Witness): a voter in Kafka's quorum that replicates the log and grants votes, but never becomes the leader.
+// For the final switch it is sealed: it has left the quorum, and has recorded where its log ends.
+//
+// A WitnessServer handles the requests that Kafka sends to a follower (KIP-595, KIP-996), and the operations that drive
+// the migration. Requests for the active controller close the connection.
 type WitnessServer struct {
 	NodeID      model.NodeID
 	ClusterID   model.ClusterID
@@ -102,7 +108,7 @@ func serveWitnessVersions(r *wire.Request) {
 	resp.SetVersion(r.Version)
 	if !witnessAccepts(r) {
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
-		resp.SetVersion(0)
+		resp.SetVersion(0) // a client of any version can decode version 0
 	}
 	r.ReplyV0(resp.AppendTo(nil))
 }
@@ -117,10 +123,11 @@ func (h *WitnessServer) parse(r *wire.Request) (kmsg.Request, error) {
 		return nil, errors.New("peer is not authorized: its principal is not in super.users and lacks CLUSTER_ACTION")
 	}
 	req.SetVersion(r.Version)
-	return req, req.ReadFrom(bytes.Clone(r.Body))
+	return req, req.ReadFrom(bytes.Clone(r.Body)) // the decoded request refers to these bytes
 }
 
 func (h *WitnessServer) respond(req kmsg.Request) (kmsg.Response, error) {
+	// A sealed controller serves only the first two requests.
 	if describe, ok := req.(*kmsg.DescribeClusterRequest); ok {
 		return h.describeCluster(describe)
 	}
@@ -169,7 +176,10 @@ func (h *WitnessServer) fetch(req *kmsg.FetchRequest) (kmsg.Response, error) {
 		return nil, err
 	}
 	if h.Witness == nil || !h.Witness.HasLeader() {
-		if link.IsSurvey(req) { // brokers accept writes only while they know that no controller is active
+		// An Ottla broker that has lost contact with the controller queries the voters, and keeps accepting writes only
+		// if they show that no controller is active. It needs an explicit "no leader", because a closed connection
+		// could also come from a member of a working quorum.
+		if link.IsSurvey(req) {
 			return notLeaderResponse(model.NoNode, model.NoEpoch), nil
 		}
 		return nil, errMigrating
@@ -199,6 +209,8 @@ func notLeaderResponse(leader model.NodeID, epoch model.Epoch) *kmsg.FetchRespon
 	return resp
 }
 
+// vote handles Vote, in which one of Kafka's controllers campaigns. A request that is meant for another voter gets no
+// vote.
 func (h *WitnessServer) vote(req *kmsg.VoteRequest) (kmsg.Response, error) {
 	err := h.check(req.ClusterID, len(req.Topics), func() int { return len(req.Topics[0].Partitions) })
 	if err != nil {
@@ -223,13 +235,15 @@ func (h *WitnessServer) vote(req *kmsg.VoteRequest) (kmsg.Response, error) {
 	return resp, err
 }
 
-// isThisVoter reports whether a request is not meant for another node or directory (KIP-853).
+// isThisVoter reports whether a request is meant for this node and its metadata directory (KIP-853). A request that
+// does not specify them matches.
 func (h *WitnessServer) isThisVoter(version int16, id int32, directory model.UUID) bool {
 	sameNode := version == 0 || id < 0 || model.NodeID(id) == h.NodeID
 	return sameNode && (directory == model.ZeroUUID || directory == h.DirectoryID)
 }
 
-// epochResult returns the fields that all responses have, for a request of the given epoch.
+// epochResult returns the current leader and epoch, which every quorum response has, and FENCED_LEADER_EPOCH if the
+// request's epoch is older.
 func (h *WitnessServer) epochResult(requested int32) (leader, epoch int32, code int16) {
 	id, current := h.Witness.Leader()
 	if requested < int32(current) {
@@ -238,6 +252,7 @@ func (h *WitnessServer) epochResult(requested int32) (leader, epoch int32, code 
 	return int32(id), int32(current), code
 }
 
+// beginEpoch handles BeginQuorumEpoch, in which a new leader announces itself.
 func (h *WitnessServer) beginEpoch(req *kmsg.BeginQuorumEpochRequest) (kmsg.Response, error) {
 	err := h.check(req.ClusterID, len(req.Topics), func() int { return len(req.Topics[0].Partitions) })
 	if err != nil {
@@ -254,6 +269,7 @@ func (h *WitnessServer) beginEpoch(req *kmsg.BeginQuorumEpochRequest) (kmsg.Resp
 	return resp, err
 }
 
+// endEpoch handles EndQuorumEpoch, in which a leader resigns. Unlike a Kafka voter, a witness starts no election then.
 func (h *WitnessServer) endEpoch(req *kmsg.EndQuorumEpochRequest) (kmsg.Response, error) {
 	err := h.check(req.ClusterID, len(req.Topics), func() int { return len(req.Topics[0].Partitions) })
 	if err != nil {
