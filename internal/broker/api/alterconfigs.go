@@ -18,6 +18,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// The controller stores all configs, but it cannot validate all of them. Whether a new keystore path for broker 2
+// works, for example, depends on that broker's files. A change therefore passes through these handlers twice. The
+// broker that receives it validates it and forwards it. On the controller's listener, the same handler authorizes it.
+//
+// Each resource of a request succeeds or fails on its own. A handler forwards only the resources that pass its checks,
+// and merges the controller's results with its own rejections.
+
 // defaultTimeout is the timeout, in milliseconds, of forwarded requests that have no timeout field.
 const defaultTimeout = 30000
 
@@ -41,6 +48,8 @@ func (c call) alterConfigs() {
 	for _, r := range req.Resources {
 		count[configResource{r.ResourceType, r.ResourceName}]++
 	}
+
+	// Split the resources: rejections go into here, and the rest into requested.
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		err := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
@@ -80,9 +89,9 @@ type configResource struct {
 	name string
 }
 
-// authorizeAlter returns an error if the client may not alter the resource's configs. A broker
-// authorizes only loggers, which it alters itself, and leaves the rest to the controller. A
-// duplicate resource is skipped here, because it is rejected as a duplicate later.
+// authorizeAlter returns an error if the client may not alter the resource's configs. A broker authorizes only loggers,
+// which it alters itself, and leaves the rest to the controller. A resource that the request lists twice is not checked
+// here, so the caller must see to it that it is rejected as a duplicate.
 func (c call) authorizeAlter(r configResource, count map[configResource]int) error {
 	if count[r] > 1 || !c.onController() && r.kind != kmsg.ConfigResourceTypeBrokerLogger {
 		return nil
@@ -118,6 +127,7 @@ func (c call) authorizeDeadLetters(kind kmsg.ConfigResourceType, key string, val
 		value == nil {
 		return nil
 	}
+	// Surrounding white space is not part of the name, and must not make the check miss the topic's ACLs.
 	topic := strings.TrimFunc(*value, func(r rune) bool { return r <= ' ' || unicode.IsSpace(r) })
 	if topic != "" && !c.may(acl.Write, acl.Topic, topic) {
 		return reject(denied(acl.Topic), "%s requires the permission Write on the topic %.300s", key, topic)
@@ -125,6 +135,7 @@ func (c call) authorizeDeadLetters(kind kmsg.ConfigResourceType, key string, val
 	return nil
 }
 
+// validateReplace performs a broker's checks of one AlterConfigs resource.
 func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 	switch {
 	case r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger:
@@ -139,6 +150,7 @@ func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 	if err != nil || r.ResourceType != kmsg.ConfigResourceTypeBroker {
 		return cmp.Or(err, checkResourceType(r.ResourceType))
 	}
+	// An empty name selects the defaults of all brokers. Any other name must be this broker's ID.
 	if err := c.checkNodeID(r.ResourceName); r.ResourceName != "" && err != nil {
 		return err
 	}
@@ -166,6 +178,8 @@ func (c call) incrementalAlterConfigs() {
 	for _, r := range req.Resources {
 		count[configResource{r.ResourceType, r.ResourceName}]++
 	}
+
+	// Split the resources: log levels and rejections get their results in here, and the rest go into requested.
 	for i := range req.Resources {
 		r := &req.Resources[i]
 		may := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
@@ -206,6 +220,8 @@ func (c call) incrementalAlterConfigs() {
 	c.reply(here)
 }
 
+// validateAlter performs a broker's checks of one IncrementalAlterConfigs resource. For broker configs, it computes the
+// configs that would result, and validates them.
 func (c call) validateAlter(r *kmsg.IncrementalAlterConfigsRequestResource) error {
 	if c.s.cfg.OnController {
 		return nil
@@ -235,9 +251,9 @@ func checkResourceType(t kmsg.ConfigResourceType) error {
 	return reject(kerr.InvalidRequest, "Unknown resource type %d", t)
 }
 
-// validateBroker returns an error if this broker could not apply the resulting per-broker or
-// cluster-wide configs. Only the broker can check this, because the outcome depends on its own
-// configuration file.
+// validateBroker returns an error if this broker could not apply a change of broker configs. Only the broker can check
+// this, because the outcome depends on its own configuration file. name is the broker's ID, or "" for the cluster-wide
+// defaults. next holds the resource's configs after the change, and set lists the keys that the request sets.
 func (c call) validateBroker(name string, next map[string]string, set []string) error {
 	rejected := func(why error) (keys []string) {
 		for _, key := range set {
@@ -276,6 +292,7 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 	if err == nil {
 		err = c.s.cfg.CheckKeys(then, set)
 	}
+	// Checking a new object store writes to it, so this step needs authorization too.
 	if err == nil && then.Store() != current.Store() {
 		if !c.mayCluster(acl.AlterConfigs) {
 			return denied(acl.Cluster)
@@ -285,6 +302,8 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 	if err == nil {
 		return nil
 	}
+	// An error may quote a value, and a value from a config provider may be a secret. Such an error goes only to the
+	// log.
 	refers := slices.ContainsFunc(set, func(key string) bool { return config.HasReference(next[key]) })
 	if !errors.Is(err, config.ErrReference) && (refers || current.MayQuoteResolved()) {
 		c.s.cfg.Log.Warn("rejected a dynamic config", "keys", set, "error", err)

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file has the admin requests for client quotas; throttle.go enforces them. A quota belongs to an entity, which is
+// a list of typed names such as {user=app, client-id=billing}. A nil name stands for the default of its type. Quotas
+// are part of the cluster's metadata, so a broker describes them from its own image and forwards changes to the
+// controller.
+
 // Entity types of client quotas.
 const (
 	userEntity   = "user"
@@ -22,6 +27,7 @@ func (c call) describeClientQuotas() {
 	req := c.msg.(*kmsg.DescribeClientQuotasRequest)
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	err := checkQuotaFilter(req.Components)
+	// A denial takes precedence over an invalid filter.
 	if !c.mayCluster(acl.DescribeConfigs) {
 		err = denied(acl.Cluster)
 	}
@@ -55,6 +61,7 @@ func (c call) describeClientQuotas() {
 	c.reply(resp)
 }
 
+// checkQuotaFilter returns an error if a filter is malformed.
 func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error {
 	seen := make(map[string]bool)
 	for _, f := range filter {
@@ -81,6 +88,7 @@ func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error 
 		}
 		seen[f.EntityType] = true
 	}
+	// An IP address is an entity by itself, so such a filter could match nothing.
 	if seen[ipEntity] && len(seen) > 1 {
 		return reject(
 			kerr.InvalidRequest,
@@ -90,6 +98,8 @@ func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error 
 	return nil
 }
 
+// matchesFilter reports whether an entity satisfies every component of the request's filter. The filter {user=app}
+// matches {user=app, client-id=billing} unless it is strict.
 func matchesFilter(req *kmsg.DescribeClientQuotasRequest, entity []record.EntityData) bool {
 	if req.Strict && len(entity) > len(req.Components) {
 		return false

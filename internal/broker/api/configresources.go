@@ -11,6 +11,9 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// DescribeConfigs needs the name of a resource. ListConfigResources lets a tool find these names, for example the
+// client metrics subscriptions, which no other request lists. The response comes from this broker's metadata image.
+
 // listConfigResources handles ListConfigResources (key 74, versions 0 and 1), which lists the
 // resources that have configs. v0 (KIP-714) lists client metrics subscriptions; v1 (KIP-1142) lists
 // the requested types, or all types. Topics, brokers and broker loggers are always listed, groups
@@ -40,6 +43,7 @@ func (c call) listConfigResources() {
 		return
 	}
 	img := c.image()
+	// Iterating over all instead of types gives a fixed order, and lists a type once even if it is requested twice.
 	for _, t := range all {
 		if !slices.Contains(types, t) {
 			continue
@@ -64,6 +68,7 @@ func resourceNames(img *image.Image, t int8) (names []string) {
 			names = append(names, strconv.Itoa(int(b.ID)))
 		}
 	default:
+		// Groups and subscriptions appear in the metadata only through their configs.
 		for res := range img.Configs() {
 			if res.Type == t {
 				names = append(names, res.Name)

@@ -11,7 +11,9 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for the consumer group protocol (KIP-848). The group coordinator processes the requests.
+// In the consumer group protocol of KIP-848, the coordinator computes the assignment, and a member joins, receives its
+// partitions and leaves through heartbeats alone. Package coord/group has these rules. The handlers here check that the
+// protocol is enabled, authorize the client, and pass the request to the group's coordinator.
 
 // consumerProtocol reports whether the consumer group protocol is enabled, both in this node's
 // configuration and cluster-wide by group.version. As in Kafka, ApiVersions lists its APIs even
@@ -38,6 +40,8 @@ func (c call) consumerGroupHeartbeat() {
 		c.reply(failed(denied(acl.Group).Code))
 		return
 	}
+	// An assignment reveals a topic's ID and partitions. The topics that match a regular expression are authorized
+	// later, when the coordinator resolves it.
 	for _, topic := range req.SubscribedTopicNames {
 		if !c.may(acl.Describe, acl.Topic, topic) {
 			c.reply(failed(denied(acl.Topic).Code))
@@ -71,6 +75,7 @@ func (c call) consumerGroupDescribe() {
 	for _, group := range rejected {
 		failed(group, denied(acl.Group).Code, nil)
 	}
+	// The groups may belong to different coordinators on this node, so each gets a request of its own.
 	c.gather(len(requested), func(i int) (string, kmsg.Request) {
 		one := kmsg.NewPtrConsumerGroupDescribeRequest()
 		one.SetVersion(c.Version)
@@ -82,6 +87,7 @@ func (c call) consumerGroupDescribe() {
 			return
 		}
 		g := r.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
+		// The right to describe a group must not reveal the names of topics that are hidden from the client.
 		if !c.mayDescribeAssignments(&g) {
 			why := "the group has assigned topics that the client is not authorized to describe"
 			failed(requested[i], denied(acl.Topic).Code, &why)
@@ -103,7 +109,7 @@ func (c call) mayDescribeAssignments(g *kmsg.ConsumerGroupDescribeResponseGroup)
 	if c.s.cfg.Authorizer == nil {
 		return true
 	}
-	requested := make(map[string]bool)
+	requested := make(map[string]bool) // the topics that have passed, so that each is checked once
 	for _, m := range g.Members {
 		for _, a := range [][]kmsg.AssignmentTopicPartition{
 			m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions,

@@ -19,9 +19,17 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Each group ID and transactional ID hashes to a partition of an internal topic, and the leader of that partition runs
+// its coordinator (a "shard"). This file tells clients which broker that is (findCoordinator), and gives the other
+// handlers three ways to reach this broker's coordinators. A Heartbeat names one group, and uses serveByGroup. A
+// DescribeGroups for ten groups may need ten coordinators, and uses gather. ListGroups needs all of them, and uses
+// gatherAll.
+//
+// None of the three blocks. Their callbacks usually run on a coordinator's goroutine, and must not block either.
+
 // client returns the client's identity in the form that coordinators store.
 func (c call) client() coord.Client {
-	who := coord.Client{Principal: c.peer().text, Host: "/" + c.host()}
+	who := coord.Client{Principal: c.peer().text, Host: "/" + c.host()} // Kafka reports hosts in Java's form, with a leading slash
 	if c.ClientID != nil {
 		who.ID = *c.ClientID
 	}
@@ -187,6 +195,7 @@ const (
 func (c call) findCoordinator() {
 	req := c.msg.(*kmsg.FindCoordinatorRequest)
 	resp := kmsg.NewPtrFindCoordinatorResponse()
+	// Older versions have a single key. Treat it as a list of one, and convert the response back at the end.
 	keys := req.CoordinatorKeys
 	if c.Version < 4 {
 		keys = []string{req.CoordinatorKey}
@@ -201,6 +210,7 @@ func (c call) findCoordinator() {
 		err := c.authorizeFind(req.CoordinatorType, key)
 		if err == nil && req.CoordinatorType == shareCoordinator {
 			if k, ok := share.ParseKey(key); ok && c.Version >= 6 {
+				// Hash the canonical form of the key, as the brokers do.
 				key = k.String()
 			} else {
 				err = reject(
@@ -305,6 +315,7 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 	co.NodeID = int32(p.Leader)
 	co.Host = ep.Host
 	co.Port = int32(ep.Port)
+	// These are the messages that Kafka sends on success.
 	if c.Version < 4 {
 		none := "NONE"
 		co.ErrorMessage = &none
@@ -340,6 +351,7 @@ func EnsureTopic(
 		return err
 	}
 	for _, rt := range resp.(*kmsg.CreateTopicsResponse).Topics {
+		// Another request may have created the topic first, which is just as good.
 		if err := kerr.ErrorForCode(rt.ErrorCode); err != nil && rt.ErrorCode != kerr.TopicAlreadyExists.Code {
 			return err
 		}

@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// DeleteRecords removes the records below an offset without waiting for retention. Moving only the leader's log start
+// offset would not be enough, because the records would reappear if a follower were elected next. So the response waits
+// for the live followers, and reports the lowest log start offset among the replicas (the low watermark).
+
 // deleteRecords handles DeleteRecords (key 21, versions 0 to 2, KIP-107), which advances the log
 // start offset on all live replicas of each partition.
 func (c call) deleteRecords() {
@@ -24,6 +28,8 @@ func (c call) deleteRecords() {
 	}
 	var list []*broker.Deletion
 	results := make(map[model.TopicPartition]response)
+
+	// Check each partition, and collect the deletions.
 	for _, rt := range req.Topics {
 		for _, rp := range rt.Partitions {
 			tp := model.TopicPartition{Topic: rt.Topic, Partition: rp.Partition}
@@ -38,6 +44,7 @@ func (c call) deleteRecords() {
 				continue
 			}
 			p, err := c.s.partition(img, rt.Topic, rp.Partition)
+			// The records of internal topics are the coordinators' state.
 			if err == nil && model.InternalTopic(rt.Topic) {
 				err = kerr.InvalidTopicException
 			}
@@ -50,9 +57,13 @@ func (c call) deleteRecords() {
 			results[tp] = response{Deletion: d}
 		}
 	}
+
+	// Run all deletions under one timeout. The wait does not count against the client's request quota.
 	ctx, cancel := context.WithTimeout(c.s.ctx, time.Duration(req.TimeoutMillis)*time.Millisecond)
 	defer cancel()
 	c.usage.exclude(func() { c.s.cfg.Broker.DeleteRecords(ctx, list) })
+
+	// Respond in the order of the request. A result is removed when it is used, so a duplicate partition appears once.
 	for _, rt := range req.Topics {
 		t := kmsg.NewDeleteRecordsResponseTopic()
 		t.Topic = rt.Topic

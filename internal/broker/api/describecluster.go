@@ -11,6 +11,14 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// DescribeCluster lists the brokers on a broker listener, and the controllers on a controller listener. Each node is
+// listed with its address for the listener on which the request arrived, since a client may be unable to reach the
+// others.
+//
+// The request also carries two of Ottla's extensions in tagged fields, which replace the ordinary response: operations,
+// the requests that Kafka's protocol lacks (operations.go), and a broker's query for the problems that a controller has
+// detected (conditions.go).
+
 // Endpoint types of DescribeCluster.
 const (
 	typeBrokers     = 1
@@ -95,6 +103,8 @@ func (c call) brokers(resp *kmsg.DescribeClusterResponse, fenced bool) {
 				Rack:     b.Rack,
 				IsFenced: b.Fenced,
 			})
+			// Clients send admin requests to the "controller", but cannot reach the real one. Any live broker will
+			// forward them.
 			if !b.Fenced && resp.ControllerID < 0 {
 				resp.ControllerID = int32(b.ID)
 			}

@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// DescribeConfigs reports effective values. A topic's retention.ms, for example, may come from the topic itself, from a
+// dynamic broker config, from the broker's file or from the default; these candidates are its "synonyms". Package
+// config resolves them. The request is served locally and never forwarded, because the result depends on this node's
+// configuration.
+
 // describeConfigs handles DescribeConfigs (key 32, versions 1 to 4), which returns config values
 // and their sources. v3 adds types and documentation.
 func (c call) describeConfigs() {
@@ -42,6 +47,7 @@ func (c call) describeConfigs() {
 	c.reply(resp)
 }
 
+// entries returns all configs of one resource.
 func (c call) entries(img *image.Image, rr kmsg.DescribeConfigsRequestResource) ([]config.Entry, error) {
 	s := c.s.cfg.Current()
 	set := img.Config(image.ConfigResource{Type: int8(rr.ResourceType), Name: rr.ResourceName})
@@ -55,6 +61,8 @@ func (c call) entries(img *image.Image, rr kmsg.DescribeConfigsRequestResource) 
 		}
 		return s.TopicEntries(set), nil
 	case kmsg.ConfigResourceTypeBroker:
+		// An empty name selects the cluster-wide defaults. Otherwise a broker can describe only itself, because it does
+		// not know the files of other brokers.
 		if rr.ResourceName == "" {
 			return s.ClusterEntries(), nil
 		}
@@ -81,6 +89,7 @@ func (c call) entries(img *image.Image, rr kmsg.DescribeConfigsRequestResource) 
 	return nil, reject(kerr.InvalidRequest, "Unsupported resource type: %d", rr.ResourceType)
 }
 
+// describeConfig converts a config entry to its form in the response.
 func describeConfig(e *config.Entry, req *kmsg.DescribeConfigsRequest) kmsg.DescribeConfigsResponseResourceConfig {
 	d := kmsg.NewDescribeConfigsResponseResourceConfig()
 	d.Name = e.Name

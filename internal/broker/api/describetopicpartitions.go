@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// A Metadata response for a cluster with 100,000 partitions has them all at once. DescribeTopicPartitions returns them
+// in pages instead, sorted by topic name and partition. A full page ends with a cursor, the first partition that did
+// not fit, which the client sends in its next request. The broker keeps no state between pages.
+
 // describeTopicPartitions handles DescribeTopicPartitions (key 75, version 0), which returns
 // paginated topic metadata, including eligible leader replicas (KIP-966).
 func (c call) describeTopicPartitions() {
@@ -21,6 +25,7 @@ func (c call) describeTopicPartitions() {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	img := c.image()
 	limit := int(c.s.cfg.Settings.Int(config.MaxRequestPartitionSizeLimit))
+	// A page has at least one partition, so that a client always makes progress.
 	left := min(limit, max(1, int(req.ResponsePartitionLimit)))
 	from := ""
 	first := int32(0)
@@ -34,6 +39,8 @@ func (c call) describeTopicPartitions() {
 	}
 	var rejected []string
 	for name := range requestedTopics(img, req, from) {
+		// A listing of all topics silently omits the topics that the client may not describe. A topic that the client
+		// has named gets an error, whether or not it exists.
 		if len(req.Topics) == 0 {
 			if !c.mayQuiet(acl.Describe, acl.Topic, name) {
 				continue
@@ -53,6 +60,7 @@ func (c call) describeTopicPartitions() {
 			resp.Topics = append(resp.Topics, missing)
 			continue
 		}
+		// The cursor's partition applies only to the cursor's topic.
 		start := int32(0)
 		if name == from {
 			start = first

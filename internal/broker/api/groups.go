@@ -13,7 +13,12 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for the classic group protocol. The group coordinator processes the requests.
+// This file has the handlers for the classic group protocol, for committed offsets, and for listing and deleting
+// groups. Package coord/group has the rules. A handler authorizes the request, passes it to the group's coordinator,
+// and turns a failure of the coordinator into a code that clients can handle.
+//
+// A request can be authorized in part. If a client commits offsets for two topics and may read only one, the
+// coordinator gets a request with that topic alone, and the handler adds the other topic's error to the response.
 
 // serveMember calls serveByGroup after checking the Read permission that group members need.
 func (c call) serveMember(group string, failed func(code int16) kmsg.Response) {
@@ -92,7 +97,7 @@ func (c call) offsetCommit() {
 	img := c.image()
 	requested.Topics, rejected = filter(req.Topics, func(t *kmsg.OffsetCommitRequestTopic) bool {
 		name, ok := topicName(img, t.Topic, t.TopicID, c.Version >= 10)
-		return !ok || c.may(acl.Read, acl.Topic, name)
+		return !ok || c.may(acl.Read, acl.Topic, name) // the coordinator reports an unknown topic ID
 	})
 	response := func(r *kmsg.OffsetCommitResponse) {
 		r.Topics = append(uncommitted(rejected, denied(acl.Topic).Code).Topics, r.Topics...)
@@ -173,6 +178,7 @@ func (c call) offsetDelete() {
 			resp.ErrorCode = r.ErrorCode
 			resp.Topics = append(resp.Topics, r.Topics...)
 		}
+		// An error of the whole group replaces the results of the partitions.
 		if resp.ErrorCode != 0 {
 			resp.Topics = nil
 		}
@@ -197,6 +203,9 @@ func (c call) offsetFetch() {
 	var requested []int // indexes into groups
 	kept := make([]kmsg.OffsetFetchRequestGroup, len(groups))
 	rejected := make([][]kmsg.OffsetFetchRequestGroupTopic, len(groups))
+
+	// Authorize each group and the topics that it names. A request for all topics is filtered afterwards, in
+	// hideOffsets.
 	for i, g := range groups {
 		resp.Groups[i] = kmsg.NewOffsetFetchResponseGroup()
 		resp.Groups[i].Group = g.Group
@@ -216,6 +225,8 @@ func (c call) offsetFetch() {
 			}
 		}
 	}
+
+	// The groups may belong to different coordinators, so each gets a request of its own.
 	c.gather(len(requested), func(n int) (string, kmsg.Request) {
 		i := requested[n]
 		one := kmsg.NewPtrOffsetFetchRequest()
@@ -277,6 +288,8 @@ func (c call) hideOffsets(
 	}
 }
 
+// oldOffsetFetch converts a request below version 8 to one group of the newer form. It keeps the difference between nil
+// (all topics) and an empty list.
 func oldOffsetFetch(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	g.Group = req.Group
@@ -372,7 +385,7 @@ func (c call) visible(groups []string) (visible, rejected []string) {
 	return filter(groups, func(group *string) bool { return c.may(acl.Describe, acl.Group, *group) })
 }
 
-// inOrder sorts results into the order of the names in the request.
+// inOrder sorts results into the order of the names in the request, since coordinators respond in any order.
 func inOrder[T any](results []T, names []string, name func(*T) string) {
 	at := make(map[string]int, len(names))
 	for i, n := range names {
@@ -416,9 +429,11 @@ func (c call) deleteGroups() {
 // coordinators on this node. v4 adds a state filter and v5 a type filter.
 func (c call) listGroups() {
 	resp := kmsg.NewPtrListGroupsResponse()
+	// Describe on the cluster shows all groups. Without it, the client sees the groups that it may describe.
 	all := c.mayClusterQuiet(acl.Describe)
 	c.gatherAll(model.OffsetsTopic, c.msg, func(r kmsg.Response, err error) {
 		if err != nil {
+			// The list is incomplete, whatever the cause, and this code makes the client ask again.
 			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		} else {
 			resp.Groups = append(resp.Groups, r.(*kmsg.ListGroupsResponse).Groups...)

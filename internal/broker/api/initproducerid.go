@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Partitions recognize a retried batch by its producer ID, epoch and sequence number, so a producer gets an ID before
+// its first write. There are two cases. A producer that is only idempotent gets a new ID from any broker, out of a
+// block that the controller has allocated to that broker. A transactional producer must ask its transaction
+// coordinator, which remembers the ID and raises the epoch to fence the producer's previous instance.
+
 // producerIDWait limits how long a request waits for the controller to allocate a block of producer
 // IDs.
 const producerIDWait = 30 * time.Second
@@ -55,6 +60,7 @@ func (c call) mayWriteIdempotently() bool {
 	return c.mayCluster(acl.IdempotentWrite) // audits the denial, now that no other permission suffices
 }
 
+// initialized sends the response.
 func (c call) initialized(id int64, epoch, code int16) {
 	resp := kmsg.NewPtrInitProducerIDResponse()
 	resp.ProducerID = id

@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file has the two requests about a broker's log directories, which usually correspond to its disks. They are
+// served locally, so a tool sends them to each broker.
+//
+// Ottla's tools extend both with tagged fields. DescribeLogDirs can also report which replicas have lost records to
+// corruption (feature.IntegrityTag), or return the node's problems instead (conditions.go). With feature.AcceptLossTag,
+// AlterReplicaLogDirs moves nothing, but gives up a replica's lost records so that the replica can lead again.
+
 // alterReplicaLogDirs handles AlterReplicaLogDirs (key 34, versions 1 and 2, KIP-113), which moves
 // replicas between this broker's log directories. The response only confirms that the moves have
 // started; DescribeLogDirs reports their progress.
@@ -32,6 +39,8 @@ func (c call) alterReplicaLogDirs() {
 		}
 	}
 	may := c.mayCluster(acl.Alter)
+
+	// The request is grouped by directory, and the response by topic.
 	topics := make(map[string]int)
 	for _, tp := range order {
 		at, ok := topics[tp.Topic]
@@ -66,6 +75,7 @@ func (c call) describeLogDirs() {
 		c.reply(resp)
 		return
 	}
+	// This response lists no directories, so that a hanging disk cannot block the report about that disk.
 	if c.addConditions(&req.UnknownTags, &resp.UnknownTags) {
 		c.reply(resp)
 		return
@@ -110,6 +120,7 @@ func (c call) describeLogDirs() {
 		}
 		resp.Dirs = append(resp.Dirs, d)
 	}
+	// The metadata log is not among the replicas, so its corrupt files are reported at the top level.
 	if find := c.s.cfg.MetadataQuarantine; find != nil && all && tagged(&req.UnknownTags, feature.IntegrityTag, "") {
 		if dir := find(); dir != "" {
 			resp.UnknownTags.Set(feature.IntegrityTag, []byte(dir))
@@ -132,8 +143,8 @@ func (c call) missingDir(want func(model.TopicPartition) bool) []broker.LogDirSt
 	return []broker.LogDirState{missing}
 }
 
-// addIntegrity reports the state of a replica's log; with onlyAffected, only if it has or had
-// corruption.
+// addIntegrity adds a report on a replica's corruption to tags. With onlyAffected, it skips a replica that has neither
+// lost records nor quarantined files, which keeps a listing of all partitions small.
 func (c call) addIntegrity(tags *kmsg.Tags, tp model.TopicPartition, onlyAffected bool) {
 	in := c.s.cfg.Broker.Integrity(tp)
 	if in == nil || onlyAffected && in.Lost == nil && in.Quarantine == "" {
@@ -144,7 +155,7 @@ func (c call) addIntegrity(tags *kmsg.Tags, tp model.TopicPartition, onlyAffecte
 	}
 }
 
-// tagged reports whether a tagged field is present with a value.
+// tagged reports whether the tagged field want is present and has exactly the given value.
 func tagged(tags *kmsg.Tags, want uint32, value string) (found bool) {
 	tags.Each(func(tag uint32, v []byte) { found = found || tag == want && string(v) == value })
 	return found

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
+// An operator can change a running node's log levels, for example to see the authorizer's DEBUG lines, through the
+// config resource BROKER_LOGGER (KIP-412). Its keys are logger names, and its values are levels. Unlike other configs,
+// they are not sent to the controller: they affect only the node that receives the request.
+
 // rootLogger is the logger whose level is inherited by loggers without their own.
 const rootLogger = "root"
 
@@ -40,8 +44,8 @@ func (c call) loggerEntries() []config.Entry {
 	return entries
 }
 
-// alterLoggers changes log levels (KIP-412), either all requested ones or none. The changes are not
-// persisted: a restart restores the levels from the command line.
+// alterLoggers applies either all of the requested changes or none. The changes are not persisted: a restart restores
+// the levels from the command line.
 func (c call) alterLoggers(r *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
 	if err := c.checkNodeID(r.ResourceName); err != nil {
 		return err
@@ -60,11 +64,11 @@ func (c call) alterLoggers(r *kmsg.IncrementalAlterConfigsRequestResource, valid
 		return nil
 	}
 	for _, k := range r.Configs {
-		level := ""
+		level := "" // a deletion makes the logger inherit the root level
 		if k.Op == kmsg.IncrementalAlterConfigOpSet {
 			level = *k.Value
 		}
-		c.s.cfg.Loggers.SetLevel(k.Name, level)
+		c.s.cfg.Loggers.SetLevel(k.Name, level) // cannot fail after validateLogger
 	}
 	return nil
 }

@@ -16,6 +16,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// Clients use Metadata to find the leader of each partition, when they start and after each leader change. Any broker
+// responds from its own metadata image. The addresses depend on the listener: a client that has connected through
+// EXTERNAL gets each broker's EXTERNAL address, and a leader without that listener counts as unavailable.
+//
+// A Metadata request can also create the topics that it names, so this file also has auto-creation and the settings of
+// the internal topics.
+
 // opsOmitted is the value of an authorized operations field that was not requested.
 const opsOmitted = math.MinInt32
 
@@ -52,7 +59,9 @@ func (c call) metadata() {
 	id := c.s.cfg.ClusterID.String()
 	resp.ClusterID = &id
 	resp.ControllerID = -1
-	if len(resp.Brokers) > 0 { // in KRaft mode any broker can be reported as the controller
+	// Clients send admin requests to the "controller". In KRaft mode any broker forwards them, so a random choice
+	// spreads the load.
+	if len(resp.Brokers) > 0 {
 		resp.ControllerID = resp.Brokers[int(c.s.random()%uint64(len(resp.Brokers)))].NodeID
 	}
 	resp.AuthorizedOperations = opsOmitted
@@ -65,6 +74,8 @@ func (c call) metadata() {
 		}
 		return c.operations(acl.Topic, topic)
 	}
+
+	// A null list requests all topics. Version 0 has no null, and uses an empty list.
 	all := req.Topics == nil || c.Version == 0 && len(req.Topics) == 0
 	if all {
 		for t := range img.Topics() {
@@ -79,6 +90,8 @@ func (c call) metadata() {
 		if t != nil {
 			missing.Topic = &t.Name
 		}
+		// Authorization comes before existence, so that the error does not reveal whether a topic exists. Only an
+		// unknown ID has no name to authorize.
 		switch {
 		case missing.Topic != nil && !c.may(acl.Describe, acl.Topic, *missing.Topic):
 			resp.Topics = append(resp.Topics, hidden(rt))
@@ -176,7 +189,7 @@ func (c call) rejectIDs(req *kmsg.MetadataRequest) {
 	c.reply(resp)
 }
 
-// uniqueTopics removes duplicates from the requested topics. If any topic is requested by ID, those
+// uniqueTopics removes duplicates from the requested topics. If any topic is requested by ID, the topics that are
 // requested by name are ignored.
 func uniqueTopics(topics []kmsg.MetadataRequestTopic) []kmsg.MetadataRequestTopic {
 	type key struct {
@@ -200,6 +213,7 @@ func uniqueTopics(topics []kmsg.MetadataRequestTopic) []kmsg.MetadataRequestTopi
 	return out
 }
 
+// topic returns the response entry for an existing topic. ops is its authorized operations field.
 func (c call) topic(img *image.Image, t *image.Topic, ops int32) kmsg.MetadataResponseTopic {
 	mt := kmsg.NewMetadataResponseTopic()
 	name := t.Name
@@ -260,7 +274,8 @@ func offline(img *image.Image, p *image.Partition, listener string) []int32 {
 	return out
 }
 
-// hasDir reports whether a replica's log directory is online on its broker. An unknown one counts as online.
+// hasDir reports whether a replica's log directory is online on its broker. If the metadata does not record the
+// directory, it counts as online.
 func hasDir(b *image.Broker, dir model.UUID) bool {
 	if dir == model.ZeroUUID || dir == model.DirUnassigned {
 		return true
@@ -322,14 +337,15 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 	_ = s.cfg.Controller.WaitCaughtUp(ctx) // on timeout the client retries, as it always must with Kafka
 }
 
-// The layout of model.TierTopic. Its segments are small because the active one is never compacted,
-// and a coordinator reads all of it when it loads.
+// The layout of model.TierTopic, which lists the segments in tiered storage. Its own segments are small, because the
+// active segment is never compacted, and a coordinator reads all of it when it loads.
 const (
 	tierPartitions   = 8
 	tierSegmentBytes = 2 << 20
 )
 
-// internalTopic applies this node's settings for Kafka's internal topics to a creation request.
+// internalTopic applies this node's settings for an internal topic to a creation request. It leaves any other topic
+// unchanged.
 func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 	var configs [][2]string
 	switch t.Topic {

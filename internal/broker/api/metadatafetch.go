@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// A broker learns of topics and leaders by following the controllers' metadata log as an observer, a reader without a
+// vote. Ottla's controllers replicate that log among themselves with their own protocol, but serve it to observers with
+// Kafka's Fetch and FetchSnapshot, so Apache Kafka's brokers can follow it too.
+//
+// If a new broker fetches offset 0 and the log starts at 5,000, the response names a snapshot instead. The broker
+// downloads it with FetchSnapshot, and then fetches from the snapshot's end.
+
 // maxMetadata limits the bytes of metadata log or snapshot in one response. It matches Kafka's
 // limit for observers. A single larger batch is still returned whole.
 const maxMetadata = 8 << 20
@@ -29,6 +36,7 @@ func (c call) fetchMetadata() {
 		resp.ErrorCode = denied(acl.Cluster).Code
 	case req.ClusterID != nil && *req.ClusterID != c.s.cfg.ClusterID.String():
 		resp.ErrorCode = kerr.InconsistentClusterID.Code
+	// The request must name exactly the metadata partition, whose topic ID is fixed.
 	case c.Version < 13 || len(req.Topics) != 1 || req.Topics[0].TopicID != model.OneUUID ||
 		len(req.Topics[0].Partitions) != 1 || req.Topics[0].Partitions[0].Partition != 0:
 		resp.ErrorCode = kerr.InvalidRequest.Code
@@ -70,6 +78,8 @@ func (c call) fetchLog(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartitio
 	if id := req.ReplicaState.ID; id >= 0 {
 		q.Observe(model.NodeID(id), p.ReplicaDirectoryID, from)
 	}
+
+	// Compare the observer's position with the log. It needs a snapshot, has diverged, or can continue.
 	place := m.Place(from, model.Epoch(p.LastFetchedEpoch))
 	switch {
 	case place.Snapshot != quorum.SnapshotID{}:
@@ -83,7 +93,7 @@ func (c call) fetchLog(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartitio
 		data, err := m.Read(from, max(1, min(int64(req.MaxBytes), maxMetadata)))
 		var trimmed *quorum.SnapshotError
 		switch {
-		case errors.As(err, &trimmed):
+		case errors.As(err, &trimmed): // the start of the log was deleted during the wait
 			rp.SnapshotID.EndOffset = int64(trimmed.ID.End)
 			rp.SnapshotID.Epoch = int32(trimmed.ID.Epoch)
 		case err != nil:
@@ -137,9 +147,9 @@ func (c call) checkLeader(epoch int32) error {
 	return nil
 }
 
-// leaderVoter returns the leader's voter entry, which has its endpoint. The result is empty if
-// there is no leader, or if the request's version is below since, the first with that field
-// (KIP-853): Kafka fails to decode the field in older versions.
+// leaderVoter returns the leader's voter entry, which has its endpoint, as a slice of at most one element. since is the
+// first version whose response has a field for the endpoint (KIP-853). The result is empty if there is no leader, or if
+// the request is older, because Kafka would fail to decode the field.
 func (c call) leaderVoter(since int16) []quorum.Voter {
 	if c.Version < since {
 		return nil
@@ -197,6 +207,7 @@ func (c call) fetchSnapshot() {
 	c.reply(resp)
 }
 
+// readSnapshot reads at most limit bytes of the requested snapshot into rp.
 func (c call) readSnapshot(
 	p *kmsg.FetchSnapshotRequestTopicPartition, rp *kmsg.FetchSnapshotResponseTopicPartition, limit int64,
 ) error {

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// These requests show and change the set of controllers that vote on the metadata log, for example when an operator
+// replaces a controller's machine. Only the quorum's leader knows the progress of all voters and can change the set, so
+// each handler just forwards its request. It names the permission that the client needs on the cluster, and gives a
+// callback that builds the response if the request is denied or does not reach the leader.
+
 // controllerTimeout is the timeout, in milliseconds, of quorum and cluster requests to the active
 // controller that specify none.
 const controllerTimeout = int32(10 * time.Second / time.Millisecond)

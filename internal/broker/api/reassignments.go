@@ -6,6 +6,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// These requests move replicas and leaderships between brokers. The controller decides both, so each handler just
+// forwards its request. It names the permission that the client needs on the cluster, and gives a callback that builds
+// the response if the request is denied or does not reach the controller. For the two requests that change something,
+// the callback repeats the error for every partition, because clients report a result for each.
+
 // alterReassignments handles AlterPartitionReassignments (key 45, versions 0 and 1, KIP-455), which
 // moves partitions to other brokers. v1 can forbid a change of the replication factor (KIP-860).
 // The request is forwarded to the controller.
@@ -60,6 +65,7 @@ func (c call) electLeaders() {
 	req := c.msg.(*kmsg.ElectLeadersRequest)
 	c.forwardAs(acl.Alter, req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrElectLeadersResponse()
+		// Version 0 does not have this field, so its clients see only the errors of the partitions.
 		r.ErrorCode = code
 		for _, t := range req.Topics {
 			rt := kmsg.NewElectLeadersResponseTopic()

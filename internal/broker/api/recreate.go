@@ -11,9 +11,18 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// awaitsHeldTopics reports whether this listener waits for a name that is held back. A broker does that instead of
-// the controller, whose connection carries the requests of all clients. But Apache Kafka and earlier releases would
-// pass the error on to clients that do not retry it.
+// Say a client deletes the topic orders and creates it again at once, while broker 3 has not yet learned of the
+// deletion. Broker 3 would go on acknowledging writes to the old topic, and they would be lost. The controller
+// therefore holds the name back: it responds to CreateTopics with LEADER_NOT_AVAILABLE until no broker can still serve
+// the old topic. That takes milliseconds, or some seconds if a broker is silent.
+//
+// Clients do not retry that error, so the CreateTopics handler retries for them.
+
+// awaitsHeldTopics reports whether this listener does the retrying.
+//
+// Normally the client's broker does, because a wait on the controller would block the connection that carries the
+// forwarded requests of all the broker's clients. But brokers of Apache Kafka and of earlier Ottla releases would pass
+// the error on. While such a broker is running, the controller's listener retries forwarded requests itself.
 func (c call) awaitsHeldTopics() bool {
 	forwarded := c.sender != nil
 	return !c.onController() || forwarded && !controller.AllBrokersAwaitNames(c.image())
@@ -30,7 +39,7 @@ func (c call) awaitHeldTopics(req kmsg.CreateTopicsRequest, resp *kmsg.CreateTop
 				held[t.Topic] = &resp.Topics[i]
 			}
 		}
-		// The response with the cause must arrive before the client's own timeout.
+		// Stop a little early, so that the controller's explanation reaches the client before the client's own timeout.
 		if len(held) == 0 || time.Until(deadline) < 2*backoff.Max {
 			return
 		}
@@ -41,12 +50,15 @@ func (c call) awaitHeldTopics(req kmsg.CreateTopicsRequest, resp *kmsg.CreateTop
 			}
 			return
 		}
+		// Repeat only the held topics; a topic that was created would fail as already existing. The slice is cloned
+		// because the caller's request shares it.
 		req.Topics = slices.DeleteFunc(slices.Clone(req.Topics), func(t kmsg.CreateTopicsRequestTopic) bool {
 			return held[t.Topic] == nil
 		})
 		c.msg = &req
 		again, err := c.forwardWithTimeout(int32(time.Until(deadline).Milliseconds()))
-		if err != nil { // this attempt may have created the topics
+		// This attempt may have created the topics, so the earlier rejection no longer applies.
+		if err != nil {
 			for _, result := range held {
 				result.ErrorCode = code(err)
 				result.ErrorMessage = errorMessage(err)

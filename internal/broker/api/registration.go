@@ -6,9 +6,14 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for the requests that brokers and other controllers send to the active controller's
-// listener. Responses do not wait for the sender to catch up, because it learns of the result from
-// the metadata log.
+// This file has the requests with which nodes take part in the cluster. A broker registers when it starts, sends
+// heartbeats to stay unfenced, and asks for ISR changes and blocks of producer IDs. Nodes send them to the active
+// controller's listener, and need ClusterAction. Only the two requests that unregister a node come from operators, and
+// need Alter.
+//
+// Each handler passes its request to the controller, with a callback that builds the response if the request is denied
+// or fails on the way. The response to a node does not wait until that node has applied the result, which it learns
+// from the metadata log.
 
 // brokerRegistration handles BrokerRegistration (key 62, versions 0 to 4). v2 adds log directories
 // (KIP-858) and v3 the previous broker epoch (KIP-966).
@@ -27,7 +32,7 @@ func (c call) brokerHeartbeat() {
 	c.forwardAs(acl.ClusterAction, controllerTimeout, func(code int16, _ *string) kmsg.Response {
 		r := kmsg.NewPtrBrokerHeartbeatResponse()
 		r.ErrorCode = code
-		r.IsFenced = true
+		r.IsFenced = true // a failed heartbeat must not look like a permission to serve
 		return r
 	})
 }

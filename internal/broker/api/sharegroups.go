@@ -13,8 +13,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for the membership, offsets and state of share groups (KIP-932). Those for their records
-// are in sharefetch.go.
+// The members of a share group (KIP-932) use a topic as a queue: they read the same partitions, and acknowledge each
+// record separately. Three parties keep its state. The group coordinator has the members, a share coordinator stores
+// the progress in each partition, and the partition's leader has the record locks.
+//
+// This file authorizes and routes the requests for the two coordinators. The requests for records are in sharefetch.go.
 
 // shareProtocol reports whether share groups are enabled. As in Kafka, ApiVersions lists their APIs
 // even when they are disabled.
@@ -94,6 +97,7 @@ func (c call) shareGroupDescribe() {
 			return
 		}
 		g := r.(*kmsg.ShareGroupDescribeResponse).Groups[0]
+		// The right to describe a group must not reveal the names of topics that are hidden from the client.
 		allowed := map[string]bool{}
 		for _, m := range g.Members {
 			for _, t := range m.Assignment.TopicPartitions {
@@ -123,6 +127,7 @@ func (c call) describeShareGroupOffsets() {
 	for _, g := range c.msg.(*kmsg.DescribeShareGroupOffsetsRequest).Groups {
 		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 		err := c.mayShare(acl.Describe, g.GroupID)
+		// Each group may wait seconds for share coordinators. Skip the remaining groups if the client has left.
 		if err == nil && c.Conn().ReadClosed() {
 			err = kerr.RequestTimedOut
 		}
@@ -136,8 +141,8 @@ func (c call) describeShareGroupOffsets() {
 	c.reply(resp)
 }
 
-// shareOffsets returns the offsets of one group. A request for all topics omits those that the client
-// may not describe.
+// shareOffsets returns the offsets of one group. A request for all topics omits the topics that the client may not
+// describe. Such a topic gets an error if the request names it.
 func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (
 	topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, err error,
 ) {
@@ -173,6 +178,7 @@ func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (
 			topics = append(topics, kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: p.Topic})
 		}
 		t := &topics[len(topics)-1]
+		// The denied partitions follow the list, and must not reveal their topic's ID.
 		if known, ok := img.Topic(p.Topic); ok && i < len(list) {
 			t.TopicID = known.ID
 		}
@@ -192,6 +198,8 @@ func (c call) shareOffsets(g kmsg.DescribeShareGroupOffsetsRequestGroup) (
 func (c call) alterShareGroupOffsets() {
 	req := c.msg.(*kmsg.AlterShareGroupOffsetsRequest)
 	var rejected []kmsg.AlterShareGroupOffsetsRequestTopic
+	// The coordinator gets only the authorized topics. respond adds the errors of the others, unless the whole request
+	// has failed.
 	respond := func(r kmsg.Response, err error) {
 		if err != nil {
 			r = &kmsg.AlterShareGroupOffsetsResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)}
@@ -225,6 +233,7 @@ func (c call) alterShareGroupOffsets() {
 func (c call) deleteShareGroupOffsets() {
 	req := c.msg.(*kmsg.DeleteShareGroupOffsetsRequest)
 	var rejected []kmsg.DeleteShareGroupOffsetsRequestTopic
+	// As in alterShareGroupOffsets, respond adds the errors of the unauthorized topics.
 	respond := func(r kmsg.Response, err error) {
 		if err != nil {
 			r = &kmsg.DeleteShareGroupOffsetsResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)}
@@ -252,6 +261,7 @@ func (c call) deleteShareGroupOffsets() {
 
 // shareGroupState handles the share coordinator's APIs (keys 83 to 87), which only brokers call.
 func (c call) shareGroupState() {
+	// Each partition of the request may belong to another coordinator.
 	ops := share.Split(c.msg)
 	results := make([]*share.Response, len(ops))
 	respond := func() { c.reply(share.Join(c.msg, ops, results)) }

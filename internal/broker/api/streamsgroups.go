@@ -16,7 +16,12 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for streams groups (KIP-1071).
+// In a streams group (KIP-1071), a Kafka Streams application sends its topology to the group coordinator, which assigns
+// the tasks. Package coord/streamsgroup has these rules, and the handlers here authorize the requests.
+//
+// The heartbeat handler has one more job. A new application's changelog and repartition topics do not exist yet, and
+// the coordinator only reports them as missing. The handler creates them, with the client's rights, so that a topology
+// cannot be used to create topics that the client could not create itself.
 
 // mayStreams returns an error unless streams groups are enabled and the client may perform op on a
 // group. As in Kafka, ApiVersions lists their APIs even when they are disabled.
@@ -76,6 +81,8 @@ func (c call) streamsGroupHeartbeat() {
 	}
 	var response kmsg.Response
 	if err == nil {
+		// Wait for the coordinator instead of continuing in its callback. Creating topics blocks, which is allowed on
+		// this handler's goroutine but not on the coordinator's.
 		done := make(chan struct{})
 		c.callGroup(req.Group, req, func(r kmsg.Response, failure error) {
 			response = r
@@ -97,8 +104,8 @@ func (c call) streamsGroupHeartbeat() {
 	c.reply(&resp.StreamsGroupHeartbeatResponse)
 }
 
-// createInternalTopics creates the internal topics of a topology with the client's rights. It returns
-// what to add to the status that reports them as missing.
+// createInternalTopics creates the internal topics of a topology with the client's rights. If that fails, it returns an
+// explanation to append to the heartbeat's status, so that the application can log why its topics are missing.
 func (c call) createInternalTopics(missing []kmsg.CreateTopicsRequestTopic) (note string) {
 	permitted, forbidden := allowed(
 		slices.Clone(missing), func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, c.mayCreate,
@@ -120,13 +127,14 @@ func (c call) createInternalTopics(missing []kmsg.CreateTopicsRequestTopic) (not
 	var err error
 	c.usage.exclude(func() {
 		if resp, err = c.s.cfg.Controller.Forward(ctx, req, c.requester()); err == nil {
-			_ = c.s.cfg.Controller.WaitCaughtUp(ctx) // otherwise a later heartbeat finds the topics
+			_ = c.s.cfg.Controller.WaitCaughtUp(ctx) // after a timeout, a later heartbeat finds the topics
 		}
 	})
 	if err != nil {
 		return fmt.Sprintf("%s; Creation failed: %v.", note, err)
 	}
 	for _, t := range resp.(*kmsg.CreateTopicsResponse).Topics {
+		// Another member's heartbeat may have created the topic first.
 		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && t.ErrorCode != kerr.TopicAlreadyExists.Code {
 			why := err.Error()
 			if t.ErrorMessage != nil {
@@ -170,6 +178,7 @@ func (c call) streamsGroupDescribe() {
 			return
 		}
 		g := r.(*kmsg.StreamsGroupDescribeResponse).Groups[0]
+		// The right to describe a group must not reveal the names of topics that are hidden from the client.
 		if g.Topology != nil &&
 			slices.ContainsFunc(
 				g.Topology.Subtopologies,
@@ -195,8 +204,8 @@ func (c call) streamsGroupDescribe() {
 	}, func() { c.reply(resp) })
 }
 
-// streamsGroupTopologyDescriptionUpdate handles key 93. Like Kafka without a plugin, the broker never
-// asks for a description, and rejects one.
+// streamsGroupTopologyDescriptionUpdate handles StreamsGroupTopologyDescriptionUpdate (key 93, version 0). Like Kafka
+// without a plugin, the broker never asks for a topology description, and rejects a description that it gets.
 func (c call) streamsGroupTopologyDescriptionUpdate() {
 	err := c.mayStreams(acl.Read, c.msg.(*kmsg.StreamsGroupTopologyDescriptionUpdateRequest).Group)
 	if err == nil {

@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file has the requests that create and delete topics and add partitions. Each handler runs twice: on the client's
+// broker, which forwards the whole request, and on the controller's listener, which authorizes it.
+//
+// Topics are authorized one by one. If a client asks for the topics a and b and may create only a, the controller gets
+// a request for a alone, and the handler adds the error for b to the response.
+
 // createTopics handles CreateTopics (key 19, versions 2 to 7). v5 returns the created topics'
 // configs (KIP-525), v6 adds quota errors and v7 topic IDs. The request is forwarded to the
 // controller, and the response waits until this broker has applied the new topics.
@@ -30,22 +36,26 @@ func (c call) createTopics() {
 	}
 	requested := *req
 	var rejected []kmsg.CreateTopicsRequestTopic
+	// Create on the cluster allows all topics. Lacking it is not audited, because a topic's own ACL may suffice.
 	if c.onController() && !c.mayClusterQuiet(acl.Create) {
 		requested.Topics, rejected = allowed(
 			req.Topics,
 			func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic },
 			func(name string) bool {
-				return name == model.MetadataTopic || c.may(acl.Create, acl.Topic, name) // the controller rejects the metadata topic's name regardless of ACLs
+				// The controller rejects the metadata topic's name regardless of ACLs.
+				return name == model.MetadataTopic || c.may(acl.Create, acl.Topic, name)
 			},
 		)
 	}
 	resp := kmsg.NewPtrCreateTopicsResponse()
 	c.msg = &requested
+	// Skip the controller if every topic was denied.
 	if len(rejected) == 0 || len(requested.Topics) > 0 {
 		resp = c.forwardOrFail(req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 			return failed(requested.Topics, code, why)
 		}).(*kmsg.CreateTopicsResponse)
 	}
+	// The name of a topic that was just deleted may not be free yet; see recreate.go.
 	if c.awaitsHeldTopics() {
 		c.awaitHeldTopics(requested, resp, deadline)
 	}
@@ -96,6 +106,7 @@ func (c call) deleteTopics() {
 	c.reply(resp)
 }
 
+// deleteError returns the result for a topic that could not be deleted.
 func deleteError(name *string, id [16]byte, code int16, why *string) kmsg.DeleteTopicsResponseTopic {
 	t := kmsg.NewDeleteTopicsResponseTopic()
 	t.Topic = name
@@ -105,10 +116,9 @@ func deleteError(name *string, id [16]byte, code int16, why *string) kmsg.Delete
 	return t
 }
 
-// keepDeletable removes from req the topics that the client may not delete, and returns their error
-// results. Entries that are invalid for other reasons stay in req. A client that may not describe a
-// topic learns neither whether it exists nor the name behind an ID. An unknown name stays in req
-// only if the client may delete it, because the controller may already know the topic.
+// keepDeletable removes from req the topics that the client may not delete, and returns their error results. Entries
+// that are invalid for other reasons stay in req, for the controller to reject. A client that may not describe a topic
+// learns neither whether its name exists nor the name behind its ID.
 func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.DeleteTopicsResponseTopic) {
 	img := c.image()
 	mayName := func(name string) error {
@@ -116,11 +126,14 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 		switch {
 		case !c.may(acl.Describe, acl.Topic, name), ok && !c.may(acl.Delete, acl.Topic, name):
 			return denied(acl.Topic)
+		// The controller may already know a topic that this image lacks, so an unknown name needs the permission too.
 		case !ok && !c.mayQuiet(acl.Delete, acl.Topic, name):
 			return reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
 		return nil
 	}
+
+	// Up to version 5, a request lists names.
 	why := make(map[string]error)
 	var removed []string
 	req.TopicNames, removed = allowed(
@@ -134,6 +147,8 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 	for _, name := range removed {
 		rejected = append(rejected, deleteError(&name, [16]byte{}, code(why[name]), errorMessage(why[name])))
 	}
+
+	// From version 6, each entry has either a name or an ID.
 	var kept []kmsg.DeleteTopicsRequestTopic
 	for _, rt := range req.Topics {
 		name := rt.Topic

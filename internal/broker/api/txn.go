@@ -12,11 +12,17 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// Handlers for the requests that the transaction coordinator processes.
+// A transaction coordinator must know every partition to which a transaction has written, so that it can send each a
+// commit or abort marker at the end. This file has the requests that add partitions to a transaction and that end it.
+// Package coord/txn has the rules. The handlers authorize a request, check that its partitions exist, and pass it to
+// the coordinator of its transactional ID.
 
-// serveByTxn sends a request to the coordinator of a transactional ID and replies with its
-// response. ask builds the request with a new producer ID, or -1 for none: the coordinator rarely
-// needs one, and responds with NeedProducerID when it does. failed replies with an error code.
+// serveByTxn sends a request to the coordinator of a transactional ID and replies with its response. failed replies
+// with an error code.
+//
+// The coordinator sometimes needs an unused producer ID, but cannot wait for the controller to allocate it. So ask
+// first builds the request with the ID -1. If the coordinator responds with NeedProducerID, the request is built and
+// sent again with a new ID.
 func (c call) serveByTxn(id string, ask func(fresh int64) kmsg.Request, failed func(code int16)) {
 	var got func(kmsg.Response, error)
 	again := func() {
@@ -76,10 +82,12 @@ func (c call) addOffsetsToTxn() {
 		c.reply(resp)
 		return
 	}
+	// The config applies only until the topic exists.
 	n := int(c.s.cfg.Settings.Int(config.OffsetsTopicNumPartitions))
 	if t, ok := c.image().Topic(model.OffsetsTopic); ok {
 		n = t.NumPartitions()
 	}
+	// To the coordinator, this is an ordinary AddPartitionsToTxn. Version 3 is the last in the form that clients send.
 	add := kmsg.NewPtrAddPartitionsToTxnRequest()
 	add.SetVersion(min(c.Version, 3))
 	add.TransactionalID = req.TransactionalID
@@ -130,6 +138,7 @@ func (c call) addPartitionsToTxn() {
 	var requested []*kmsg.AddPartitionsToTxnRequest
 	for i := range req.Transactions {
 		rt := &req.Transactions[i]
+		// The sending broker has already authorized its client for the topics.
 		if codes := missingPartitions(img, func(string) bool { return true }, brokerTopics(rt.Topics)); codes != nil {
 			resp.Transactions = append(resp.Transactions, failedTxn(rt, codes))
 			continue
@@ -153,6 +162,7 @@ func (c call) addPartitionsToTxn() {
 	}, func() { c.reply(resp) })
 }
 
+// addPartitionsOfClient handles AddPartitionsToTxn up to version 3, which producers send themselves.
 func (c call) addPartitionsOfClient(req *kmsg.AddPartitionsToTxnRequest) {
 	fail := func(codes func(topic string, partition int32) int16) {
 		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
@@ -208,8 +218,9 @@ func (c call) writable(topics []kmsg.AddPartitionsToTxnRequestTopic) func(topic 
 	return func(topic string) bool { return may[topic] }
 }
 
-// missingPartitions returns nil if all partitions can be added to a transaction. Otherwise none is
-// added, and it returns a function that gives each partition's error code.
+// missingPartitions returns nil if all partitions exist and are authorized. Otherwise no partition may be added to the
+// transaction, and the result is a function that returns each partition's error code: OPERATION_NOT_ATTEMPTED for a
+// partition that is not at fault.
 func missingPartitions(
 	img *image.Image, may func(topic string) bool, topics []kmsg.AddPartitionsToTxnRequestTopic,
 ) func(topic string, partition int32) int16 {

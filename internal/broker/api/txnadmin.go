@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// An open transaction holds back every read_committed consumer of its partitions. With the two requests in this file
+// (KIP-664), an operator finds such a transaction and sees its producer, start time and partitions. A broker knows only
+// the transactional IDs that it coordinates, so a tool lists them on every broker.
+
 // describeTransactions handles DescribeTransactions (key 65, version 0, KIP-664).
 func (c call) describeTransactions() {
 	req := c.msg.(*kmsg.DescribeTransactionsRequest)
@@ -40,6 +44,7 @@ func (c call) describeTransactions() {
 			return
 		}
 		t := r.(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
+		// The right to describe a transaction must not reveal the names of topics that are hidden from the client.
 		if c.s.cfg.Authorizer != nil {
 			t.Topics, _ = filter(t.Topics, func(t *kmsg.DescribeTransactionsResponseTransactionStateTopic) bool {
 				return c.may(acl.Describe, acl.Topic, t.Topic)
@@ -72,6 +77,7 @@ func (c call) listTransactions() {
 			return
 		}
 	}
+	// An unknown state is not an error. The response lists it, so that the client can warn.
 	for _, word := range req.StateFilters {
 		if !txn.StateName(word) && !slices.Contains(resp.UnknownStateFilters, word) {
 			resp.UnknownStateFilters = append(resp.UnknownStateFilters, word)
@@ -86,6 +92,7 @@ func (c call) listTransactions() {
 			)
 		}
 	}, func() {
+		// If any coordinator has failed, return no partial list. The error code makes the client ask again.
 		if resp.ErrorCode != 0 {
 			resp.TransactionStates = nil
 		}
@@ -121,6 +128,7 @@ func matchTransactions(resp *kmsg.ListTransactionsResponse, pattern *coord.Patte
 	resp.TransactionStates = slices.DeleteFunc(
 		resp.TransactionStates,
 		func(t kmsg.ListTransactionsResponseTransactionState) bool {
+			// Once the limit is reached, the remaining IDs are dropped without matching.
 			return pattern.Work > maxListWork || !pattern.MatchString(t.TransactionalID)
 		},
 	)

@@ -14,6 +14,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// A transaction ends in a partition when a commit or abort marker is appended there. Until then, read_committed
+// consumers cannot read past the transaction's first record. This file has the request that writes markers, and the
+// request that shows a partition's open transactions.
+//
+// The markers of a request are written concurrently. If one partition is slow to replicate, the response goes out after
+// request.timeout.ms with the results so far, so that the sender needs to repeat only that partition.
+
 // writeTxnMarkers handles WriteTxnMarkers (key 27, versions 1 and 2), which writes transaction
 // markers to partitions. It is sent by a coordinator, or by an administrator to abort a hanging
 // transaction (KIP-664). v2 adds the transaction.version (KIP-1228): from level 2, the marker's
@@ -21,7 +28,9 @@ import (
 func (c call) writeTxnMarkers() {
 	req := c.msg.(*kmsg.WriteTxnMarkersRequest)
 	w := &markerWrites{c: c, resp: kmsg.NewPtrWriteTxnMarkersResponse(), left: 1}
+	// An administrator has Alter, and a broker has ClusterAction. Either suffices.
 	w.denied = !c.mayClusterQuiet(acl.Alter) && !c.mayCluster(acl.ClusterAction)
+	// Build the whole response before any write starts, because the callbacks modify it from other goroutines.
 	for _, rm := range req.Markers {
 		w.add(rm, req.Version)
 	}
@@ -88,6 +97,7 @@ func (w *markerWrites) add(rm kmsg.WriteTxnMarkersRequestMarker, version int16) 
 	w.resp.Markers = append(w.resp.Markers, out)
 }
 
+// done records the result of one write. A result after the timeout is dropped, because the response has been sent.
 func (w *markerWrites) done(one markerWrite, err error) {
 	w.mu.Lock()
 	if w.responded {
@@ -112,7 +122,7 @@ func (w *markerWrites) endLocked() {
 	}
 }
 
-// wait starts a timer that responds with the partial results when the timeout expires.
+// wait starts a timer that responds with the partial results when the timeout expires. It does not block.
 func (w *markerWrites) wait(timeout time.Duration) {
 	w.mu.Lock()
 	w.timer = time.AfterFunc(timeout, func() {
@@ -124,11 +134,11 @@ func (w *markerWrites) wait(timeout time.Duration) {
 			w.c.reply(w.resp)
 		}
 	})
-	w.endLocked()
+	w.endLocked() // drops the extra count that left had while the writes were being started
 }
 
-// markerCode is like code, but maps coordinator errors to NOT_LEADER_OR_FOLLOWER, so that the
-// sender looks up the partition's leader again.
+// markerCode is like code, but maps coordinator errors to NOT_LEADER_OR_FOLLOWER, so that the sender looks up the
+// partition's leader again. They occur because a marker for __consumer_offsets goes through the group coordinator.
 func markerCode(err error) int16 {
 	for _, moved := range []error{coord.ErrLoading, coord.ErrNotCoordinator, coord.ErrFailed} {
 		if errors.Is(err, moved) {
@@ -148,6 +158,7 @@ func (c call) describeProducers() {
 	for _, rt := range req.Topics {
 		t := kmsg.NewDescribeProducersResponseTopic()
 		t.Topic = rt.Topic
+		// An invalid name gets its own error below, without an ACL check.
 		may := model.CheckTopicName(rt.Topic) != nil || c.may(acl.Read, acl.Topic, rt.Topic)
 		for _, index := range rt.Partitions {
 			out := kmsg.NewDescribeProducersResponseTopicPartition()

@@ -9,6 +9,14 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// An application that reads one topic and writes another commits its input offsets in the same transaction as its
+// output, so that a crash keeps both or neither. The offsets go to the group coordinator, which keeps them pending
+// until the transaction's marker arrives.
+//
+// No marker would ever arrive if the group's partition of __consumer_offsets were not part of the transaction. So the
+// handler does not call the group coordinator directly, but through Broker.CommitTxn, which first checks that with the
+// transaction coordinator.
+
 // txnOffsetCommit handles TxnOffsetCommit (key 28, versions 0 to 6), which commits offsets that
 // take effect when the transaction commits (KIP-98). v3 identifies the group member (KIP-447), v5
 // adds the group to the transaction implicitly (KIP-890), and v6 uses topic IDs.
@@ -21,6 +29,9 @@ func (c call) txnOffsetCommit() {
 		})
 		return
 	}
+
+	// Only the authorized topics are committed, and response adds the errors of the others. An unknown topic ID passes
+	// here, and gets its own error later.
 	requested := *req
 	var rejected []kmsg.TxnOffsetCommitRequestTopic
 	requested.Topics, rejected = filter(req.Topics, func(t *kmsg.TxnOffsetCommitRequestTopic) bool {
@@ -50,7 +61,7 @@ func (c call) txnOffsetCommit() {
 	c.s.cfg.Broker.CommitTxn(&requested, verify, c.client(), func(resp kmsg.Response, err error) {
 		if err != nil {
 			code := producerCode(err, c.Version >= 4)
-			if code == kerr.NetworkException.Code { // the transaction coordinator is unreachable
+			if code == kerr.NetworkException.Code { // the transaction coordinator is unreachable; make the client retry
 				code = kerr.CoordinatorLoadInProgress.Code
 			}
 			if code == kerr.CoordinatorLoadInProgress.Code && c.Version < 2 { // older clients do not expect this code here
