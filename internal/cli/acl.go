@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -136,29 +135,27 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 	}
 	switch {
 	case len(of) == 0:
-		return nil, usageError{
-			errors.New("missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster"),
-		}
+		return nil, UsageErrorf("missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster")
 	case len(e.principals) == 0:
-		return nil, usageError{errors.New("missing principal: specify --principal User:name")}
+		return nil, UsageErrorf("missing principal: specify --principal User:name")
 	case len(e.operations) == 0:
-		return nil, usageError{errors.New("missing operation: specify --operation")}
+		return nil, UsageErrorf("missing operation: specify --operation")
 	case len(e.hosts) == 0:
-		return nil, usageError{errors.New("--host is empty: expected an address, or * for all hosts")}
+		return nil, UsageErrorf("--host is empty: expected an address, or * for all hosts")
 	}
 	for _, principal := range e.principals {
 		if _, err := model.ParsePrincipal(principal); err != nil {
-			return nil, usageError{err}
+			return nil, UsageError(err)
 		}
 	}
 	for _, text := range e.operations {
 		op, err := acl.ParseOperation(text)
 		if err != nil {
-			return nil, usageError{err}
+			return nil, UsageError(err)
 		}
 		for _, b := range of {
 			if err := admin.CheckOperation(op, b.Type); err != nil {
-				return nil, usageError{err}
+				return nil, UsageError(err)
 			}
 			for _, b.Principal = range e.principals {
 				for _, b.Host = range e.hosts {

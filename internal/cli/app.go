@@ -174,7 +174,7 @@ func (c *appCommand) setPassword(ctx context.Context, a *admin.Client, s clientS
 
 // settings sends the application to the listener that this command uses.
 func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (clientSettings, error) {
-	own := c.cluster.resolved.Load().props
+	own := c.cluster.Resolved().props
 	s := clientSettings{
 		servers:   c.cluster.servers,
 		protocol:  strings.ToUpper(cmp.Or(own["security.protocol"], "PLAINTEXT")),

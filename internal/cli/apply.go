@@ -89,7 +89,7 @@ func newApply(h Host) *cobra.Command {
 func (a *applyCommand) run(ctx context.Context, paths []string) error {
 	scope, err := plan.ParseScope(a.prune, false)
 	if err != nil {
-		return usageError{fmt.Errorf("invalid --prune: %w", err)}
+		return UsageErrorf("invalid --prune: %w", err)
 	}
 	want, err := a.load(ctx, paths)
 	if err != nil {
@@ -139,11 +139,11 @@ func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *
 	case a.execute:
 		return failuresError(run.Failures)
 	case len(run.Risks) > 0:
-		return exitError{exitDrift, errors.New("the cluster differs from the files; --execute needs --accept-loss")}
+		return ExitError(exitDrift, errors.New("the cluster differs from the files; --execute needs --accept-loss"))
 	case len(run.Changes) > 0:
-		return exitError{exitDrift, errors.New("the cluster differs from the files; add --execute to apply")}
+		return ExitError(exitDrift, errors.New("the cluster differs from the files; add --execute to apply"))
 	case len(run.Failures) > 0:
-		return exitError{exitDrift, failuresError(run.Failures)}
+		return ExitError(exitDrift, failuresError(run.Failures))
 	}
 	return nil
 }

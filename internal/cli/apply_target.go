@@ -63,7 +63,7 @@ func (t *applyTarget) open(h Host) (*apply.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	file := t.resolved.Load()
+	file := t.Resolved()
 	c := &apply.Cluster{Client: client, Timeout: t.timeout, StallTimeout: stallTimeoutFactor * t.timeout}
 	c.Principal, c.Login = identity(file.props)
 	if config.UsesSASL(securityProtocol(file.props)) {
@@ -89,18 +89,18 @@ func (t *applyTarget) open(h Host) (*apply.Cluster, error) {
 }
 
 // connectAs returns a client without the command's own login, and without the hooks that explain its failures.
-func (t *applyTarget) connectAs(file *clientConfig, mechanism sasl.Mechanism) (*kgo.Client, error) {
-	seeds, err := seedBrokers(t.servers)
+func (c *cluster) connectAs(file *clientConfig, mechanism sasl.Mechanism) (*kgo.Client, error) {
+	seeds, err := seedBrokers(c.servers)
 	if err != nil {
 		return nil, err
 	}
-	failover := client.NewFailover(seeds, t.dialer(file, seeds))
+	failover := client.NewFailover(seeds, c.dialer(file, seeds))
 	return kgo.NewClient(
-		kgo.SeedBrokers(failover.Live(t.timeout/shareOfTimeout)...),
+		kgo.SeedBrokers(failover.Live(c.timeout/shareOfTimeout)...),
 		kgo.ClientID("ottla-password-check"),
 		kgo.Dialer(failover.Dial),
 		kgo.SASL(mechanism),
-		kgo.RetryTimeout(t.timeout),
+		kgo.RetryTimeout(c.timeout),
 		kgo.MetadataMinAge(10*time.Millisecond),
 	)
 }

@@ -135,7 +135,7 @@ func (b *bench) run(ctx context.Context, args []string) error {
 	}
 	acks, ok := map[string]int16{"all": -1, "-1": -1, "1": 1, "0": 0, "": -1}[b.acks]
 	if !ok {
-		return usageError{fmt.Errorf("invalid --acks %q: expected all, 1 or 0", b.acks)}
+		return UsageErrorf("invalid --acks %q: expected all, 1 or 0", b.acks)
 	}
 	b.load.Acks = acks
 	client, err := b.client()

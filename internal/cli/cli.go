@@ -95,6 +95,11 @@ func RunContext(ctx context.Context, h Host) int {
 		return 0
 	}
 	fmt.Fprintf(h.Err, "ottla: %v\n", err)
+	return ExitCode(err)
+}
+
+// ExitCode returns the exit code of a command that has failed with err.
+func ExitCode(err error) int {
 	if errors.As(err, new(usageError)) || errors.As(err, new(admin.ArgumentError)) ||
 		errors.As(err, new(*output.UnknownFieldError)) {
 		return 2
@@ -115,7 +120,7 @@ func execute(ctx context.Context, h Host) error {
 		acceptUnits(cmd)
 		acceptKafkaFlags(cmd)
 	}
-	cmd, err := root.ExecuteContextC(context.WithValue(ctx, dialKey{}, h.Dial))
+	cmd, err := root.ExecuteContextC(WithDial(ctx, h.Dial))
 	return explainDenial(cmd, err)
 }
 
@@ -131,7 +136,7 @@ func group(cmd *cobra.Command) *cobra.Command {
 		if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 			text += fmt.Sprintf("; did you mean %s?", strings.Join(near, " or "))
 		}
-		return usageError{fmt.Errorf("%s\nSee '%s --help'", text, cmd.CommandPath())}
+		return UsageErrorf("%s\nSee '%s --help'", text, cmd.CommandPath())
 	}
 	cmd.SuggestionsMinimumDistance = 2
 	return cmd
@@ -143,9 +148,9 @@ func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
 		case len(args) < least:
-			return usageError{fmt.Errorf("missing argument; usage: %s", cmd.UseLine())}
+			return UsageErrorf("missing argument; usage: %s", cmd.UseLine())
 		case most >= 0 && len(args) > most:
-			return usageError{fmt.Errorf("unexpected argument %q; usage: %s", args[most], cmd.UseLine())}
+			return UsageErrorf("unexpected argument %q; usage: %s", args[most], cmd.UseLine())
 		}
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // serversEnv is the environment variable that sets the default of --bootstrap-server.
@@ -33,6 +34,9 @@ const defaultTimeout = 15 * time.Second
 
 // maxRequestOverhead is the longest timeout of a single request that franz-go accepts.
 const maxRequestOverhead = 15 * time.Minute
+
+// maxRequestBytes is large enough for the largest record that `ottla produce` accepts.
+const maxRequestBytes = textfile.DefaultMaxRecord + 1<<20
 
 // cluster holds the connection settings of a command and creates its Kafka clients.
 type cluster struct {
@@ -174,6 +178,12 @@ func (c *cluster) resolve() (*clientConfig, error) {
 	return file, nil
 }
 
+// Resolved returns the settings of the most recent client, or nil before the first.
+func (c *cluster) Resolved() *clientConfig { return c.resolved.Load() }
+
+// Unreachable returns the most recent connection failure, or nil.
+func (c *cluster) Unreachable() *admin.UnreachableError { return c.unreachable.Load() }
+
 // client creates a Kafka client, which connects on its first request. Of several bootstrap servers,
 // it gets those that respond.
 func (c *cluster) client(opts ...kgo.Opt) (*kgo.Client, error) {
@@ -228,7 +238,7 @@ func seedBrokers(list string) (seeds []string, err error) {
 		}
 	}
 	if len(seeds) == 0 {
-		return nil, usageError{fmt.Errorf("no bootstrap server in %q: expected host:port", list)}
+		return nil, UsageErrorf("no bootstrap server in %q: expected host:port", list)
 	}
 	return seeds, nil
 }

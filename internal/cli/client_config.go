@@ -82,7 +82,7 @@ func parseOverrides(pairs []string) (map[string]string, error) {
 	for i, pair := range pairs {
 		key, value, ok := strings.Cut(pair, "=")
 		if key = strings.TrimSpace(key); !ok || key == "" {
-			return nil, usageError{fmt.Errorf("invalid -X (number %d): expected key=value", i+1)}
+			return nil, UsageErrorf("invalid -X (number %d): expected key=value", i+1)
 		}
 		props[key] = strings.TrimSpace(value)
 	}

@@ -25,6 +25,11 @@ const (
 // dialKey is the key of Host.Dial in the context of the root command, where the connection flags find it.
 type dialKey struct{}
 
+// WithDial returns the context for a root command whose clients connect through dial, which may be nil.
+func WithDial(ctx context.Context, dial client.Dial) context.Context {
+	return context.WithValue(ctx, dialKey{}, dial)
+}
+
 func dialOf(ctx context.Context) client.Dial {
 	if ctx == nil { // the command is run without RunContext
 		return nil

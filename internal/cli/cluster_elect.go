@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -34,7 +33,7 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if unclean && len(args) == 0 {
-				return usageError{errors.New("--unclean can lose records, so it requires the names of the topics")}
+				return UsageErrorf("--unclean can lose records, so it requires the names of the topics")
 			}
 			selection, err := parseSelection(args, len(args) == 0)
 			if err != nil {
@@ -60,11 +59,11 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 					printDryRun(h)
 				}
 				if len(blocked) > 0 {
-					return exitError{
+					return ExitError(
 						3,
 						fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync",
 							human.Count(len(blocked), "partition", "partitions"), blocked[0]),
-					}
+					)
 				}
 				return nil
 			})

@@ -59,7 +59,7 @@ func newClusterHealth(h Host, c *cluster) *cobra.Command {
 				}
 				if err == nil && admin.AnyBad(found) {
 					problems := human.Count(len(found), "problem", "problems")
-					return exitError{3, fmt.Errorf("the cluster is unhealthy: found %s", problems)}
+					return ExitError(3, fmt.Errorf("the cluster is unhealthy: found %s", problems))
 				}
 				return err
 			})
@@ -125,7 +125,7 @@ wait for 0 before it stops each node.`,
 				}
 				err = printProblems(h.Out, f, found)
 				if err == nil && len(found) > 0 {
-					return exitError{3, fmt.Errorf("node %d should not be stopped now", id)}
+					return ExitError(3, fmt.Errorf("node %d should not be stopped now", id))
 				}
 				return err
 			})

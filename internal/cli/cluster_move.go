@@ -119,14 +119,14 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 	defer bar.End()
 	stuck, err := a.AwaitRebalance(ctx, plan, showMoves(bar))
 	if errors.As(err, new(admin.UnfinishedError)) {
-		return exitError{3, err}
+		return ExitError(3, err)
 	}
 	if stuck > 0 && plan.Task == admin.Drain {
-		return exitError{
+		return ExitError(
 			3,
 			fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
 				cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " ")),
-		}
+		)
 	}
 	return err
 }

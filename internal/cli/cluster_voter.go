@@ -56,7 +56,7 @@ func (c *cluster) withQuorum(ctx context.Context, f func(context.Context, *admin
 func parseNodeID(word string) (int32, error) {
 	id, err := strconv.ParseUint(word, 10, 31)
 	if err != nil {
-		return 0, usageError{fmt.Errorf("invalid node ID %q: expected a number", word)}
+		return 0, UsageErrorf("invalid node ID %q: expected a number", word)
 	}
 	return int32(id), nil
 }

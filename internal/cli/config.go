@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -49,15 +47,13 @@ func entityOf(args []string) (e entity, rest []string, err error) {
 		switch {
 		case len(args) == 0 || k.word != args[0]:
 		case len(args) == 1:
-			return e, nil, usageError{fmt.Errorf("missing name after %q", k.word)}
+			return e, nil, UsageErrorf("missing name after %q", k.word)
 		default:
 			return entity{k.kind, args[1]}, args[2:], nil
 		}
 	}
-	return e, nil, usageError{
-		fmt.Errorf("invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
-			strings.Join(args, " ")),
-	}
+	return e, nil, UsageErrorf("invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
+		strings.Join(args, " "))
 }
 
 // configSet is a row of `config list`: a dynamic config override.
@@ -84,9 +80,7 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && !slices.Contains(kindNames(), args[0]) {
-				return usageError{
-					fmt.Errorf("invalid entity kind %q: expected one of %s", args[0], strings.Join(kindNames(), ", ")),
-				}
+				return UsageErrorf("invalid entity kind %q: expected one of %s", args[0], strings.Join(kindNames(), ", "))
 			}
 			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				var items []configSet
@@ -202,7 +196,7 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 			}
 			changes, err := changesOf(words, nil)
 			if err == nil && len(changes) == 0 {
-				err = usageError{errors.New("nothing to set: specify CONFIG=VALUE")}
+				err = UsageErrorf("nothing to set: specify CONFIG=VALUE")
 			}
 			if err != nil {
 				return err
@@ -235,7 +229,7 @@ func newConfigDelete(h Host, c *cluster) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, names, err := entityOf(args)
 			if err == nil && len(names) == 0 {
-				err = usageError{errors.New("nothing to delete: specify at least one config name")}
+				err = UsageErrorf("nothing to delete: specify at least one config name")
 			}
 			if err != nil {
 				return err

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -151,7 +152,7 @@ func newConfigItem(of kmsg.ConfigResourceType, c *kmsg.DescribeConfigsResponseRe
 		Type:      strings.ToLower(c.ConfigType.String()),
 		ReadOnly:  human.Bool(c.ReadOnly),
 		Sensitive: human.Bool(c.IsSensitive),
-		Doc:       deref(c.Documentation),
+		Doc:       ptr.Deref(c.Documentation),
 		Default:   defaultOf(of, c.Name),
 	}
 	if c.Source == kmsg.ConfigSourceDefaultConfig {
@@ -239,9 +240,7 @@ func changesOf(set, unset []string) (changes []change, err error) {
 			op = kmsg.IncrementalAlterConfigOpSubtract
 		}
 		if !ok || key == "" {
-			return nil, usageError{
-				fmt.Errorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word),
-			}
+			return nil, UsageErrorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word)
 		}
 		changes = append(changes, change{key, op, &value})
 	}

@@ -126,7 +126,7 @@ func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error 
 	}
 	switch level := c.take("isolation.level"); {
 	case level != "" && level != "read_committed" && level != "read_uncommitted":
-		return usageError{fmt.Errorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)}
+		return UsageErrorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)
 	case !changed("read-committed"):
 		f.committed = level == "read_committed"
 	}
@@ -137,22 +137,20 @@ func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error 
 			f.from = "latest"
 		}
 	default:
-		return usageError{
-			fmt.Errorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
-				reset),
-		}
+		return UsageErrorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
+			reset)
 	}
 	switch {
 	case f.beginning && f.from != "earliest" && f.from != "beginning":
-		return usageError{errors.New("--from-beginning and --from cannot be combined")}
+		return UsageErrorf("--from-beginning and --from cannot be combined")
 	case f.group != "" && len(f.partitions) > 0:
-		return usageError{errors.New("--group and --partition cannot be combined: the group assigns the partitions")}
+		return UsageErrorf("--group and --partition cannot be combined: the group assigns the partitions")
 	case f.group == "" && changed("group"):
-		return usageError{errors.New("--group needs a name")}
+		return UsageErrorf("--group needs a name")
 	case strings.TrimSpace(f.where) == "" && changed("where"):
-		return usageError{errors.New("--where needs a filter")}
+		return UsageErrorf("--where needs a filter")
 	case isAfter(f.from, f.until):
-		return usageError{fmt.Errorf("--from %s is after --until %s", f.from, f.until)}
+		return UsageErrorf("--from %s is after --until %s", f.from, f.until)
 	}
 	return nil
 }
@@ -325,14 +323,12 @@ func (f *consumeFlags) place(
 	}
 	t, err := parseInstant(word, time.Now())
 	if err != nil {
-		return nil, usageError{
-			fmt.Errorf(
-				"invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d",
-				flag,
-				word,
-				timeExamples,
-			),
-		}
+		return nil, UsageErrorf(
+			"invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d",
+			flag,
+			word,
+			timeExamples,
+		)
 	}
 	at, err := admin.ListOffsets(ctx, admin.OffsetsAt(adm, t), topic, f.partitions)
 	return func(p int32, _, end int64) int64 {

@@ -69,7 +69,7 @@ func (r *reader) checkStalls(ctx context.Context, cl *kgo.Client) error {
 // watchBrokers reports that a broker has become unreachable, and that the outage is over. Without it,
 // the command would seem to wait for records.
 func (r *reader) watchBrokers() {
-	switch away := r.cluster.unreachable.Load(); {
+	switch away := r.cluster.Unreachable(); {
 	case away != nil && away.Broker >= 0:
 		r.reportLost(fmt.Sprintf("lost the connection to broker %d at %s", away.Broker, away.Address))
 		r.failures = max(r.failures, 1)

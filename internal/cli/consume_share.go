@@ -60,37 +60,31 @@ func addShareFlags(
 		isSet := cmd.Flags().Changed
 		switch {
 		case !isSet("share") && isSet("exec"):
-			return usageError{errors.New("--exec requires --share")}
+			return UsageErrorf("--exec requires --share")
 		case !isSet("share"):
 			return plain(cmd, args)
 		case w.group == "":
-			return usageError{errors.New("--share requires the name of a group")}
+			return UsageErrorf("--share requires the name of a group")
 		case isSet("group") || len(args) > 1:
-			return usageError{errors.New("--share takes one topic, and cannot be used with --group")}
+			return UsageErrorf("--share takes one topic, and cannot be used with --group")
 		case isSet("from") || isSet("from-beginning"):
 			flag := "from"
 			if !isSet(flag) {
 				flag = "from-beginning"
 			}
-			return usageError{
-				fmt.Errorf(
-					"--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`",
-					flag,
-					w.group,
-				),
-			}
+			return UsageErrorf(
+				"--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`",
+				flag,
+				w.group,
+			)
 		case isSet("where"):
-			return usageError{errors.New("--where cannot be used with --share, which would accept the other records")}
+			return UsageErrorf("--where cannot be used with --share, which would accept the other records")
 		case isSet("read-committed"):
-			return usageError{
-				errors.New("--read-committed cannot be used with --share; set the group config share.isolation.level"),
-			}
+			return UsageErrorf("--read-committed cannot be used with --share; set the group config share.isolation.level")
 		case isSet("until") || isSet("partition"):
-			return usageError{
-				errors.New(
-					"--until and --partition cannot be used with --share, because the group chooses the records",
-				),
-			}
+			return UsageErrorf(
+				"--until and --partition cannot be used with --share, because the group chooses the records",
+			)
 		}
 		w.topic = args[0]
 		f.registry = registry(args[0])

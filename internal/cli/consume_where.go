@@ -54,7 +54,7 @@ func newConsumeFilter(ctx context.Context, h Host, p *recordPrinter) (*consumeFi
 	}
 	filter, err := h.Services.Filter(ctx, filtering)
 	if err != nil {
-		return nil, usageError{fmt.Errorf("--where: %w", err)}
+		return nil, UsageErrorf("--where: %w", err)
 	}
 	if output.IsTerminal(h.Err) {
 		fmt.Fprintf(h.Err, "ottla: filter: %s\n", output.Escape(filter.String()))

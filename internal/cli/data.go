@@ -107,10 +107,8 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 				"--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word,
 			)
 		}
-		return coding{}, usageError{
-			fmt.Errorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
-				"for reading also auto, int or float", flag, word),
-		}
+		return coding{}, UsageErrorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
+			"for reading also auto, int or float", flag, word)
 	}
 	to, from, fields, err := open(file, os.ReadFile)
 	if err != nil {

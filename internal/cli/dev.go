@@ -70,11 +70,9 @@ func newDev(h Host) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
 			case d.count < 1 || d.count > 9:
-				return usageError{fmt.Errorf("invalid --nodes %d: expected 1 to 9", d.count)}
+				return UsageErrorf("invalid --nodes %d: expected 1 to 9", d.count)
 			case d.port != 0 && (d.port < 1024 || d.port > 65000):
-				return usageError{
-					fmt.Errorf("invalid --port %d: expected 1024 to 65000, or 0 to choose free ports", d.port),
-				}
+				return UsageErrorf("invalid --port %d: expected 1024 to 65000, or 0 to choose free ports", d.port)
 			}
 			return d.run(cmd.Context())
 		},
@@ -241,7 +239,7 @@ func (d *devCluster) write(i int) error {
 	lines := append(memberFile(d.members, i, protocol), secured...)
 	for _, kv := range d.set {
 		if !strings.Contains(kv, "=") {
-			return usageError{fmt.Errorf("invalid --set %s: expected key=value", kv)}
+			return UsageErrorf("invalid --set %s: expected key=value", kv)
 		}
 		lines = append(lines, kv)
 	}

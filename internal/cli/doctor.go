@@ -130,7 +130,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		fmt.Fprintf(h.Err, "checked: %s\n", checked)
 	}
 	if admin.AnyBad(found) {
-		return exitError{3, fmt.Errorf("doctor found %s", human.Count(len(found), "problem", "problems"))}
+		return ExitError(3, fmt.Errorf("doctor found %s", human.Count(len(found), "problem", "problems")))
 	}
 	return nil
 }

@@ -39,10 +39,10 @@ func newDump(h Host) *cobra.Command {
 		Args: arguments(1, -1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !slices.Contains([]string{"text", "hex", "json"}, opts.Encoding) {
-				return usageError{fmt.Errorf("invalid --format %q: expected text, hex or json", opts.Encoding)}
+				return UsageErrorf("invalid --format %q: expected text, hex or json", opts.Encoding)
 			}
 			if format != "text" && format != "json" {
-				return usageError{fmt.Errorf("invalid --output %q: expected text or json", format)}
+				return UsageErrorf("invalid --output %q: expected text or json", format)
 			}
 			if opts.JSON = format == "json"; !opts.JSON {
 				opts.Wording = h.wording()

@@ -62,7 +62,7 @@ func (e *exportCommand) scope() (plan.Scope, error) {
 	if len(e.only) > 0 {
 		scope, err := plan.ParseScope(e.only, true)
 		if err != nil {
-			return nil, usageError{fmt.Errorf("invalid --only: %w", err)}
+			return nil, UsageErrorf("invalid --only: %w", err)
 		}
 		return scope, nil
 	}

@@ -25,7 +25,8 @@ import (
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
-// This file is the interface to packages services, sqlcmd and streamscmd, which the core build does not link.
+// The core build links neither the services nor their commands. The full program passes them in through Host, as the
+// interfaces in this file.
 
 // ServiceCommands are the commands that the core build lacks.
 type ServiceCommands interface {
@@ -151,7 +152,7 @@ func serviceCommands(h Host) (commands []*cobra.Command) {
 
 func topicTableCommand(h Host, topic *cobra.Command, c *cluster) *cobra.Command {
 	if h.Services != nil {
-		return h.Services.TopicTable(h, &Connection{cluster: c, cmd: topic})
+		return h.Services.TopicTable(h, c.Connection(topic))
 	}
 	return &cobra.Command{
 		Use: "table", Short: "Not available in the core build", DisableFlagParsing: true,
@@ -198,6 +199,9 @@ func Arguments(least, most int) cobra.PositionalArgs { return arguments(least, m
 
 // UsageErrorf returns an error that exits with code 2.
 func UsageErrorf(format string, a ...any) error { return usageError{fmt.Errorf(format, a...)} }
+
+// UsageError marks err as the result of an invalid command line, which exits with code 2.
+func UsageError(err error) error { return usageError{err} }
 
 // ExitError returns err with an exit code, which the command's help must document.
 func ExitError(code int, err error) error { return exitError{code, err} }
@@ -271,6 +275,11 @@ func ConnectionFlags(cmd *cobra.Command) *Connection {
 	c := &Connection{cluster: new(cluster), cmd: cmd}
 	c.cluster.flags(cmd)
 	return c
+}
+
+// Connection returns the Connection for the subcommands of cmd, which already has the flags of c.
+func (c *cluster) Connection(cmd *cobra.Command) *Connection {
+	return &Connection{cluster: c, cmd: cmd}
 }
 
 // Apply sets bootstrap.servers and the security properties in props, each with the prefix. If props

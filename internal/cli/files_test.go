@@ -9,7 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/kafka/config"
 )
@@ -68,25 +69,27 @@ func TestTheDefaultAddressDoesNotReplaceAnIntendedOne(t *testing.T) {
 	for _, tc := range []struct{ file, flag, servers, err string }{
 		{"bootstrap.server=file.invalid:1\n", "", "", "did you mean bootstrap.servers?"},
 		{"bootstrap.servers=\n", "", "", "no bootstrap server is specified"},
-		{"bootstrap.server=file.invalid:1\n", "bootstrap-server", "flag.invalid:1", ""},
+		{"bootstrap.server=file.invalid:1\n", "--bootstrap-server=flag.invalid:1", "flag.invalid:1", ""},
 		{"linger.ms=5\n", "", "flag.invalid:1", ""},
-		{"linger.ms=5\n", "profile", "profile.invalid:1", ""},
-		{"bootstrap.servers=file.invalid:1\n", "profile", "file.invalid:1", ""},
+		{"linger.ms=5\n", "--profile=p", "profile.invalid:1", ""},
+		{"bootstrap.servers=file.invalid:1\n", "--profile=p", "file.invalid:1", ""},
 	} {
-		c := &cluster{
-			servers: "flag.invalid:1",
-			profile: "p",
-			timeout: time.Second,
-			config:  saved(t, t.TempDir(), "c", tc.file),
+		var c cluster
+		cmd := &cobra.Command{}
+		cmd.SetErr(io.Discard)
+		c.flags(cmd)
+		c.servers = "flag.invalid:1"
+		args := []string{"--timeout=1s", "--command-config", saved(t, t.TempDir(), "c", tc.file), tc.flag}
+		if err := cmd.ParseFlags(args); err != nil {
+			t.Fatal(err)
 		}
-		c.isSet = func(flag string) bool { return flag == "command-config" || flag == tc.flag }
 		client, err := c.client()
 		if err == nil {
 			client.Close()
 		}
 		if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) ||
 			err == nil && c.servers != tc.servers {
-			t.Errorf("%q with --%s: servers %s, error %v", tc.file, tc.flag, c.servers, err)
+			t.Errorf("%q with %q: servers %s, error %v", tc.file, tc.flag, c.servers, err)
 		}
 	}
 }

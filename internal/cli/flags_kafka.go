@@ -138,7 +138,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		}
 		err = errors.New(strings.Replace(err.Error(), number.Error(), expected, 1))
 	}
-	return usageError{fmt.Errorf("%w\nSee '%s --help'", err, cmd.CommandPath())}
+	return UsageErrorf("%w\nSee '%s --help'", err, cmd.CommandPath())
 }
 
 // flagHint returns what replaces an unknown flag, or "".

@@ -37,7 +37,7 @@ func newGroupExplain(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if over < 0 {
-				return usageError{fmt.Errorf("invalid --for %v: must not be negative", over)}
+				return UsageErrorf("invalid --for %v: must not be negative", over)
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				found, err := explain.Group(ctx, a, args[0], over)

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -87,7 +86,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "by-duration", "shift-by"}
 	set := slices.DeleteFunc(slices.Clone(targets), func(name string) bool { return !isSet(name) })
 	if len(set) != 1 {
-		return spec, usageError{fmt.Errorf("specify exactly one of --%s", strings.Join(targets, ", --"))}
+		return spec, UsageErrorf("specify exactly one of --%s", strings.Join(targets, ", --"))
 	}
 	switch set[0] {
 	case "to-earliest":
@@ -106,9 +105,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	case "to-time":
 		spec.Strategy = admin.ToTime
 		if spec.Time, err = timetext.Time(f.at); err != nil {
-			return spec, usageError{
-				fmt.Errorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at),
-			}
+			return spec, UsageErrorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)
 		}
 	}
 	spec.Group = group
@@ -140,7 +137,7 @@ func resetOffsets(ctx context.Context, h Host, a *admin.Client, spec admin.Reset
 // parseSelection parses arguments such as orders or orders:0,1. It returns nil for --all-topics.
 func parseSelection(args []string, all bool) (selection admin.PartitionSet, err error) {
 	if all == (len(args) > 0) {
-		return nil, usageError{errors.New("specify either --topic or --all-topics")}
+		return nil, UsageErrorf("specify either --topic or --all-topics")
 	}
 	if all {
 		return nil, nil

@@ -69,11 +69,11 @@ func newLogCheck(h Host) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case c.output != "text" && c.output != "json":
-				return usageError{fmt.Errorf("invalid --output %q: expected text or json", c.output)}
+				return UsageErrorf("invalid --output %q: expected text or json", c.output)
 			case c.truncate && !c.repair:
-				return usageError{errors.New("--cut discards records and requires --repair")}
+				return UsageErrorf("--cut discards records and requires --repair")
 			case c.workers < 1 || c.workers > 1024:
-				return usageError{fmt.Errorf("invalid --threads %d: expected 1 to 1024", c.workers)}
+				return UsageErrorf("invalid --threads %d: expected 1 to 1024", c.workers)
 			}
 			c.out = bufio.NewWriterSize(h.Out, 64<<10)
 			err := c.run(cmd.Context(), args)
@@ -112,9 +112,9 @@ func (c *logCheck) run(ctx context.Context, paths []string) error {
 	}
 	switch worst {
 	case check.Recoverable:
-		return exitError{exitRecoverable, errors.New("found problems that the next start will repair")}
+		return ExitError(exitRecoverable, errors.New("found problems that the next start will repair"))
 	case check.Corrupt:
-		return exitError{exitCorrupt, errors.New("found corruption")}
+		return ExitError(exitCorrupt, errors.New("found corruption"))
 	}
 	return nil
 }

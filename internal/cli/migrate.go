@@ -78,8 +78,8 @@ func (m *migration) command(cmd *cobra.Command, do func(context.Context) error) 
 
 func (m *migration) run(ctx context.Context, do func(context.Context) error) (err error) {
 	if m.source.file == "" && !m.source.env {
-		return usageError{errors.New("--config is required: the server.properties of the node on this machine; " +
-			"for a managed service, use `ottla standby`")}
+		return UsageErrorf("--config is required: the server.properties of the node on this machine; " +
+			"for a managed service, use `ottla standby`")
 	}
 	log := slog.New(slog.NewTextHandler(m.h.Err, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime}))
 	if m.settings, err = m.source.load(log); err != nil {
@@ -99,9 +99,9 @@ func (m *migration) run(ctx context.Context, do func(context.Context) error) (er
 func nodeObstacle(err error) error {
 	const text = "the node would not start with Ottla, and the cluster was not checked: %w"
 	if strings.Contains(strings.ToLower(err.Error()), "zookeeper") { // in its properties or its directories
-		return exitError{3, fmt.Errorf(text+"\n%s", err, standbyInstead)}
+		return ExitError(3, fmt.Errorf(text+"\n%s", err, standbyInstead))
 	}
-	return exitError{3, fmt.Errorf(text, err)}
+	return ExitError(3, fmt.Errorf(text, err))
 }
 
 // replacing is like command, for a command that replaces the node's program.

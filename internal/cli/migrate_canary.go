@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -49,12 +48,12 @@ func newMigrateCanary(h Host, c *cluster) *cobra.Command {
 			}
 			if role != "" {
 				if k.role, err = migrate.ParseRole(role); err != nil {
-					return usageError{err}
+					return UsageError(err)
 				}
 			}
 			k.topics = args[1:]
 			if (len(k.topics) == 0) != (k.role == migrate.NoRole) {
-				return usageError{errors.New("name the topics of the canary, or use --role none without topics")}
+				return UsageErrorf("name the topics of the canary, or use --role none without topics")
 			}
 			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				return k.run(ctx, h, a, s)

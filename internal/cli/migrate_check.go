@@ -86,7 +86,7 @@ func (m *migration) check(ctx context.Context, baseline string) error {
 		}
 	}
 	if len(obstacles) > 0 {
-		return exitError{3, fmt.Errorf("found %s", human.Count(len(obstacles), "obstacle", "obstacles"))}
+		return ExitError(3, fmt.Errorf("found %s", human.Count(len(obstacles), "obstacle", "obstacles")))
 	}
 	var others string
 	if len(view.Nodes) > 1 {
@@ -268,7 +268,7 @@ has deleted since. The command runs on any machine, in any phase.`,
 
 func readBaseline(name string) (*migrate.Baseline, error) {
 	if name == "" {
-		return nil, usageError{errors.New("--baseline is required; `ottla migrate check --baseline FILE` saves one")}
+		return nil, UsageErrorf("--baseline is required; `ottla migrate check --baseline FILE` saves one")
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -291,8 +291,8 @@ func printVerification(h Host, baseline *migrate.Baseline, v *baseline.Verificat
 		fmt.Fprintf(h.Out, "%s: %s\n", f.Outcome, f.What)
 	}
 	if len(v.Findings) > 0 {
-		return exitError{3, fmt.Errorf("not verified: %s, and %d could not be compared",
-			human.Count(counts[migrate.Differs], "difference", "differences"), counts[migrate.NotCompared])}
+		return ExitError(3, fmt.Errorf("not verified: %s, and %d could not be compared",
+			human.Count(counts[migrate.Differs], "difference", "differences"), counts[migrate.NotCompared]))
 	}
 	fmt.Fprintf(h.Out, "verified %s, %s, %s, %s of the baseline and %s\n",
 		human.Count(len(baseline.Settings), "setting", "settings"),

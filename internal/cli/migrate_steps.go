@@ -39,9 +39,9 @@ func (m *migration) replace(ctx context.Context, target migrate.Program) error {
 		case ok && m.execute:
 			return notYet.Error(), nil
 		case ok && !notYet.Forceable:
-			return "", exitError{3, fmt.Errorf("the node cannot be taken out now: %w", err)}
+			return "", ExitError(3, fmt.Errorf("the node cannot be taken out now: %w", err))
 		case ok:
-			return "", exitError{3, fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err)}
+			return "", ExitError(3, fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err))
 		}
 		return "", err
 	})

@@ -175,7 +175,7 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	case "0":
 		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	default:
-		return nil, usageError{fmt.Errorf("invalid --acks %q: expected all, 1 or 0", f.acks)}
+		return nil, UsageErrorf("invalid --acks %q: expected all, 1 or 0", f.acks)
 	}
 	if f.partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -302,7 +302,7 @@ func headers(kvs []string) ([]kgo.RecordHeader, error) {
 	for _, kv := range kvs {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, usageError{fmt.Errorf("invalid --header %q: expected key=value", kv)}
+			return nil, UsageErrorf("invalid --header %q: expected key=value", kv)
 		}
 		out = append(out, kgo.RecordHeader{Key: k, Value: []byte(v)})
 	}

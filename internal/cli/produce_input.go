@@ -64,7 +64,7 @@ func newInput(h Host, f inputFlags) (func() (*kgo.Record, error), error) {
 	value := parseTemplate(f.value, f.input)
 	next, err := f.open(h, valueAs, keyAs.isText() || valueAs.isText() || key.isJSON() || value.isJSON())
 	if err != nil {
-		return nil, usageError{err}
+		return nil, UsageError(err)
 	}
 	return func() (*kgo.Record, error) {
 		r, fields, err := next()

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
-	"ottla.dev/ottla/internal/text/textfile"
 )
 
 const (
@@ -27,8 +27,6 @@ const (
 	// maxBuffered limits the total size, in bytes, of the records that are waiting for
 	// acknowledgement.
 	maxBuffered = 64 << 20
-	// maxRequestBytes is large enough for the largest record that the input allows.
-	maxRequestBytes = textfile.DefaultMaxRecord + 1<<20
 	// interruptGrace is how long an interrupted producer waits for acknowledgements.
 	interruptGrace = 5 * time.Second
 )
@@ -127,17 +125,20 @@ func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (lim
 	if mayNotDescribe || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 		return 0, missing
 	}
-	of := entity{kmsg.ConfigResourceTypeTopic, topic}
-	name := "max.message.bytes"
-	if missing {
-		of = entity{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(meta.Brokers[0].NodeID))}
-		name = "message.max.bytes"
+	of := kmsg.DescribeConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"max.message.bytes"},
 	}
-	configs, err := describeConfigs(ctx, client, []entity{of}, []string{name})
-	if err != nil || len(configs[0]) != 1 {
+	if missing {
+		of.ResourceType = kmsg.ConfigResourceTypeBroker
+		of.ResourceName = strconv.Itoa(int(meta.Brokers[0].NodeID))
+		of.ConfigNames = []string{"message.max.bytes"}
+	}
+	describe := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{of}}
+	resp, err := describe.RequestWith(ctx, admin.Retrying(client))
+	if err != nil || len(resp.Resources) != 1 || len(resp.Resources[0].Configs) != 1 {
 		return 0, missing
 	}
-	n, _ := strconv.Atoi(deref(configs[0][0].Value))
+	n, _ := strconv.Atoi(ptr.Deref(resp.Resources[0].Configs[0].Value))
 	return n, missing
 }
 

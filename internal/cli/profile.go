@@ -153,9 +153,7 @@ func newProfileAdd(h Host) *cobra.Command {
 		Args:    arguments(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if p.Servers == "" && p.Config == "" {
-				return usageError{
-					errors.New("missing connection settings: specify --bootstrap-server, --command-config, or both"),
-				}
+				return UsageErrorf("missing connection settings: specify --bootstrap-server, --command-config, or both")
 			}
 			if err := p.checkURLs(); err != nil {
 				return err

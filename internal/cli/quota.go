@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -48,9 +47,9 @@ func (q *quotaOf) flags(cmd *cobra.Command) {
 func (q *quotaOf) check() error {
 	switch {
 	case q.QuotaEntity == admin.QuotaEntity{}:
-		return usageError{errors.New("missing quota entity: specify --user, --client, both, or --ip")}
+		return UsageErrorf("missing quota entity: specify --user, --client, both, or --ip")
 	case q.IP != "" && q.User+q.Client != "":
-		return usageError{errors.New("--ip cannot be combined with --user or --client")}
+		return UsageErrorf("--ip cannot be combined with --user or --client")
 	}
 	return nil
 }
@@ -93,9 +92,7 @@ func newQuotaSet(h Host, c *cluster) *cobra.Command {
 				key, text, _ := strings.Cut(a, "=")
 				value, err := strconv.ParseFloat(text, 64)
 				if err != nil || value <= 0 {
-					return usageError{
-						fmt.Errorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a),
-					}
+					return UsageErrorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a)
 				}
 				ops = append(ops, admin.QuotaChange{Key: key, Value: value})
 			}

@@ -74,6 +74,12 @@ func newRestore(h Host) *cobra.Command {
 	return cmd
 }
 
+// NewStorageRestore returns `ottla storage restore`, a second name of `ottla restore` without its subcommands.
+func NewStorageRestore(h Host) *cobra.Command {
+	c := &restoreCommand{Host: h}
+	return c.command()
+}
+
 func (c *restoreCommand) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "restore URL",
@@ -87,10 +93,10 @@ func (c *restoreCommand) command() *cobra.Command {
 				c.location.URL = storeURL(args[0])
 			}
 			if err := c.parse(); err != nil {
-				return usageError{err}
+				return UsageError(err)
 			}
 			if c.as == "" && (cmd.Flags().Changed("bootstrap-server") || cmd.Flags().Changed("profile")) {
-				return usageError{errors.New("to restore into a running cluster, add --topic NAME --as NEW_NAME")}
+				return UsageErrorf("to restore into a running cluster, add --topic NAME --as NEW_NAME")
 			}
 			return c.reportFailure(c.run(cmd.Context()))
 		},

@@ -47,11 +47,13 @@ func newRoot(h Host) *cobra.Command {
 		SilenceErrors: true,
 	})
 	root.SetFlagErrorFunc(flagError)
+	storage := newStorage(h)
+	storage.AddCommand(secondName(NewStorageRestore(h), "restore"))
 	root.AddCommand(
 		newServe(h), newDev(h), newTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h),
 		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),
 		newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h),
-		newExport(h), newBackup(h), newRestore(h), newStandby(h), newStorage(h), newDump(h), newLog(h), newVersion(h),
+		newExport(h), newBackup(h), newRestore(h), newStandby(h), storage, newDump(h), newLog(h), newVersion(h),
 		newMan(h), newInit(h), newApp(h),
 	)
 	root.AddCommand(serviceCommands(h)...)

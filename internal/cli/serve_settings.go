@@ -128,7 +128,7 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 	for _, kv := range src.set {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, nil, usageError{fmt.Errorf("invalid --set %s: expected key=value", kv)}
+			return nil, nil, UsageErrorf("invalid --set %s: expected key=value", kv)
 		}
 		props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}

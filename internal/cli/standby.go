@@ -116,7 +116,7 @@ func withProblems(h Host, err error) error {
 			fmt.Fprintf(h.Err, "problem: %s\n", output.Escape(p))
 		}
 	}
-	return exitError{3, err}
+	return ExitError(3, err)
 }
 
 // waitingInterval limits how soon and how often a step prints what it waits for, which may have a number that changes.

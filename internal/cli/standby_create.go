@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -94,7 +93,7 @@ func (s *standbyCreation) define(name string) (err error) {
 	d := &s.definition
 	d.Name = name
 	if d.ReplicationFactor < 0 {
-		return usageError{fmt.Errorf("invalid --replication-factor %d", d.ReplicationFactor)}
+		return UsageErrorf("invalid --replication-factor %d", d.ReplicationFactor)
 	}
 	configs, err := pairs(s.topicConfigs)
 	if err != nil {
@@ -124,7 +123,7 @@ func (s *standbyCreation) client() (props map[string]string, err error) {
 	}
 	s.source = cmp.Or(s.source, props[bootstrapServers], s.storedSource)
 	if s.source == "" {
-		return nil, usageError{errors.New("--source is required, since --source-config has no bootstrap.servers")}
+		return nil, UsageErrorf("--source is required, since --source-config has no bootstrap.servers")
 	}
 	seeds, err := seedBrokers(s.source)
 	props[bootstrapServers] = strings.Join(seeds, ",")
@@ -137,12 +136,10 @@ func (s *standbyCreation) registry() (props map[string]string, err error) {
 		return props, nil
 	}
 	if s.noRegistry {
-		return nil, usageError{
-			errors.New("--no-registry excludes --source-registry, --target-registry and --registry-config"),
-		}
+		return nil, UsageErrorf("--no-registry excludes --source-registry, --target-registry and --registry-config")
 	}
 	if s.sourceRegistry == "" || s.targetRegistry == "" {
-		return nil, usageError{errors.New("to copy a registry, specify both --source-registry and --target-registry")}
+		return nil, UsageErrorf("to copy a registry, specify both --source-registry and --target-registry")
 	}
 	props = map[string]string{}
 	if s.registryConfig != "" {
@@ -161,7 +158,7 @@ func (s *standbyCreation) run(ctx context.Context, standby *standbyctl.Cluster) 
 	if s.definition.Client == nil {
 		status, err := standby.Status(ctx, name)
 		if standbyctl.IsUnknown(err) {
-			return usageError{errors.New("--source is required for a new standby: the source's bootstrap brokers")}
+			return UsageErrorf("--source is required for a new standby: the source's bootstrap brokers")
 		} else if err != nil {
 			return err
 		}

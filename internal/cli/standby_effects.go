@@ -52,6 +52,6 @@ func (p *standbyPromotion) refuseLoss(err error, printPlan func() error) error {
 			return printErr
 		}
 	}
-	return exitError{3, fmt.Errorf("nothing was changed, because %w\n"+
-		"Add --keep-retention to give the topics the source's values, or --accept-loss", err)}
+	return ExitError(3, fmt.Errorf("nothing was changed, because %w\n"+
+		"Add --keep-retention to give the topics the source's values, or --accept-loss", err))
 }

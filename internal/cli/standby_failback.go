@@ -54,7 +54,7 @@ func newStandbyFailback(h Host, c *cluster) *cobra.Command {
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if b.file.path == "" {
-				return usageError{errors.New("--save is required: the file for the records that only the source has")}
+				return UsageErrorf("--save is required: the file for the records that only the source has")
 			}
 			b.pair.Name = args[0]
 			return c.withStandby(cmd.Context(), b.run)
@@ -127,12 +127,12 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 	var reverse *standbyctl.ReverseError
 	switch {
 	case errors.As(err, new(*standbyctl.InUseError)):
-		return exitError{3, fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
+		return ExitError(3, fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
 			"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
-			"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name)}
+			"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name))
 	case isLossRefusal(err):
-		return exitError{3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
-			"`%s standby promote %s --keep-retention` on the source", err, b.h.ottla(), b.pair.Name)}
+		return ExitError(3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
+			"`%s standby promote %s --keep-retention` on the source", err, b.h.ottla(), b.pair.Name))
 	case !errors.As(err, &reverse):
 		return withReadOnlyRemedy(b.h, err)
 	case result.Switch != nil:

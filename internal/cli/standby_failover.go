@@ -47,10 +47,10 @@ func newStandbyFailover(h Host, c *cluster) *cobra.Command {
 		Example: "  ottla standby failover main\n  ottla standby failover main --execute",
 	}, func(ctx context.Context, status standbyop.Status) error {
 		if toCheckpoint && p.req.KeepAll {
-			return usageError{errors.New("--to-checkpoint excludes --keep-all")}
+			return UsageErrorf("--to-checkpoint excludes --keep-all")
 		}
 		if p.req.Rehearse && (len(p.req.Topics) > 0 || p.pair.KeepRetention) {
-			return usageError{errors.New("--rehearse excludes --topics and --keep-retention")}
+			return UsageErrorf("--rehearse excludes --topics and --keep-retention")
 		}
 		p.req.Save = p.file.path != ""
 		p.pair.Saver = &p.file
@@ -145,8 +145,8 @@ func (p *standbyPromotion) checkHeldBack(plan standbyop.PromotePlan) error {
 		if t.HeldBackUnknown {
 			cause = "a leader of %s has changed or restarted, so its copy may have gone on for up to %s after the checkpoint"
 		}
-		return exitError{3, fmt.Errorf(cause+"; choose --keep-all or --to-checkpoint",
-			t.Name, wholeSeconds(t.HeldBackMs))}
+		return ExitError(3, fmt.Errorf(cause+"; choose --keep-all or --to-checkpoint",
+			t.Name, wholeSeconds(t.HeldBackMs)))
 	}
 	return nil
 }

@@ -11,9 +11,10 @@ import (
 func TestABrokersLoginNeedsNothingFromThisMachine(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var stderr strings.Builder
-	args := []string{"tls", "init", "tls", "--node", "1=localhost"}
-	if code := RunContext(t.Context(), Host{Args: args, Out: io.Discard, Err: &stderr}); code != 0 {
-		t.Fatal(stderr.String())
+	tls := newTLS(Host{Out: io.Discard, Err: &stderr})
+	tls.SetArgs([]string{"init", "tls", "--node", "1=localhost"})
+	if err := tls.ExecuteContext(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 	own, err := readClientConfig(filepath.Join("tls", "admin.properties"), "", nil)
 	if err != nil {

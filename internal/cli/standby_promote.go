@@ -48,10 +48,10 @@ func (p *standbyPromotion) command(
 	cmd.Args = arguments(1, 1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if p.noSource && p.source.isSet() {
-			return usageError{errors.New("--no-source excludes the other flags for the source")}
+			return UsageErrorf("--no-source excludes the other flags for the source")
 		}
 		if p.pair.KeepRetention && p.req.AcceptLoss {
-			return usageError{errors.New("--keep-retention excludes --accept-loss")}
+			return UsageErrorf("--keep-retention excludes --accept-loss")
 		}
 		return p.cluster.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
 			p.pair.Name = args[0]

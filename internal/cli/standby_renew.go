@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -25,9 +24,9 @@ func (s *standbyCreation) renewLogin(cmd *cobra.Command, c *cluster, name string
 	})
 	switch {
 	case other != "":
-		return usageError{fmt.Errorf("--login-only excludes --%s", other)}
+		return UsageErrorf("--login-only excludes --%s", other)
 	case s.source == "" && s.sourceConfig == "":
-		return usageError{errors.New("--login-only needs --source-config or --source")}
+		return UsageErrorf("--login-only needs --source-config or --source")
 	}
 	return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
 		return s.storeLogin(ctx, standby, name)

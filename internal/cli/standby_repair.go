@@ -27,7 +27,7 @@ discarded. A topic that the source has deleted is deleted here.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			if req.All && len(req.Topics) == 0 {
-				return usageError{errors.New("--all needs --topics, since it discards their whole copy")}
+				return UsageErrorf("--all needs --topics, since it discards their whole copy")
 			}
 			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
 				plan, err := standby.Resync(ctx, req)

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"errors"
@@ -26,23 +25,18 @@ type savedRecords struct {
 
 	partial *os.File
 	digest  hash.Hash
-	printer *recordPrinter
+	printer *Writer
 }
 
 func (s *savedRecords) open() (err error) {
 	if s.partial != nil {
 		return nil
 	}
-	flags := &consumeFlags{}
-	if err := flags.form.Set("json"); err != nil {
-		return err
-	}
 	if s.partial, err = os.CreateTemp(filepath.Dir(s.path), filepath.Base(s.path)+".partial-*"); err != nil {
 		return fmt.Errorf("--save: %w", err)
 	}
 	s.digest = sha256.New()
-	out := bufio.NewWriter(io.MultiWriter(s.partial, s.digest))
-	s.printer = &recordPrinter{consumeFlags: flags, out: out, errs: io.Discard, saves: true}
+	s.printer = NewWriter(io.MultiWriter(s.partial, s.digest))
 	return nil
 }
 
@@ -52,7 +46,7 @@ func (s *savedRecords) Add(r *kgo.Record) error {
 		return err
 	}
 	s.count++
-	return s.printer.print(r)
+	return s.printer.Write(r)
 }
 
 // Commit implements standbyctl.Saver. It keeps an existing file that has the same records, as after an interruption.
@@ -60,7 +54,7 @@ func (s *savedRecords) Commit() error {
 	if err := s.open(); err != nil {
 		return err
 	}
-	if err := errors.Join(s.printer.finish(), s.partial.Sync()); err != nil {
+	if err := errors.Join(s.printer.Finish(), s.partial.Sync()); err != nil {
 		return fmt.Errorf("--save: %w", err)
 	}
 	existing, size, err := digestOfFile(s.path)

@@ -30,12 +30,17 @@ func TestProduceReadsSavedRecordsBackUnchanged(t *testing.T) {
 		{Key: []byte{}, Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h"}, {Key: "h", Value: []byte{0x80}}}},
 		{Topic: "orders", Partition: 2, Value: []byte("two\nlines "), Timestamp: time.UnixMilli(-1)},
 	}
-	path := filepath.Join(t.TempDir(), "saved.json")
-	if err := saveAll(path, want...); err != nil {
+	var saved bytes.Buffer
+	writer := NewWriter(&saved)
+	for _, r := range want {
+		if err := writer.Write(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := writer.Finish(); err != nil {
 		t.Fatal(err)
 	}
-	text, _ := os.ReadFile(path)
-	next, err := newInput(Host{In: bytes.NewReader(text)}, inputFlags{input: "records"})
+	next, err := newInput(Host{In: &saved}, inputFlags{input: "records"})
 	if err != nil {
 		t.Fatal(err)
 	}

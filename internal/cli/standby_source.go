@@ -116,7 +116,7 @@ func (s *sourceFlags) setReverse(ctx context.Context, h Host, c *cluster, pair *
 		addresses = append(addresses, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
 	}
 	servers := strings.Join(addresses, ",")
-	pair.DefaultReverse = withoutLogin(c.resolved.Load().props)
+	pair.DefaultReverse = withoutLogin(c.Resolved().props)
 	pair.DefaultReverse[bootstrapServers] = servers
 	if s.reverseConfig == "" {
 		return nil

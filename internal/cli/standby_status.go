@@ -61,7 +61,7 @@ func showStandbys(ctx context.Context, h Host, f form, standby *standbyctl.Clust
 	}
 	for _, s := range all {
 		if s.State != condition.Working && s.State != condition.Idle && s.State != condition.Paused {
-			return exitError{3, fmt.Errorf("the state of standby %s is %s", s.Name, s.State)}
+			return ExitError(3, fmt.Errorf("the state of standby %s is %s", s.Name, s.State))
 		}
 	}
 	return nil

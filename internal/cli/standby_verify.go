@@ -70,10 +70,10 @@ func printVerified(h Host, f form, results []standbyctl.Verified) error {
 	}
 	switch {
 	case sum.Different > 0:
-		return exitError{3, fmt.Errorf("found %s; `%s standby resync` with --topics and --all copies a topic again",
-			human.Count(sum.Different, "difference", "differences"), h.ottla())}
+		return ExitError(3, fmt.Errorf("found %s; `%s standby resync` with --topics and --all copies a topic again",
+			human.Count(sum.Different, "difference", "differences"), h.ottla()))
 	case failed > 0:
-		return exitError{3, fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions"))}
+		return ExitError(3, fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions")))
 	}
 	return nil
 }

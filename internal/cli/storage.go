@@ -26,8 +26,6 @@ func newStorage(h Host) *cobra.Command {
 			"need this: `ottla serve` formats empty directories automatically.",
 	})
 	cmd.AddCommand(newStorageFormat(h), newStorageInfo(h), newStorageRandom(h), newStorageRecover(h))
-	restore := &restoreCommand{Host: h}
-	cmd.AddCommand(secondName(restore.command(), "restore"))
 	return cmd
 }
 
@@ -64,7 +62,7 @@ func newStorageFormat(h Host) *cobra.Command {
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cluster == "" {
-				return usageError{errors.New("--cluster-id is required; generate one with `ottla storage random-uuid`")}
+				return UsageErrorf("--cluster-id is required; generate one with `ottla storage random-uuid`")
 			}
 			s, err := storageSettings(&src)
 			if err != nil {
@@ -72,7 +70,7 @@ func newStorageFormat(h Host) *cobra.Command {
 			}
 			begin.settings = s
 			if err := begin.check(); err != nil {
-				return usageError{err}
+				return UsageError(err)
 			}
 			return formatLogDirs(h, &begin, model.ClusterID(cluster), ignore)
 		},

@@ -108,7 +108,7 @@ func (c *certificates) make(h Host) error {
 	for _, text := range c.nodes {
 		name, list, ok := strings.Cut(text, "=")
 		if !ok || list == "" || !fileName(name) {
-			return usageError{fmt.Errorf("invalid --node %s: expected name=host,…", text)}
+			return UsageErrorf("invalid --node %s: expected name=host,…", text)
 		}
 		hosts[name] = strings.Split(list, ",")
 		first := hosts[name][0]
@@ -121,10 +121,8 @@ func (c *certificates) make(h Host) error {
 	}
 	for _, name := range c.clients {
 		if !fileName(name) {
-			return usageError{
-				fmt.Errorf("invalid --client %s: the name must not be \"ca\", start with a dot or contain a slash",
-					name),
-			}
+			return UsageErrorf("invalid --client %s: the name must not be \"ca\", start with a dot or contain a slash",
+				name)
 		}
 	}
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {

@@ -66,7 +66,7 @@ func principals(texts []string) (out []kadm.Principal, err error) {
 	for _, text := range texts {
 		p, err := model.ParsePrincipal(text)
 		if err != nil {
-			return nil, usageError{err}
+			return nil, UsageError(err)
 		}
 		out = append(out, kadm.Principal{Type: p.Type, Name: p.Name})
 	}
@@ -250,7 +250,7 @@ func newTokenExpire(h Host, c *cluster) *cobra.Command {
 func (c *cluster) token(ctx context.Context, text string, f func(context.Context, *kadm.Client, []byte) error) error {
 	hmac, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return usageError{errors.New("invalid HMAC: expected base64, as printed by `ottla token list`")}
+		return UsageErrorf("invalid HMAC: expected base64, as printed by `ottla token list`")
 	}
 	return c.withKadm(ctx, func(ctx context.Context, adm *kadm.Client) error { return f(ctx, adm, hmac) })
 }

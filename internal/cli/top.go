@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -51,7 +52,7 @@ func newTop(h Host) *cobra.Command {
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.every < time.Second/10 {
-				return usageError{fmt.Errorf("invalid --every %v: must be at least 100ms", t.every)}
+				return UsageErrorf("invalid --every %v: must be at least 100ms", t.every)
 			}
 			return t.run(cmd.Context(), h)
 		},
@@ -269,8 +270,8 @@ func (l *topSample) since(before *topSample) topView {
 	}
 	slices.SortStableFunc(v.Topics, func(a, b topTopic) int {
 		return cmp.Or(
-			cmp.Compare(deref(b.Bytes), deref(a.Bytes)),
-			cmp.Compare(deref(b.Records), deref(a.Records)),
+			cmp.Compare(ptr.Deref(b.Bytes), ptr.Deref(a.Bytes)),
+			cmp.Compare(ptr.Deref(b.Records), ptr.Deref(a.Records)),
 			cmp.Compare(b.Size, a.Size),
 		)
 	})

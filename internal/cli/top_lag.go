@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/lag"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // topLag is the lag of a group in one sample.
@@ -120,7 +121,7 @@ func shareLag(ctx context.Context, a *admin.Client, name string) topLag {
 	}
 	found := topLag{err: g.LagErr()}
 	for _, p := range g.Partitions {
-		found.add(p.Topic, p.Partition, deref(p.Lag))
+		found.add(p.Topic, p.Partition, ptr.Deref(p.Lag))
 	}
 	return found
 }

@@ -104,7 +104,7 @@ func pairs(kvs []string) (map[string]*string, error) {
 	for _, kv := range kvs {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, usageError{fmt.Errorf("invalid config %q: expected key=value", kv)}
+			return nil, UsageErrorf("invalid config %q: expected key=value", kv)
 		}
 		out[k] = &v
 	}
@@ -118,5 +118,5 @@ func checkCodec(name string) error {
 	if slices.Contains(codecs, name) {
 		return nil
 	}
-	return usageError{fmt.Errorf("invalid --compression %q: expected one of %s", name, strings.Join(codecs, ", "))}
+	return UsageErrorf("invalid --compression %q: expected one of %s", name, strings.Join(codecs, ", "))
 }

@@ -40,11 +40,9 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			}
 			resize := cmd.Flags().Changed("partitions")
 			if len(changes) == 0 && !resize {
-				return usageError{
-					errors.New(
-						"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
-					),
-				}
+				return UsageErrorf(
+					"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
+				)
 			}
 			change := admin.TopicChange{Configs: kadmChanges(changes), PartitionTotal: int(partitions)}
 			if err := guard.check(cmd.Context(), h, c, change, names...); err != nil {
@@ -121,7 +119,7 @@ func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			more, err := strconv.ParseInt(args[1], 10, 32)
 			if err != nil || more < 1 {
-				return usageError{fmt.Errorf("invalid number of partitions to add %q: expected 1 or more", args[1])}
+				return UsageErrorf("invalid number of partitions to add %q: expected 1 or more", args[1])
 			}
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{AddPartitions: true}, args[0]); err != nil {
 				return err
@@ -160,7 +158,7 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if before == "" {
-				return usageError{errors.New("--before is required: it specifies the first record to keep")}
+				return UsageErrorf("--before is required: it specifies the first record to keep")
 			}
 			selection, err := parseSelection(args, false)
 			if err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -154,7 +155,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, details kadm.TopicD
 func durabilityOf(configs []configItem, factor int) string {
 	number := func(name string, otherwise int) int {
 		for _, c := range configs {
-			if n, err := strconv.Atoi(deref(c.Value)); c.Name == name && err == nil {
+			if n, err := strconv.Atoi(ptr.Deref(c.Value)); c.Name == name && err == nil {
 				return n
 			}
 		}

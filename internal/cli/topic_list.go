@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -41,7 +40,7 @@ If a topic is a mirror of a standby, or read-only after a switch-over, a last co
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted && internal {
-				return usageError{errors.New("--deleted and --internal cannot be combined")}
+				return UsageErrorf("--deleted and --internal cannot be combined")
 			}
 			if deleted {
 				return listDeleted(cmd.Context(), h, c, &f)

@@ -58,9 +58,7 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 			for _, name := range names {
 				topic, p, ok := admin.ParsePartition(name)
 				if !ok {
-					return usageError{
-						fmt.Errorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name),
-					}
+					return UsageErrorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)
 				}
 				parts = append(parts, model.TopicPartition{Topic: topic, Partition: p})
 			}

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -73,7 +74,7 @@ func newTierRow(p status.Partition) tierRow {
 // is reports whether the topic overrides a boolean config with the given value.
 func (t *topicState) is(name, value string) bool {
 	return slices.ContainsFunc(t.Configs, func(c configItem) bool {
-		return c.Name == name && strings.EqualFold(strings.TrimSpace(deref(c.Value)), value)
+		return c.Name == name && strings.EqualFold(strings.TrimSpace(ptr.Deref(c.Value)), value)
 	})
 }
 

@@ -76,10 +76,8 @@ func newTxnAbort(h Host, c *cluster) *cobra.Command {
 			}
 			topic, p, ok := admin.ParsePartition(args[0])
 			if !ok {
-				return usageError{
-					fmt.Errorf("invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
-						args[0]),
-				}
+				return UsageErrorf("invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
+					args[0])
 			}
 			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				o, err := a.AbortHanging(ctx, topic, p, start)

@@ -33,9 +33,7 @@ func newUser(h Host) *cobra.Command {
 func mechanismFlag(name string) (string, error) {
 	m := strings.ToUpper(name)
 	if m != config.ScramSHA256 && m != config.ScramSHA512 {
-		return "", usageError{
-			fmt.Errorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512),
-		}
+		return "", UsageErrorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)
 	}
 	return m, nil
 }
