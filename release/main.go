@@ -144,7 +144,7 @@ func (b *builder) compile(p platform) (string, error) {
 	}
 	fmt.Fprintf(b.progress, "compiling ottla %s for %s\n", b.version, p)
 	ldflags := fmt.Sprintf("-ldflags=-s -w -X %[1]s.releaseVersion=%[2]s -X %[1]s.releaseCommit=%[3]s",
-		"ottla.dev/ottla/internal/cli", b.version, b.commit)
+		"ottla.dev/ottla/internal/sys/build", b.version, b.commit)
 	// With the profile, every dependency is compiled again for each platform, so the compiler trades memory for time.
 	env := append(p.env(), "GOGC=400")
 	_, err := run(b.root, env, "go", "build", ldflags, "-pgo=cmd/ottla/release.pgo", "-o", binary, "./cmd/ottla")

@@ -24,6 +24,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/load"
 )
 
@@ -48,7 +49,7 @@ func profiledOttla() int {
 		server := http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
 		go func() { _ = server.Serve(socket) }() // runs until the process exits
 	}
-	return cli.Run(cli.Host{Program: os.Args[0], Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
+	return cli.Run(command.Host{Program: os.Args[0], Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr})
 }
 
 // categories classify CPU samples: a sample belongs to the first category that matches one of its

@@ -11,11 +11,12 @@ import (
 	"os"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
 func main() {
-	os.Exit(cli.Run(cli.Host{
+	os.Exit(cli.Run(command.Host{
 		Program:  os.Args[0],
 		Args:     os.Args[1:],
 		In:       os.Stdin,

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/connect/builtin"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
@@ -14,15 +14,15 @@ import (
 )
 
 // schemas returns the schema formats that the consume and produce commands support.
-func schemas() map[string]cli.Schema {
-	return map[string]cli.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf}
+func schemas() map[string]command.Schema {
+	return map[string]command.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf}
 }
 
 // newServices returns Connect, with all built-in plugins, and the schema registry.
-func newServices() cli.Services { return services.New(builtin.Plugins) }
+func newServices() command.Services { return services.New(builtin.Plugins) }
 
 // sqlCommand returns the constructor of `ottla sql`.
-func sqlCommand() func(cli.Host) *cobra.Command { return sqlcmd.New }
+func sqlCommand() func(command.Host) *cobra.Command { return sqlcmd.New }
 
 // streamsCommand returns the constructor of `ottla streams`.
-func streamsCommand() func(cli.Host) *cobra.Command { return streamscmd.New }
+func streamsCommand() func(command.Host) *cobra.Command { return streamscmd.New }

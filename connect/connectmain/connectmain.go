@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/builtin"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
@@ -35,10 +36,10 @@ func Run(ctx context.Context, plugins connect.Plugins, args []string, stdin io.R
 	return cli.RunContext(ctx, host(plugins, args, stdin, stdout, stderr))
 }
 
-func host(plugins connect.Plugins, args []string, stdin io.Reader, stdout, stderr io.Writer) cli.Host {
-	return cli.Host{
+func host(plugins connect.Plugins, args []string, stdin io.Reader, stdout, stderr io.Writer) command.Host {
+	return command.Host{
 		Program: args[0], Args: args[1:], In: stdin, Out: stdout, Err: stderr,
-		Schemas:  map[string]cli.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf},
+		Schemas:  map[string]command.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf},
 		Services: services.New(func() connect.Plugins { return builtin.Plugins().With(plugins) }),
 		SQL:      sqlcmd.New,
 		Streams:  streamscmd.New,

@@ -144,8 +144,11 @@ func TestSnapshotsExpireOnlyInTheSinksOwnTables(t *testing.T) {
 		"its own":                       {expires: true},
 		"another engine":                {table: map[string]string{}},
 		"another engine, with a policy": {table: map[string]string{"history.expire.max-snapshot-age-ms": "1000"}},
-		"on request":                    {table: map[string]string{maintain.PropertyMaxSnapshots: "100"}, expires: true},
-		"earlier release":               {table: earlierRelease, expires: true},
+		"on request": {
+			table:   map[string]string{maintain.PropertyMaxSnapshots: "100"},
+			expires: true,
+		},
+		"earlier release": {table: earlierRelease, expires: true},
 		"earlier release, with a configured property": {
 			table:     with(earlierRelease, iceberg.PropertyPreviousVersions, "3"),
 			connector: []string{createPropsPrefix + iceberg.PropertyPreviousVersions + "=3"},

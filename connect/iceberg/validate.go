@@ -91,7 +91,8 @@ func checkRouting(cfg connect.Config) (problems []connect.Problem) {
 		return []connect.Problem{{Property: tablesProperty, Message: "name a table, or set " + dynamicProperty}}
 	case !routed && len(names) > 1 && isUpsert(cfg):
 		problems = append(problems, warning(tablesProperty,
-			"each of these tables gets the rows of all topics; for a table per topic, set %s instead", nameFormatProperty))
+			"each of these tables gets the rows of all topics; for a table per topic, set %s instead",
+			nameFormatProperty))
 	}
 	for _, name := range names {
 		regexProperty := tablePrefix + name + "." + routeRegexSetting

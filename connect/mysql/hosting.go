@@ -33,7 +33,9 @@ func (v variables) hosting() hosting {
 	case strings.Contains(v["version"], "-azure"):
 		return hosting{parameters: "the server parameters in Azure", enableLog: "connect to the primary server"}
 	}
-	return hosting{enableLog: "remove skip-log-bin from the server's options, set log-bin and server-id, and restart it"}
+	return hosting{
+		enableLog: "remove skip-log-bin from the server's options, set log-bin and server-id, and restart it",
+	}
 }
 
 // howToSet returns the remedy that gives a global variable a value.

@@ -38,29 +38,47 @@ func migrations() []migration {
 		{name: "added", statements: "ALTER TABLE @ ADD a int NOT NULL DEFAULT 7, ADD g int AS (n * 2)"},
 		{name: "added_again", statements: "ALTER TABLE @ DROP n; ALTER TABLE @ ADD n int"},
 		{name: "renamed", statements: "ALTER TABLE @ RENAME COLUMN s TO label"},
-		{name: "rekeyed", statements: "ALTER TABLE @ DROP PRIMARY KEY, ADD PRIMARY KEY (n, id); DELETE FROM @ WHERE id = 1"},
+		{
+			name:       "rekeyed",
+			statements: "ALTER TABLE @ DROP PRIMARY KEY, ADD PRIMARY KEY (n, id); DELETE FROM @ WHERE id = 1",
+		},
 		{name: "wider_key", statements: "ALTER TABLE @ MODIFY id bigint; DELETE FROM @ WHERE id = 1"},
 		{name: "lhm", statements: "CREATE TABLE lhmn_@ LIKE @; ALTER TABLE lhmn_@ ADD INDEX (n); " +
 			"INSERT INTO lhmn_@ SELECT * FROM @ WHERE id > 1; RENAME TABLE @ TO lhma_2026_@, lhmn_@ TO @"},
-		{name: "gh_ost", statements: "CREATE TABLE _@_gho LIKE @; ALTER TABLE _@_gho ADD a int DEFAULT 4, ADD UNIQUE (s); " +
-			"INSERT IGNORE _@_gho (id, n, s) SELECT id, n, s FROM @; RENAME TABLE @ TO _@_del, _@_gho TO @"},
+		{
+			name: "gh_ost",
+			statements: "CREATE TABLE _@_gho LIKE @; ALTER TABLE _@_gho ADD a int DEFAULT 4, ADD UNIQUE (s); " +
+				"INSERT IGNORE _@_gho (id, n, s) SELECT id, n, s FROM @; RENAME TABLE @ TO _@_del, _@_gho TO @",
+		},
 		{
 			name:       "unknown_copy",
 			setup:      "CREATE TABLE x@ (id int PRIMARY KEY, z int); INSERT INTO x@ VALUES (3, 0), (8, 0)",
 			statements: "DROP TABLE @; RENAME TABLE x@ TO @; INSERT INTO @ VALUES (9, 1); ALTER TABLE @ CHANGE z y int FIRST",
 		},
-		{name: "restored", statements: "DROP TABLE IF EXISTS @; CREATE TABLE @ (id int PRIMARY KEY); LOCK TABLES @ WRITE; " +
-			"/*!40000 ALTER TABLE @ DISABLE KEYS */; INSERT INTO @ VALUES (2); UNLOCK TABLES"},
-		{name: "selected", statements: "RENAME TABLE @ TO x@; CREATE TABLE @ (PRIMARY KEY (id)) SELECT id FROM x@ WHERE id > 1"},
+		{
+			name: "restored",
+			statements: "DROP TABLE IF EXISTS @; CREATE TABLE @ (id int PRIMARY KEY); LOCK TABLES @ WRITE; " +
+				"/*!40000 ALTER TABLE @ DISABLE KEYS */; INSERT INTO @ VALUES (2); UNLOCK TABLES",
+		},
+		{
+			name:       "selected",
+			statements: "RENAME TABLE @ TO x@; CREATE TABLE @ (PRIMARY KEY (id)) SELECT id FROM x@ WHERE id > 1",
+		},
 		{name: "partition", setup: ranges, statements: "ALTER TABLE @ TRUNCATE PARTITION p"},
 		{name: "ignored", statements: "ALTER IGNORE TABLE @ ADD UNIQUE (s)", onlyMariaDB: true},
 		{name: "minimal", statements: "SET binlog_row_image = MINIMAL; UPDATE @ SET n = 9; DELETE FROM @ WHERE id = 1"},
 		{name: "rolled_back", statements: "XA START '@'; INSERT INTO @ (id) VALUES (9); XA END '@'; XA PREPARE '@'; " +
 			"XA ROLLBACK '@'; INSERT INTO @ (id) VALUES (8)"},
-		{name: "mismatch", statements: "SET sql_log_bin = 0; ALTER TABLE @ ADD a int DEFAULT 1 FIRST; SET sql_log_bin = 1; " +
-			"DELETE FROM @ WHERE id = 1"},
-		{name: "inapplicable", statements: "SET sql_log_bin = 0; ALTER TABLE @ ADD a int DEFAULT 1; SET sql_log_bin = 1; " +
-			"ALTER TABLE @ CHANGE a b int"},
+		{
+			name: "mismatch",
+			statements: "SET sql_log_bin = 0; ALTER TABLE @ ADD a int DEFAULT 1 FIRST; SET sql_log_bin = 1; " +
+				"DELETE FROM @ WHERE id = 1",
+		},
+		{
+			name: "inapplicable",
+			statements: "SET sql_log_bin = 0; ALTER TABLE @ ADD a int DEFAULT 1; SET sql_log_bin = 1; " +
+				"ALTER TABLE @ CHANGE a b int",
+		},
 		{name: "cascade", setup: parentOf, statements: refer + "ON DELETE CASCADE; DELETE FROM x@ WHERE id = 1"},
 		{name: "set_null", setup: parentOf + refer + "ON DELETE SET NULL", statements: "DELETE FROM x@ WHERE id = 1"},
 		{

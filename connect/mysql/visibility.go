@@ -94,8 +94,10 @@ func (t *task) awaitCommits(ctx context.Context, c *conn) error {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return errors.New("cannot start the snapshot, because logged transactions are not committed yet, as while " +
-				"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON")
+			return errors.New(
+				"cannot start the snapshot, because logged transactions are not committed yet, as while " +
+					"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON",
+			)
 		}
 		if err := retry.Sleep(ctx, commitPoll); err != nil {
 			return err

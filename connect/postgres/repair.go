@@ -107,8 +107,12 @@ func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.Table
 	if topic.Flaw != "" || topic.Origin != "" || !t.mirrors(id) {
 		return
 	}
-	query := fmt.Sprintf("SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
-		quoteTable(id), sampledRows, since)
+	query := fmt.Sprintf(
+		"SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
+		quoteTable(id),
+		sampledRows,
+		since,
+	)
 	if olderRows, err := t.count(ctx, query); err == nil && olderRows > 0 {
 		return
 	}

@@ -125,7 +125,9 @@ func TestWholeDatabaseFollowsItsTables(t *testing.T) {
 		"CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE part PARTITION OF parted DEFAULT",
 		"INSERT INTO parted TABLE a")
 	r.expectSkipped("copied", "gone")
-	r.exec("ALTER TABLE copied ADD PRIMARY KEY (id); DROP TABLE gone, brief; ALTER TABLE outside.moved SET SCHEMA public")
+	r.exec(
+		"ALTER TABLE copied ADD PRIMARY KEY (id); DROP TABLE gone, brief; ALTER TABLE outside.moved SET SCHEMA public",
+	)
 	r.expectEqual("a", "copied", "moved", "parted")
 
 	// The compacted topic would reject the row without a key, and the publication the DELETE.

@@ -283,9 +283,11 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 		fallthrough
 	case mode == "warn":
 		t.emitter.Warnings.Add(cdc.Warning{
-			Fault:     cdc.MissingRows,
-			Table:     id,
-			Message:   fmt.Sprintf("the topic of %s lacks rows that cannot be converted; the worker's log has the cause", id),
+			Fault: cdc.MissingRows,
+			Table: id,
+			Message: fmt.Sprintf(
+				"the topic of %s lacks rows that cannot be converted; the worker's log has the cause", id,
+			),
 			Incurable: true,
 		})
 	}

@@ -32,7 +32,9 @@ func TestCastRejectsWhatItsTypeCannotHold(t *testing.T) {
 	huge := connect.Decimal{Unscaled: new(big.Int).Lsh(big.NewInt(1), 64)}
 	half := connect.Decimal{Unscaled: big.NewInt(5), Scale: 1}
 	for to, c := range map[string]struct{ kept, changed []any }{
-		"int8":    {[]any{int64(-128), 127.9, true, "7", half}, []any{int16(128), int64(-129), 128.0, math.NaN(), huge}},
+		"int8": {
+			[]any{int64(-128), 127.9, true, "7", half}, []any{int16(128), int64(-129), 128.0, math.NaN(), huge},
+		},
 		"int32":   {[]any{int64(math.MaxInt32)}, []any{int64(1) << 31, 3e9, float32(math.Inf(-1))}},
 		"int64":   {[]any{float64(math.MinInt64)}, []any{float64(1 << 63), huge}},
 		"float32": {[]any{0.1, int64(math.MaxInt64), math.Inf(1), math.NaN(), "-Infinity"}, []any{1e39, "1e39"}},

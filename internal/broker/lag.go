@@ -66,7 +66,8 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 		"group", "topic",
 	)
 	age := t.Gauge(
-		"ottla_group_lag_seconds", "Age of the oldest record of the topic that the group has not read, by the record's "+
+		"ottla_group_lag_seconds",
+		"Age of the oldest record of the topic that the group has not read, by the record's "+
 			"timestamp. 0 if the group has read all records, and absent if it is unknown.",
 		"group", "topic",
 	)

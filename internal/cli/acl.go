@@ -7,21 +7,22 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-func newACL(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newACL(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "acl",
 		Short: "Manage ACLs and explain authorization results",
 		Long: "Adds, lists and removes ACLs, and explains why an operation is allowed or denied.\n\n" +
 			"Operations: read, write, create, delete, alter, describe, cluster-action, describe-configs,\n" +
 			"alter-configs, idempotent-write, create-tokens, describe-tokens, two-phase-commit, all.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(newACLAdd(h, c), newACLList(h, c), newACLRemove(h, c), newACLExplain(h, c))
 	return cmd
 }
@@ -72,7 +73,7 @@ func (r *resources) bindings() (out []acl.Binding) {
 	return out
 }
 
-func newACLAdd(h Host, c *cluster) *cobra.Command {
+func newACLAdd(h command.Host, c *command.Cluster) *cobra.Command {
 	var e entries
 	cmd := &cobra.Command{
 		Use:   "add",
@@ -85,13 +86,13 @@ func newACLAdd(h Host, c *cluster) *cobra.Command {
 
   # A transactional producer also needs write on its transactional ID.
   ottla acl add --principal User:shop --operation write --transactional-id checkout`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			add, err := e.bindings()
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				added, err := a.CreateACLs(ctx, add)
 				for i := range added {
 					fmt.Fprintln(h.Out, added[i].String())
@@ -135,27 +136,29 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 	}
 	switch {
 	case len(of) == 0:
-		return nil, UsageErrorf("missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster")
+		return nil, command.UsageErrorf(
+			"missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster",
+		)
 	case len(e.principals) == 0:
-		return nil, UsageErrorf("missing principal: specify --principal User:name")
+		return nil, command.UsageErrorf("missing principal: specify --principal User:name")
 	case len(e.operations) == 0:
-		return nil, UsageErrorf("missing operation: specify --operation")
+		return nil, command.UsageErrorf("missing operation: specify --operation")
 	case len(e.hosts) == 0:
-		return nil, UsageErrorf("--host is empty: expected an address, or * for all hosts")
+		return nil, command.UsageErrorf("--host is empty: expected an address, or * for all hosts")
 	}
 	for _, principal := range e.principals {
 		if _, err := model.ParsePrincipal(principal); err != nil {
-			return nil, UsageError(err)
+			return nil, command.UsageError(err)
 		}
 	}
 	for _, text := range e.operations {
 		op, err := acl.ParseOperation(text)
 		if err != nil {
-			return nil, UsageError(err)
+			return nil, command.UsageError(err)
 		}
 		for _, b := range of {
 			if err := admin.CheckOperation(op, b.Type); err != nil {
-				return nil, UsageError(err)
+				return nil, command.UsageError(err)
 			}
 			for _, b.Principal = range e.principals {
 				for _, b.Host = range e.hosts {
@@ -186,8 +189,8 @@ func newACLListed(b *acl.Binding) aclListed {
 	}
 }
 
-func newACLList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newACLList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var of resources
 	var who string
 	cmd := &cobra.Command{
@@ -196,9 +199,9 @@ func newACLList(h Host, c *cluster) *cobra.Command {
 		Short:   "List ACLs, optionally filtered by principal or resource",
 		Long: "Lists ACLs. Given a resource, lists the literal, prefixed and wildcard ACLs that match it.\n" +
 			"Columns: principal, host, permission, operation, resource type, pattern type, resource name.",
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				all, err := a.ListACLs(ctx)
 				if err != nil {
 					return err
@@ -215,7 +218,7 @@ func newACLList(h Host, c *cluster) *cobra.Command {
 	}
 	of.flags(cmd)
 	cmd.Flags().StringVar(&who, "principal", "", "list only the ACLs of this principal, as `Type:name`")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -237,7 +240,7 @@ func wanted(b *acl.Binding, of []acl.Binding, who string) bool {
 	})
 }
 
-func newACLRemove(h Host, c *cluster) *cobra.Command {
+func newACLRemove(h command.Host, c *command.Cluster) *cobra.Command {
 	var e entries
 	cmd := &cobra.Command{
 		Use:     "remove",
@@ -245,13 +248,13 @@ func newACLRemove(h Host, c *cluster) *cobra.Command {
 		Short:   "Remove ACLs",
 		Long:    "Removes ACLs. Specify the same flags that were used to add them.",
 		Example: "  ottla acl remove --principal User:alice --operation read --topic orders",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			gone, err := e.bindings()
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				removed, err := a.DeleteACLs(ctx, gone)
 				for i := range removed {
 					fmt.Fprintf(h.Out, "removed: %s\n", removed[i].String())
@@ -285,8 +288,8 @@ func (v verdict) String() string {
 	return "denied"
 }
 
-func newACLExplain(h Host, c *cluster) *cobra.Command {
-	var f form
+func newACLExplain(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var of resources
 	var who, from string
 	var operations, super []string
@@ -299,14 +302,14 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 			"super.users and allow.everyone.if.no.acl.found are set in the nodes' configuration files, which\n" +
 			"clients cannot read. Pass their values with --super-user and --allow-everyone.",
 		Example: "  ottla acl explain --principal User:alice --operation read --topic orders --host 10.0.0.7",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			question := entries{of: of, principals: []string{who}, hosts: []string{from}, operations: operations}
 			asked, err := question.bindings()
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				all, err := a.ListACLs(ctx)
 				if err != nil {
 					return err
@@ -340,6 +343,6 @@ func newACLExplain(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().BoolVar(
 		&open, "allow-everyone", false, "assume that the nodes have allow.everyone.if.no.acl.found=true",
 	)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
@@ -32,8 +33,8 @@ user may read schemas. Topics are not created. To take rights away, use "ottla a
 
 // appCommand holds the options of `ottla app create`.
 type appCommand struct {
-	Host
-	cluster *cluster
+	command.Host
+	cluster *command.Cluster
 	name    string
 	rights  appRights
 
@@ -41,10 +42,13 @@ type appCommand struct {
 	newPassword, keepPassword bool
 }
 
-func newApp(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{Use: "app", Short: "Create the login, ACLs and client settings of an application"})
-	c.flags(cmd)
+func newApp(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
+		Use:   "app",
+		Short: "Create the login, ACLs and client settings of an application",
+	})
+	c.AddFlags(cmd)
 	cmd.AddCommand(newAppCreate(&appCommand{Host: h, cluster: c}))
 	return cmd
 }
@@ -57,14 +61,14 @@ func newAppCreate(c *appCommand) *cobra.Command {
 		Example: `  ottla app create shop --produce orders --file shop.properties
   ottla app create billing --consume orders --produce 'invoices.*' --format json
   ottla app create shop --consume payments --keep-password`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.name = args[0]
 			bindings, err := c.rights.bindings(c.name)
 			if err := cmp.Or(err, c.checkOptions(len(bindings) > 0)); err != nil {
 				return err
 			}
-			return c.cluster.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.cluster.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				return c.run(ctx, a, bindings)
 			})
 		},
@@ -74,10 +78,13 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringSliceVar(&c.rights.consume, "consume", nil, "`topics` that it reads")
 	flags.StringSliceVar(&c.rights.groups, "group", nil, "`groups` that it joins (default: NAME, with --consume)")
 	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
-	flags.StringVar(&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them")
+	flags.StringVar(
+		&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them",
+	)
 	flags.StringVar(&c.format, "format", "", "`format` of the settings: properties, or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+RegistryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+command.RegistryURLEnv+
+			")")
 	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
 	flags.BoolVar(&c.keepPassword, "keep-password", false, "only add ACLs to an existing user")
 	return cmd
@@ -86,13 +93,15 @@ func newAppCreate(c *appCommand) *cobra.Command {
 func (c *appCommand) checkOptions(hasRights bool) error {
 	switch {
 	case !regexp.MustCompile(`^\w[\w.@-]*$`).MatchString(c.name):
-		return UsageErrorf("invalid name %q: expected letters, digits and . _ - @", c.name)
+		return command.UsageErrorf("invalid name %q: expected letters, digits and . _ - @", c.name)
 	case c.format != "" && c.format != "properties" && c.format != "json":
-		return UsageErrorf("invalid --format %q: expected properties or json", c.format)
+		return command.UsageErrorf("invalid --format %q: expected properties or json", c.format)
 	case c.keepPassword && (c.newPassword || c.file+c.format != ""):
-		return UsageErrorf("--keep-password writes no settings, so it excludes --file, --format and --new-password")
+		return command.UsageErrorf(
+			"--keep-password writes no settings, so it excludes --file, --format and --new-password",
+		)
 	case !hasRights && !c.newPassword:
-		return UsageErrorf("the application would have no rights: specify --produce TOPIC or --consume TOPIC")
+		return command.UsageErrorf("the application would have no rights: specify --produce TOPIC or --consume TOPIC")
 	}
 	return nil
 }
@@ -160,12 +169,14 @@ func (c *appCommand) grant(ctx context.Context, a *admin.Client, bindings []acl.
 }
 
 // setPassword also replaces the user's credentials for other mechanisms, which would still accept the old password.
-func (c *appCommand) setPassword(ctx context.Context, a *admin.Client, s clientSettings, all []admin.Credential) error {
-	if !slices.ContainsFunc(all, func(old admin.Credential) bool { return old.Mechanism == s.mechanism }) {
-		all = append(all, admin.Credential{User: c.name, Mechanism: s.mechanism, Iterations: sasl.MinIterations})
+func (c *appCommand) setPassword(
+	ctx context.Context, a *admin.Client, s command.ClientSettings, all []admin.Credential,
+) error {
+	if !slices.ContainsFunc(all, func(old admin.Credential) bool { return old.Mechanism == s.Mechanism }) {
+		all = append(all, admin.Credential{User: c.name, Mechanism: s.Mechanism, Iterations: sasl.MinIterations})
 	}
 	for _, credential := range all {
-		if err := a.SetPassword(ctx, credential, s.password); err != nil {
+		if err := a.SetPassword(ctx, credential, s.Password); err != nil {
 			return err
 		}
 	}
@@ -173,39 +184,39 @@ func (c *appCommand) setPassword(ctx context.Context, a *admin.Client, s clientS
 }
 
 // settings sends the application to the listener that this command uses.
-func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (clientSettings, error) {
-	own := c.cluster.Resolved().props
-	s := clientSettings{
-		servers:   c.cluster.servers,
-		protocol:  strings.ToUpper(cmp.Or(own["security.protocol"], "PLAINTEXT")),
-		mechanism: strings.ToUpper(own["sasl.mechanism"]),
-		user:      c.name,
-		password:  rand.Text(),
+func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (command.ClientSettings, error) {
+	own := c.cluster.Resolved().Props
+	s := command.ClientSettings{
+		Servers:   c.cluster.Servers,
+		Protocol:  strings.ToUpper(cmp.Or(own["security.protocol"], "PLAINTEXT")),
+		Mechanism: strings.ToUpper(own["sasl.mechanism"]),
+		User:      c.name,
+		Password:  rand.Text(),
 	}
-	if !config.UsesSASL(s.protocol) {
+	if !config.UsesSASL(s.Protocol) {
 		return s, fmt.Errorf("%s is a listener with %s, which takes no passwords: connect to a SASL listener. "+
 			"`ottla init` prepares such a cluster, and `ottla tls init DIR --client NAME` issues a client certificate",
-			s.servers, s.protocol)
+			s.Servers, s.Protocol)
 	}
 	if login, err := config.ParseJAAS(own["sasl.jaas.config"]); err == nil && login.Options["username"] == c.name {
 		return s, fmt.Errorf("this command logs in as %s; give the application a user of its own", c.name)
 	}
-	if sasl.ScramNumber(s.mechanism) == 0 {
-		s.mechanism = config.ScramSHA512
-		c.Warn("the settings work only if %s is in sasl.enabled.mechanisms of the listener", s.mechanism)
+	if sasl.ScramNumber(s.Mechanism) == 0 {
+		s.Mechanism = config.ScramSHA512
+		c.Warn("the settings work only if %s is in sasl.enabled.mechanisms of the listener", s.Mechanism)
 	}
 	var hasTrust bool
-	if s.ca, hasTrust = trustedPEM(own); !hasTrust {
+	if s.CA, hasTrust = trustedPEM(own); !hasTrust {
 		c.Warn("the settings lack the CA, because your truststore is not a PEM file; add it to them")
 	}
-	s.group = groupIn(bindings, c.name)
-	s.registry = c.registryURLs(ctx)
+	s.Group = groupIn(bindings, c.name)
+	s.Registry = c.registryURLs(ctx)
 	return s, nil
 }
 
 // registryURLs leaves out the administrator's credentials, and any URL that would expose the password.
 func (c *appCommand) registryURLs(ctx context.Context) string {
-	registry := c.cluster.endpoint(c.registry, RegistryURLEnv)
+	registry := c.cluster.Endpoint(c.registry, command.RegistryURLEnv)
 	found := registry.NamedURLs()
 	if len(found) == 0 {
 		found = registry.Locate(ctx, "registry").URLs

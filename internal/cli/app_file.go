@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -16,17 +17,17 @@ import (
 // This file writes the client settings of `ottla app create`.
 
 // content returns what the command prints, or writes to --file.
-func (c *appCommand) content(s clientSettings) ([]byte, error) {
+func (c *appCommand) content(s command.ClientSettings) ([]byte, error) {
 	info, err := os.Lstat(c.file)
 	switch exists := err == nil; {
 	case exists && c.newPassword && info.Mode().IsRegular():
-		return c.withNewPassword(s.password)
+		return c.withNewPassword(s.Password)
 	case exists:
 		return nil, fmt.Errorf("%s already exists; specify another --file", c.file)
 	case c.format == "json" || c.format == "" && filepath.Ext(c.file) == ".json":
-		return s.json(), nil
+		return s.JSON(), nil
 	}
-	return s.properties(), nil
+	return s.Properties(), nil
 }
 
 // withNewPassword returns the existing --file with only its password replaced, because applications add their own
@@ -39,7 +40,7 @@ func (c *appCommand) withNewPassword(password string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--file: %w", err)
 	}
-	props, _ := parseClientText(text) // a file that cannot be parsed names no user
+	props, _ := command.ParseClientText(text) // a file that cannot be parsed names no user
 	user := props["sasl.username"]
 	old := props["sasl.password"]
 	if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil {

@@ -3,6 +3,7 @@ package cli
 import (
 	"strings"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -45,7 +46,8 @@ func (r appRights) bindings(app string) (all []acl.Binding, _ error) {
 			}
 			prefix, isPrefix := strings.CutSuffix(name, "*")
 			if name == "" || name != strings.TrimSpace(name) || strings.Contains(prefix, "*") {
-				return nil, UsageErrorf("invalid %s %q: expected a name, or a prefix followed by *", grant.flag, name)
+				return nil, command.UsageErrorf("invalid %s %q: expected a name, or a prefix followed by *",
+					grant.flag, name)
 			}
 			if isPrefix && prefix != "" {
 				b.Name = prefix

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
@@ -45,9 +46,9 @@ Without --execute, the exit code is 3 if there are differences, or a connector o
 const exitDrift = 3
 
 type applyCommand struct {
-	host           Host
+	host           command.Host
 	target         applyTarget
-	form           form
+	form           command.Output
 	execute        bool
 	prune          []string
 	rewriteSecrets bool
@@ -57,7 +58,7 @@ type applyCommand struct {
 	wait           time.Duration
 }
 
-func newApply(h Host) *cobra.Command {
+func newApply(h command.Host) *cobra.Command {
 	a := &applyCommand{host: h}
 	cmd := &cobra.Command{
 		Use:   "apply PATH…",
@@ -66,12 +67,12 @@ func newApply(h Host) *cobra.Command {
 		Example: "  ottla apply cluster/\n" +
 			"  ottla apply cluster/ --execute\n" +
 			"  ottla apply orders.yaml --prune 'topics:orders.*' --execute",
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, paths []string) error { return a.run(cmd.Context(), paths) },
 	}
 	a.target.flags(cmd)
-	a.form.flag(cmd)
-	executeFlag(cmd, &a.execute)
+	a.form.AddFlag(cmd)
+	command.ExecuteFlag(cmd, &a.execute)
 	flags := cmd.Flags()
 	flags.StringArrayVar(
 		&a.prune, "prune", nil, "delete what matches `KIND:PATTERN` and is not in the files (may be repeated)",
@@ -89,7 +90,7 @@ func newApply(h Host) *cobra.Command {
 func (a *applyCommand) run(ctx context.Context, paths []string) error {
 	scope, err := plan.ParseScope(a.prune, false)
 	if err != nil {
-		return UsageErrorf("invalid --prune: %w", err)
+		return command.UsageErrorf("invalid --prune: %w", err)
 	}
 	want, err := a.load(ctx, paths)
 	if err != nil {
@@ -139,11 +140,13 @@ func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *
 	case a.execute:
 		return failuresError(run.Failures)
 	case len(run.Risks) > 0:
-		return ExitError(exitDrift, errors.New("the cluster differs from the files; --execute needs --accept-loss"))
+		return command.ExitError(
+			exitDrift, errors.New("the cluster differs from the files; --execute needs --accept-loss"),
+		)
 	case len(run.Changes) > 0:
-		return ExitError(exitDrift, errors.New("the cluster differs from the files; add --execute to apply"))
+		return command.ExitError(exitDrift, errors.New("the cluster differs from the files; add --execute to apply"))
 	case len(run.Failures) > 0:
-		return ExitError(exitDrift, failuresError(run.Failures))
+		return command.ExitError(exitDrift, failuresError(run.Failures))
 	}
 	return nil
 }
@@ -159,7 +162,7 @@ func (a *applyCommand) prepare(
 	reported := ""
 	for {
 		run, err := cluster.Prepare(ctx, want, options)
-		err = a.target.explain(err)
+		err = a.target.Explain(err)
 		obstacle := err
 		if err == nil {
 			lacksBrokers := func(p plan.Problem) bool { return errors.Is(p, kerr.InvalidReplicationFactor) }
@@ -203,7 +206,7 @@ func (a *applyCommand) executePlan(ctx context.Context, cluster *apply.Cluster, 
 	for change, outcome := range outcomes {
 		counts[outcome.Status]++
 		if outcome.Err != nil {
-			outcome.Err = a.target.explain(outcome.Err)
+			outcome.Err = a.target.Explain(outcome.Err)
 			outcomes[change] = outcome
 		}
 	}

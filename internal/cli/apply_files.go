@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 )
 
@@ -129,7 +130,7 @@ func (a *applyCommand) load(ctx context.Context, arguments []string) (*manifest.
 		},
 		Warn: func(text string) { a.host.Warn("%s", text) },
 	}
-	if services, ok := a.host.Services.(ApplyServices); ok {
+	if services, ok := a.host.Services.(command.ApplyServices); ok {
 		sources.ParseView = services.ParseView
 	}
 	loader := manifest.NewLoader(sources)
@@ -138,7 +139,7 @@ func (a *applyCommand) load(ctx context.Context, arguments []string) (*manifest.
 		switch {
 		case path == "-":
 			path = "stdin"
-			content, err = readLimited(path, until(ctx, a.host.In))
+			content, err = readLimited(path, command.CancelableReader(ctx, a.host.In))
 		case files.visit(path):
 			content, err = files.read(path)
 		default:

@@ -9,21 +9,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newBackup(h Host) *cobra.Command {
-	c := new(cluster)
+func newBackup(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
 	cmd := backupCommand(h, c)
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	return cmd
 }
 
 // backupCommand returns the command without the flags that fill c, which `cluster backup` inherits.
-func backupCommand(h Host, c *cluster) *cobra.Command {
-	var f form
+func backupCommand(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var list bool
 	cmd := &cobra.Command{
 		Use:   "backup",
@@ -39,22 +40,22 @@ request, not to the backup.
 Set the store with: ottla config set cluster ottla.tier.url=file:///path, or s3://bucket/prefix.
 With ottla.backup.interval.ms the cluster writes points by itself. ottla restore reads them.`,
 		Example: "  ottla backup\n  ottla backup --list -o json",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			client, err := c.client()
+			client, err := c.Client()
 			if err != nil {
 				return err
 			}
 			defer client.Close()
-			to := timedRequestor{client: client, timeout: c.timeout}
+			to := timedRequestor{client: client, timeout: c.Timeout}
 			if list {
-				return c.explain(listPoints(cmd.Context(), h, f, to))
+				return c.Explain(listPoints(cmd.Context(), h, f, to))
 			}
-			return c.explain(writePoint(cmd.Context(), h, f, to))
+			return c.Explain(writePoint(cmd.Context(), h, f, to))
 		},
 	}
 	cmd.Flags().BoolVar(&list, "list", false, "list the restore points, newest first, instead of writing one")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -85,7 +86,7 @@ type backupRow struct {
 	PinnedBy    []string     `json:"pinned_by,omitempty" head:"pinned by" show:"wide"`
 }
 
-func printBackups(h Host, f form, points ...backupop.Point) error {
+func printBackups(h command.Host, f command.Output, points ...backupop.Point) error {
 	rows := make([]backupRow, len(points))
 	for i, p := range points {
 		rows[i] = backupRow{
@@ -105,21 +106,21 @@ func printBackups(h Host, f form, points ...backupop.Point) error {
 	return f.Print(h.Out, rows)
 }
 
-func listPoints(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
+func listPoints(ctx context.Context, h command.Host, f command.Output, to kmsg.Requestor) error {
 	all, err := backupop.Points(ctx, to)
 	if err != nil {
 		return err
 	}
 	for _, problem := range all.Unreadable {
-		warning(h.Err, "%s", problem)
+		command.Warning(h.Err, "%s", problem)
 	}
 	for _, p := range all.Points {
 		if loss := p.Loss(); loss != "" {
-			warning(h.Err, "%s", loss)
+			command.Warning(h.Err, "%s", loss)
 		}
 		for _, by := range p.PinnedBy {
 			fmt.Fprintf(h.Err, "point %s does not expire, because the restored cluster %s reads its tiered records; "+
-				"see --release of `%s restore`\n", p.ID, by, h.ottla())
+				"see --release of `%s restore`\n", p.ID, by, h.Name())
 		}
 	}
 	if len(all.Points) == 0 && f.IsText() {
@@ -129,7 +130,7 @@ func listPoints(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
 	return printBackups(h, f, all.Points...)
 }
 
-func writePoint(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
+func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.Requestor) error {
 	bar := output.NewBar(h.Err)
 	var shown backupop.Progress
 	p, err := backupop.Run(ctx, to, func(now backupop.Progress) {
@@ -155,17 +156,20 @@ func writePoint(ctx context.Context, h Host, f form, to kmsg.Requestor) error {
 		return err
 	}
 	if p.Excluded > 0 {
-		warning(h.Err, "the point lacks the records of %s with ottla.backup.enable=false",
+		command.Warning(h.Err, "the point lacks the records of %s with ottla.backup.enable=false",
 			human.Count(p.Excluded, "topic", "topics"))
 	}
 	if p.Secrets == backupop.SecretsLeftOut {
-		warning(h.Err, "the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
-			"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
-			human.Count(p.SecretCount, "secret", "secrets"))
+		command.Warning(
+			h.Err,
+			"the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
+				"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
+			human.Count(p.SecretCount, "secret", "secrets"),
+		)
 	}
 	if err := printBackups(h, f, p); err != nil || p.LostSegments == 0 {
 		return err
 	}
 	return fmt.Errorf("%s; `%s doctor` names the objects: put them back, or give the records up with "+
-		"`%[2]s topic delete-records`", p.Loss(), h.ottla())
+		"`%[2]s topic delete-records`", p.Loss(), h.Name())
 }

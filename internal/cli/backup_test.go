@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -42,7 +43,12 @@ func TestPointWithAReferenceAsItsKeyOpensWithAWarning(t *testing.T) {
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
 	s.start(1, "ottla.tier.url", "file://"+dir)
 	createUser := []string{"user", "create", "ann", "-b", s.nodes[1].Addr("PLAINTEXT")}
-	if cli.Run(cli.Host{Args: createUser, In: strings.NewReader("secret\n"), Out: io.Discard, Err: os.Stderr}) != 0 {
+	if cli.Run(command.Host{
+		Args: createUser,
+		In:   strings.NewReader("secret\n"),
+		Out:  io.Discard,
+		Err:  os.Stderr,
+	}) != 0 {
 		t.Fatal("cannot create a user")
 	}
 	wait.Until(t, "the user", func() bool {
@@ -78,7 +84,7 @@ func TestPointWithAReferenceAsItsKeyOpensWithAWarning(t *testing.T) {
 		for _, mode := range [][]string{{"--verify"}, nil} {
 			var stderr strings.Builder
 			args := append([]string{"storage", "restore", "file://" + dir, "--config", file}, mode...)
-			code := cli.Run(cli.Host{Args: args, Out: io.Discard, Err: &stderr})
+			code := cli.Run(command.Host{Args: args, Out: io.Discard, Err: &stderr})
 			if code != 0 || strings.Contains(stderr.String(), warning) != (c.want != "") {
 				t.Errorf("%+v %s: exit code %d, %s", c, mode, code, &stderr)
 			}
@@ -97,7 +103,7 @@ func TestKeyAsInTheManual(t *testing.T) {
 	for key, want := range map[string]int{passphrase: 0, "another-long-passphrase": 1} {
 		var stderr strings.Builder
 		args := []string{"storage", "restore", url, "--verify", "--set", "ottla.backup.key=" + key}
-		if code := cli.Run(cli.Host{Args: args, Out: io.Discard, Err: &stderr}); code != want {
+		if code := cli.Run(command.Host{Args: args, Out: io.Discard, Err: &stderr}); code != want {
 			t.Errorf("with the key %s: exit code %d, %s", key, code, &stderr)
 		}
 	}

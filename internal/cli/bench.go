@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/load"
 	"ottla.dev/ottla/internal/text/human"
@@ -34,10 +35,10 @@ application would see. --pid adds the CPU and memory usage of brokers on this ma
 
 // bench holds the state shared by the bench subcommands.
 type bench struct {
-	*cluster
-	host Host
+	*command.Cluster
+	host command.Host
 	load load.Load
-	form
+	command.Output
 
 	partitions int32
 	factor     int16
@@ -45,14 +46,14 @@ type bench struct {
 	acks, svg  string
 }
 
-func newBench(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newBench(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of a cluster",
 		Long:  benchLong,
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	produce := newBenchLoad(h, c, load.Produce, &cobra.Command{
 		Use: "produce [TOPIC]", Short: "Measure produce performance",
 		Example: "  ottla bench produce --batch 65536 --connections 4 --pid $(pidof ottla)\n" +
@@ -62,7 +63,7 @@ func newBench(h Host) *cobra.Command {
 		Use: "consume TOPIC", Short: "Measure consume performance by reading a topic repeatedly",
 		Example: "  ottla bench consume orders --connections 6 --time 30s",
 	})
-	consume.Args = arguments(1, 1)
+	consume.Args = command.Arguments(1, 1)
 	latency := newBenchLoad(h, c, load.Latency, &cobra.Command{
 		Use: "latency [TOPIC]", Short: "Measure end-to-end latency from producer to consumer",
 		Example: "  ottla bench latency --rate 1000 --record 100\n  ottla bench latency --rate 50000 --batch 65536 --consumers 3 -o json",
@@ -72,20 +73,20 @@ func newBench(h Host) *cobra.Command {
 }
 
 // newBenchLoad adds the flags and the run function for a kind of load to cmd.
-func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra.Command {
-	b := &bench{cluster: c, host: h, load: load.Defaults(kind)}
+func newBenchLoad(h command.Host, c *command.Cluster, kind load.Kind, cmd *cobra.Command) *cobra.Command {
+	b := &bench{Cluster: c, host: h, load: load.Defaults(kind)}
 	l := &b.load
 	f := cmd.Flags()
-	cmd.Args = arguments(0, 1)
-	cmd.ValidArgsFunction = c.completeTopics(1)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.explain(b.run(cmd.Context(), args)) }
+	cmd.Args = command.Arguments(0, 1)
+	cmd.ValidArgsFunction = c.CompleteTopics(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.Explain(b.run(cmd.Context(), args)) }
 	f.StringVar(&l.Client, "client", l.Client, "`client`: raw or franz-go")
 	f.IntVarP(&l.Connections, "connections", "c", l.Connections, "`number` of connections or clients")
 	f.DurationVar(&l.Warm, "warmup", l.Warm, "warm-up `duration`, excluded from the results")
 	f.DurationVarP(&l.Time, "time", "t", l.Time, "`duration` of the measurement")
 	f.IntSliceVar(&b.pids, "pid", nil, "process `ids` of brokers on this machine")
 	f.StringVar(&b.svg, "svg", "", "write latency and throughput plots to this SVG `file`")
-	b.flag(cmd)
+	b.AddFlag(cmd)
 	if kind != load.Produce {
 		f.Int32Var(&l.Fetch, "fetch", l.Fetch, "maximum `bytes` per partition in a fetch response")
 	}
@@ -114,7 +115,9 @@ func newBenchLoad(h Host, c *cluster, kind load.Kind, cmd *cobra.Command) *cobra
 		"maximum batch size in `bytes` before compression; a batch holds at least one record",
 	)
 	f.IntVar(&l.Depth, "depth", l.Depth, "maximum in-flight `requests` per connection")
-	f.StringVarP(&l.Compression, "compression", "z", l.Compression, "`codec`: "+strings.Join(codecs, ", "))
+	f.StringVarP(
+		&l.Compression, "compression", "z", l.Compression, "`codec`: "+strings.Join(command.CompressionCodecs, ", "),
+	)
 	f.StringVar(&b.acks, "acks", "all", "`replicas` to wait for: all, 1 (the leader) or 0 (none)")
 	f.Int32VarP(
 		&b.partitions, "partitions", "p", -1,
@@ -135,10 +138,10 @@ func (b *bench) run(ctx context.Context, args []string) error {
 	}
 	acks, ok := map[string]int16{"all": -1, "-1": -1, "1": 1, "0": 0, "": -1}[b.acks]
 	if !ok {
-		return UsageErrorf("invalid --acks %q: expected all, 1 or 0", b.acks)
+		return command.UsageErrorf("invalid --acks %q: expected all, 1 or 0", b.acks)
 	}
 	b.load.Acks = acks
-	client, err := b.client()
+	client, err := b.Client()
 	if err != nil {
 		return err
 	}
@@ -166,7 +169,7 @@ func (b *bench) run(ctx context.Context, args []string) error {
 		}
 	}
 	if b.IsText() {
-		output.Table(b.host.Out, []string{"metric", "value"}, benchLines(r, b.host.wording()))
+		output.Table(b.host.Out, []string{"metric", "value"}, benchLines(r, b.host.Wording()))
 		return nil
 	}
 	return b.Print(b.host.Out, []load.Result{*r})
@@ -181,7 +184,7 @@ func (b *bench) topic(ctx context.Context, target *load.Cluster, args []string) 
 	} else {
 		b.load.Topic = fmt.Sprintf("ottla-bench-%08x", rand.Uint32())
 		remove = func() error { // also runs after an interrupt
-			return b.withKadm(context.WithoutCancel(ctx), func(ctx context.Context, adm *kadm.Client) error {
+			return b.WithKadm(context.WithoutCancel(ctx), func(ctx context.Context, adm *kadm.Client) error {
 				_, err := adm.DeleteTopic(ctx, b.load.Topic)
 				return err
 			})
@@ -190,7 +193,7 @@ func (b *bench) topic(ctx context.Context, target *load.Cluster, args []string) 
 	if b.load.Kind == load.Consume {
 		return remove, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	ctx, cancel := context.WithTimeout(ctx, b.Timeout)
 	defer cancel()
 	return remove, target.Make(ctx, b.load.Topic, b.partitions, b.factor, nil)
 }

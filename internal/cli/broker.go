@@ -8,21 +8,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newBroker(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"})
-	c.flags(cmd)
+func newBroker(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"})
+	c.AddFlags(cmd)
 	cmd.AddCommand(newBrokerList(h, c), newBrokerDescribe(h, c), newBrokerUnregister(h, c))
 	return cmd
 }
 
-func newBrokerList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newBrokerList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -31,14 +32,14 @@ func newBrokerList(h Host, c *cluster) *cobra.Command {
 state, task, replicas, leaders, preferred leaders, out-of-sync replicas.
 ` + "`ottla cluster status`" + ` also shows the controllers.`,
 		Example: "  ottla broker list\n  ottla broker list -o '{broker} {state}'",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
 				return f.Print(h.Out, s.Brokers)
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -48,8 +49,8 @@ type brokerDescribed struct {
 	Configs []configItem   `json:"configs" show:"rows=config"` // non-default values only
 }
 
-func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
-	var f form
+func newBrokerDescribe(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "describe ID",
 		Short: "Show a broker and its configs",
@@ -61,7 +62,7 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 
 ` + "`ottla config describe broker ID --all`" + ` shows all configs.`,
 		Example: "  ottla broker describe 1",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 
 		ValidArgsFunction: func(
 			cmd *cobra.Command, args []string, prefix string,
@@ -69,12 +70,12 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return c.completeEntity("")(cmd, []string{"broker"}, prefix)
+			return completeEntity(c, "")(cmd, []string{"broker"}, prefix)
 		},
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			d := brokerDescribed{Configs: []configItem{}}
-			err := c.withState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
+			err := c.WithState(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
 				ids, err := s.ParseBrokerIDs(args)
 				if err == nil {
 					d.Brokers = []admin.Broker{*s.Broker(ids[0])}
@@ -82,7 +83,7 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 				return err
 			})
 			if err == nil && d.Brokers[0].State == "live" {
-				err = c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+				err = c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 					described, err := describeConfigs(
 						ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}}, nil,
 					)
@@ -102,11 +103,11 @@ func newBrokerDescribe(h Host, c *cluster) *cobra.Command {
 			return f.Print(h.Out, []brokerDescribed{d})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
+func newBrokerUnregister(h command.Host, c *command.Cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
 		Use:   "unregister ID",
@@ -115,9 +116,9 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 			"the broker is lost. If the node is also a voter, remove that with `ottla cluster voter remove`.\n\n" +
 			"Without --execute, the change is only described.",
 		Example: "  ottla broker unregister 2 --execute",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				s.AssumeFenced(args[0])
 				ids, err := s.ParseBrokerIDs(args)
 				if err != nil {
@@ -128,15 +129,15 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 					return fmt.Errorf("broker %d is running; stop it first", b.ID)
 				}
 				if orphans := s.OrphansWithout(b.ID); b.Replicas > 0 && orphans != nil {
-					warning(h.Err, "broker %d still has %s; afterwards, %v",
+					command.Warning(h.Err, "broker %d still has %s; afterwards, %v",
 						b.ID, human.Count(b.Replicas, "replica", "replicas"), orphans)
 				} else if b.Replicas > 0 {
-					warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards",
+					command.Warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards",
 						b.ID, human.Count(b.Replicas, "replica", "replicas"))
 				}
 				if !execute {
 					fmt.Fprintf(h.Out, "would unregister broker %d (%s)\n", b.ID, b.Address)
-					printDryRun(h)
+					h.PrintDryRun()
 					return nil
 				}
 				if err := a.UnregisterBroker(ctx, b.ID); err != nil {
@@ -147,6 +148,6 @@ func newBrokerUnregister(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	executeFlag(cmd, &execute)
+	command.ExecuteFlag(cmd, &execute)
 	return cmd
 }

@@ -19,6 +19,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/data/schema"
 	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/internal/test/wait"
@@ -29,11 +30,11 @@ import (
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){
 		"ottla": func() {
-			schemas := map[string]cli.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf}
+			schemas := map[string]command.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf}
 			if os.Getenv("CORE") != "" {
 				schemas = nil
 			}
-			os.Exit(cli.Run(cli.Host{
+			os.Exit(cli.Run(command.Host{
 				Program: os.Getenv("PROGRAM"),
 				Args:    os.Args[1:],
 				In:      os.Stdin,
@@ -230,7 +231,7 @@ func TestServeInterruptedDuringStartupSucceeds(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, errs bytes.Buffer
-	code := cli.RunContext(ctx, cli.Host{
+	code := cli.RunContext(ctx, command.Host{
 		Args: []string{
 			"serve", "--set", "log.dirs=" + t.TempDir(), "--set", "ottla.http.listener=",
 			"--set", "listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",

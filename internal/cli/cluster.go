@@ -6,19 +6,20 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-func newCluster(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newCluster(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "cluster",
 		Short: "Inspect a cluster, move replicas and leaders, and change voters and features",
 		Long: "Inspects a cluster and moves replicas between its brokers.\n\n" +
 			"Commands that move replicas print their plan; with --execute they apply it and show progress.\n" +
 			"A terminal gets tables and a progress bar; a pipe gets plain lines.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c),
 		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c),
@@ -29,8 +30,8 @@ func newCluster(h Host) *cobra.Command {
 	return cmd
 }
 
-func newClusterStatus(h Host, c *cluster) *cobra.Command {
-	var f form
+func newClusterStatus(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show brokers, controllers and ongoing reassignments",
@@ -44,21 +45,21 @@ func newClusterStatus(h Host, c *cluster) *cobra.Command {
   dir-move    topic, partition, broker, current and future log directory
 
 With -o json the cluster is one object.`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				status := s.Status()
 				var dirsErr error
 				status.DirMoves, dirsErr = a.DirMoves(ctx)
 				for _, err := range []error{cmp.Or(s.ReassignmentsErr, dirsErr), s.TasksErr} {
 					if err != nil {
-						warning(h.Err, "%v", err)
+						command.Warning(h.Err, "%v", err)
 					}
 				}
 				return f.Print(h.Out, []admin.Status{status})
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }

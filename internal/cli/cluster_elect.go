@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -20,8 +21,8 @@ acknowledged, so --unclean requires the names of the topics.
 Without --execute, only the plan is printed: topic, partition, leader and candidates. The exit
 code is 3 if a partition has no possible candidate.`
 
-func newClusterElect(h Host, c *cluster) *cobra.Command {
-	var f form
+func newClusterElect(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var unclean, execute bool
 	cmd := &cobra.Command{
 		Use:     "elect [TOPIC|TOPIC:PARTITIONS…]",
@@ -29,17 +30,17 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 		Long:    electLong,
 		Example: "  ottla cluster elect --execute\n  ottla cluster elect orders:3 --unclean",
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if unclean && len(args) == 0 {
-				return UsageErrorf("--unclean can lose records, so it requires the names of the topics")
+				return command.UsageErrorf("--unclean can lose records, so it requires the names of the topics")
 			}
 			selection, err := parseSelection(args, len(args) == 0)
 			if err != nil {
 				return err
 			}
-			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				plan, blocked, err := s.PlanElections(selection, unclean)
 				if err == nil && execute {
 					err = a.Elect(ctx, plan, unclean)
@@ -56,10 +57,10 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 				case execute:
 					fmt.Fprintf(h.Err, "elected %s\n", human.Count(len(plan), "leader", "leaders"))
 				default:
-					printDryRun(h)
+					h.PrintDryRun()
 				}
 				if len(blocked) > 0 {
-					return ExitError(
+					return command.ExitError(
 						3,
 						fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync",
 							human.Count(len(blocked), "partition", "partitions"), blocked[0]),
@@ -70,7 +71,7 @@ func newClusterElect(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&unclean, "unclean", false, "elect an out-of-sync replica where there is no leader, see above")
-	executeFlag(cmd, &execute)
-	f.flag(cmd)
+	command.ExecuteFlag(cmd, &execute)
+	f.AddFlag(cmd)
 	return cmd
 }

@@ -6,25 +6,26 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-func newClusterFeature(h Host, c *cluster) *cobra.Command {
-	cmd := group(&cobra.Command{
+func newClusterFeature(h command.Host, c *command.Cluster) *cobra.Command {
+	cmd := command.Group(&cobra.Command{
 		Use:     "feature",
 		Aliases: []string{"features"},
 		Short:   "List and change feature levels, such as metadata.version",
 	})
-	var f form
+	var f command.Output
 	list := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List the features",
 		Long: "Lists the features. Columns: name, the cluster's level, the lowest and highest level that one of\n" +
 			"the brokers supports, and the name of the level of metadata.version.",
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				features, err := a.Features(ctx)
 				if err != nil {
 					return err
@@ -33,13 +34,13 @@ func newClusterFeature(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	f.flag(list)
+	f.AddFlag(list)
 	cmd.AddCommand(list, newFeatureSet(h, c))
 	return cmd
 }
 
-func newFeatureSet(h Host, c *cluster) *cobra.Command {
-	var f form
+func newFeatureSet(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var downgrade, execute bool
 	cmd := &cobra.Command{
 		Use:   "set FEATURE=LEVEL…",
@@ -48,9 +49,9 @@ func newFeatureSet(h Host, c *cluster) *cobra.Command {
 			"such as 4.1. An upgrade of metadata.version usually cannot be undone.\n\n" +
 			"Without --execute, the controller only validates the changes.",
 		Example: "  ottla cluster feature set metadata.version=4.4 group.version=1 --execute",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				features, err := a.Features(ctx)
 				if err != nil {
 					return err
@@ -70,14 +71,14 @@ func newFeatureSet(h Host, c *cluster) *cobra.Command {
 				}
 				err = f.Print(h.Out, changes)
 				if !execute {
-					printDryRun(h)
+					h.PrintDryRun()
 				}
 				return err
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&downgrade, "downgrade", false, "allow lower levels, if no metadata is lost")
-	executeFlag(cmd, &execute)
-	f.flag(cmd)
+	command.ExecuteFlag(cmd, &execute)
+	f.AddFlag(cmd)
 	return cmd
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
@@ -35,37 +36,37 @@ The exit code is 0 if there are no problems or only warnings, and 3 if a problem
   - something that should run and has failed, such as a listener at its connection limit, an
     expired certificate, the group coordinator or a connector`
 
-func newClusterHealth(h Host, c *cluster) *cobra.Command {
-	var f form
+func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var all bool
 	cmd := &cobra.Command{
 		Use:     "health",
 		Short:   "Check the health of a cluster",
 		Long:    healthLong,
 		Example: "  ottla cluster health\n  ottla cluster health --all",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) (err error) {
+			return c.WithHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) (err error) {
 				found := health.Problems(s)
 				switch {
 				case all:
 					err = printParts(h, f, s)
 				case len(found) == 0 && f.IsText():
-					fmt.Fprintf(h.Out, h.wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
+					fmt.Fprintf(h.Out, h.Wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
 						human.Count(len(s.Brokers), "broker", "brokers"),
 						human.Count(len(s.Partitions), "partition", "partitions"))
 				default:
-					err = printProblems(h.Out, f, found)
+					err = command.PrintProblems(h.Out, f, found)
 				}
 				if err == nil && admin.AnyBad(found) {
 					problems := human.Count(len(found), "problem", "problems")
-					return ExitError(3, fmt.Errorf("the cluster is unhealthy: found %s", problems))
+					return command.ExitError(3, fmt.Errorf("the cluster is unhealthy: found %s", problems))
 				}
 				return err
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "list everything that should run, also what works")
 	return cmd
 }
@@ -81,7 +82,7 @@ type partRow struct {
 }
 
 // printParts prints what should run, and warns of the problems that are not about a part.
-func printParts(h Host, f form, s *admin.Cluster) error {
+func printParts(h command.Host, f command.Output, s *admin.Cluster) error {
 	rows := []partRow{}
 	for _, e := range s.PartList() {
 		rows = append(rows, partRow{e.State, e.Kind, e.Name, e.Nodes, cmp.Or(e.Cause, e.Detail), e.Fix})
@@ -90,7 +91,7 @@ func printParts(h Host, f form, s *admin.Cluster) error {
 		return err
 	}
 	if len(rows) == 0 {
-		warning(h.Err, "no node lists what should run; Apache Kafka and earlier releases of Ottla do not")
+		command.Warning(h.Err, "no node lists what should run; Apache Kafka and earlier releases of Ottla do not")
 	}
 	for _, p := range health.ProblemsWithoutParts(s) {
 		fmt.Fprintf(h.Err, "%s: %s\n", p.Level, output.Escape(p.String()))
@@ -98,8 +99,8 @@ func printParts(h Host, f form, s *admin.Cluster) error {
 	return nil
 }
 
-func newRestartCheck(h Host, c *cluster) *cobra.Command {
-	var f form
+func newRestartCheck(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "restart-check BROKER",
 		Short: "Check whether a node can be stopped safely",
@@ -111,9 +112,9 @@ failed service, connector or view is no obstacle. Prints one line per obstacle.
 The exit code is 0 if the node can be stopped and 3 if not. A rolling restart script should
 wait for 0 before it stops each node.`,
 		Example: "  until ottla cluster restart-check 2; do sleep 1; done; systemctl restart ottla",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
+			return c.WithHealth(cmd.Context(), func(_ context.Context, _ *admin.Client, s *admin.Cluster) error {
 				id, err := s.ParseNodeID(args[0])
 				if err != nil {
 					return err
@@ -123,14 +124,14 @@ wait for 0 before it stops each node.`,
 					fmt.Fprintf(h.Out, "node %d may be stopped\n", id)
 					return nil
 				}
-				err = printProblems(h.Out, f, found)
+				err = command.PrintProblems(h.Out, f, found)
 				if err == nil && len(found) > 0 {
-					return ExitError(3, fmt.Errorf("node %d should not be stopped now", id))
+					return command.ExitError(3, fmt.Errorf("node %d should not be stopped now", id))
 				}
 				return err
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
@@ -16,15 +17,15 @@ import (
 // moveFlags holds the flags shared by the commands that move replicas.
 type moveFlags struct {
 	execute, detach bool
-	form
+	command.Output
 }
 
 func (f *moveFlags) flags(cmd *cobra.Command) {
-	executeFlag(cmd, &f.execute)
+	command.ExecuteFlag(cmd, &f.execute)
 	cmd.Flags().BoolVar(
 		&f.detach, "detach", false, "with --execute, start the moves without waiting for them to finish",
 	)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 }
 
 const taskLong = `
@@ -36,7 +37,7 @@ one is in sync. The moves continue after Ctrl-C or --detach; ` + "`ottla cluster
 const fillLong = "\nWith --execute and without --detach, the exit code is 3 if some replicas cannot be moved now." +
 	taskLong
 
-func newClusterAdd(h Host, c *cluster) *cobra.Command {
+func newClusterAdd(h command.Host, c *command.Cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "add BROKER…",
 		Short: "Move a fair share of replicas and leaders to brokers",
@@ -44,11 +45,11 @@ func newClusterAdd(h Host, c *cluster) *cobra.Command {
 			"use this command for a broker that was drained, or joined while ottla.rebalance.enable was false." +
 			fillLong,
 		Example: "  ottla cluster add 4 --execute",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 	})
 }
 
-func newClusterDrain(h Host, c *cluster) *cobra.Command {
+func newClusterDrain(h command.Host, c *command.Cluster) *cobra.Command {
 	return newTask(h, c, admin.Drain, &cobra.Command{
 		Use:   "drain BROKER…",
 		Short: "Move all replicas off brokers so that they can be removed",
@@ -57,26 +58,27 @@ func newClusterDrain(h Host, c *cluster) *cobra.Command {
 			"the exit code is 3 if some replicas cannot be moved now." +
 			taskLong,
 		Example: "  ottla cluster drain 2 --execute",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 	})
 }
 
-func newClusterRebalance(h Host, c *cluster) *cobra.Command {
+func newClusterRebalance(h command.Host, c *command.Cluster) *cobra.Command {
 	return newTask(h, c, admin.Fill, &cobra.Command{
 		Use:   "rebalance",
 		Short: "Spread replicas and leaders evenly across all brokers",
-		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\nfew moves as possible, and moves replicas into racks that a partition lacks." +
+		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\n" +
+			"few moves as possible, and moves replicas into racks that a partition lacks." +
 			fillLong,
 		Example: "  ottla cluster rebalance --execute",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 	})
 }
 
 // newTask configures cmd as a command that assigns a fill or drain task to brokers.
-func newTask(h Host, c *cluster, task admin.Task, cmd *cobra.Command) *cobra.Command {
+func newTask(h command.Host, c *command.Cluster, task admin.Task, cmd *cobra.Command) *cobra.Command {
 	var f moveFlags
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+		return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 			ids, err := s.ParseBrokerIDs(args)
 			if err != nil {
 				return err
@@ -93,9 +95,9 @@ func newTask(h Host, c *cluster, task admin.Task, cmd *cobra.Command) *cobra.Com
 }
 
 // rebalance prints a plan and, with --execute, applies it.
-func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *admin.Rebalance) error {
+func rebalance(ctx context.Context, h command.Host, a *admin.Client, f moveFlags, plan *admin.Rebalance) error {
 	if len(plan.Moves) > 0 || plan.Stuck == 0 && (plan.Orphans == nil || !f.IsText()) {
-		if err := printMoves(ctx, h, a, f.form, plan.Moves); err != nil {
+		if err := printMoves(ctx, h, a, f.Output, plan.Moves); err != nil {
 			return err
 		}
 	}
@@ -103,13 +105,13 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 		fmt.Fprintln(h.Err, cannotMove(plan.Stuck))
 	}
 	if plan.Orphans != nil && (!f.execute || f.detach || plan.Task != admin.Fill) { // likewise
-		warning(h.Err, "%v", plan.Orphans)
+		command.Warning(h.Err, "%v", plan.Orphans)
 	}
 	for _, text := range plan.Warnings {
-		warning(h.Err, "%s", text)
+		command.Warning(h.Err, "%s", text)
 	}
 	if !f.execute {
-		printDryRun(h)
+		h.PrintDryRun()
 		return nil
 	}
 	if err := a.StartRebalance(ctx, plan); err != nil || f.detach {
@@ -119,10 +121,10 @@ func rebalance(ctx context.Context, h Host, a *admin.Client, f moveFlags, plan *
 	defer bar.End()
 	stuck, err := a.AwaitRebalance(ctx, plan, showMoves(bar))
 	if errors.As(err, new(admin.UnfinishedError)) {
-		return ExitError(3, err)
+		return command.ExitError(3, err)
 	}
 	if stuck > 0 && plan.Task == admin.Drain {
-		return ExitError(
+		return command.ExitError(
 			3,
 			fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
 				cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " ")),
@@ -140,7 +142,7 @@ func cannotMove(replicas int) string {
 }
 
 // printMoves prints the moves of a plan, and how much they copy.
-func printMoves(ctx context.Context, h Host, a *admin.Client, f form, moves []admin.Move) error {
+func printMoves(ctx context.Context, h command.Host, a *admin.Client, f command.Output, moves []admin.Move) error {
 	if len(moves) == 0 && f.IsText() {
 		fmt.Fprintln(h.Err, "no replicas need to move")
 		return nil
@@ -151,7 +153,7 @@ func printMoves(ctx context.Context, h Host, a *admin.Client, f form, moves []ad
 	}
 	switch {
 	case sizeErr != nil:
-		warning(h.Err, "the size of the moves is unknown: %v", sizeErr)
+		command.Warning(h.Err, "the size of the moves is unknown: %v", sizeErr)
 	case size.Remote > 0:
 		fmt.Fprintf(h.Err, "the new replicas copy %s, and leave %s in the object store\n",
 			output.Bytes(size.Copied), output.Bytes(size.Remote))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
@@ -41,7 +42,7 @@ type reassignFlags struct {
 	export, unpin bool
 }
 
-func newClusterReassign(h Host, c *cluster) *cobra.Command {
+func newClusterReassign(h command.Host, c *command.Cluster) *cobra.Command {
 	var f reassignFlags
 	cmd := &cobra.Command{
 		Use:   "reassign {TOPIC | --file FILE}",
@@ -52,9 +53,9 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
   ottla cluster reassign orders --log-dir 2=/disk2/ottla --throttle 50MB --execute
   ottla cluster reassign orders --cancel --execute
   ottla cluster reassign --file reassignment.json --execute`,
-		Args: arguments(0, 1),
+		Args: command.Arguments(0, 1),
 
-		ValidArgsFunction: c.completeTopics(1),
+		ValidArgsFunction: c.CompleteTopics(1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := f.check(args, cmd.Flags().Changed); err != nil {
@@ -64,7 +65,7 @@ func newClusterReassign(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				if f.unpin {
 					return f.runUnpin(ctx, h, a, s)
 				}
@@ -106,25 +107,27 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 	actions := count("to", "replication-factor", "cancel")
 	switch {
 	case f.export && f.execute:
-		return UsageErrorf("--export only prints the plan, and cannot be combined with --execute")
+		return command.UsageErrorf("--export only prints the plan, and cannot be combined with --execute")
 	case changed("throttle") && f.throttle < 1:
-		return UsageErrorf("invalid --throttle %d: must be at least 1 byte per second", f.throttle)
+		return command.UsageErrorf("invalid --throttle %d: must be at least 1 byte per second", f.throttle)
 	case f.spec.Cancel && changed("throttle"):
-		return UsageErrorf("--cancel cannot be combined with --throttle")
+		return command.UsageErrorf("--cancel cannot be combined with --throttle")
 	case f.unpin && actions+count("file", "log-dir", "throttle", "export") > 0:
-		return UsageErrorf("--unpin moves nothing itself, and takes only a topic and --partition")
+		return command.UsageErrorf("--unpin moves nothing itself, and takes only a topic and --partition")
 	case f.file != "" && len(args)+count("to", "replication-factor", "partition", "log-dir") > 0:
-		return UsageErrorf("--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor")
+		return command.UsageErrorf(
+			"--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor",
+		)
 	case f.file != "", f.unpin && len(args) == 0 && !changed("partition"):
 		return nil
 	case len(args) == 0 || f.unpin && args[0] == "":
-		return UsageErrorf("missing argument: specify a topic or --file")
+		return command.UsageErrorf("missing argument: specify a topic or --file")
 	case changed("log-dir") && count("replication-factor", "cancel") > 0:
-		return UsageErrorf("--log-dir cannot be combined with --replication-factor or --cancel")
+		return command.UsageErrorf("--log-dir cannot be combined with --replication-factor or --cancel")
 	case changed("throttle") && actions+count("log-dir") == 0:
 		f.spec.Continue = true
 	case actions != 1 && !f.unpin && !changed("log-dir"):
-		return UsageErrorf("specify exactly one of --to, --replication-factor, --cancel, --log-dir, --unpin")
+		return command.UsageErrorf("specify exactly one of --to, --replication-factor, --cancel, --log-dir, --unpin")
 	}
 	f.spec.Topic = args[0]
 	f.spec.LogDirs = map[int32]string{}
@@ -132,7 +135,9 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 		broker, dir, _ := strings.Cut(text, "=")
 		id, err := strconv.ParseInt(broker, 10, 32)
 		if err != nil || dir == "" || f.spec.LogDirs[int32(id)] != "" {
-			return UsageErrorf("invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla", text)
+			return command.UsageErrorf(
+				"invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla", text,
+			)
 		}
 		f.spec.LogDirs[int32(id)] = dir
 	}
@@ -140,7 +145,7 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 }
 
 // planner reads --file, and returns the function that makes the plan.
-func (f *reassignFlags) planner(h Host) (func(*admin.Cluster) (*admin.Reassignment, error), error) {
+func (f *reassignFlags) planner(h command.Host) (func(*admin.Cluster) (*admin.Reassignment, error), error) {
 	if f.file == "" {
 		return func(s *admin.Cluster) (*admin.Reassignment, error) { return s.PlanReassignment(f.spec) }, nil
 	}
@@ -167,7 +172,7 @@ func (f *reassignFlags) planner(h Host) (func(*admin.Cluster) (*admin.Reassignme
 
 // run prints a plan and, with --execute, applies it.
 func (f *reassignFlags) run(
-	ctx context.Context, h Host, a *admin.Client, s *admin.Cluster, plan *admin.Reassignment,
+	ctx context.Context, h command.Host, a *admin.Client, s *admin.Cluster, plan *admin.Reassignment,
 ) error {
 	if err := a.PlanLogDirs(ctx, s, plan); err != nil {
 		return err
@@ -179,23 +184,23 @@ func (f *reassignFlags) run(
 	if len(plan.Moves) == 0 && plan.Running > 0 {
 		fmt.Fprintf(h.Err, "the reassignment of %s is already running\n",
 			human.Count(plan.Running, "partition", "partitions"))
-	} else if err := printMoves(ctx, h, a, f.form, plan.Moves); err != nil {
+	} else if err := printMoves(ctx, h, a, f.Output, plan.Moves); err != nil {
 		return err
 	}
 	if plan.DirBytes > 0 {
 		fmt.Fprintf(h.Err, "the moves between log directories copy %s\n", output.Bytes(plan.DirBytes))
 	}
 	for _, text := range plan.Warnings {
-		warning(h.Err, "%s", text)
+		command.Warning(h.Err, "%s", text)
 	}
 	if !f.execute {
-		printDryRun(h)
+		h.PrintDryRun()
 		return nil
 	}
 	if f.throttle > 0 {
 		defer func() {
 			if err := a.RemoveThrottle(context.WithoutCancel(ctx), plan); err != nil {
-				warning(h.Err, "%v", err)
+				command.Warning(h.Err, "%v", err)
 			}
 		}()
 		if err := a.SetThrottle(ctx, s, plan, f.throttle); err != nil {
@@ -211,7 +216,7 @@ func (f *reassignFlags) run(
 }
 
 // runUnpin prints the pinned partitions and, with --execute, unpins them.
-func (f *reassignFlags) runUnpin(ctx context.Context, h Host, a *admin.Client, s *admin.Cluster) error {
+func (f *reassignFlags) runUnpin(ctx context.Context, h command.Host, a *admin.Client, s *admin.Cluster) error {
 	pinned, err := s.PlanUnpin(f.spec.Topic, f.spec.Partitions)
 	if err != nil {
 		return err
@@ -224,7 +229,7 @@ func (f *reassignFlags) runUnpin(ctx context.Context, h Host, a *admin.Client, s
 		return err
 	}
 	if !f.execute {
-		printDryRun(h)
+		h.PrintDryRun()
 		return nil
 	}
 	if err := a.Unpin(ctx, pinned); err != nil {

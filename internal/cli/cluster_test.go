@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -67,7 +68,7 @@ func (s *testCluster) run(line string) (out, errOutput string, code int) {
 	if !strings.Contains(line, " -b ") {
 		args = append(args, "-b", s.nodes[1].Addr("PLAINTEXT"))
 	}
-	code = cli.RunContext(ctx, cli.Host{Args: args, In: strings.NewReader(""), Out: &o, Err: &e})
+	code = cli.RunContext(ctx, command.Host{Args: args, In: strings.NewReader(""), Out: &o, Err: &e})
 	return o.String(), e.String(), code
 }
 

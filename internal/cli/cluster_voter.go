@@ -3,10 +3,10 @@ package cli
 import (
 	"context"
 	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -17,34 +17,36 @@ A node that is listed in its controller.quorum.voters, or has controller.quorum.
 becomes a voter again when it restarts; change its properties too. Change one voter at a time, and
 end with an odd number. Without --execute, the change is only described.`
 
-func newClusterVoter(h Host, c *cluster) *cobra.Command {
-	cmd := group(&cobra.Command{
+func newClusterVoter(h command.Host, c *command.Cluster) *cobra.Command {
+	cmd := command.Group(&cobra.Command{
 		Use:     "voter",
 		Aliases: []string{"voters"},
 		Short:   "List, add and remove the voters of the controller quorum",
 	})
-	var f form
+	var f command.Output
 	list := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List the voters and observers of the metadata log",
 		Long: "Lists the replicas of the metadata log. Columns: node, role (leader, follower or observer),\n" +
 			"directory ID, end offset, lag in records, endpoints.",
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withQuorum(cmd.Context(), func(_ context.Context, _ *admin.Client, q *admin.Quorum) error {
+			return withQuorum(cmd.Context(), c, func(_ context.Context, _ *admin.Client, q *admin.Quorum) error {
 				return f.Print(h.Out, q.Replicas)
 			})
 		},
 	}
-	f.flag(list)
+	f.AddFlag(list)
 	cmd.AddCommand(list, newVoterAdd(h, c), newVoterRemove(h, c))
 	return cmd
 }
 
-// withQuorum is withAdmin for commands that start by describing the quorum.
-func (c *cluster) withQuorum(ctx context.Context, f func(context.Context, *admin.Client, *admin.Quorum) error) error {
-	return c.withAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
+// withQuorum is WithAdmin for commands that start by describing the quorum.
+func withQuorum(
+	ctx context.Context, c *command.Cluster, f func(context.Context, *admin.Client, *admin.Quorum) error,
+) error {
+	return c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
 		q, err := a.DescribeQuorum(ctx)
 		if err != nil {
 			return err
@@ -53,15 +55,7 @@ func (c *cluster) withQuorum(ctx context.Context, f func(context.Context, *admin
 	})
 }
 
-func parseNodeID(word string) (int32, error) {
-	id, err := strconv.ParseUint(word, 10, 31)
-	if err != nil {
-		return 0, UsageErrorf("invalid node ID %q: expected a number", word)
-	}
-	return int32(id), nil
-}
-
-func newVoterAdd(h Host, c *cluster) *cobra.Command {
+func newVoterAdd(h command.Host, c *command.Cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
 		Use:   "add ID LISTENER://HOST:PORT…",
@@ -69,9 +63,9 @@ func newVoterAdd(h Host, c *cluster) *cobra.Command {
 		Long: "Makes a running controller a voter. The endpoints are its advertised controller listeners." +
 			voterLong,
 		Example: "  ottla cluster voter add 4 CONTROLLER://node-4:9093 --execute",
-		Args:    arguments(2, -1),
+		Args:    command.Arguments(2, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseNodeID(args[0])
+			id, err := command.ParseNodeID(args[0])
 			if err != nil {
 				return err
 			}
@@ -79,7 +73,7 @@ func newVoterAdd(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withQuorum(cmd.Context(), func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
+			return withQuorum(cmd.Context(), c, func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
 				r, err := q.Candidate(id)
 				if err != nil {
 					return err
@@ -90,11 +84,11 @@ func newVoterAdd(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	executeFlag(cmd, &execute)
+	command.ExecuteFlag(cmd, &execute)
 	return cmd
 }
 
-func newVoterRemove(h Host, c *cluster) *cobra.Command {
+func newVoterRemove(h command.Host, c *command.Cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
 		Use:   "remove ID",
@@ -103,13 +97,13 @@ func newVoterRemove(h Host, c *cluster) *cobra.Command {
 			"A majority of the remaining voters must be running." +
 			voterLong,
 		Example: "  ottla cluster voter remove 2 --execute",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			id, err := parseNodeID(args[0])
+			id, err := command.ParseNodeID(args[0])
 			if err != nil {
 				return err
 			}
-			return c.withQuorum(cmd.Context(), func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
+			return withQuorum(cmd.Context(), c, func(ctx context.Context, a *admin.Client, q *admin.Quorum) error {
 				r, err := q.Voter(id)
 				if err != nil {
 					return err
@@ -125,13 +119,15 @@ func newVoterRemove(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	executeFlag(cmd, &execute)
+	command.ExecuteFlag(cmd, &execute)
 	return cmd
 }
 
 // changeVoter applies or previews a change that leaves the quorum with a number of voters. verbs are
 // the words for the preview and for the result.
-func changeVoter(h Host, execute bool, verbs [2]string, r admin.QuorumReplica, voters int, apply func() error) error {
+func changeVoter(
+	h command.Host, execute bool, verbs [2]string, r admin.QuorumReplica, voters int, apply func() error,
+) error {
 	verb := verbs[0]
 	if execute {
 		if err := apply(); err != nil {
@@ -142,7 +138,7 @@ func changeVoter(h Host, execute bool, verbs [2]string, r admin.QuorumReplica, v
 	fmt.Fprintf(h.Out, "%s voter %d (directory %s): a quorum of %d tolerates %s\n",
 		verb, r.ID, r.DirectoryID, voters, human.Count((voters-1)/2, "failure", "failures"))
 	if !execute {
-		printDryRun(h)
+		h.PrintDryRun()
 	}
 	return nil
 }

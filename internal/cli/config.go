@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -24,14 +25,14 @@ const configLong = `Shows and changes the dynamic configs of a running cluster. 
 The order of precedence for a broker is: per-broker config, cluster-wide config, properties
 file, built-in default.`
 
-func newConfig(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newConfig(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "config",
 		Short: "Show and change configs of topics, brokers, groups and client metrics",
 		Long:  configLong,
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c), newConfigValidate(h),
 	)
@@ -47,13 +48,15 @@ func entityOf(args []string) (e entity, rest []string, err error) {
 		switch {
 		case len(args) == 0 || k.word != args[0]:
 		case len(args) == 1:
-			return e, nil, UsageErrorf("missing name after %q", k.word)
+			return e, nil, command.UsageErrorf("missing name after %q", k.word)
 		default:
 			return entity{k.kind, args[1]}, args[2:], nil
 		}
 	}
-	return e, nil, UsageErrorf("invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
-		strings.Join(args, " "))
+	return e, nil, command.UsageErrorf(
+		"invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
+		strings.Join(args, " "),
+	)
 }
 
 // configSet is a row of `config list`: a dynamic config override.
@@ -65,8 +68,8 @@ type configSet struct {
 	Default *string `json:"default"`
 }
 
-func newConfigList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newConfigList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:     "list [KIND]",
 		Aliases: []string{"ls"},
@@ -74,15 +77,16 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 		Long: "Lists the dynamic configs of topics, brokers, groups and client metrics, or of one KIND.\n" +
 			"Values from the brokers' properties files are not included. Columns: kind, name, config,\nvalue, default.",
 		Example: "  ottla config list\n  ottla config list topic",
-		Args:    arguments(0, 1),
+		Args:    command.Arguments(0, 1),
 
 		ValidArgsFunction: cobra.FixedCompletions(kindNames(), cobra.ShellCompDirectiveNoFileComp),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && !slices.Contains(kindNames(), args[0]) {
-				return UsageErrorf("invalid entity kind %q: expected one of %s", args[0], strings.Join(kindNames(), ", "))
+				return command.UsageErrorf("invalid entity kind %q: expected one of %s",
+					args[0], strings.Join(kindNames(), ", "))
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				var items []configSet
 				err := admin.RetryListing(ctx, func() (err error) {
 					items, err = listOverrides(ctx, client, strings.Join(args, ""))
@@ -95,7 +99,7 @@ func newConfigList(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -132,8 +136,8 @@ func kindNames() (words []string) {
 	return append(words, clusterKind)
 }
 
-func newConfigDescribe(h Host, c *cluster) *cobra.Command {
-	var f form
+func newConfigDescribe(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var all bool
 	cmd := &cobra.Command{
 		Use:   "describe KIND [NAME] [CONFIG…]",
@@ -143,16 +147,16 @@ func newConfigDescribe(h Host, c *cluster) *cobra.Command {
 			"dynamic config, and otherwise file or default. Sensitive values are not shown.",
 		Example: "  ottla config describe topic orders\n  ottla config describe broker 1 log.retention.ms " +
 			"num.io.threads\n  ottla config describe cluster",
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeEntity(""),
+		ValidArgsFunction: completeEntity(c, ""),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, names, err := entityOf(args)
 			if err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				described, err := describeConfigs(ctx, client, []entity{e}, names)
 				if err != nil {
 					return err
@@ -171,11 +175,11 @@ func newConfigDescribe(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&all, "all", "a", false, "include configs that have their default value")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newConfigSet(h Host, c *cluster) *cobra.Command {
+func newConfigSet(h command.Host, c *command.Cluster) *cobra.Command {
 	var try bool
 	var guard topicGuard
 	cmd := &cobra.Command{
@@ -185,9 +189,9 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 			"A config that ends in .ms also takes a duration, such as 90m or 7d.\n\n" + guardLong,
 		Example: "  ottla config set topic orders retention.ms=1d cleanup.policy+=compact\n" +
 			"  ottla config set cluster log.retention.ms=1d",
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeEntity("="),
+		ValidArgsFunction: completeEntity(c, "="),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, words, err := entityOf(args)
@@ -196,7 +200,7 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 			}
 			changes, err := changesOf(words, nil)
 			if err == nil && len(changes) == 0 {
-				err = UsageErrorf("nothing to set: specify CONFIG=VALUE")
+				err = command.UsageErrorf("nothing to set: specify CONFIG=VALUE")
 			}
 			if err != nil {
 				return err
@@ -205,7 +209,7 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 			if err := guard.checkConfigs(cmd.Context(), h, c, e, changes); err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				return alterConfigs(ctx, h, client, e, changes, try)
 			})
 		},
@@ -215,21 +219,21 @@ func newConfigSet(h Host, c *cluster) *cobra.Command {
 	return cmd
 }
 
-func newConfigDelete(h Host, c *cluster) *cobra.Command {
+func newConfigDelete(h command.Host, c *command.Cluster) *cobra.Command {
 	var guard topicGuard
 	cmd := &cobra.Command{
 		Use:     "delete KIND [NAME] CONFIG…",
 		Aliases: []string{"rm"},
 		Short:   "Remove config overrides, restoring the inherited or default values",
 		Example: "  ottla config delete topic orders retention.ms",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeEntity(""),
+		ValidArgsFunction: completeEntity(c, ""),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			e, names, err := entityOf(args)
 			if err == nil && len(names) == 0 {
-				err = UsageErrorf("nothing to delete: specify at least one config name")
+				err = command.UsageErrorf("nothing to delete: specify at least one config name")
 			}
 			if err != nil {
 				return err
@@ -241,7 +245,7 @@ func newConfigDelete(h Host, c *cluster) *cobra.Command {
 			if err := guard.checkConfigs(cmd.Context(), h, c, e, changes); err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				return alterConfigs(ctx, h, client, e, changes, false)
 			})
 		},
@@ -252,14 +256,14 @@ func newConfigDelete(h Host, c *cluster) *cobra.Command {
 
 // completeEntity returns a shell completion function for entity kinds, entity names and config
 // names. The follows argument is a suffix to append to each config name.
-func (c *cluster) completeEntity(follows string) cobra.CompletionFunc {
+func completeEntity(c *command.Cluster, follows string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return kindNames(), cobra.ShellCompDirectiveNoFileComp
 		}
 		var words []string
-		c.timeout = min(c.timeout, 2*time.Second) // keep shell completion responsive
-		_ = c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+		c.Timeout = min(c.Timeout, 2*time.Second) // keep shell completion responsive
+		_ = c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 			e, _, err := entityOf(args)
 			if err != nil { // the entity name is the word being completed
 				all, err := configured(ctx, client, args[0])

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -230,7 +231,7 @@ type change struct {
 // key+=value or key-=value. Elements of unset are keys to delete.
 func changesOf(set, unset []string) (changes []change, err error) {
 	for _, word := range set {
-		key, value, ok := strings.Cut(inMilliseconds(word), "=")
+		key, value, ok := strings.Cut(command.InMilliseconds(word), "=")
 		op := kmsg.IncrementalAlterConfigOpSet
 		if name, found := strings.CutSuffix(key, "+"); found {
 			key = name
@@ -240,7 +241,9 @@ func changesOf(set, unset []string) (changes []change, err error) {
 			op = kmsg.IncrementalAlterConfigOpSubtract
 		}
 		if !ok || key == "" {
-			return nil, UsageErrorf("invalid config %q: expected key=value, or key+=value or key-=value for a list", word)
+			return nil, command.UsageErrorf(
+				"invalid config %q: expected key=value, or key+=value or key-=value for a list", word,
+			)
 		}
 		changes = append(changes, change{key, op, &value})
 	}
@@ -252,7 +255,7 @@ func changesOf(set, unset []string) (changes []change, err error) {
 
 // alterConfigs applies changes to an entity atomically and prints them. If try is set, it only
 // validates them.
-func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, changes []change, try bool) error {
+func alterConfigs(ctx context.Context, h command.Host, client *kgo.Client, e entity, changes []change, try bool) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.ValidateOnly = try
 	r := kmsg.NewIncrementalAlterConfigsRequestResource()
@@ -280,13 +283,13 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 	}
 	for _, c := range changes {
 		if e.kind == kmsg.ConfigResourceTypeGroupConfig && c.name == admin.DeadLetterTopicKey && c.value != nil {
-			warnDeadLetters(ctx, h, admin.New(client, admin.Options{}), e.name, *c.value)
+			command.WarnDeadLetters(ctx, h, admin.New(client, admin.Options{}), e.name, *c.value)
 		}
 	}
 	if try {
 		fmt.Fprintf(
 			h.Out,
-			h.wording().Pick("%s: the changes are valid; nothing was changed\n",
+			h.Wording().Pick("%s: the changes are valid; nothing was changed\n",
 				"%s: the changes are valid; nothing is changed\n"),
 			e,
 		)
@@ -297,31 +300,24 @@ func alterConfigs(ctx context.Context, h Host, client *kgo.Client, e entity, cha
 		case kmsg.IncrementalAlterConfigOpDelete:
 			fmt.Fprintf(
 				h.Out,
-				h.wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
+				h.Wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
 				e,
 				c.name,
 			)
 		case kmsg.IncrementalAlterConfigOpAppend:
 			fmt.Fprintf(
-				h.Out, h.wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.value, c.name,
+				h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.value, c.name,
 			)
 		case kmsg.IncrementalAlterConfigOpSubtract:
 			fmt.Fprintf(
-				h.Out, h.wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.value,
+				h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.value,
 				c.name,
 			)
 		default:
-			fmt.Fprintf(h.Out, h.wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.name, *c.value)
+			fmt.Fprintf(h.Out, h.Wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.name, *c.value)
 		}
 	}
 	return nil
-}
-
-// warnDeadLetters warns if a share group cannot use a dead-letter topic, which brokers accept all the same.
-func warnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic string) {
-	for _, p := range a.DeadLetterProblems(ctx, group, topic) {
-		warning(h.Err, "%s; %s", p.What, p.Fix)
-	}
 }
 
 // unknownConfigError returns the error for a config name that the entity does not have.

@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/text/human"
-	"ottla.dev/ottla/internal/text/timetext"
 )
 
 const consumeLong = `Prints the records of topics from the beginning, and waits for more.
@@ -49,7 +49,7 @@ exit code is 1.`
 
 type consumeFlags struct {
 	registry       registryCoding
-	form           form
+	form           command.Output
 	keyAs, valueAs string
 	from, until    string
 	count          int
@@ -59,13 +59,13 @@ type consumeFlags struct {
 	group          string
 	beginning      bool
 	where          string
-	filterRegistry Endpoint
+	filterRegistry command.Endpoint
 
 	held int64 // offsets between the last stable offset and the high watermark; set by spans
 }
 
-func newConsume(h Host) *cobra.Command {
-	c := new(cluster)
+func newConsume(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
 	var f consumeFlags
 	var registry func(topic string) registryCoding
 	cmd := &cobra.Command{
@@ -79,22 +79,22 @@ func newConsume(h Host) *cobra.Command {
   ottla consume orders --from 10m --value-as avro:order.avsc -o '{value.id}'
   ottla consume orders --end --where 'value.city=Oslo AND value.total>100'
   ottla consume __consumer_offsets --end`,
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			f.filterRegistry = c.endpoint(cmd.Flag("registry").Value.String(), RegistryURLEnv)
+			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), command.RegistryURLEnv)
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return c.explain(consume(cmd.Context(), h, c, slices.Compact(slices.Sorted(slices.Values(args))), f))
+			return c.Explain(consume(cmd.Context(), h, c, slices.Compact(slices.Sorted(slices.Values(args))), f))
 		},
 	}
-	c.flags(cmd)
-	f.form.flag(cmd)
-	registry = h.registryFlag(cmd, c, false)
+	c.AddFlags(cmd)
+	f.form.AddFlag(cmd)
+	registry = registryFlag(h, cmd, c, false)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` of keys, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` of values, see above (default text)")
 	cmd.Flags().StringVar(
@@ -119,38 +119,40 @@ func newConsume(h Host) *cobra.Command {
 
 // settle applies the consumer properties of -X to the flags that are not set, and rejects flags
 // that contradict each other.
-func (f *consumeFlags) settle(c *cluster, changed func(flag string) bool) error {
-	group := c.take("group.id")
+func (f *consumeFlags) settle(c *command.Cluster, changed func(flag string) bool) error {
+	group := c.Take("group.id")
 	if !changed("group") {
 		f.group = group
 	}
-	switch level := c.take("isolation.level"); {
+	switch level := c.Take("isolation.level"); {
 	case level != "" && level != "read_committed" && level != "read_uncommitted":
-		return UsageErrorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)
+		return command.UsageErrorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)
 	case !changed("read-committed"):
 		f.committed = level == "read_committed"
 	}
-	switch reset := c.take("auto.offset.reset"); reset {
+	switch reset := c.Take("auto.offset.reset"); reset {
 	case "", "earliest", "smallest", "beginning":
 	case "latest", "largest", "end":
 		if !changed("from") && !f.beginning {
 			f.from = "latest"
 		}
 	default:
-		return UsageErrorf("unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
-			reset)
+		return command.UsageErrorf(
+			"unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
+			reset,
+		)
 	}
 	switch {
 	case f.beginning && f.from != "earliest" && f.from != "beginning":
-		return UsageErrorf("--from-beginning and --from cannot be combined")
+		return command.UsageErrorf("--from-beginning and --from cannot be combined")
 	case f.group != "" && len(f.partitions) > 0:
-		return UsageErrorf("--group and --partition cannot be combined: the group assigns the partitions")
+		return command.UsageErrorf("--group and --partition cannot be combined: the group assigns the partitions")
 	case f.group == "" && changed("group"):
-		return UsageErrorf("--group needs a name")
+		return command.UsageErrorf("--group needs a name")
 	case strings.TrimSpace(f.where) == "" && changed("where"):
-		return UsageErrorf("--where needs a filter")
+		return command.UsageErrorf("--where needs a filter")
 	case isAfter(f.from, f.until):
-		return UsageErrorf("--from %s is after --until %s", f.from, f.until)
+		return command.UsageErrorf("--from %s is after --until %s", f.from, f.until)
 	}
 	return nil
 }
@@ -163,17 +165,9 @@ func isAfter(from, until string) bool {
 		return errA == nil && errB == nil && (a < 0) == (b < 0) && a > b
 	}
 	now := time.Now()
-	first, errA := parseInstant(from, now)
-	last, errB := parseInstant(until, now)
+	first, errA := command.ParseInstant(from, now)
+	last, errB := command.ParseInstant(until, now)
 	return errA == nil && errB == nil && first.After(last)
-}
-
-// parseInstant parses a time or an age.
-func parseInstant(word string, now time.Time) (time.Time, error) {
-	if ago, err := timetext.Duration(word); err == nil {
-		return now.Add(-ago), nil
-	}
-	return timetext.Time(word)
 }
 
 // epochHint returns a hint for an offset that may be meant as Unix seconds or milliseconds.
@@ -194,7 +188,7 @@ type span struct {
 	gaps              gap.List
 }
 
-func consume(ctx context.Context, h Host, c *cluster, topics []string, f consumeFlags) error {
+func consume(ctx context.Context, h command.Host, c *command.Cluster, topics []string, f consumeFlags) error {
 	p, err := newRecordPrinter(h, topics[0], &f)
 	if err != nil {
 		return err
@@ -202,7 +196,7 @@ func consume(ctx context.Context, h Host, c *cluster, topics []string, f consume
 	if p.filter, err = newConsumeFilter(ctx, h, p); err != nil {
 		return err
 	}
-	first, err := c.client()
+	first, err := c.Client()
 	if err != nil {
 		return err
 	}
@@ -236,9 +230,11 @@ func consume(ctx context.Context, h Host, c *cluster, topics []string, f consume
 }
 
 // spans returns the offset range to consume from each selected partition.
-func (f *consumeFlags) spans(ctx context.Context, c *cluster, cl *kgo.Client, topic string) (map[int32]span, error) {
+func (f *consumeFlags) spans(
+	ctx context.Context, c *command.Cluster, cl *kgo.Client, topic string,
+) (map[int32]span, error) {
 	adm := kadm.NewClient(cl)
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	ends, err := admin.ListOffsets(ctx, adm.ListEndOffsets, topic, f.partitions)
 	if err == nil && f.committed {
@@ -321,13 +317,13 @@ func (f *consumeFlags) place(
 			return max(start, n)
 		}, nil
 	}
-	t, err := parseInstant(word, time.Now())
+	t, err := command.ParseInstant(word, time.Now())
 	if err != nil {
-		return nil, UsageErrorf(
+		return nil, command.UsageErrorf(
 			"invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d",
 			flag,
 			word,
-			timeExamples,
+			command.TimeExamples,
 		)
 	}
 	at, err := admin.ListOffsets(ctx, admin.OffsetsAt(adm, t), topic, f.partitions)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
@@ -82,7 +83,7 @@ func (r *reader) watchBrokers() {
 func (r *reader) reportLost(what string) {
 	if !r.lost {
 		r.lost = true
-		warning(r.printer.errs, "%s; retrying", what)
+		command.Warning(r.printer.errs, "%s; retrying", what)
 	}
 }
 
@@ -123,7 +124,7 @@ func (r *reader) reportDeleted(tp model.TopicPartition, logStart int64) {
 	next, unfinished := r.left[tp]
 	r.mu.Unlock()
 	if unfinished && next != unknownOffset && r.spans[tp].gaps.Count(next, logStart) > 0 {
-		warning(r.printer.errs, "%s: offsets %d to %d were deleted before they were read",
+		command.Warning(r.printer.errs, "%s: offsets %d to %d were deleted before they were read",
 			tp, next, min(logStart, r.end(tp))-1)
 	}
 }

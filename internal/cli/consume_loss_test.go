@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -21,7 +22,7 @@ func consumeT(t *testing.T, bootstrap string, out io.Writer, flags ...string) (c
 	defer cancel()
 	var stderr watched
 	args := append([]string{"consume", "t", "-b", bootstrap}, flags...)
-	code = cli.RunContext(ctx, cli.Host{Args: args, Out: out, Err: &stderr})
+	code = cli.RunContext(ctx, command.Host{Args: args, Out: out, Err: &stderr})
 	if ctx.Err() != nil {
 		t.Error("consume has not ended")
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/dump"
@@ -76,15 +77,15 @@ type recordPrinter struct {
 	saves      bool       // print each record as a savedRecord
 }
 
-func newRecordPrinter(h Host, topic string, f *consumeFlags) (*recordPrinter, error) {
+func newRecordPrinter(h command.Host, topic string, f *consumeFlags) (*recordPrinter, error) {
 	if err := f.form.Check(reflect.TypeFor[consumed]()); err != nil {
 		return nil, err
 	}
-	key, err := h.coding("key-as", f.keyAs, f.registry)
+	key, err := newCoding(h, "key-as", f.keyAs, f.registry)
 	if err != nil {
 		return nil, err
 	}
-	value, err := h.coding("value-as", f.valueAs, f.registry)
+	value, err := newCoding(h, "value-as", f.valueAs, f.registry)
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +126,7 @@ func (p *recordPrinter) warnMissing() {
 		return
 	}
 	for _, path := range p.missing {
-		warning(p.errs, "no record has the field {%s} (%s read); `-o json` shows the fields",
+		command.Warning(p.errs, "no record has the field {%s} (%s read); `-o json` shows the fields",
 			strings.Join(path, "."), human.Count(p.printed, "record", "records"))
 	}
 	p.missing = nil

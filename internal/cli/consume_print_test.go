@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 )
 
@@ -27,7 +28,9 @@ func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
 		{new(bytes.Buffer), avro, "", 0},
 	} {
 		var errs strings.Builder
-		p, err := newRecordPrinter(Host{Out: c.out, Err: &errs, Services: struct{ Services }{}}, "t", new(consumeFlags))
+		p, err := newRecordPrinter(
+			command.Host{Out: c.out, Err: &errs, Services: struct{ command.Services }{}}, "t", new(consumeFlags),
+		)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
@@ -24,7 +25,7 @@ const unknownOffset = -1
 
 // reader prints the spans of partitions: of all of them, or of those that a group assigns to it.
 type reader struct {
-	cluster *cluster
+	cluster *command.Cluster
 	probe   fetch.Cluster // not the consumer's client, where a request would wait for its long poll
 	printer *recordPrinter
 	topics  []string
@@ -46,11 +47,11 @@ type reader struct {
 // limit is reached.
 func (r *reader) run(ctx context.Context) error {
 	p := r.printer
-	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.BrokerMaxReadBytes(2 * maxRequestBytes)}
+	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.BrokerMaxReadBytes(2 * command.MaxRequestBytes)}
 	if p.committed {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	client, err := r.cluster.client(append(opts, r.subscription()...)...)
+	client, err := r.cluster.Client(append(opts, r.subscription()...)...)
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func (r *reader) run(ctx context.Context) error {
 		err = nil
 	}
 	if p.group != "" {
-		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cluster.timeout)
+		commit, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.cluster.Timeout)
 		defer cancel()
 		if failed := client.CommitMarkedOffsets(commit); failed != nil && err == nil {
 			return fmt.Errorf("group %s: cannot commit the offsets, so records may be printed again: %w",
@@ -300,6 +301,6 @@ func (r *reader) groupError(err error) error {
 		hint = "\nIf this persists, `ottla doctor` shows the cause, such as an offsets.topic.replication.factor above the number of brokers"
 	}
 	r.outside = true
-	warning(r.printer.errs, "%s group %s: %v; retrying%s", what, group, err, hint)
+	command.Warning(r.printer.errs, "%s group %s: %v; retrying%s", what, group, err, hint)
 	return nil
 }

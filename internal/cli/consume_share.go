@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
@@ -35,7 +36,7 @@ const rejectExitCode = 65
 
 // shareWorker consumes a topic as a member of a share group.
 type shareWorker struct {
-	h              Host
+	h              command.Host
 	group, command string
 	topic          string
 	printer        *recordPrinter
@@ -46,7 +47,7 @@ type shareWorker struct {
 
 // addShareFlags adds --share and --exec to the command consume.
 func addShareFlags(
-	cmd *cobra.Command, h Host, c *cluster, f *consumeFlags, registry func(topic string) registryCoding,
+	cmd *cobra.Command, h command.Host, c *command.Cluster, f *consumeFlags, registry func(topic string) registryCoding,
 ) {
 	w := &shareWorker{h: h}
 	plain := cmd.RunE
@@ -60,52 +61,54 @@ func addShareFlags(
 		isSet := cmd.Flags().Changed
 		switch {
 		case !isSet("share") && isSet("exec"):
-			return UsageErrorf("--exec requires --share")
+			return command.UsageErrorf("--exec requires --share")
 		case !isSet("share"):
 			return plain(cmd, args)
 		case w.group == "":
-			return UsageErrorf("--share requires the name of a group")
+			return command.UsageErrorf("--share requires the name of a group")
 		case isSet("group") || len(args) > 1:
-			return UsageErrorf("--share takes one topic, and cannot be used with --group")
+			return command.UsageErrorf("--share takes one topic, and cannot be used with --group")
 		case isSet("from") || isSet("from-beginning"):
 			flag := "from"
 			if !isSet(flag) {
 				flag = "from-beginning"
 			}
-			return UsageErrorf(
+			return command.UsageErrorf(
 				"--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`",
 				flag,
 				w.group,
 			)
 		case isSet("where"):
-			return UsageErrorf("--where cannot be used with --share, which would accept the other records")
+			return command.UsageErrorf("--where cannot be used with --share, which would accept the other records")
 		case isSet("read-committed"):
-			return UsageErrorf("--read-committed cannot be used with --share; set the group config share.isolation.level")
+			return command.UsageErrorf(
+				"--read-committed cannot be used with --share; set the group config share.isolation.level",
+			)
 		case isSet("until") || isSet("partition"):
-			return UsageErrorf(
+			return command.UsageErrorf(
 				"--until and --partition cannot be used with --share, because the group chooses the records",
 			)
 		}
 		w.topic = args[0]
 		f.registry = registry(args[0])
-		return c.explain(w.run(cmd.Context(), c, f))
+		return c.Explain(w.run(cmd.Context(), c, f))
 	}
 }
 
-func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err error) {
+func (w *shareWorker) run(ctx context.Context, c *command.Cluster, f *consumeFlags) (err error) {
 	if w.printer, err = newRecordPrinter(w.h, w.topic, f); err != nil {
 		return err
 	}
 	if err := findProgram(ctx, w.command); err != nil {
 		return fmt.Errorf("cannot run --exec %q: %w", w.command, err)
 	}
-	return c.withAdmin(ctx, func(_ context.Context, a *admin.Client) error {
+	return c.WithAdmin(ctx, func(_ context.Context, a *admin.Client) error {
 		skips, err := a.CheckShareWorker(ctx, w.group, w.topic)
 		if err != nil {
 			return err
 		}
 		if skips {
-			warning(
+			command.Warning(
 				w.h.Err,
 				"share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
 					"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`",
@@ -117,13 +120,13 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 		}
 		var deadLetters string
 		deadLetters, w.limit = a.ShareSettings(ctx, w.group)
-		warnDeadLetters(ctx, w.h, a, w.group, deadLetters)
+		command.WarnDeadLetters(ctx, w.h, a, w.group, deadLetters)
 		opts := []kgo.Opt{
 			kgo.ShareGroup(w.group),
 			kgo.ConsumeTopics(w.topic),
 			kgo.ShareAckCallback(w.acknowledged),
 			kgo.FetchMaxWait(sharePoll),
-			kgo.BrokerMaxReadBytes(2 * maxRequestBytes),
+			kgo.BrokerMaxReadBytes(2 * command.MaxRequestBytes),
 		}
 		switch { // a record that is acquired but not processed uses up a delivery attempt; a strict client fetches only when polled
 		case w.command != "":
@@ -131,11 +134,11 @@ func (w *shareWorker) run(ctx context.Context, c *cluster, f *consumeFlags) (err
 		case f.count > 0:
 			opts = append(opts, kgo.ShareMaxRecords(int32(min(f.count, 500))), kgo.ShareMaxRecordsStrict())
 		}
-		if w.client, err = c.client(opts...); err != nil {
+		if w.client, err = c.Client(opts...); err != nil {
 			return err
 		}
 		err = w.work(ctx, a, f)
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.timeout)
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timeout)
 		defer cancel()
 		if w.client.FlushAcks(last) != nil {
 			w.unconfirmed.Add(1)

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 type outageError struct{ error }
@@ -17,7 +19,7 @@ func TestShareWorkerRejectsNothingWhileTheRegistryIsDown(t *testing.T) {
 		err   error
 		stops bool
 	}{{errors.New("malformed"), false}, {outageError{errors.New("HTTP 503")}, true}} {
-		p, err := newRecordPrinter(Host{Out: io.Discard, Err: io.Discard}, "t", new(consumeFlags))
+		p, err := newRecordPrinter(command.Host{Out: io.Discard, Err: io.Discard}, "t", new(consumeFlags))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,45 +8,28 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// Filtering describes a RecordFilter.
-type Filtering struct {
-	Filter string
-	// KeyFormat and ValueFormat are "json", "hex", or "" to detect the format.
-	KeyFormat, ValueFormat string
-	Registry               Endpoint
-}
-
-// RecordFilter is the filter of consume --where. It is not safe for concurrent use.
-type RecordFilter interface {
-	// Match returns an error for a record that may or may not match.
-	Match(r *kgo.Record) (bool, error)
-	// Missing returns the fields that the filter names and that no record had.
-	Missing() []string
-	// String returns how the filter was understood.
-	String() string
-}
-
 // consumeFilter applies --where, and reports what it could not check. A nil *consumeFilter selects all records.
 type consumeFilter struct {
-	filter    RecordFilter
-	formats   Filtering
+	filter    command.RecordFilter
+	formats   command.Filtering
 	errs      io.Writer
 	commits   bool // a group commits the records that are skipped
 	unchecked int64
 }
 
-func newConsumeFilter(ctx context.Context, h Host, p *recordPrinter) (*consumeFilter, error) {
+func newConsumeFilter(ctx context.Context, h command.Host, p *recordPrinter) (*consumeFilter, error) {
 	if p.where == "" {
 		return nil, nil
 	}
 	if h.Services == nil {
 		return nil, errors.New("--where: this binary was built without SQL (-tags core); use the full build")
 	}
-	filtering := Filtering{
+	filtering := command.Filtering{
 		Filter:      p.where,
 		KeyFormat:   filterFormat(p.keyAs, p.key),
 		ValueFormat: filterFormat(p.valueAs, p.value),
@@ -54,7 +37,7 @@ func newConsumeFilter(ctx context.Context, h Host, p *recordPrinter) (*consumeFi
 	}
 	filter, err := h.Services.Filter(ctx, filtering)
 	if err != nil {
-		return nil, UsageErrorf("--where: %w", err)
+		return nil, command.UsageErrorf("--where: %w", err)
 	}
 	if output.IsTerminal(h.Err) {
 		fmt.Fprintf(h.Err, "ottla: filter: %s\n", output.Escape(filter.String()))
@@ -94,7 +77,7 @@ func (f *consumeFilter) selects(r *kgo.Record, item *consumed) (bool, error) {
 		return false, stoppedByOutage(r, err)
 	}
 	if f.unchecked == 0 { // the others are only counted
-		warning(f.errs, "partition %d, offset %d may match --where: %v", r.Partition, r.Offset, err)
+		command.Warning(f.errs, "partition %d, offset %d may match --where: %v", r.Partition, r.Offset, err)
 	}
 	f.unchecked++
 	return false, nil
@@ -118,7 +101,7 @@ func (f *consumeFilter) finish() error {
 		return nil
 	}
 	for _, name := range f.filter.Missing() {
-		warning(f.errs, "no record has the field %s of --where; `-o json` shows the fields", name)
+		command.Warning(f.errs, "no record has the field %s of --where; `-o json` shows the fields", name)
 	}
 	if f.unchecked == 0 {
 		return nil

@@ -13,15 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/textfile"
-)
-
-// Schema reads a schema file. It returns a function that decodes a key or value to JSON, a function
-// that encodes JSON to a key or value, and the column types of the top-level fields (nil if the
-// schema is an array).
-type Schema func(spec string, read func(path string) ([]byte, error)) (
-	toJSON, fromJSON func([]byte) ([]byte, error), fields map[string]textfile.Type, err error,
 )
 
 // coding converts keys or values between their bytes in a record and their text form.
@@ -57,17 +51,21 @@ is skipped when reading, and is not added when writing.`
 type registryCoding func(format, subject, part string) (coding, error)
 
 // registryFlag adds --registry to cmd. The function that it returns binds the flag to a topic.
-func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(topic string) registryCoding {
+func registryFlag(
+	h command.Host, cmd *cobra.Command, c *command.Cluster, writing bool,
+) func(topic string) registryCoding {
 	url := cmd.Flags().String(
-		"registry", "", "`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
+		"registry",
+		"",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
 	)
 	return func(topic string) registryCoding {
 		return func(format, subject, part string) (found coding, err error) {
 			found.kind = "schema"
-			registry := c.endpoint(*url, RegistryURLEnv)
+			registry := c.Endpoint(*url, command.RegistryURLEnv)
 			switch {
 			case h.Services == nil:
-				err = errCoreBuild(format)
+				err = command.CoreBuildError(format)
 			case writing && format != "registry":
 				err = fmt.Errorf("the format %s is only for reading", format)
 			case writing:
@@ -75,8 +73,8 @@ func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(to
 					cmd.Context(), registry, cmp.Or(subject, topic+"-"+part),
 				)
 			default:
-				var decode RecordDecoder
-				decoding := Decoding{Format: format, Part: part, Subject: subject, Registry: registry}
+				var decode command.RecordDecoder
+				decoding := command.Decoding{Format: format, Part: part, Subject: subject, Registry: registry}
 				decode, err = h.Services.Decoder(cmd.Context(), decoding)
 				found.toJSON = func(r *kgo.Record, _ []byte) ([]byte, error) { return decode(r) }
 			}
@@ -88,8 +86,8 @@ func (h Host) registryFlag(cmd *cobra.Command, c *cluster, writing bool) func(to
 	}
 }
 
-// coding parses the value of --key-as or --value-as.
-func (h Host) coding(flag, word string, registry registryCoding) (coding, error) {
+// newCoding parses the value of --key-as or --value-as.
+func newCoding(h command.Host, flag, word string, registry registryCoding) (coding, error) {
 	switch word {
 	case "", "text", "json", "hex":
 		return coding{kind: word}, nil
@@ -107,8 +105,12 @@ func (h Host) coding(flag, word string, registry registryCoding) (coding, error)
 				"--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word,
 			)
 		}
-		return coding{}, UsageErrorf("invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
-			"for reading also auto, int or float", flag, word)
+		return coding{}, command.UsageErrorf(
+			"invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
+				"for reading also auto, int or float",
+			flag,
+			word,
+		)
 	}
 	to, from, fields, err := open(file, os.ReadFile)
 	if err != nil {

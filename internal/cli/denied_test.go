@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -41,11 +42,11 @@ func TestTheACLsThatADenialSuggestsMakeTheCommandWork(t *testing.T) {
 		"listener.name.plaintext.plain.sasl.jaas.config": "org.apache.kafka.common.security.plain.PlainLoginModule " +
 			"required " + users + ";",
 	})
-	runAs := func(user, command string) (text string, ok bool) {
+	runAs := func(user, line string) (text string, ok bool) {
 		var stdout, stderr strings.Builder
-		command += " -b n1:9092 -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.password=secret"
-		code := cli.RunContext(t.Context(), cli.Host{
-			Args: strings.Fields(command + " -X sasl.username=" + user),
+		line += " -b n1:9092 -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.password=secret"
+		code := cli.RunContext(t.Context(), command.Host{
+			Args: strings.Fields(line + " -X sasl.username=" + user),
 			In:   strings.NewReader("a line\n"),
 			Out:  &stdout,
 			Err:  &stderr,

@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/loopback"
 )
 
@@ -26,23 +29,15 @@ directory every five minutes.
 The node uses the default ports of "ottla serve" or, if one of them is in use, free ports. Its data
 is in a temporary directory, which is deleted on SIGTERM or Ctrl-C.`
 
-// Demo describes the node of `ottla dev demo`. The addresses have the form host:port.
-type Demo struct {
-	Broker, Console, Connect, Registry string
-	Export                             string // a directory that connectors may write to
-
-	controller, postgres, iceberg string
-}
-
-func newDevDemo(h Host) *cobra.Command {
+func newDevDemo(h command.Host) *cobra.Command {
 	var free bool
 	cmd := &cobra.Command{
 		Use: "demo", Short: "Run a node with generated data, to explore in the web console", Long: devDemoLong,
 		Example: "  ottla dev demo\n  ottla dev demo --free-ports",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if h.Services == nil {
-				return errCoreBuild("dev demo")
+				return command.CoreBuildError("dev demo")
 			}
 			d, err := demoAddresses(free)
 			if err != nil {
@@ -52,24 +47,24 @@ func newDevDemo(h Host) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return errors.Join(d.run(cmd.Context(), h, dir), os.RemoveAll(dir))
+			return errors.Join(runDemo(cmd.Context(), d, h, dir), os.RemoveAll(dir))
 		},
 	}
 	cmd.Flags().BoolVar(&free, "free-ports", false, "use free ports, even if the default ones are available")
 	return cmd
 }
 
-func demoAddresses(free bool) (d Demo, err error) {
-	d = Demo{
-		Broker:     defaultServer,
-		controller: "127.0.0.1:9093",
-		postgres:   DefaultPostgresAddress,
-		iceberg:    DefaultIcebergAddress,
-		Console:    DefaultHTTPAddress,
-		Connect:    DefaultConnectAddress,
-		Registry:   DefaultRegistryAddress,
+func demoAddresses(free bool) (d command.Demo, err error) {
+	d = command.Demo{
+		Broker:     command.DefaultServer,
+		Controller: "127.0.0.1:9093",
+		Postgres:   local.DefaultPostgresAddress,
+		Iceberg:    local.DefaultIcebergAddress,
+		Console:    local.DefaultHTTPAddress,
+		Connect:    local.DefaultConnectAddress,
+		Registry:   local.DefaultRegistryAddress,
 	}
-	all := []*string{&d.Broker, &d.controller, &d.Console, &d.Connect, &d.Registry, &d.postgres, &d.iceberg}
+	all := []*string{&d.Broker, &d.Controller, &d.Console, &d.Connect, &d.Registry, &d.Postgres, &d.Iceberg}
 	for i := 0; i < len(all) && !free; i++ {
 		l, err := net.Listen("tcp", *all[i])
 		free = err != nil || l.Close() != nil
@@ -81,7 +76,7 @@ func demoAddresses(free bool) (d Demo, err error) {
 	return d, err
 }
 
-func (d Demo) run(ctx context.Context, h Host, dir string) error {
+func runDemo(ctx context.Context, d command.Demo, h command.Host, dir string) error {
 	began := time.Now()
 	d.Export = filepath.Join(dir, "export")
 	if err := os.Mkdir(d.Export, 0o700); err != nil {
@@ -89,13 +84,13 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 	}
 	log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: slog.LevelError}))
 	src := &settingsSource{services: true, set: []string{
-		"listeners=PLAINTEXT://" + d.Broker + ",CONTROLLER://" + d.controller, "log.dirs=" + filepath.Join(dir, "data"),
+		"listeners=PLAINTEXT://" + d.Broker + ",CONTROLLER://" + d.Controller, "log.dirs=" + filepath.Join(dir, "data"),
 		"ottla.http.listener=" + d.Console,
 		"ottla.connect.enable=true", "ottla.connect.listener=" + d.Connect, "ottla.connect.allowed.paths=" + d.Export,
 		"ottla.registry.enable=true", "ottla.registry.listener=" + d.Registry,
 		"ottla.sql.enable=true", "ottla.sql.state.dir=" + filepath.Join(dir, "sql"),
-		"ottla.sql.listener=" + d.postgres,
-		"ottla.iceberg.listener=" + d.iceberg,
+		"ottla.sql.listener=" + d.Postgres,
+		"ottla.iceberg.listener=" + d.Iceberg,
 		"ottla.tier.url=" + (&url.URL{Scheme: "file", Path: filepath.Join(dir, "backups")}).String(),
 		"ottla.backup.interval.ms=300000", "ottla.backup.retention.ms=3600000",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
@@ -104,15 +99,15 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 	if err != nil {
 		return err
 	}
-	limitMemory(log)
+	command.LimitMemory(log)
 	// The node outlives the demo's consumers, so that they can leave their groups.
 	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNode()
 	g, running := errgroup.WithContext(ctx)
-	g.Go(func() error { return serve(nodeCtx, h, Node{Settings: s, Log: log}, true) })
+	g.Go(func() error { return serve(nodeCtx, h, local.Node{Settings: s, Log: log}, true) })
 	g.Go(func() error {
 		defer stopNode()
-		err := h.Services.Demo(running, d, func() { d.printReady(h, time.Since(began)) })
+		err := h.Services.Demo(running, d, func() { printDemoReady(d, h, time.Since(began)) })
 		if running.Err() != nil {
 			return nil //nolint:nilerr // interrupted, or the node reports its own failure
 		}
@@ -121,22 +116,22 @@ func (d Demo) run(ctx context.Context, h Host, dir string) error {
 	return g.Wait()
 }
 
-func (d Demo) printReady(h Host, took time.Duration) {
+func printDemoReady(d command.Demo, h command.Host, took time.Duration) {
 	to := ""
-	if d.Broker != defaultServer {
+	if d.Broker != command.DefaultServer {
 		to = " -b " + d.Broker
 	}
 	fmt.Fprintf(
 		h.Out,
 		"ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
-		version(),
+		build.Name(),
 		d.Console,
 		d.Broker,
 		d.Connect,
 		d.Registry,
 	)
-	fmt.Fprintf(h.Out, "  postgres    postgres://%s/ottla\n", d.postgres)
-	fmt.Fprintf(h.Out, "  iceberg     http://%s\n", d.iceberg)
+	fmt.Fprintf(h.Out, "  postgres    postgres://%s/ottla\n", d.Postgres)
+	fmt.Fprintf(h.Out, "  iceberg     http://%s\n", d.Iceberg)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n",
 		took.Milliseconds())
 	fmt.Fprintf(
@@ -145,8 +140,8 @@ func (d Demo) printReady(h Host, took time.Duration) {
 			"  %[1]s backup --list%[2]s\n"+
 			"  psql postgres://%[3]s/ottla -c 'SELECT * FROM sales_by_city'\n\n"+
 			"Stop with Ctrl-C, which deletes the data.\n",
-		h.ottla(),
+		h.Name(),
 		to,
-		d.postgres,
+		d.Postgres,
 	)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -38,21 +39,21 @@ A check that cannot run is skipped, with a warning that names the cause or the m
 The exit code is 3 if a problem has the level bad, and 0 otherwise.`
 
 type doctorFlags struct {
-	form    form
+	form    command.Output
 	over    time.Duration
 	dir     string
 	connect string
 }
 
-func newDoctor(h Host) *cobra.Command {
-	c := new(cluster)
+func newDoctor(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
 	f := doctorFlags{dir: "."}
 	cmd := &cobra.Command{
 		Use:     "doctor [DIR]",
 		Short:   "Diagnose problems in a cluster and on this machine, and suggest fixes",
 		Long:    doctorLong,
 		Example: "  ottla doctor\n  ottla doctor /var/lib/ottla -b kafka1:9092",
-		Args:    arguments(0, 1),
+		Args:    command.Arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
 				f.dir = args[0]
@@ -60,8 +61,8 @@ func newDoctor(h Host) *cobra.Command {
 			return doctor(cmd.Context(), h, c, f)
 		},
 	}
-	c.flags(cmd)
-	f.form.flag(cmd)
+	c.AddFlags(cmd)
+	f.form.AddFlag(cmd)
 	cmd.Flags().DurationVar(
 		&f.over, "for", 6*time.Second, "`time` between the two samples of the groups",
 	)
@@ -74,9 +75,9 @@ func newDoctor(h Host) *cobra.Command {
 	return cmd
 }
 
-func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
+func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFlags) error {
 	if f.connect != "" && h.Services == nil {
-		return errCoreBuild("--connect-url")
+		return command.CoreBuildError("--connect-url")
 	}
 	machine, err := health.CheckMachine(f.dir)
 	if err != nil {
@@ -88,7 +89,7 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 	}
 	var found []admin.Problem
 	var reported []condition.Entry
-	err = c.withHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
+	err = c.WithHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
 		checked = fmt.Sprintf(
 			"%s, %s, %s",
 			human.Count(len(s.Brokers), "broker", "brokers"),
@@ -114,23 +115,23 @@ func doctor(ctx context.Context, h Host, c *cluster, f doctorFlags) error {
 		}
 	}
 	if err == nil && h.Services != nil {
-		found = append(found, h.Services.DiagnoseQueries(ctx, c.client, c.timeout, reported)...)
+		found = append(found, h.Services.DiagnoseQueries(ctx, c.Client, c.Timeout, reported)...)
 	}
-	if worker := c.endpoint(f.connect, "OTTLA_CONNECT_URL"); worker.URL != "" && h.Services != nil {
+	if worker := c.Endpoint(f.connect, "OTTLA_CONNECT_URL"); worker.URL != "" && h.Services != nil {
 		found = h.Services.Diagnose(ctx, worker, found, reported)
 		checked = "connectors, " + checked
 	}
 	found = admin.Summarize(append(found, machine.Problems...))
 	if len(found) == 0 && f.form.IsText() {
-		fmt.Fprintln(h.Out, h.wording().Pick("no problems found", "all is well"))
-	} else if err := printProblems(h.Out, f.form, found); err != nil {
+		fmt.Fprintln(h.Out, h.Wording().Pick("no problems found", "all is well"))
+	} else if err := command.PrintProblems(h.Out, f.form, found); err != nil {
 		return err
 	}
 	if f.form.IsText() {
 		fmt.Fprintf(h.Err, "checked: %s\n", checked)
 	}
 	if admin.AnyBad(found) {
-		return ExitError(3, fmt.Errorf("doctor found %s", human.Count(len(found), "problem", "problems")))
+		return command.ExitError(3, fmt.Errorf("doctor found %s", human.Count(len(found), "problem", "problems")))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/storage/dump"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -26,7 +27,7 @@ object, and secrets in metadata records (SCRAM keys) are not hidden.
 Checksums, ordering and structure are always checked. --verify also checks indexes against
 their segments and decodes every batch. The exit code is 1 if anything is corrupt.`
 
-func newDump(h Host) *cobra.Command {
+func newDump(h command.Host) *cobra.Command {
 	var opts dump.Options
 	var format string
 	cmd := &cobra.Command{
@@ -36,16 +37,16 @@ func newDump(h Host) *cobra.Command {
 		Example: `  ottla dump ottla-data/hello-0/00000000000000000000.log --records
   ottla dump ottla-data/__cluster_metadata-0
   ottla dump --verify ottla-data >/dev/null`,
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if !slices.Contains([]string{"text", "hex", "json"}, opts.Encoding) {
-				return UsageErrorf("invalid --format %q: expected text, hex or json", opts.Encoding)
+				return command.UsageErrorf("invalid --format %q: expected text, hex or json", opts.Encoding)
 			}
 			if format != "text" && format != "json" {
-				return UsageErrorf("invalid --output %q: expected text or json", format)
+				return command.UsageErrorf("invalid --output %q: expected text or json", format)
 			}
 			if opts.JSON = format == "json"; !opts.JSON {
-				opts.Wording = h.wording()
+				opts.Wording = h.Wording()
 			}
 			return runDump(h, args, opts)
 		},
@@ -65,7 +66,7 @@ func newDump(h Host) *cobra.Command {
 }
 
 // runDump prints the files. Its summary goes to stderr, because stdout is often discarded.
-func runDump(h Host, paths []string, opts dump.Options) error {
+func runDump(h command.Host, paths []string, opts dump.Options) error {
 	result, err := dump.Files(h.Out, paths, opts)
 	if err != nil {
 		return err

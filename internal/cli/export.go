@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
@@ -30,13 +31,13 @@ Schemas and connectors are exported if the URL of their service is given, or --o
 const exportHeader = "# Written by ottla export.\n"
 
 type exportCommand struct {
-	host   Host
+	host   command.Host
 	target applyTarget
 	only   []string
 	dir    string
 }
 
-func newExport(h Host) *cobra.Command {
+func newExport(h command.Host) *cobra.Command {
 	e := &exportCommand{host: h}
 	cmd := &cobra.Command{
 		Use:   "export",
@@ -45,7 +46,7 @@ func newExport(h Host) *cobra.Command {
 		Example: "  ottla export >cluster.yaml\n" +
 			"  ottla export --dir cluster --registry localhost:8081 --connect localhost:8083\n" +
 			"  ottla export --only 'topics:orders.*' --only acls",
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return e.run(cmd.Context()) },
 	}
 	e.target.flags(cmd)
@@ -62,7 +63,7 @@ func (e *exportCommand) scope() (plan.Scope, error) {
 	if len(e.only) > 0 {
 		scope, err := plan.ParseScope(e.only, true)
 		if err != nil {
-			return nil, UsageErrorf("invalid --only: %w", err)
+			return nil, command.UsageErrorf("invalid --only: %w", err)
 		}
 		return scope, nil
 	}
@@ -94,7 +95,7 @@ func (e *exportCommand) run(ctx context.Context) error {
 	defer cluster.Client.Close()
 	export, err := cluster.Export(ctx, scope)
 	if err != nil {
-		return e.target.explain(err)
+		return e.target.Explain(err)
 	}
 	writer := manifest.NewWriter(export.Set)
 	kinds := slices.DeleteFunc(manifest.Kinds(), func(kind manifest.Kind) bool { return !scope.Covers(kind) })
@@ -115,7 +116,7 @@ func (e *exportCommand) run(ctx context.Context) error {
 	e.warnOfOmissions(export, scope)
 	if len(writer.Variables) > 0 {
 		fmt.Fprintf(e.host.Err, "secrets are not exported; before `%s apply`, set these environment variables:\n  %s\n",
-			e.host.ottla(), strings.Join(writer.Variables, "\n  "))
+			e.host.Name(), strings.Join(writer.Variables, "\n  "))
 	}
 	return nil
 }

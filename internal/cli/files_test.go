@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -43,16 +44,16 @@ func TestClientPropertiesNameTheirCluster(t *testing.T) {
 		{"bootstrap.servers=\n", "", "is empty"},
 		{"", "", "no properties"},
 	} {
-		got, err := readClientConfig(saved(t, t.TempDir(), "c", c.file), "", nil)
+		got, err := command.ReadClientConfig(saved(t, t.TempDir(), "c", c.file), "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := strings.Join(got.warnings, "")
-		if got.servers != c.servers || !strings.Contains(w, c.warning) || c.warning == "" && w != "" {
-			t.Errorf("%q: servers %q, warnings %q", c.file, got.servers, w)
+		w := strings.Join(got.Warnings, "")
+		if got.Servers != c.servers || !strings.Contains(w, c.warning) || c.warning == "" && w != "" {
+			t.Errorf("%q: servers %q, warnings %q", c.file, got.Servers, w)
 		}
 	}
-	if seeds, err := seedBrokers(" , "); err == nil {
+	if seeds, err := command.SeedBrokers(" , "); err == nil {
 		t.Errorf("an empty list became %q", seeds)
 	}
 }
@@ -61,7 +62,7 @@ func TestClientPropertiesNameTheirCluster(t *testing.T) {
 func TestTheDefaultAddressDoesNotReplaceAnIntendedOne(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	path, err := profilesFile()
+	path, err := command.ProfilesFile()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,22 +75,22 @@ func TestTheDefaultAddressDoesNotReplaceAnIntendedOne(t *testing.T) {
 		{"linger.ms=5\n", "--profile=p", "profile.invalid:1", ""},
 		{"bootstrap.servers=file.invalid:1\n", "--profile=p", "file.invalid:1", ""},
 	} {
-		var c cluster
+		var c command.Cluster
 		cmd := &cobra.Command{}
 		cmd.SetErr(io.Discard)
-		c.flags(cmd)
-		c.servers = "flag.invalid:1"
+		c.AddFlags(cmd)
+		c.Servers = "flag.invalid:1"
 		args := []string{"--timeout=1s", "--command-config", saved(t, t.TempDir(), "c", tc.file), tc.flag}
 		if err := cmd.ParseFlags(args); err != nil {
 			t.Fatal(err)
 		}
-		client, err := c.client()
+		client, err := c.Client()
 		if err == nil {
 			client.Close()
 		}
 		if (err == nil) != (tc.err == "") || err != nil && !strings.Contains(err.Error(), tc.err) ||
-			err == nil && c.servers != tc.servers {
-			t.Errorf("%q with %q: servers %s, error %v", tc.file, tc.flag, c.servers, err)
+			err == nil && c.Servers != tc.servers {
+			t.Errorf("%q with %q: servers %s, error %v", tc.file, tc.flag, c.Servers, err)
 		}
 	}
 }
@@ -129,14 +130,14 @@ func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
 	for _, in := range []string{
 		"\ufeffsecret é\r\n", "secret \xe9\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00",
 	} {
-		got, err := secret(t.Context(), Host{In: strings.NewReader(in), Err: io.Discard})
+		got, err := secret(t.Context(), command.Host{In: strings.NewReader(in), Err: io.Discard})
 		if err != nil || got != "secret é" {
 			t.Errorf("%q: %q, %v", in, got, err)
 		}
 	}
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
-	path, err := profilesFile()
+	path, err := command.ProfilesFile()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +147,7 @@ func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
 		filepath.Base(path),
 		asUTF16(`{"used":"p","profiles":{"p":{"bootstrap_server":"a.invalid:1"}}}`),
 	)
-	if p, err := findProfile(""); err != nil || p.Servers != "a.invalid:1" {
+	if p, err := command.FindProfile(""); err != nil || p.Servers != "a.invalid:1" {
 		t.Errorf("%+v, %v", p, err)
 	}
 }

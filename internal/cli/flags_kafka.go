@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 // A kafkaFlag translates options of Apache Kafka's tools for the people who know them.
@@ -100,7 +102,7 @@ func kafkaFlags() []kafkaFlag {
 
 // kafkaFlagsOf returns the entries that apply to a command.
 func kafkaFlagsOf(cmd *cobra.Command) []kafkaFlag {
-	name := commandName(cmd) + " "
+	name := command.Name(cmd) + " "
 	return slices.DeleteFunc(kafkaFlags(), func(k kafkaFlag) bool {
 		return k.command != "" && !strings.HasPrefix(name, k.command+" ")
 	})
@@ -138,7 +140,7 @@ func flagError(cmd *cobra.Command, err error) error {
 		}
 		err = errors.New(strings.Replace(err.Error(), number.Error(), expected, 1))
 	}
-	return UsageErrorf("%w\nSee '%s --help'", err, cmd.CommandPath())
+	return command.UsageErrorf("%w\nSee '%s --help'", err, cmd.CommandPath())
 }
 
 // flagHint returns what replaces an unknown flag, or "".

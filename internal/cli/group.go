@@ -11,21 +11,22 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
 )
 
-func newGroup(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newGroup(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "group",
 		Short: "Manage consumer groups and their offsets",
 		Long: "Inspects and manages consumer groups (classic and KIP-848), share and streams groups, and their offsets.\n\n" +
 			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
 			"With -o json every line is an object.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c),
 		newGroupDeleteOffsets(h, c), newGroupDelete(h, c),
@@ -33,8 +34,8 @@ func newGroup(h Host) *cobra.Command {
 	return cmd
 }
 
-func newGroupList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newGroupList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var states, kinds []string
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -44,15 +45,15 @@ func newGroupList(h Host, c *cluster) *cobra.Command {
 
 A terminal also shows each group's lag in records, in the topics that you may describe. It is -
 for a group without such topics, ? if it is unknown, and starts with >= if a part is unknown.`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				groups, err := a.ListGroups(ctx)
 				groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
 					return !oneOf(states, g.State) || !oneOf(kinds, g.Type)
 				})
 				if len(groups) > 0 && f.IsText() && output.IsTerminal(h.Out) {
-					return f.PrintPartial(h.Out, c.groupRows(ctx, h, groups), err)
+					return f.PrintPartial(h.Out, groupRows(ctx, c, h, groups), err)
 				}
 				return f.PrintPartial(h.Out, groups, err)
 			})
@@ -64,7 +65,7 @@ for a group without such topics, ? if it is unknown, and starts with >= if a par
 	cmd.Flags().StringSliceVar(
 		&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, streams",
 	)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -73,7 +74,7 @@ func oneOf(filter []string, word string) bool {
 	return len(filter) == 0 || slices.ContainsFunc(filter, func(s string) bool { return strings.EqualFold(s, word) })
 }
 
-func newGroupDelete(h Host, c *cluster) *cobra.Command {
+func newGroupDelete(h command.Host, c *command.Cluster) *cobra.Command {
 	var lenient bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP…",
@@ -81,12 +82,12 @@ func newGroupDelete(h Host, c *cluster) *cobra.Command {
 		Long: "Deletes groups and their committed offsets. There is no confirmation prompt, and the deletion\n" +
 			"cannot be undone. A group that has members is not deleted.",
 		Example: "  ottla group delete billing",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeGroups(0),
+		ValidArgsFunction: completeGroups(c, 0),
 
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				resp, err := a.DeleteGroups(ctx, names...)
 				if len(resp) == 0 && err != nil {
 					return admin.Unshard(err)
@@ -110,8 +111,8 @@ func newGroupDelete(h Host, c *cluster) *cobra.Command {
 	return cmd
 }
 
-func newGroupDescribe(h Host, c *cluster) *cobra.Command {
-	var f form
+func newGroupDescribe(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "describe GROUP…",
 		Short: "Show the state, members, offsets and lag of groups",
@@ -127,24 +128,24 @@ For a share group, the committed offset is its start offset, the lag counts the 
 has not finished with, and a partition may have several members.
 With -o json a group is one object.`,
 		Example: "  ottla group describe billing",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeGroups(0),
+		ValidArgsFunction: completeGroups(c, 0),
 
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				ctx, cancel := context.WithTimeout(ctx, c.timeout) // one timeout for all arguments
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
 				defer cancel()
 				var errs []error
 				for _, name := range names {
 					g, err := a.DescribeGroup(ctx, name)
 					if err == nil {
 						if unread := g.LagErr(); unread != nil {
-							warning(h.Err, "group %s: %v", name, unread)
+							command.Warning(h.Err, "group %s: %v", name, unread)
 						}
 						err = f.Print(h.Out, []admin.Group{*g})
 						if uncommitted := explain.Uncommitted(g); uncommitted != "" {
-							warning(h.Err, "group %s: %s", name, uncommitted)
+							command.Warning(h.Err, "group %s: %s", name, uncommitted)
 						}
 					}
 					if err != nil {
@@ -155,19 +156,19 @@ With -o json a group is one object.`,
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
 // completeGroups returns a shell completion function for group IDs.
-func (c *cluster) completeGroups(most int) cobra.CompletionFunc {
+func completeGroups(c *command.Cluster, most int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if most > 0 && len(args) >= most {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		c.timeout = min(c.timeout, 2*time.Second) // keep shell completion responsive
+		c.Timeout = min(c.Timeout, 2*time.Second) // keep shell completion responsive
 		var names []string
-		_ = c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+		_ = c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 			groups, err := a.ListGroups(ctx)
 			for _, g := range groups {
 				if strings.HasPrefix(g.Group, prefix) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
@@ -23,23 +24,23 @@ if it has records to read, and has advanced no offset for much longer than it us
 The commit times and the members of a classic group's last generation are stored only in
 __consumer_offsets. The command reads that topic if necessary, and reports it if access is denied.`
 
-func newGroupExplain(h Host, c *cluster) *cobra.Command {
-	var f form
+func newGroupExplain(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var over time.Duration
 	cmd := &cobra.Command{
 		Use:     "explain GROUP",
 		Short:   "Explain why a group makes no progress",
 		Long:    groupExplainLong,
 		Example: "  ottla group explain billing",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeGroups(1),
+		ValidArgsFunction: completeGroups(c, 1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if over < 0 {
-				return UsageErrorf("invalid --for %v: must not be negative", over)
+				return command.UsageErrorf("invalid --for %v: must not be negative", over)
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				found, err := explain.Group(ctx, a, args[0], over)
 				if err != nil {
 					return err
@@ -47,12 +48,12 @@ func newGroupExplain(h Host, c *cluster) *cobra.Command {
 				if f.IsText() && output.IsTerminal(h.Out) {
 					found = shortenFindings(found)
 				}
-				return printFindings(h.Out, f, found)
+				return command.PrintFindings(h.Out, f, found)
 			})
 		},
 	}
 	cmd.Flags().DurationVar(&over, "for", 2*time.Second, "`time` between the two samples")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 

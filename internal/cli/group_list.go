@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 )
@@ -30,13 +31,13 @@ type groupRow struct {
 }
 
 // groupRows adds the lag to listed groups. If a lag is incomplete, it warns of the first cause.
-func (c *cluster) groupRows(ctx context.Context, h Host, groups []admin.ListedGroup) []groupRow {
+func groupRows(ctx context.Context, c *command.Cluster, h command.Host, groups []admin.ListedGroup) []groupRow {
 	sample := &topSample{groups: groups}
-	if err := c.sampleLags(ctx, sample); err != nil {
+	if err := sampleLags(ctx, c, sample); err != nil {
 		sample.gap("the lag is", err)
 	}
 	if len(sample.gaps) > 0 {
-		warning(h.Err, "%s", sample.gaps[0])
+		command.Warning(h.Err, "%s", sample.gaps[0])
 	}
 	rows := make([]groupRow, len(groups))
 	for i, g := range groups {
@@ -56,11 +57,11 @@ func (c *cluster) groupRows(ctx context.Context, h Host, groups []admin.ListedGr
 }
 
 // sampleLags fills in the lags of a sample that has only its groups.
-func (c *cluster) sampleLags(ctx context.Context, sample *topSample) error {
-	timeout := min(c.timeout, listLagTimeout)
+func sampleLags(ctx context.Context, c *command.Cluster, sample *topSample) error {
+	timeout := min(c.Timeout, listLagTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	client, err := c.client()
+	client, err := c.Client()
 	if err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (c *cluster) sampleLags(ctx context.Context, sample *topSample) error {
 	if sample.skipped, err = fetch.GapsBelow(ctx, client, sample.ends); err != nil {
 		return err
 	}
-	sample.queryLags(ctx, adm, c.admin(client))
+	sample.queryLags(ctx, adm, c.Admin(client))
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	clioutput "ottla.dev/ottla/internal/cli/output"
 )
 
@@ -28,7 +29,7 @@ func TestGroupListShowsLagOnATerminal(t *testing.T) {
 		terminal := clioutput.OpenScreen(io.Discard)
 		var stderr bytes.Buffer
 		args := append(strings.Fields(line), "-b", p.addr)
-		code := cli.RunContext(t.Context(), cli.Host{Args: args, Out: terminal, Err: &stderr})
+		code := cli.RunContext(t.Context(), command.Host{Args: args, Out: terminal, Err: &stderr})
 		got := strings.Join(strings.Fields(terminal.String()), " ")
 		warned := strings.Contains(stderr.String(), warning) && (warning != "" || stderr.Len() == 0)
 		if code != 0 || !strings.HasSuffix(got, ending) || !warned {

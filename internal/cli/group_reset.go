@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/timetext"
 )
@@ -28,10 +29,10 @@ type resetFlags struct {
 	topics        []string
 	all, execute  bool
 	share         bool
-	form
+	command.Output
 }
 
-func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
+func newGroupResetOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	var f resetFlags
 	cmd := &cobra.Command{
 		Use:   "reset-offsets GROUP",
@@ -40,16 +41,16 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 		Example: `  ottla group reset-offsets billing --topic orders --to-earliest
   ottla group reset-offsets billing --topic orders:0,1 --shift-by=-10 --execute
   ottla group reset-offsets billing --all-topics --by-duration 24h --execute`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeGroups(1),
+		ValidArgsFunction: completeGroups(c, 1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			spec, err := f.spec(args[0], cmd.Flags().Changed)
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				return resetOffsets(ctx, h, a, spec, f)
 			})
 		},
@@ -61,10 +62,10 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 		&f.at,
 		"to-time",
 		"",
-		"reset to the first record at or after this `time`, such as "+timeExamples+" (UTC by default)",
+		"reset to the first record at or after this `time`, such as "+command.TimeExamples+" (UTC by default)",
 	)
 	cmd.Flags().Var(
-		(*dayDuration)(&f.back),
+		(*command.DayDuration)(&f.back),
 		"by-duration",
 		"reset to the first record within this `duration` before now, as in 90m or 7d",
 	)
@@ -77,7 +78,7 @@ func newGroupResetOffsets(h Host, c *cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
 	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -86,7 +87,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	targets := []string{"to-earliest", "to-latest", "to-offset", "to-time", "by-duration", "shift-by"}
 	set := slices.DeleteFunc(slices.Clone(targets), func(name string) bool { return !isSet(name) })
 	if len(set) != 1 {
-		return spec, UsageErrorf("specify exactly one of --%s", strings.Join(targets, ", --"))
+		return spec, command.UsageErrorf("specify exactly one of --%s", strings.Join(targets, ", --"))
 	}
 	switch set[0] {
 	case "to-earliest":
@@ -105,7 +106,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	case "to-time":
 		spec.Strategy = admin.ToTime
 		if spec.Time, err = timetext.Time(f.at); err != nil {
-			return spec, UsageErrorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)
+			return spec, command.UsageErrorf("invalid --to-time %q: expected a time such as 2026-11-01T00:00:00Z", f.at)
 		}
 	}
 	spec.Group = group
@@ -114,7 +115,7 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 	return spec, err
 }
 
-func resetOffsets(ctx context.Context, h Host, a *admin.Client, spec admin.ResetSpec, f resetFlags) error {
+func resetOffsets(ctx context.Context, h command.Host, a *admin.Client, spec admin.ResetSpec, f resetFlags) error {
 	changes, err := a.PlanReset(ctx, spec)
 	if err == nil && f.execute {
 		err = a.ResetOffsets(ctx, spec.Group, changes)
@@ -129,7 +130,7 @@ func resetOffsets(ctx context.Context, h Host, a *admin.Client, spec admin.Reset
 	}
 	err = f.Print(h.Out, changes)
 	if !f.execute {
-		printDryRun(h)
+		h.PrintDryRun()
 	}
 	return err
 }
@@ -137,7 +138,7 @@ func resetOffsets(ctx context.Context, h Host, a *admin.Client, spec admin.Reset
 // parseSelection parses arguments such as orders or orders:0,1. It returns nil for --all-topics.
 func parseSelection(args []string, all bool) (selection admin.PartitionSet, err error) {
 	if all == (len(args) > 0) {
-		return nil, UsageErrorf("specify either --topic or --all-topics")
+		return nil, command.UsageErrorf("specify either --topic or --all-topics")
 	}
 	if all {
 		return nil, nil
@@ -145,7 +146,7 @@ func parseSelection(args []string, all bool) (selection admin.PartitionSet, err 
 	return admin.ParseSelection(args)
 }
 
-func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {
+func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	var topics []string
 	var all bool
 	cmd := &cobra.Command{
@@ -154,20 +155,20 @@ func newGroupDeleteOffsets(h Host, c *cluster) *cobra.Command {
 		Long: "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\n" +
 			"the group's members subscribe to cannot be deleted. A share group must have no members, and\nloses its state for whole topics.",
 		Example: "  ottla group delete-offsets billing --topic orders\n  ottla group delete-offsets billing --topic orders:0",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeGroups(1),
+		ValidArgsFunction: completeGroups(c, 1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			selection, err := parseSelection(topics, all)
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				deleted, err := a.DeleteOffsets(ctx, args[0], selection)
 				for _, tp := range deleted {
 					fmt.Fprintf(
-						h.Out, h.wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"),
+						h.Out, h.Wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"),
 						args[0], tp,
 					)
 				}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -40,7 +41,7 @@ another machine. No file is replaced, except the nodes' certificates with --rene
 
 // initCommand holds the options and state of `ottla init`.
 type initCommand struct {
-	Host
+	command.Host
 	dir        string
 	hosts, set []string
 	options    planOptions
@@ -52,7 +53,7 @@ type initCommand struct {
 	authority     certificates
 }
 
-func newInit(h Host) *cobra.Command {
+func newInit(h command.Host) *cobra.Command {
 	c := &initCommand{Host: h}
 	cmd := &cobra.Command{
 		Use:   "init DIR [HOST...]",
@@ -62,7 +63,7 @@ func newInit(h Host) *cobra.Command {
   ottla init trial localhost localhost localhost
   ottla init prod --add n4.example.com
   ottla init prod --renew`,
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c.dir = args[0]
 			for _, list := range args[1:] {
@@ -118,23 +119,25 @@ func (c *initCommand) run() error {
 
 func (c *initCommand) parseOptions() error {
 	if c.dir == "" {
-		return UsageErrorf("the name of the directory is empty")
+		return command.UsageErrorf("the name of the directory is empty")
 	}
 	c.authority.dir = c.dir
 	if c.options.DataDir != "" {
 		c.options.DataDir = filepath.Clean(c.options.DataDir)
 	}
 	if c.options.DataDir == "." || strings.Contains(c.options.DataDir, ",") {
-		return UsageErrorf("invalid --data-dir: expected one directory that holds nothing else")
+		return command.UsageErrorf("invalid --data-dir: expected one directory that holds nothing else")
 	}
 	c.options.Set = map[string]string{}
 	for i, pair := range c.set {
 		key, value, ok := strings.Cut(pair, "=")
 		switch {
 		case !ok || !regexp.MustCompile(`^[\w.-]+$`).MatchString(key):
-			return UsageErrorf("invalid --set (number %d): expected key=value", i+1)
+			return command.UsageErrorf("invalid --set (number %d): expected key=value", i+1)
 		case slices.Contains([]string{"node.id", "process.roles", "listeners", "advertised.listeners"}, key):
-			return UsageErrorf("--set applies to all nodes, but %s differs between them; edit a node's file instead", key)
+			return command.UsageErrorf(
+				"--set applies to all nodes, but %s differs between them; edit a node's file instead", key,
+			)
 		case key == "super.users": // without the nodes, the cluster would not start
 			value = plannedSuperUsers + ";" + value
 		}
@@ -158,17 +161,17 @@ func (c *initCommand) parseStore() error {
 	}
 	c.options.Store = storeURL(c.options.Store)
 	if _, err := objstore.ParseLocation(objstore.Location{URL: c.options.Store}); err != nil {
-		return UsageErrorf("--backup: %w", err)
+		return command.UsageErrorf("--backup: %w", err)
 	}
 	return nil
 }
 
 func (c *initCommand) newPlan() error {
-	if !isMissing(c.path(serverFile)) && !isMissing(c.path("..", planFile)) {
-		return UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
+	if !command.IsMissing(c.path(serverFile)) && !command.IsMissing(c.path("..", planFile)) {
+		return command.UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
 	}
 	if len(c.hosts) == 0 || c.add || c.renew {
-		return UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
+		return command.UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
 	}
 	nodes, err := firstNodes(c.hosts)
 	if err != nil {
@@ -218,7 +221,7 @@ func (c *initCommand) checkProperties() error {
 		}
 	}
 	if err != nil {
-		return UsageErrorf("the nodes would not start: %w", err)
+		return command.UsageErrorf("the nodes would not start: %w", err)
 	}
 	return nil
 }
@@ -232,14 +235,20 @@ func (c *initCommand) extendPlan() (err error) {
 	const startOver = "If its nodes have never run, delete the directory to start over"
 	switch {
 	case changesOptions:
-		return fmt.Errorf("%s was prepared with another --backup, --data-dir or --set, and its files are never replaced\n"+
-			"Edit the nodes' files, or use `ottla config set cluster`. %s", c.dir, startOver)
+		return fmt.Errorf(
+			"%s was prepared with another --backup, --data-dir or --set, and its files are never replaced\n"+
+				"Edit the nodes' files, or use `ottla config set cluster`. %s",
+			c.dir,
+			startOver,
+		)
 	case c.add && len(c.hosts) == 0:
-		return UsageErrorf("--add needs the host of the new node")
+		return command.UsageErrorf("--add needs the host of the new node")
 	case c.add:
 		c.plan.Nodes, err = withNodes(c.plan.Nodes, slices.DeleteFunc(c.hosts, c.plan.hasAdded))
 		if err == nil && len(c.plan.controllers()) == 1 {
-			c.Warn("the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails")
+			c.Warn(
+				"the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails",
+			)
 		}
 		return err
 	}
@@ -256,7 +265,8 @@ func (c *initCommand) extendPlan() (err error) {
 
 func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
 	if c.renew {
-		fmt.Fprintf(c.Out, "\nReplace %s on each node that runs from a copy. Nodes load it without a restart.\n", keystoreFile)
+		fmt.Fprintf(c.Out, "\nReplace %s on each node that runs from a copy. Nodes load it without a restart.\n",
+			keystoreFile)
 	}
 	if len(created) == 0 {
 		return
@@ -264,23 +274,29 @@ func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
 	if c.plan.isLocal() {
 		fmt.Fprint(c.Out, "\nStart each node in its own terminal:\n\n")
 		for _, n := range created {
-			fmt.Fprintf(c.Out, "  %s serve %s\n", c.ottla(), human.ShellWord(c.path(n.name(), serverFile)))
+			fmt.Fprintf(c.Out, "  %s serve %s\n", c.Name(), human.ShellWord(c.path(n.name(), serverFile)))
 		}
 	} else {
-		fmt.Fprintf(c.Out, "\nCopy each node's directory to its machine, and start it there with `ottla serve %[1]s/%[2]s`.\n"+
-			"With the Debian package, run this instead:\n\n"+
-			"  sudo install -m 0640 -g ottla %[1]s/* /etc/ottla/ && sudo systemctl enable --now ottla\n",
-			created[0].name(), serverFile)
+		fmt.Fprintf(
+			c.Out,
+			"\nCopy each node's directory to its machine, and start it there with `ottla serve %[1]s/%[2]s`.\n"+
+				"With the Debian package, run this instead:\n\n"+
+				"  sudo install -m 0640 -g ottla %[1]s/* /etc/ottla/ && sudo systemctl enable --now ottla\n",
+			created[0].name(),
+			serverFile,
+		)
 	}
 	fmt.Fprint(c.Out, "\nThen check the cluster:\n\n")
-	for _, name := range []string{serversEnv, configEnv, profileEnv, RegistryURLEnv, ConnectURLEnv} {
+	for _, name := range []string{
+		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, command.RegistryURLEnv, command.ConnectURLEnv,
+	} {
 		if os.Getenv(name) != "" { // it would override the profile
 			fmt.Fprintf(c.Out, "  unset %s\n", name)
 		}
 	}
 	if !isDefault {
-		fmt.Fprintf(c.Out, "  %s profile use %s\n", c.ottla(), human.ShellWord(c.plan.Profile))
+		fmt.Fprintf(c.Out, "  %s profile use %s\n", c.Name(), human.ShellWord(c.plan.Profile))
 	}
-	fmt.Fprintf(c.Out, "  %s cluster health\n", c.ottla())
+	fmt.Fprintf(c.Out, "  %s cluster health\n", c.Name())
 	fmt.Fprintf(c.Out, "\nThe console will be at https://%s/\n", created[0].address(httpPort))
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -26,11 +27,6 @@ const (
 
 func (c *initCommand) path(names ...string) string {
 	return filepath.Join(c.dir, filepath.Join(names...))
-}
-
-func isMissing(path string) bool {
-	_, err := os.Stat(path)
-	return errors.Is(err, fs.ErrNotExist)
 }
 
 func (c *initCommand) readPlan() (exists bool, _ error) {
@@ -84,9 +80,9 @@ func (c *initCommand) writeFiles() (created []plannedNode, err error) {
 	for _, n := range c.plan.Nodes {
 		note := ""
 		switch {
-		case isMissing(c.path(n.name(), serverFile)):
+		case command.IsMissing(c.path(n.name(), serverFile)):
 			created = append(created, n)
-		case c.renew, isMissing(c.path(n.name(), keystoreFile)):
+		case c.renew, command.IsMissing(c.path(n.name(), keystoreFile)):
 			note = " (new certificate)"
 		default:
 			note = " (exists)"
@@ -104,18 +100,18 @@ func (c *initCommand) writeSecrets() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
-	if _, err := c.authority.loadOrCreateCA(Host{Out: io.Discard}); err != nil {
+	if _, err := c.authority.loadOrCreateCA(command.Host{Out: io.Discard}); err != nil {
 		return err
 	}
-	settings := clientSettings{
-		servers:   c.plan.addresses("", clientPort),
-		protocol:  "SASL_SSL",
-		mechanism: config.ScramSHA512,
-		user:      administrator,
-		password:  c.adminPassword,
-		ca:        string(c.authority.ca.CertificatePEM()),
+	settings := command.ClientSettings{
+		Servers:   c.plan.addresses("", clientPort),
+		Protocol:  "SASL_SSL",
+		Mechanism: config.ScramSHA512,
+		User:      administrator,
+		Password:  c.adminPassword,
+		CA:        string(c.authority.ca.CertificatePEM()),
 	}
-	if err := create(c.path(adminFile), settings.properties(), 0o600, false); err != nil {
+	if err := create(c.path(adminFile), settings.Properties(), 0o600, false); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.Out, "%s: the CA key, the backup key and the password of %s; keep it private, and keep a copy\n",
@@ -126,8 +122,9 @@ func (c *initCommand) writeSecrets() error {
 // loadCA never creates a CA, whose certificates the running nodes would reject.
 func (c *initCommand) loadCA() error {
 	for _, name := range []string{caFile, caKeyFile} {
-		if isMissing(c.path(name)) {
-			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates", c.path(name))
+		if command.IsMissing(c.path(name)) {
+			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates",
+				c.path(name))
 		}
 	}
 	_, err := c.authority.loadOrCreateCA(c.Host)
@@ -149,7 +146,7 @@ func (c *initCommand) writeNode(n plannedNode) error {
 		{name: serverFile, content: func() ([]byte, error) { return c.plan.nodeProperties(n), nil }},
 	} {
 		path := c.path(n.name(), file.name)
-		if !file.replace && !isMissing(path) {
+		if !file.replace && !command.IsMissing(path) {
 			continue
 		}
 		content, err := file.content()
@@ -175,9 +172,9 @@ func (c *initCommand) issue(n plannedNode) ([]byte, error) {
 	return c.authority.ca.Issue(pkix.Name{CommonName: nodeSubject}, hosts, time.Now(), c.authority.validity())
 }
 
-func (c *initCommand) adminProfile() (profile, error) {
+func (c *initCommand) adminProfile() (command.Profile, error) {
 	dir, err := filepath.Abs(c.dir)
-	return profile{
+	return command.Profile{
 		Servers:     c.plan.addresses("", clientPort),
 		Config:      filepath.Join(dir, adminFile),
 		Dir:         dir,
@@ -193,9 +190,9 @@ func (c *initCommand) checkProfile() error {
 	if err != nil {
 		return err
 	}
-	all, err := readProfiles()
+	all, err := command.ReadProfiles()
 	existing, exists := all.Profiles[c.plan.Profile]
-	isLeftOver := filepath.Base(existing.Config) == adminFile && isMissing(existing.Config)
+	isLeftOver := filepath.Base(existing.Config) == adminFile && command.IsMissing(existing.Config)
 	if exists && existing.Config != wanted.Config && !isLeftOver {
 		return fmt.Errorf("profile %s already exists, for %s; choose another name with --profile, or remove it with "+
 			"`ottla profile remove`", c.plan.Profile, cmp.Or(existing.Config, existing.Servers))
@@ -210,12 +207,13 @@ func (c *initCommand) saveProfile() (isDefault bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	if isMissing(wanted.Config) {
-		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory", c.path(adminFile))
+	if command.IsMissing(wanted.Config) {
+		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory",
+			c.path(adminFile))
 		return false, nil
 	}
 	name := c.plan.Profile
-	err = changeProfiles(func(all *profiles) error {
+	err = command.ChangeProfiles(func(all *command.Profiles) error {
 		if _, exists := all.Profiles[name]; !exists {
 			all.Used = cmp.Or(all.Used, name)
 		}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -118,7 +119,8 @@ func parseNode(text string) (plannedNode, error) {
 	if host, port, err := net.SplitHostPort(text); err == nil {
 		n.Host = host
 		if n.Port, err = strconv.Atoi(port); err != nil || n.Port < 1 || n.Port > maxPort {
-			return n, UsageErrorf("invalid host %q: expected HOST, or HOST:PORT with a port from 1 to %d", text, maxPort)
+			return n, command.UsageErrorf("invalid host %q: expected HOST, or HOST:PORT with a port from 1 to %d",
+				text, maxPort)
 		}
 	}
 	n.Host = strings.ToLower(n.Host)
@@ -128,8 +130,11 @@ func parseNode(text string) (plannedNode, error) {
 	case err == nil && !ip.IsUnspecified() && ip.Zone() == "":
 		n.Host = ip.String()
 	case !isName:
-		return n, UsageErrorf("invalid host %q: expected the DNS name or the IP address at which clients and the "+
-			"other nodes reach one node", text)
+		return n, command.UsageErrorf(
+			"invalid host %q: expected the DNS name or the IP address at which clients and the "+
+				"other nodes reach one node",
+			text,
+		)
 	}
 	return n, nil
 }
@@ -143,8 +148,11 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 			return nil, err
 		}
 		if len(nodes) > 0 && admin.IsLoopback(n.Host) != admin.IsLoopback(nodes[0].Host) {
-			return nil, UsageErrorf("%s and %s cannot be in one cluster: other machines cannot reach a loopback address",
-				nodes[0].Host, n.Host)
+			return nil, command.UsageErrorf(
+				"%s and %s cannot be in one cluster: other machines cannot reach a loopback address",
+				nodes[0].Host,
+				n.Host,
+			)
 		}
 		// A loopback host is repeated to try a cluster out. Any other repeated host is more likely a typing error.
 		mayMove := n.Port == 0 && admin.IsLoopback(n.Host)
@@ -153,9 +161,14 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 			n.Port += portStep
 		}
 		if i := slices.IndexFunc(nodes, n.collides); i >= 0 {
-			return nil, UsageErrorf("%s would use the ports of node %d at %s; for several nodes on one machine, "+
-				"specify HOST:PORT with ports that are at least %d apart",
-				text, nodes[i].ID, nodes[i].address(clientPort), portsPerNode)
+			return nil, command.UsageErrorf(
+				"%s would use the ports of node %d at %s; for several nodes on one machine, "+
+					"specify HOST:PORT with ports that are at least %d apart",
+				text,
+				nodes[i].ID,
+				nodes[i].address(clientPort),
+				portsPerNode,
+			)
 		}
 		n.ID = len(nodes) + 1
 		nodes = append(nodes, n)
@@ -170,8 +183,10 @@ func firstNodes(hosts []string) ([]plannedNode, error) {
 		return nil, err
 	}
 	if len(nodes) == 2 { // also the result of three hosts without the directory
-		return nil, UsageErrorf("a cluster of two nodes stops when either fails: specify the directory, and then " +
-			"one host or at least three")
+		return nil, command.UsageErrorf(
+			"a cluster of two nodes stops when either fails: specify the directory, and then " +
+				"one host or at least three",
+		)
 	}
 	for i := range nodes {
 		nodes[i].Controller = i < plannedControllers

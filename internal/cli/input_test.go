@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/data/schema"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -27,9 +28,9 @@ func oneNode(t *testing.T, props ...string) *testCluster {
 // feed runs a command with the given stdin.
 func (s *testCluster) feed(ctx context.Context, in io.Reader, args ...string) (stdout, stderr string, code int) {
 	var o, e bytes.Buffer
-	code = cli.RunContext(ctx, cli.Host{
+	code = cli.RunContext(ctx, command.Host{
 		Args: append(args, "-b", s.nodes[1].Addr("PLAINTEXT")), In: in, Out: &o, Err: &e,
-		Schemas: map[string]cli.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf},
+		Schemas: map[string]command.Schema{"avro": schema.Avro, "protobuf": schema.Protobuf},
 	})
 	return o.String(), e.String(), code
 }
@@ -263,7 +264,7 @@ func TestClientPropertiesAsTheyAreSaved(t *testing.T) {
 		},
 	} {
 		var stdout, stderr bytes.Buffer
-		cli.RunContext(t.Context(), cli.Host{
+		cli.RunContext(t.Context(), command.Host{
 			Args: []string{"topic", "list", "--command-config", writeFile(t, "c.properties", c.file)},
 			Out:  &stdout,
 			Err:  &stderr,

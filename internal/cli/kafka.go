@@ -15,12 +15,14 @@ import (
 	"syscall"
 	"time"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/kafkatool"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -28,7 +30,7 @@ import (
 
 // kafkaTool returns the name and the arguments of the Kafka script that the program is invoked as:
 // through a link such as kafka-topics.sh, or with that name as its first argument.
-func (h Host) kafkaTool() (name string, args []string) {
+func kafkaTool(h command.Host) (name string, args []string) {
 	if name = filepath.Base(h.Program); isKafkaScript(name) {
 		return name, h.Args
 	}
@@ -48,20 +50,24 @@ func isKafkaScript(name string) bool {
 		)
 }
 
-func runKafkaTool(ctx context.Context, h Host, name string, args []string) int {
+func runKafkaTool(ctx context.Context, h command.Host, name string, args []string) int {
 	h.Program = "ottla"
 	in, isFile := h.In.(*os.File)
 	release, _, _ := strings.Cut(feature.MetadataVersionName(feature.MetadataLatest), "-")
 	env := kafkatool.Env{
-		In:  &lazyReader{open: func() io.Reader { return until(ctx, h.In) }},
+		In:  &lazyReader{open: func() io.Reader { return command.CancelableReader(ctx, h.In) }},
 		Out: h.Out, Err: h.Err, Terminal: isFile && output.IsTerminal(in) && output.IsTerminal(h.Out),
-		Version: fmt.Sprintf("%s.0 (Ottla %s)", release, version()),
-		Connect: h.connectKafkaTool, Properties: readProperties, LogDirs: describeLogDirs, Detach: h.detach,
+		Version: fmt.Sprintf("%s.0 (Ottla %s)", release, build.Name()),
+		Connect: func(servers, file string, overrides []string) (kafkatool.Cluster, error) {
+			return connectKafkaTool(h, servers, file, overrides)
+		},
+		Detach:     func(args ...string) error { return detach(h, args...) },
+		Properties: readProperties, LogDirs: describeLogDirs,
 		Ottla: func(ctx context.Context, out io.Writer, args ...string) error {
 			inner := h
 			inner.Out = out
 			inner.Args = args
-			inner.asKafkaScript = true
+			inner.AsKafkaScript = true
 			return execute(ctx, inner)
 		},
 	}
@@ -83,20 +89,20 @@ func (l *lazyReader) Read(p []byte) (int, error) {
 }
 
 // connectKafkaTool ignores profiles and Ottla's environment variables, like Kafka's tools.
-func (h Host) connectKafkaTool(servers, file string, overrides []string) (kafkatool.Cluster, error) {
-	c := &cluster{
-		servers:   servers,
-		config:    file,
-		overrides: overrides,
-		timeout:   30 * time.Second,
-		changed:   func(string) bool { return true },
-		network:   func() client.Dial { return h.Dial },
+func connectKafkaTool(h command.Host, servers, file string, overrides []string) (kafkatool.Cluster, error) {
+	c := &command.Cluster{
+		Servers:   servers,
+		Config:    file,
+		Overrides: overrides,
+		Timeout:   30 * time.Second,
+		Changed:   func(string) bool { return true },
+		Network:   func() client.Dial { return h.Dial },
 	}
-	resolved, err := c.resolve()
+	resolved, err := c.Resolve()
 	if err != nil {
 		return kafkatool.Cluster{}, err
 	}
-	return kafkatool.Cluster{Properties: resolved.props, Client: c.client, Explain: c.explain, Repeats: &c.repeats}, nil
+	return kafkatool.Cluster{Properties: resolved.Props, Client: c.Client, Explain: c.Explain, Repeats: &c.Repeats}, nil
 }
 
 func readProperties(file string) (map[string]string, error) {
@@ -126,7 +132,7 @@ func describeLogDirs(file string) (dirs []kafkatool.LogDir, err error) {
 }
 
 // detach runs a command in a new session, with its output in the file that Kafka's script uses.
-func (h Host) detach(args ...string) error {
+func detach(h command.Host, args ...string) error {
 	program, err := os.Executable()
 	if err != nil {
 		return err

@@ -1,9 +1,13 @@
 package cli
 
-import "github.com/spf13/cobra"
+import (
+	"github.com/spf13/cobra"
 
-func newLog(h Host) *cobra.Command {
-	cmd := group(&cobra.Command{
+	"ottla.dev/ottla/internal/cli/command"
+)
+
+func newLog(h command.Host) *cobra.Command {
+	cmd := command.Group(&cobra.Command{
 		Use:   "log",
 		Short: "Check and repair the logs of a stopped node",
 	})

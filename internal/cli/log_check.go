@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -48,7 +49,7 @@ const (
 )
 
 type logCheck struct {
-	Host
+	command.Host
 	words                 human.Wording // terminal or piped wording for the text output
 	repair, truncate, all bool
 	workers               int
@@ -56,8 +57,8 @@ type logCheck struct {
 	out                   *bufio.Writer
 }
 
-func newLogCheck(h Host) *cobra.Command {
-	c := logCheck{Host: h, words: h.wording()}
+func newLogCheck(h command.Host) *cobra.Command {
+	c := logCheck{Host: h, words: h.Wording()}
 	cmd := &cobra.Command{
 		Use:   "check DIR…",
 		Short: "Check log directories for corruption, and optionally repair them",
@@ -65,15 +66,15 @@ func newLogCheck(h Host) *cobra.Command {
 		Example: `  ottla log check ottla-data
   ottla log check ottla-data/hello-0 ottla-data/hello-1
   ottla log check --repair ottla-data`,
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case c.output != "text" && c.output != "json":
-				return UsageErrorf("invalid --output %q: expected text or json", c.output)
+				return command.UsageErrorf("invalid --output %q: expected text or json", c.output)
 			case c.truncate && !c.repair:
-				return UsageErrorf("--cut discards records and requires --repair")
+				return command.UsageErrorf("--cut discards records and requires --repair")
 			case c.workers < 1 || c.workers > 1024:
-				return UsageErrorf("invalid --threads %d: expected 1 to 1024", c.workers)
+				return command.UsageErrorf("invalid --threads %d: expected 1 to 1024", c.workers)
 			}
 			c.out = bufio.NewWriterSize(h.Out, 64<<10)
 			err := c.run(cmd.Context(), args)
@@ -112,9 +113,9 @@ func (c *logCheck) run(ctx context.Context, paths []string) error {
 	}
 	switch worst {
 	case check.Recoverable:
-		return ExitError(exitRecoverable, errors.New("found problems that the next start will repair"))
+		return command.ExitError(exitRecoverable, errors.New("found problems that the next start will repair"))
 	case check.Corrupt:
-		return ExitError(exitCorrupt, errors.New("found corruption"))
+		return command.ExitError(exitCorrupt, errors.New("found corruption"))
 	}
 	return nil
 }
@@ -351,7 +352,7 @@ func (c *logCheck) findingLabel(g check.Severity) string {
 	)
 }
 
-// printFindings prints findings and changes. In the text output, file names are relative to dir.
+// PrintFindings prints findings and changes. In the text output, file names are relative to dir.
 func (c *logCheck) printFindings(dir string, findings []check.Finding, changes []check.Change) error {
 	for _, f := range findings {
 		if c.output == "json" {

@@ -9,22 +9,25 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/sys/build"
 )
 
-func newMan(h Host) *cobra.Command {
+func newMan(h command.Host) *cobra.Command {
 	return &cobra.Command{
 		Use:   "man DIR",
 		Short: "Generate a man page for each command",
 		Example: `  ottla man /usr/local/share/man/man1
   man ottla-topic-create`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return err
 			}
 			n, err := writeManuals(cmd.Root(), args[0])
 			if err == nil {
-				fmt.Fprintf(h.Out, h.wording().Pick("wrote %d man pages to %s\n", "%d pages are in %s\n"), n, args[0])
+				fmt.Fprintf(h.Out, h.Wording().Pick("wrote %d man pages to %s\n", "%d pages are in %s\n"), n, args[0])
 			}
 			return err
 		},
@@ -66,7 +69,7 @@ func manual(cmd *cobra.Command) string {
 		}
 	}
 	fmt.Fprintf(&b, ".TH %s 1 \"\" \"ottla %s\"\n.SH NAME\n%s \\- %s\n",
-		roff(strings.ToUpper(manualName(cmd))), version(), roff(manualName(cmd)), roff(cmd.Short))
+		roff(strings.ToUpper(manualName(cmd))), build.Name(), roff(manualName(cmd)), roff(cmd.Short))
 	block("SYNOPSIS", cmd.UseLine())
 	block("DESCRIPTION", cmd.Long)
 	options := func(title string, flags *pflag.FlagSet) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/migrate"
@@ -30,14 +31,14 @@ const migrateHooksLong = `
 --stop and --start are shell commands that stop the old program and start the new one. Without them,
 the command asks you to do that, and waits.`
 
-func newMigrate(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newMigrate(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "migrate",
 		Short: "Move a running Apache Kafka cluster to Ottla in place, or back",
 		Long:  migrateLong,
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newMigrateCheck(h, c), newMigrateCanary(h, c), newMigrateBrokers(h, c), newMigrateControllers(h, c),
 		newMigrateVerify(h, c), newMigrateBack(h, c), newMigrateFinish(h, c),
@@ -47,8 +48,8 @@ func newMigrate(h Host) *cobra.Command {
 
 // migration is one run of a command on the machine of a node.
 type migration struct {
-	h       Host
-	cluster *cluster
+	h       command.Host
+	cluster *command.Cluster
 	source  settingsSource
 
 	// The flags of the commands that replace the node's program.
@@ -69,7 +70,7 @@ type migration struct {
 
 // command completes cmd with the flags that select the node, and makes it call do.
 func (m *migration) command(cmd *cobra.Command, do func(context.Context) error) *cobra.Command {
-	cmd.Args = arguments(0, 0)
+	cmd.Args = command.Arguments(0, 0)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return m.run(cmd.Context(), do) }
 	cmd.Flags().StringVarP(&m.source.file, "config", "c", "", "`file` with the properties of the node on this machine")
 	m.source.flags(cmd)
@@ -78,7 +79,7 @@ func (m *migration) command(cmd *cobra.Command, do func(context.Context) error) 
 
 func (m *migration) run(ctx context.Context, do func(context.Context) error) (err error) {
 	if m.source.file == "" && !m.source.env {
-		return UsageErrorf("--config is required: the server.properties of the node on this machine; " +
+		return command.UsageErrorf("--config is required: the server.properties of the node on this machine; " +
 			"for a managed service, use `ottla standby`")
 	}
 	log := slog.New(slog.NewTextHandler(m.h.Err, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: withoutTime}))
@@ -89,7 +90,7 @@ func (m *migration) run(ctx context.Context, do func(context.Context) error) (er
 		return nodeObstacle(err)
 	}
 	defer m.site.Close()
-	return m.cluster.withAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
+	return m.cluster.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
 		m.admin = a
 		return do(ctx)
 	})
@@ -99,9 +100,9 @@ func (m *migration) run(ctx context.Context, do func(context.Context) error) (er
 func nodeObstacle(err error) error {
 	const text = "the node would not start with Ottla, and the cluster was not checked: %w"
 	if strings.Contains(strings.ToLower(err.Error()), "zookeeper") { // in its properties or its directories
-		return ExitError(3, fmt.Errorf(text+"\n%s", err, standbyInstead))
+		return command.ExitError(3, fmt.Errorf(text+"\n%s", err, standbyInstead))
 	}
-	return ExitError(3, fmt.Errorf(text, err))
+	return command.ExitError(3, fmt.Errorf(text, err))
 }
 
 // replacing is like command, for a command that replaces the node's program.
@@ -114,11 +115,11 @@ func (m *migration) replacing(cmd *cobra.Command, do func(context.Context) error
 	flags.BoolVar(&m.force, "force", false,
 		"stop the node even if partitions become unavailable, but never at the cost of the quorum")
 	flags.BoolVar(&m.outOfTurn, "out-of-turn", false, "do not wait for the nodes with lower IDs to go first")
-	executeFlag(cmd, &m.execute)
+	command.ExecuteFlag(cmd, &m.execute)
 	return m.command(cmd, do)
 }
 
-func newMigrateBrokers(h Host, c *cluster) *cobra.Command {
+func newMigrateBrokers(h command.Host, c *command.Cluster) *cobra.Command {
 	m := &migration{h: h, cluster: c}
 	return m.replacing(&cobra.Command{
 		Use:   "brokers",
@@ -135,7 +136,7 @@ replaces Kafka with Ottla, and waits until all its replicas are in sync. Run it 
 	})
 }
 
-func newMigrateControllers(h Host, c *cluster) *cobra.Command {
+func newMigrateControllers(h command.Host, c *command.Cluster) *cobra.Command {
 	m := &migration{h: h, cluster: c}
 	return m.replacing(&cobra.Command{
 		Use:   "controllers",
@@ -154,7 +155,7 @@ clients continue, but leaders cannot change.`,
 	})
 }
 
-func newMigrateBack(h Host, c *cluster) *cobra.Command {
+func newMigrateBack(h command.Host, c *command.Cluster) *cobra.Command {
 	m := &migration{h: h, cluster: c}
 	return m.replacing(&cobra.Command{
 		Use:   "back",
@@ -167,7 +168,7 @@ controller it hands the quorum back; until Kafka has started there, no controlle
 	}, func(ctx context.Context) error { return m.replace(ctx, migrate.Kafka) })
 }
 
-func newMigrateFinish(h Host, c *cluster) *cobra.Command {
+func newMigrateFinish(h command.Host, c *command.Cluster) *cobra.Command {
 	m := &migration{h: h, cluster: c}
 	cmd := m.command(&cobra.Command{
 		Use:   "finish",
@@ -176,7 +177,7 @@ func newMigrateFinish(h Host, c *cluster) *cobra.Command {
 tiered topics, and ottla migrate back is rejected. This cannot be undone. Run it once, on any node.`,
 		Example: "  ottla migrate finish --config server.properties --execute",
 	}, m.finish)
-	executeFlag(cmd, &m.execute)
+	command.ExecuteFlag(cmd, &m.execute)
 	return cmd
 }
 
@@ -198,7 +199,7 @@ func (m *migration) finish(ctx context.Context) error {
 	case !m.execute:
 		fmt.Fprintf(m.h.Out, "would end the way back to Apache Kafka on the controllers %v; this cannot be undone\n",
 			pending)
-		printDryRun(m.h)
+		m.h.PrintDryRun()
 		return nil
 	}
 	for _, v := range m.voters {

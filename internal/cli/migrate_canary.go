@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/migrate"
@@ -32,7 +33,7 @@ type canary struct {
 	execute bool
 }
 
-func newMigrateCanary(h Host, c *cluster) *cobra.Command {
+func newMigrateCanary(h command.Host, c *command.Cluster) *cobra.Command {
 	var k canary
 	var role string
 	cmd := &cobra.Command{
@@ -41,31 +42,31 @@ func newMigrateCanary(h Host, c *cluster) *cobra.Command {
 		Long:  canaryLong,
 		Example: `  ottla migrate canary 4 orders --execute
   ottla migrate canary 4 --role none --execute`,
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if k.broker, err = parseNodeID(args[0]); err != nil {
+			if k.broker, err = command.ParseNodeID(args[0]); err != nil {
 				return err
 			}
 			if role != "" {
 				if k.role, err = migrate.ParseRole(role); err != nil {
-					return UsageError(err)
+					return command.UsageError(err)
 				}
 			}
 			k.topics = args[1:]
 			if (len(k.topics) == 0) != (k.role == migrate.NoRole) {
-				return UsageErrorf("name the topics of the canary, or use --role none without topics")
+				return command.UsageErrorf("name the topics of the canary, or use --role none without topics")
 			}
-			return c.withState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
 				return k.run(ctx, h, a, s)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&role, "role", "", "follower, leader, coordinator or none (default: the next `role`)")
-	executeFlag(cmd, &k.execute)
+	command.ExecuteFlag(cmd, &k.execute)
 	return cmd
 }
 
-func (k *canary) run(ctx context.Context, h Host, a *admin.Client, s *admin.Cluster) error {
+func (k *canary) run(ctx context.Context, h command.Host, a *admin.Client, s *admin.Cluster) error {
 	// A canary that has failed must still be removable.
 	program := a.BrokerPrograms(ctx, []int32{k.broker})[k.broker]
 	if program == migrate.Kafka || program == migrate.Silent && k.role != migrate.NoRole {
@@ -81,7 +82,7 @@ func (k *canary) run(ctx context.Context, h Host, a *admin.Client, s *admin.Clus
 	}
 	if !k.execute {
 		fmt.Fprintf(h.Out, "broker %d would have the role %s\n", k.broker, k.role)
-		printDryRun(h)
+		h.PrintDryRun()
 		return nil
 	}
 	if len(plan.Moves) > 0 {
@@ -101,7 +102,7 @@ func (k *canary) run(ctx context.Context, h Host, a *admin.Client, s *admin.Clus
 }
 
 // partitionMoves returns a function that prints the progress of a reassignment when it changes.
-func partitionMoves(h Host) func(admin.Progress) {
+func partitionMoves(h command.Host) func(admin.Progress) {
 	var last admin.Progress
 	return func(p admin.Progress) {
 		if p != last && p.Done < p.Total {

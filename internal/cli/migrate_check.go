@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/baseline"
 	"ottla.dev/ottla/internal/client/health"
@@ -34,7 +35,7 @@ const quickUsage = "read only samples of the records, which misses gaps inside a
 
 const zooKeeperMigration = "zookeeper.metadata.migration.enable"
 
-func newMigrateCheck(h Host, c *cluster) *cobra.Command {
+func newMigrateCheck(h command.Host, c *command.Cluster) *cobra.Command {
 	m := &migration{h: h, cluster: c}
 	var baseline string
 	cmd := m.command(&cobra.Command{
@@ -86,7 +87,7 @@ func (m *migration) check(ctx context.Context, baseline string) error {
 		}
 	}
 	if len(obstacles) > 0 {
-		return ExitError(3, fmt.Errorf("found %s", human.Count(len(obstacles), "obstacle", "obstacles")))
+		return command.ExitError(3, fmt.Errorf("found %s", human.Count(len(obstacles), "obstacle", "obstacles")))
 	}
 	var others string
 	if len(view.Nodes) > 1 {
@@ -123,7 +124,7 @@ func (m *migration) nodeObstacles() []error {
 		obstacles = append(obstacles, fmt.Errorf("%s is true; finalize the migration from ZooKeeper first",
 			zooKeeperMigration))
 	}
-	if err := m.h.checkEmbedding(m.settings); err != nil {
+	if err := m.h.CheckEmbedding(m.settings); err != nil {
 		obstacles = append(obstacles, err)
 	}
 	return obstacles
@@ -217,7 +218,7 @@ func (m *migration) saveBaseline(ctx context.Context, name string) error {
 }
 
 // scanOptions returns options that print how much has been read, now and then.
-func scanOptions(h Host, quick bool) baseline.ScanOptions {
+func scanOptions(h command.Host, quick bool) baseline.ScanOptions {
 	reported := time.Now()
 	progress := func(p baseline.ScanProgress) {
 		if time.Since(reported) >= migrateProgress {
@@ -228,7 +229,7 @@ func scanOptions(h Host, quick bool) baseline.ScanOptions {
 	return baseline.ScanOptions{Quick: quick, Progress: progress}
 }
 
-func newMigrateVerify(h Host, c *cluster) *cobra.Command {
+func newMigrateVerify(h command.Host, c *command.Cluster) *cobra.Command {
 	var name string
 	var quick bool
 	cmd := &cobra.Command{
@@ -246,13 +247,13 @@ the command reads those records from every replica, unless --quick is given.
 The exit code is 3 if something differs or could not be compared, such as a sample that retention
 has deleted since. The command runs on any machine, in any phase.`,
 		Example: "  ottla migrate verify --baseline baseline.json",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			before, err := readBaseline(name)
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				v, err := baseline.Verify(ctx, a, before, scanOptions(h, quick))
 				if err != nil {
 					return err
@@ -268,7 +269,7 @@ has deleted since. The command runs on any machine, in any phase.`,
 
 func readBaseline(name string) (*migrate.Baseline, error) {
 	if name == "" {
-		return nil, UsageErrorf("--baseline is required; `ottla migrate check --baseline FILE` saves one")
+		return nil, command.UsageErrorf("--baseline is required; `ottla migrate check --baseline FILE` saves one")
 	}
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -284,14 +285,14 @@ func readBaseline(name string) (*migrate.Baseline, error) {
 	return baseline, nil
 }
 
-func printVerification(h Host, baseline *migrate.Baseline, v *baseline.Verification) error {
+func printVerification(h command.Host, baseline *migrate.Baseline, v *baseline.Verification) error {
 	counts := make(map[migrate.Outcome]int)
 	for _, f := range v.Findings {
 		counts[f.Outcome]++
 		fmt.Fprintf(h.Out, "%s: %s\n", f.Outcome, f.What)
 	}
 	if len(v.Findings) > 0 {
-		return ExitError(3, fmt.Errorf("not verified: %s, and %d could not be compared",
+		return command.ExitError(3, fmt.Errorf("not verified: %s, and %d could not be compared",
 			human.Count(counts[migrate.Differs], "difference", "differences"), counts[migrate.NotCompared]))
 	}
 	fmt.Fprintf(h.Out, "verified %s, %s, %s, %s of the baseline and %s\n",

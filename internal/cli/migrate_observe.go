@@ -55,7 +55,7 @@ func (m *migration) observeBrokers(ctx context.Context, view *migrationView, nod
 	}
 	if err != nil {
 		view.state = nil
-		view.unreadable = fmt.Errorf("the cluster cannot be read: %w", m.cluster.explain(err))
+		view.unreadable = fmt.Errorf("the cluster cannot be read: %w", m.cluster.Explain(err))
 		view.Objections = []string{view.unreadable.Error()}
 		return nil
 	}

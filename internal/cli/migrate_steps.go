@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/storage/format"
@@ -39,9 +40,11 @@ func (m *migration) replace(ctx context.Context, target migrate.Program) error {
 		case ok && m.execute:
 			return notYet.Error(), nil
 		case ok && !notYet.Forceable:
-			return "", ExitError(3, fmt.Errorf("the node cannot be taken out now: %w", err))
+			return "", command.ExitError(3, fmt.Errorf("the node cannot be taken out now: %w", err))
 		case ok:
-			return "", ExitError(3, fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err))
+			return "", command.ExitError(
+				3, fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err),
+			)
 		}
 		return "", err
 	})
@@ -58,7 +61,7 @@ func (m *migration) replace(ctx context.Context, target migrate.Program) error {
 		}
 	}
 	if !m.execute {
-		printDryRun(m.h)
+		m.h.PrintDryRun()
 		return nil
 	}
 	return m.printNext(ctx, target)

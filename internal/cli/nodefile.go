@@ -81,8 +81,3 @@ func (c *certificates) clientFile(name, servers string) []string {
 	}
 	return lines
 }
-
-// text returns the contents of a properties file with a leading comment.
-func text(comment string, lines []string) []byte {
-	return []byte("# " + comment + "\n" + strings.Join(lines, "\n") + "\n")
-}

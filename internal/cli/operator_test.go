@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -140,7 +141,7 @@ func TestConsumeReportsALostBroker(t *testing.T) {
 	c := ottlatest.NewCluster(t)
 	produce := func(line string) {
 		var errs strings.Builder
-		if cli.RunContext(t.Context(), cli.Host{
+		if cli.RunContext(t.Context(), command.Host{
 			Args: []string{"produce", "t", "-b", c.Bootstrap()[0]},
 			In:   strings.NewReader(line),
 			Out:  &errs,
@@ -156,7 +157,7 @@ func TestConsumeReportsALostBroker(t *testing.T) {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		cli.RunContext(ctx, cli.Host{Args: []string{"consume", "t", "-b", c.Bootstrap()[0]}, Out: &out, Err: &errs})
+		cli.RunContext(ctx, command.Host{Args: []string{"consume", "t", "-b", c.Bootstrap()[0]}, Out: &out, Err: &errs})
 	})
 	out.await(t, "first")
 	c.Stop(1)

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
@@ -65,8 +66,8 @@ type produceFlags struct {
 	highestPartition int32 // that a record has been addressed to
 }
 
-func newProduce(h Host) *cobra.Command {
-	c := new(cluster)
+func newProduce(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
 	var f produceFlags
 	var registry func(topic string) registryCoding
 	cmd := &cobra.Command{
@@ -80,31 +81,31 @@ func newProduce(h Host) *cobra.Command {
   ottla produce orders -i json --key '{id}' --value-as avro:order.avsc <orders.json
   seq 1000 | ottla produce load --key 'user-{line}' --value '{"n": {line}}'
   ottla consume orders --end -o json | ottla produce copy -i records`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeTopics(1),
+		ValidArgsFunction: c.CompleteTopics(1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			if acks := c.take("acks", "request.required.acks"); acks != "" && !cmd.Flags().Changed("acks") {
+			if acks := c.Take("acks", "request.required.acks"); acks != "" && !cmd.Flags().Changed("acks") {
 				f.acks = acks
 			}
-			codec := c.take("compression.type", "compression.codec")
+			codec := c.Take("compression.type", "compression.codec")
 			if codec != "" && !cmd.Flags().Changed("compression") {
 				f.compression = codec
 			}
 			f.nulls = cmd.Flags().Changed("null")
-			return c.explain(produce(cmd.Context(), h, c, args[0], f))
+			return c.Explain(produce(cmd.Context(), h, c, args[0], f))
 		},
 	}
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.Flags().StringVarP(&f.input, "input", "i", "lines", "input `format`: lines, json, csv or records")
 	cmd.Flags().StringVarP(
 		&f.separator, "separator", "s", "", "`text` that separates the key from the value, or CSV columns",
 	)
 	cmd.Flags().StringVarP(&f.key, "key", "k", "", "`layout` of the key, see above")
 	cmd.Flags().StringVar(&f.value, "value", "", "`layout` of the value, see above")
-	registry = h.registryFlag(cmd, c, true)
+	registry = registryFlag(h, cmd, c, true)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` to serialize keys in, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` to serialize values in, see above (default text)")
 	cmd.Flags().StringVar(
@@ -144,7 +145,9 @@ func newProduce(h Host) *cobra.Command {
 		"keep the spaces around unquoted CSV cells, even if the header has such spaces",
 	)
 	cmd.Flags().BoolVar(&f.csv.trimSpaces, "trim-spaces", false, "remove the spaces around unquoted CSV cells")
-	cmd.Flags().StringVarP(&f.compression, "compression", "z", "none", "`codec`: "+strings.Join(codecs, ", "))
+	cmd.Flags().StringVarP(
+		&f.compression, "compression", "z", "none", "`codec`: "+strings.Join(command.CompressionCodecs, ", "),
+	)
 	cmd.Flags().StringVar(&f.acks, "acks", "all", "`replicas` to wait for: all, 1 (the leader) or 0 (none)")
 	cmd.Flags().StringArrayVarP(
 		&f.headers, "header", "H", nil, "add a header to every record, as `key=value` (may be repeated)",
@@ -154,7 +157,7 @@ func newProduce(h Host) *cobra.Command {
 }
 
 func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
-	if err := checkCodec(f.compression); err != nil {
+	if err := command.CheckCodec(f.compression); err != nil {
 		return nil, err
 	}
 	opts := []kgo.Opt{
@@ -175,7 +178,7 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	case "0":
 		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	default:
-		return nil, UsageErrorf("invalid --acks %q: expected all, 1 or 0", f.acks)
+		return nil, command.UsageErrorf("invalid --acks %q: expected all, 1 or 0", f.acks)
 	}
 	if f.partition >= 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
@@ -185,7 +188,7 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	return opts, nil
 }
 
-func produce(ctx context.Context, h Host, c *cluster, topic string, f produceFlags) error {
+func produce(ctx context.Context, h command.Host, c *command.Cluster, topic string, f produceFlags) error {
 	opts, err := f.options(topic)
 	if err != nil {
 		return err
@@ -193,7 +196,7 @@ func produce(ctx context.Context, h Host, c *cluster, topic string, f produceFla
 	f.live = !isRegularFile(h.In)
 	terminal, typed := h.In.(io.Writer)
 	typed = typed && output.IsTerminal(terminal)
-	h.In = until(ctx, h.In)
+	h.In = command.CancelableReader(ctx, h.In)
 	next, err := newInput(h, f.inputFlags)
 	if err != nil {
 		return err
@@ -293,7 +296,7 @@ func writeDenied(topic string, missing bool, err error) error {
 	code, _ := errors.AsType[*kerr.Error](err)
 	return admin.WithMessage(err, fmt.Sprintf(
 		"the user is not authorized to %s topic %s (%s)\n%s",
-		action, topic, code.Message, onTopics(operations, []string{topic}).remedy(),
+		action, topic, code.Message, command.OnTopics(operations, []string{topic}).Remedy(),
 	))
 }
 
@@ -302,7 +305,7 @@ func headers(kvs []string) ([]kgo.RecordHeader, error) {
 	for _, kv := range kvs {
 		k, v, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, UsageErrorf("invalid --header %q: expected key=value", kv)
+			return nil, command.UsageErrorf("invalid --header %q: expected key=value", kv)
 		}
 		out = append(out, kgo.RecordHeader{Key: k, Value: []byte(v)})
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -51,12 +51,12 @@ type input func() (r *kgo.Record, fields fieldSource, err error)
 
 // newInput returns a function that reads the next record and applies the layouts and serialization
 // formats to it.
-func newInput(h Host, f inputFlags) (func() (*kgo.Record, error), error) {
-	keyAs, err := h.coding("key-as", f.keyAs, f.registry)
+func newInput(h command.Host, f inputFlags) (func() (*kgo.Record, error), error) {
+	keyAs, err := newCoding(h, "key-as", f.keyAs, f.registry)
 	if err != nil {
 		return nil, err
 	}
-	valueAs, err := h.coding("value-as", f.valueAs, f.registry)
+	valueAs, err := newCoding(h, "value-as", f.valueAs, f.registry)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func newInput(h Host, f inputFlags) (func() (*kgo.Record, error), error) {
 	value := parseTemplate(f.value, f.input)
 	next, err := f.open(h, valueAs, keyAs.isText() || valueAs.isText() || key.isJSON() || value.isJSON())
 	if err != nil {
-		return nil, UsageError(err)
+		return nil, command.UsageError(err)
 	}
 	return func() (*kgo.Record, error) {
 		r, fields, err := next()
@@ -130,26 +130,10 @@ func isRegularFile(in io.Reader) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// until returns a reader of in that fails with ctx's error once ctx is canceled. It does not return
-// io.EOF then, because the last line may be incomplete. A blocked terminal read cannot be canceled,
-// so a goroutine does the reading and may stay blocked until the program exits.
-func until(ctx context.Context, in io.Reader) io.Reader {
-	r, w := io.Pipe()
-	context.AfterFunc(ctx, func() { _ = w.CloseWithError(ctx.Err()) })
-	go func() {
-		_, err := io.CopyBuffer(struct{ io.Writer }{w}, struct{ io.Reader }{in}, make([]byte, inputBuffer))
-		_ = w.CloseWithError(err)
-	}()
-	return r
-}
-
-// inputBuffer is the size of the input read buffer, in bytes.
-const inputBuffer = 64 << 10
-
 // open returns the reader for the input format. If text is set, lines must be valid text, because
 // they become JSON.
-func (f *inputFlags) open(h Host, valueAs coding, text bool) (input, error) {
-	o := textfile.Options{Encoding: f.encoding, Warn: func(err error) { warning(h.Err, "%v", withRemedy(err)) }}
+func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, error) {
+	o := textfile.Options{Encoding: f.encoding, Warn: func(err error) { command.Warning(h.Err, "%v", withRemedy(err)) }}
 	if f.live {
 		o.Wait = lookAheadWait
 	}

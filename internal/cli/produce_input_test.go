@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"testing"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 // If an interrupt arrives in the middle of a line, the partial line is not produced as a record.
@@ -13,7 +15,7 @@ func TestPartialLineIsNotProduced(t *testing.T) {
 	in, typed := io.Pipe()
 	defer typed.Close()
 	go func() { _, _ = io.WriteString(typed, "one\ntw") }()
-	next, err := newInput(Host{In: until(ctx, in)}, inputFlags{input: "lines"})
+	next, err := newInput(command.Host{In: command.CancelableReader(ctx, in)}, inputFlags{input: "lines"})
 	if err != nil {
 		t.Fatal(err)
 	}

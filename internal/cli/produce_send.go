@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
@@ -61,9 +62,11 @@ type producer struct {
 	first                   atomic.Pointer[error]
 }
 
-func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, noAcks bool) (*producer, error) {
+func newProducer(
+	ctx context.Context, c *command.Cluster, topic string, opts []kgo.Opt, noAcks bool,
+) (*producer, error) {
 	p := &producer{batchBytes: maxBatchBytes}
-	first, err := c.client()
+	first, err := c.Client()
 	if err != nil {
 		return nil, err
 	}
@@ -88,18 +91,18 @@ func newProducer(ctx context.Context, c *cluster, topic string, opts []kgo.Opt, 
 		}
 	}
 	p.newLarge = func() (*kgo.Client, error) {
-		return c.client(slices.Concat(acked, []kgo.Opt{
-			kgo.ProducerBatchMaxBytes(maxRequestBytes), kgo.BrokerMaxWriteBytes(maxRequestBytes),
+		return c.Client(slices.Concat(acked, []kgo.Opt{
+			kgo.ProducerBatchMaxBytes(command.MaxRequestBytes), kgo.BrokerMaxWriteBytes(command.MaxRequestBytes),
 		})...)
 	}
-	p.client, err = c.client(slices.Concat(opts, []kgo.Opt{
+	p.client, err = c.Client(slices.Concat(opts, []kgo.Opt{
 		kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.MaxBufferedBytes(maxBuffered),
 	})...)
 	if err != nil {
 		return nil, err
 	}
 	p.waiting, p.stop = context.WithCancelCause(context.WithoutCancel(ctx))
-	go p.watch(ctx, c.timeout)
+	go p.watch(ctx, c.Timeout)
 	return p, nil
 }
 
@@ -143,7 +146,7 @@ func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (lim
 }
 
 // reportCreated says, once, that the first record has created the topic: its name may be a mistake.
-func (p *producer) reportCreated(ctx context.Context, h Host, topic string) {
+func (p *producer) reportCreated(ctx context.Context, h command.Host, topic string) {
 	if !p.newTopic || p.written.Load() == 0 {
 		return
 	}

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 // Ctrl-C ends an interactive produce while it is blocked reading the next line.
@@ -23,7 +24,7 @@ func TestInterruptEndsInteractiveProduce(t *testing.T) {
 	var errOutput bytes.Buffer
 	go func() {
 		defer close(ended)
-		cli.RunContext(ctx, cli.Host{
+		cli.RunContext(ctx, command.Host{
 			Args: []string{"produce", "typed", "-b", s.nodes[1].Addr("PLAINTEXT")},
 			In:   in,
 			Out:  io.Discard,

@@ -8,12 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-func newQuota(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newQuota(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "quota",
 		Short: "Manage quotas of users, client IDs and IP addresses",
 		Long: "Manages the quotas of users, client IDs and IP addresses. The quota types are:\n\n" +
@@ -25,7 +26,7 @@ func newQuota(h Host) *cobra.Command {
 			"The most specific quota applies: user with client ID, then user, then client ID. A named\n" +
 			"entity takes precedence over the default.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(newQuotaList(h, c), newQuotaSet(h, c), newQuotaRemove(h, c))
 	return cmd
 }
@@ -47,24 +48,24 @@ func (q *quotaOf) flags(cmd *cobra.Command) {
 func (q *quotaOf) check() error {
 	switch {
 	case q.QuotaEntity == admin.QuotaEntity{}:
-		return UsageErrorf("missing quota entity: specify --user, --client, both, or --ip")
+		return command.UsageErrorf("missing quota entity: specify --user, --client, both, or --ip")
 	case q.IP != "" && q.User+q.Client != "":
-		return UsageErrorf("--ip cannot be combined with --user or --client")
+		return command.UsageErrorf("--ip cannot be combined with --user or --client")
 	}
 	return nil
 }
 
-func newQuotaList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newQuotaList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var of quotaOf
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List quotas",
 		Long:    "Lists quotas. Columns: user, client ID, IP address, quota, value.",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				items, err := a.ListQuotas(ctx, of.QuotaEntity)
 				if err != nil {
 					return err
@@ -74,49 +75,49 @@ func newQuotaList(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	of.flags(cmd)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newQuotaSet(h Host, c *cluster) *cobra.Command {
+func newQuotaSet(h command.Host, c *command.Cluster) *cobra.Command {
 	var of quotaOf
 	cmd := &cobra.Command{
 		Use:   "set QUOTA=VALUE…",
 		Short: "Set quotas for a user, a client ID, both, or an IP address",
 		Example: "  ottla quota set --user alice producer_byte_rate=1048576\n" +
 			"  ottla quota set --user '<default>' --client '<default>' request_percentage=50",
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ops []admin.QuotaChange
 			for _, a := range args {
 				key, text, _ := strings.Cut(a, "=")
 				value, err := strconv.ParseFloat(text, 64)
 				if err != nil || value <= 0 {
-					return UsageErrorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a)
+					return command.UsageErrorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a)
 				}
 				ops = append(ops, admin.QuotaChange{Key: key, Value: value})
 			}
-			return c.alterQuotas(cmd.Context(), h, &of, ops)
+			return alterQuotas(cmd.Context(), c, h, &of, ops)
 		},
 	}
 	of.flags(cmd)
 	return cmd
 }
 
-func newQuotaRemove(h Host, c *cluster) *cobra.Command {
+func newQuotaRemove(h command.Host, c *command.Cluster) *cobra.Command {
 	var of quotaOf
 	cmd := &cobra.Command{
 		Use:     "remove QUOTA…",
 		Aliases: []string{"rm"},
 		Short:   "Remove quotas from a user, a client ID, both, or an IP address",
 		Example: "  ottla quota remove --user alice producer_byte_rate",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ops []admin.QuotaChange
 			for _, key := range args {
 				ops = append(ops, admin.QuotaChange{Key: key, Remove: true})
 			}
-			return c.alterQuotas(cmd.Context(), h, &of, ops)
+			return alterQuotas(cmd.Context(), c, h, &of, ops)
 		},
 	}
 	of.flags(cmd)
@@ -124,12 +125,12 @@ func newQuotaRemove(h Host, c *cluster) *cobra.Command {
 }
 
 // alterQuotas sets and removes quotas of one entity, and prints each change.
-func (c *cluster) alterQuotas(ctx context.Context, h Host, of *quotaOf, ops []admin.QuotaChange) error {
+func alterQuotas(ctx context.Context, c *command.Cluster, h command.Host, of *quotaOf, ops []admin.QuotaChange) error {
 	if err := of.check(); err != nil {
 		return err
 	}
 	entity := of.QuotaEntity
-	return c.withAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
+	return c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
 		if err := a.AlterQuotas(ctx, entity, ops); err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/test/suite"
 )
@@ -66,7 +67,7 @@ func TestConsumeNamesDoctorIfTheGroupHasNoCoordinator(t *testing.T) {
 	defer wg.Wait()
 	defer cancel()
 	wg.Go(func() {
-		cli.RunContext(ctx, cli.Host{
+		cli.RunContext(ctx, command.Host{
 			Args: []string{"consume", "t", "-g", "g", "--timeout", "3s", "-b", s.nodes[1].Addr("PLAINTEXT")},
 			Out:  &out,
 			Err:  &errs,

@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/history"
@@ -45,10 +46,10 @@ const restoreExample = `  ottla restore s3://backups/prod --config server.proper
 
 // restoreCommand holds the flags of `ottla restore`.
 type restoreCommand struct {
-	Host
-	form
+	command.Host
+	command.Output
 	src     settingsSource
-	running cluster // for --as and end-rehearsal
+	running command.Cluster // for --as and end-rehearsal
 
 	location    objstore.Location
 	cluster     string
@@ -67,7 +68,7 @@ type restoreCommand struct {
 	display      sync.Mutex // orders the progress bar and the notices of an outage
 }
 
-func newRestore(h Host) *cobra.Command {
+func newRestore(h command.Host) *cobra.Command {
 	c := &restoreCommand{Host: h}
 	cmd := c.command()
 	cmd.AddCommand(newEndRehearsal(h, &c.running))
@@ -75,7 +76,7 @@ func newRestore(h Host) *cobra.Command {
 }
 
 // NewStorageRestore returns `ottla storage restore`, a second name of `ottla restore` without its subcommands.
-func NewStorageRestore(h Host) *cobra.Command {
+func NewStorageRestore(h command.Host) *cobra.Command {
 	c := &restoreCommand{Host: h}
 	return c.command()
 }
@@ -86,29 +87,32 @@ func (c *restoreCommand) command() *cobra.Command {
 		Short:   "Restore a cluster or a topic from a backup",
 		Long:    restoreLong,
 		Example: restoreExample,
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.location.URL = args[0]
-			if !isMissing(args[0]) { // anything else may be a bucket without its s3://
+			if !command.IsMissing(args[0]) { // anything else may be a bucket without its s3://
 				c.location.URL = storeURL(args[0])
 			}
 			if err := c.parse(); err != nil {
-				return UsageError(err)
+				return command.UsageError(err)
 			}
 			if c.as == "" && (cmd.Flags().Changed("bootstrap-server") || cmd.Flags().Changed("profile")) {
-				return UsageErrorf("to restore into a running cluster, add --topic NAME --as NEW_NAME")
+				return command.UsageErrorf("to restore into a running cluster, add --topic NAME --as NEW_NAME")
 			}
 			return c.reportFailure(c.run(cmd.Context()))
 		},
 	}
 	c.flags(cmd)
-	groupFlags(cmd, []flagSection{
-		{"Actions (default: print the plan):", "execute list verify abandon release retire"},
-		{"What to restore:", "at cluster history topic without-secrets skip-damaged trust-tiered"},
-		{"This node:", "config env set override"},
-		{"The new cluster:", "brokers controllers rehearsal download reuse-offsets no-expiry no-store"},
-		{"One topic into a running cluster:", "as bootstrap-server profile command-config command-property timeout"},
-		{"Object store:", "endpoint region sse sse-kms-key-id store-timeout"},
+	command.GroupFlags(cmd, []command.FlagSection{
+		{Title: "Actions (default: print the plan):", Flags: "execute list verify abandon release retire"},
+		{Title: "What to restore:", Flags: "at cluster history topic without-secrets skip-damaged trust-tiered"},
+		{Title: "This node:", Flags: "config env set override"},
+		{Title: "The new cluster:", Flags: "brokers controllers rehearsal download reuse-offsets no-expiry no-store"},
+		{
+			Title: "One topic into a running cluster:",
+			Flags: "as bootstrap-server profile command-config command-property timeout",
+		},
+		{Title: "Object store:", Flags: "endpoint region sse sse-kms-key-id store-timeout"},
 	})
 	return cmd
 }
@@ -118,7 +122,7 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.StringVarP(&c.src.file, "config", "c", "",
 		"properties `file` of the node (default: the built-in configuration of 'ottla serve')")
 	c.src.flags(cmd)
-	executeFlag(cmd, &c.execute)
+	command.ExecuteFlag(cmd, &c.execute)
 	flags.BoolVar(&c.list, "list", false, "list the restore points")
 	flags.BoolVar(&c.verify, "verify", false, "read the whole restore point and check it, without restoring it")
 	flags.BoolVar(&c.abandon, "abandon", false, "cancel a restore that has prepared only some of the nodes")
@@ -146,8 +150,8 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.StringVar(&c.location.SSEAlgorithm, "sse", "",
 		"server-side encryption `algorithm` for writes: AES256 or aws:kms (default: ottla.tier.sse.algorithm)")
 	flags.StringVar(&c.location.SSEKMSKeyID, "sse-kms-key-id", "", "KMS `key` for --sse aws:kms")
-	c.flag(cmd)
-	c.running.flags(cmd)
+	c.AddFlag(cmd)
+	c.running.AddFlags(cmd)
 	cmd.MarkFlagsMutuallyExclusive("execute", "list", "verify", "abandon")
 	for _, other := range []string{"list", "verify", "abandon", "brokers", "controllers", "download", "no-store"} {
 		cmd.MarkFlagsMutuallyExclusive("as", other)
@@ -162,9 +166,9 @@ func (c *restoreCommand) parse() (err error) {
 	r := &c.request
 	r.Cluster = model.ClusterID(c.cluster)
 	r.History = history.ID(c.history)
-	r.Warn = func(err error) { warning(c.Err, "%v", err) }
+	r.Warn = func(err error) { command.Warning(c.Err, "%v", err) }
 	if c.at != "" {
-		if r.At, err = parseInstant(c.at, time.Now()); err != nil {
+		if r.At, err = command.ParseInstant(c.at, time.Now()); err != nil {
 			return fmt.Errorf("invalid --at %q: expected a time such as 2026-11-01T09:30:00Z, or an age such as 2h",
 				c.at)
 		}
@@ -261,7 +265,7 @@ func (c *restoreCommand) survey(ctx context.Context) (*restore.Survey, error) {
 
 func (c *restoreCommand) warnUnreadable(err error) {
 	if err != nil {
-		warning(c.Err, "skipping restore points that cannot be read: %v", err)
+		command.Warning(c.Err, "skipping restore points that cannot be read: %v", err)
 	}
 }
 
@@ -321,7 +325,7 @@ func (c *restoreCommand) key(p *point.Point) string {
 }
 
 func (c *restoreCommand) warnExposedKey() {
-	warning(c.Err, "the secrets of this restore point are not protected: its key is the text of an unresolved "+
+	command.Warning(c.Err, "the secrets of this restore point are not protected: its key is the text of an unresolved "+
 		"reference in ottla.backup.key, so anyone who can read the store can decrypt them; change those passwords")
 }
 
@@ -344,9 +348,11 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	switch {
 	case p.Secrets.Count() == 0 || reader.Unsealed():
 	case p.Secrets.Key == nil:
-		warning(c.Err, "%s", secretsLeftOut(p))
+		command.Warning(c.Err, "%s", secretsLeftOut(p))
 	default:
-		warning(c.Err, "the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
+		command.Warning(
+			c.Err, "the secrets were not decrypted; to check the key, pass properties with ottla.backup.key",
+		)
 	}
 	if !c.IsText() {
 		return c.Print(c.Out, []pointRow{newPointRow(p)})
@@ -381,9 +387,9 @@ func (c *restoreCommand) releasePins(ctx context.Context) error {
 	for _, pin := range pins {
 		fmt.Fprintf(c.Out, "release point %s of cluster %s\n", pin.Point, pin.Cluster)
 	}
-	warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
+	command.Warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
 	if !c.execute {
-		printDryRun(c.Host)
+		c.Host.PrintDryRun()
 		return nil
 	}
 	return found.Release(ctx, c.request.Store, by)
@@ -406,9 +412,9 @@ func (c *restoreCommand) restoreNode(ctx context.Context) error {
 	}
 	if !c.execute {
 		if p.Obstacle != nil {
-			warning(c.Err, "--execute will fail: %v", p.Obstacle)
+			command.Warning(c.Err, "--execute will fail: %v", p.Obstacle)
 		}
-		printDryRun(c.Host)
+		c.Host.PrintDryRun()
 		return nil
 	}
 	progress, end := c.progress("restored")

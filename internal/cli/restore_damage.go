@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -46,7 +47,7 @@ func (c *restoreCommand) waitForStore() {
 		if output.IsTerminal(c.Err) {
 			fmt.Fprint(c.Err, "\r\x1b[K") // erases the progress bar
 		}
-		warning(c.Err, "waiting for the store, for up to %v: %v", timeout, cause)
+		command.Warning(c.Err, "waiting for the store, for up to %v: %v", timeout, cause)
 	})
 }
 
@@ -94,9 +95,9 @@ func (c *restoreCommand) printDamage(damage []point.Damage) error {
 		fmt.Fprintln(c.report(), " ", output.Escape(d.String()))
 	}
 	if hasLosses(damage) {
-		warning(c.Err, "the restore has losses, which --skip-damaged has accepted; keep their list")
+		command.Warning(c.Err, "the restore has losses, which --skip-damaged has accepted; keep their list")
 	} else {
-		warning(c.Err, "the restore point is damaged, but nothing that was requested is lost")
+		command.Warning(c.Err, "the restore point is damaged, but nothing that was requested is lost")
 	}
 	return c.printDamageReport(damage)
 }

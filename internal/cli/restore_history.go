@@ -29,7 +29,7 @@ func (c *restoreCommand) printHistory(p *restore.Plan) {
 	if p.Rehearsal {
 		printFact(c.Out, "Rehearsal",
 			"the new cluster runs no connector or Iceberg catalog, and writes no restore point",
-			fmt.Sprintf("`%s restore end-rehearsal` ends that", c.ottla()))
+			fmt.Sprintf("`%s restore end-rehearsal` ends that", c.Name()))
 	}
 }
 
@@ -45,7 +45,7 @@ func (c *restoreCommand) retireHistory(ctx context.Context) error {
 	fmt.Fprintf(c.Out, "retire history %s; its points stay, and --history still selects them\n",
 		restore.DescribeHistory(last.History))
 	if !c.execute {
-		printDryRun(c.Host)
+		c.Host.PrintDryRun()
 		return nil
 	}
 	return restore.Retire(ctx, c.request.Store, last)

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -55,7 +56,7 @@ func TestPointDoesNotExpireWhileItsRestoreIsPlanned(t *testing.T) {
 	} {
 		store := &holdCounter{Store: files}
 		var out strings.Builder
-		code := cli.Run(cli.Host{
+		code := cli.Run(command.Host{
 			Args: append([]string{"storage", "restore", "s3://bucket"}, c.args...),
 			Out:  &out,
 			Err:  &out,

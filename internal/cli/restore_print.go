@@ -307,5 +307,5 @@ func (c *restoreCommand) printPrepared(p *restore.Plan, result restore.Result) {
 			human.IDs(p.Remaining))
 		return
 	}
-	fmt.Fprintf(w, "all nodes are prepared; start them with `%s serve`\n", c.ottla())
+	fmt.Fprintf(w, "all nodes are prepared; start them with `%s serve`\n", c.Name())
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-func newEndRehearsal(h Host, c *cluster) *cobra.Command {
+func newEndRehearsal(h command.Host, c *command.Cluster) *cobra.Command {
 	var execute bool
 	cmd := &cobra.Command{
 		Use:   "end-rehearsal",
@@ -21,18 +22,18 @@ func newEndRehearsal(h Host, c *cluster) *cobra.Command {
 Iceberg catalog then use the same systems as the cluster that was backed up, so stop that one first.
 This cannot be undone.`,
 		Example: "  ottla restore end-rehearsal --execute",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				return endRehearsal(ctx, h, client, execute)
 			})
 		},
 	}
-	executeFlag(cmd, &execute)
+	command.ExecuteFlag(cmd, &execute)
 	return cmd
 }
 
-func endRehearsal(ctx context.Context, h Host, client *kgo.Client, execute bool) error {
+func endRehearsal(ctx context.Context, h command.Host, client *kgo.Client, execute bool) error {
 	switch err := backupop.CheckNoRehearsal(ctx, client); {
 	case err == nil:
 		fmt.Fprintln(h.Out, "the cluster is not a rehearsal")
@@ -41,8 +42,8 @@ func endRehearsal(ctx context.Context, h Host, client *kgo.Client, execute bool)
 		return err
 	case !execute:
 		fmt.Fprintln(h.Out, "end the rehearsal: start the connectors, the Iceberg catalog and backups")
-		warning(h.Err, "they use the same systems as the cluster that was backed up")
-		printDryRun(h)
+		command.Warning(h.Err, "they use the same systems as the cluster that was backed up")
+		h.PrintDryRun()
 		return nil
 	}
 	if _, err := operation.Call[bool](ctx, client, backupop.EndRehearsal, struct{}{}); err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -34,24 +35,24 @@ const (
 
 // restoreTopic copies one topic of a restore point into a running cluster.
 func (c *restoreCommand) restoreTopic(ctx context.Context) error {
-	client, err := c.running.client()
+	client, err := c.running.Client()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 	job := &topicRestore{restoreCommand: c, client: client, admin: kadm.NewClient(client)}
 	if err := job.findInterrupted(ctx); err != nil {
-		return c.running.explain(err)
+		return c.running.Explain(err)
 	}
 	p, err := job.open(ctx)
 	if err != nil {
 		return err
 	}
 	if err := job.plan(ctx, p); err != nil {
-		return c.running.explain(err)
+		return c.running.Explain(err)
 	}
 	if !c.execute {
-		printDryRun(c.Host)
+		c.Host.PrintDryRun()
 		return nil
 	}
 	return job.run(ctx, p)
@@ -80,7 +81,7 @@ func (r *topicRestore) findInterrupted(ctx context.Context) error {
 	if cache, err := os.UserCacheDir(); err == nil {
 		r.target.State = restore.StateDir{FS: r.request.FS, Path: filepath.Join(cache, "ottla", "restore")}
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.running.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.running.Timeout)
 	defer cancel()
 	resp, err := r.metadata(ctx)
 	if err != nil || len(resp.Topics) == 0 || resp.Topics[0].ErrorCode != 0 || r.target.State.FS == nil {
@@ -129,7 +130,7 @@ func (r *topicRestore) open(ctx context.Context) (p *point.Point, err error) {
 // plan checks that the cluster accepts the new topic, and prints the plan.
 func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	reading := ctx // the cluster's timeout does not apply to the store
-	ctx, cancel := context.WithTimeout(ctx, r.running.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.running.Timeout)
 	defer cancel()
 	plan := restorePlan{
 		Point: newPointRow(p),
@@ -170,7 +171,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	if r.topic.ReplicationFactor > 0 {
 		replicas = human.Count(r.topic.ReplicationFactor, "replica", "replicas")
 	}
-	printFact(r.Out, "New topic", fmt.Sprintf("%s at %s, with %s of each partition", r.as, r.running.servers, replicas))
+	printFact(r.Out, "New topic", fmt.Sprintf("%s at %s, with %s of each partition", r.as, r.running.Servers, replicas))
 	if r.interrupted != nil {
 		printFact(r.Out, "Started", "earlier; this run continues that restore")
 	}
@@ -225,11 +226,11 @@ func (r *topicRestore) begin(ctx context.Context, p *point.Point) error {
 	if err := r.topic.Check(); err != nil || r.interrupted != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.running.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.running.Timeout)
 	defer cancel()
 	created, err := r.create(ctx, r.admin.CreateTopics)
 	if err != nil {
-		return r.running.explain(err)
+		return r.running.Explain(err)
 	}
 	r.target.ID = model.UUID(created.ID)
 	err = errors.New("the user has no cache directory")
@@ -242,7 +243,7 @@ func (r *topicRestore) begin(ctx context.Context, p *point.Point) error {
 		})
 	}
 	if err != nil {
-		warning(r.Err, "this restore cannot be resumed: %v; set XDG_CACHE_HOME to a writable directory", err)
+		command.Warning(r.Err, "this restore cannot be resumed: %v; set XDG_CACHE_HOME to a writable directory", err)
 		r.target.State = restore.StateDir{}
 	}
 	return nil
@@ -257,7 +258,7 @@ func (r *topicRestore) run(ctx context.Context, p *point.Point) error {
 	err := r.topic.CopyTo(ctx, r.target, progress)
 	end()
 	if err == nil {
-		err = r.running.explain(r.raiseStarts(ctx))
+		err = r.running.Explain(r.raiseStarts(ctx))
 	}
 	if err != nil {
 		return r.fail(ctx, err)
@@ -285,7 +286,7 @@ func (r *topicRestore) fail(ctx context.Context, err error) error {
 	case r.target.State.FS != nil:
 		return fmt.Errorf("%w\nTopic %q is incomplete; another run on this machine continues it", err, r.as)
 	}
-	deleting, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.running.timeout)
+	deleting, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.running.Timeout)
 	defer cancel()
 	if _, failed := r.admin.DeleteTopic(deleting, r.as); failed != nil {
 		return fmt.Errorf("%w\nTopic %q is incomplete; delete it before you try again", err, r.as)
@@ -324,7 +325,7 @@ func (r *topicRestore) raiseStarts(ctx context.Context) error {
 	for _, p := range r.topic.Partitions {
 		starts.AddOffset(r.as, p.Index, int64(p.Start), -1)
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(r.running.timeout, time.Minute))
+	ctx, cancel := context.WithTimeout(ctx, max(r.running.Timeout, time.Minute))
 	defer cancel()
 	responses, err := r.admin.DeleteRecords(ctx, starts)
 	if err == nil {

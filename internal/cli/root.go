@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.
@@ -37,8 +39,8 @@ func helpSections() []helpSection {
 	}
 }
 
-func newRoot(h Host) *cobra.Command {
-	root := group(&cobra.Command{
+func newRoot(h command.Host) *cobra.Command {
+	root := command.Group(&cobra.Command{
 		Use:           "ottla",
 		Short:         "An Apache Kafka-compatible broker and its tools in one binary",
 		Long:          rootLong,

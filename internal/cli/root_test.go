@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 func TestHelpListsEachCommandUnderATask(t *testing.T) {
 	aboutTheProgram := []string{"completion", "help", "man", "version"}
-	for _, cmd := range cli.Tree(cli.Host{}).Commands() {
+	for _, cmd := range cli.Tree(command.Host{}).Commands() {
 		if cmd.GroupID == "" && !slices.Contains(aboutTheProgram, cmd.Name()) {
 			t.Errorf("%s is in none of helpSections", cmd.Name())
 		}
@@ -18,7 +19,7 @@ func TestHelpListsEachCommandUnderATask(t *testing.T) {
 }
 
 func TestBothNamesOfACommandHaveTheSameFlags(t *testing.T) {
-	root := cli.Tree(cli.Host{})
+	root := cli.Tree(command.Host{})
 	flags := func(path string) string {
 		cmd, rest, err := root.Find(strings.Fields(path))
 		if err != nil || len(rest) > 0 {

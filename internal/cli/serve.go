@@ -13,10 +13,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/standby"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/logwriter"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -52,7 +57,7 @@ const closeTimeout = 30 * time.Second
 // servicesCloseTimeout limits the shutdown of the services inside a node, which precedes its own.
 const servicesCloseTimeout = 15 * time.Second
 
-func newServe(h Host) *cobra.Command {
+func newServe(h command.Host) *cobra.Command {
 	src := settingsSource{services: h.Services != nil}
 	var quiet bool
 	var level slog.Level
@@ -63,7 +68,7 @@ func newServe(h Host) *cobra.Command {
 		Example: `  ottla serve
   ottla serve server.properties
   ottla serve --set listeners=PLAINTEXT://127.0.0.1:19092,CONTROLLER://127.0.0.1:19093`,
-		Args: arguments(0, 1),
+		Args: command.Arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) (failure error) {
 			configLevel := level
 			if src.env && !cmd.Flags().Changed("log-level") {
@@ -79,7 +84,7 @@ func newServe(h Host) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := h.checkEmbedding(s); err != nil {
+			if err := h.CheckEmbedding(s); err != nil {
 				return err
 			}
 			if inContainer() {
@@ -96,17 +101,17 @@ func newServe(h Host) *cobra.Command {
 				}
 			}
 			if src.env {
-				if err := formatFromEnvironment(s, src.environment, h.keepsClusterID(), log); err != nil {
+				if err := formatFromEnvironment(s, src.environment, keepsClusterID(h), log); err != nil {
 					return err
 				}
 			}
-			limitMemory(log)
-			self := Node{
+			command.LimitMemory(log)
+			self := local.Node{
 				Settings:    s,
 				File:        src.file,
 				Referenced:  append(src.referenced, s.Keytabs()...),
 				Log:         log,
-				defaultHTTP: src.defaultHTTP,
+				DefaultHTTP: src.defaultHTTP,
 			}
 			return serve(cmd.Context(), h, self, quiet)
 		},
@@ -117,13 +122,13 @@ func newServe(h Host) *cobra.Command {
 	return cmd
 }
 
-func serve(ctx context.Context, h Host, self Node, quiet bool) error {
+func serve(ctx context.Context, h command.Host, self local.Node, quiet bool) error {
 	began := time.Now()
 	s := self.Settings
 	log := self.Log
 	cfg := node.Config{Settings: s, Log: log, S3: h.S3, Progress: recoveryProgress(h.Err, began)}
-	if self.defaultHTTP {
-		cfg.HTTPFallback = FreeAddress
+	if self.DefaultHTTP {
+		cfg.HTTPFallback = local.FreeAddress
 	}
 	n, err := node.Open(ctx, cfg)
 	if err != nil && ctx.Err() != nil {
@@ -134,15 +139,15 @@ func serve(ctx context.Context, h Host, self Node, quiet bool) error {
 		return err
 	}
 	var moved []condition.Part
-	if key := config.OttlaHTTPListener; self.defaultHTTP && n.HTTPAddr() != s.String(key) {
-		moved = append(moved, MovedListener("http", key, s.String(key), "http://"+n.HTTPAddr()))
+	if key := config.OttlaHTTPListener; self.DefaultHTTP && n.HTTPAddr() != s.String(key) {
+		moved = append(moved, local.MovedListener("http", key, s.String(key), "http://"+n.HTTPAddr()))
 		log.Warn("listener http: " + moved[0].Cause + "; " + moved[0].Fix)
 		n.AddParts(func() []condition.Part { return moved })
 	}
 	self.Addr = n.Addr
 	self.Running = n
-	stopStandbys := self.startStandbys()
-	var services Embedded
+	stopStandbys := startStandbys(self)
+	var services local.Embedded
 	var failed error
 	if h.Services != nil {
 		self.S3 = h.S3
@@ -191,10 +196,12 @@ func recoveryProgress(w io.Writer, began time.Time) func(open, total int) {
 	}
 }
 
-func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved []condition.Part, took time.Duration) {
+func printReady(
+	h command.Host, s *config.Config, n *node.Node, services local.Embedded, moved []condition.Part, took time.Duration,
+) {
 	w := h.Out
 	fmt.Fprintf(w, "ottla %s, Apache Kafka %s protocol: node %d of cluster %s\n\n",
-		version(), kafkaRelease, s.NodeID(), n.ClusterID())
+		build.Name(), build.KafkaRelease, s.NodeID(), n.ClusterID())
 	for _, l := range s.BrokerListeners() {
 		fmt.Fprintf(w, "  clients     %s (%s)\n", n.Addr(l.Name), l.Name)
 	}
@@ -207,12 +214,12 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved
 	if services != nil {
 		services.PrintAddresses(w)
 	}
-	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s, h.wording()))
-	for _, e := range s.Exposed(h.wording()) { // also logged, but the log level may hide it
+	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s, h.Wording()))
+	for _, e := range s.Exposed(h.Wording()) { // also logged, but the log level may hide it
 		fmt.Fprintf(w, "\nWARNING: %s.\n", e.Text)
 	}
 	for _, part := range moved {
-		PrintProblem(w, part)
+		local.PrintProblem(w, part)
 	}
 	if services != nil {
 		services.PrintWarnings(w)
@@ -221,7 +228,7 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved
 	to := ""
 	login := ""
 	if ls := s.BrokerListeners(); len(ls) > 0 {
-		if addr := reachable(n.Addr(ls[0].Name)); addr != defaultServer {
+		if addr := reachable(n.Addr(ls[0].Name)); addr != command.DefaultServer {
 			to = " -b " + addr
 		}
 		admin := filepath.Join(filepath.Dir(s.String(config.SSLKeystoreLocation)), administrator+".properties")
@@ -242,7 +249,7 @@ func printReady(h Host, s *config.Config, n *node.Node, services Embedded, moved
 		w,
 		"  %[1]s topic create hello%[2]s\n  echo 'Hello, Kafka' | %[1]s produce hello%[2]s\n"+
 			"  %[1]s consume hello%[2]s\n\n%[3]sStop with Ctrl-C.\n",
-		h.ottla(),
+		h.Name(),
 		to,
 		login,
 	)
@@ -268,4 +275,12 @@ func durability(s *config.Config, w human.Wording) string {
 	}
 	return w.Pick("flushed by the operating system, as in Apache Kafka; an ack comes before the flush",
 		"flushed by the operating system, as Apache Kafka does; an ack comes before that")
+}
+
+// startStandbys lets a broker take part in the standbys of its cluster.
+func startStandbys(n local.Node) (stop func()) {
+	if n.Running.Broker() == nil {
+		return func() {}
+	}
+	return standby.Start(standby.Config{Node: n.Running, Local: n.SelfOptions(), FS: vfs.OS(), Log: n.Log}).Close
 }

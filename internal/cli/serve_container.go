@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -66,8 +67,8 @@ func containerLogLevel() slog.Level {
 // keepsClusterID reports whether the ID in formatted log directories wins over CLUSTER_ID. Testcontainers for Go sets
 // that variable, but formats the directories with a random ID. That works in Kafka's images, where only one step of the
 // start script reads the variable. The scripts in deploy/image report that the step was left out.
-func (h Host) keepsClusterID() bool {
-	return h.asKafkaScript || os.Getenv("OTTLA_KEEP_CLUSTER_ID") == "true"
+func keepsClusterID(h command.Host) bool {
+	return h.AsKafkaScript || os.Getenv("OTTLA_KEEP_CLUSTER_ID") == "true"
 }
 
 // formatFromEnvironment formats a new node's log directories with the cluster ID, the initial
@@ -124,7 +125,7 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, keepID boo
 		return fmt.Errorf("KAFKA_INITIAL_CONTROLLERS: %w", err)
 	}
 	log.Info("formatting the log directories", "cluster_id", id, "scram_credentials", len(begin.users))
-	return formatLogDirs(Host{Out: io.Discard}, &begin, id, true)
+	return formatLogDirs(command.Host{Out: io.Discard}, &begin, id, true)
 }
 
 // becomeDataOwner makes a process that runs as root continue as the user who owns the data: 1000

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -33,7 +35,7 @@ type settingsSource struct {
 	services bool // the program has services to offer
 
 	// load sets these fields.
-	referenced  readFiles           // the files that were read for secrets
+	referenced  command.ReadFiles   // the files that were read for secrets
 	environment *config.Environment // empty without env
 	backupKey   string              // as written, with its references
 	defaultHTTP bool                // the HTTP listener has the built-in loopback address
@@ -64,12 +66,12 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 		return nil, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(props)) {
-		if _, known := config.Lookup(key); known && isQuoted(strings.TrimSpace(props[key])) {
+		if _, known := config.Lookup(key); known && command.IsQuoted(strings.TrimSpace(props[key])) {
 			log.Warn("the quotes around a property's value are part of the value", "property", key)
 		}
 	}
 	src.backupKey = strings.TrimSpace(props[string(config.OttlaBackupKey)])
-	props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.read})
+	props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: src.referenced.Read})
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +79,10 @@ func (src *settingsSource) load(log *slog.Logger) (*config.Config, error) {
 		src.addServiceDefaults(props, ours)
 	}
 	const httpKey = string(config.OttlaHTTPListener)
-	src.defaultHTTP = ours[httpKey] && props[httpKey] == DefaultHTTPAddress
+	src.defaultHTTP = ours[httpKey] && props[httpKey] == local.DefaultHTTPAddress
 	load := config.LoadOffline
 	if !src.offline {
-		load = config.ReadJVM(config.Sources{Env: src.javaOptions, ReadFile: src.referenced.read}).Load
+		load = config.ReadJVM(config.Sources{Env: src.javaOptions, ReadFile: src.referenced.Read}).Load
 	}
 	s, warnings, err := load(props)
 	for _, w := range warnings {
@@ -114,7 +116,7 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 	withoutFile := src.file == "" || src.env && len(props) == 0
 	src.environment = new(config.Environment)
 	if src.env {
-		if src.environment, err = config.ReadEnvironment(os.Environ(), props, src.referenced.read); err != nil {
+		if src.environment, err = config.ReadEnvironment(os.Environ(), props, src.referenced.Read); err != nil {
 			return nil, nil, err
 		}
 		props = src.environment.Properties
@@ -128,7 +130,7 @@ func (src *settingsSource) properties(log *slog.Logger) (props map[string]string
 	for _, kv := range src.set {
 		key, value, ok := strings.Cut(kv, "=")
 		if !ok {
-			return nil, nil, UsageErrorf("invalid --set %s: expected key=value", kv)
+			return nil, nil, command.UsageErrorf("invalid --set %s: expected key=value", kv)
 		}
 		props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}
@@ -177,7 +179,7 @@ func (src *settingsSource) readFile() (map[string]string, error) {
 	return props, anchorPaths(props, src.file)
 }
 
-func newConfigValidate(h Host) *cobra.Command {
+func newConfigValidate(h command.Host) *cobra.Command {
 	src := settingsSource{services: h.Services != nil}
 	cmd := &cobra.Command{
 		Use:   "validate [FILE]",
@@ -187,14 +189,14 @@ file that they need. It prints all warnings and errors, and exits with 1 if the 
 start. It opens no port, contacts no cluster and does not read or write the log directories.`,
 		Example: `  ottla config validate server.properties
   KAFKA_NUM_PARTITIONS=3 ottla config validate --env`,
-		Args: arguments(0, 1),
+		Args: command.Arguments(0, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			src.file = strings.Join(args, "")
 			s, err := src.load(slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{ReplaceAttr: withoutTime})))
 			if err != nil {
 				return err
 			}
-			if err := errors.Join(h.checkEmbedding(s), node.CheckFiles(vfs.OS(), s)); err != nil {
+			if err := errors.Join(h.CheckEmbedding(s), node.CheckFiles(vfs.OS(), s)); err != nil {
 				return err
 			}
 			warnSingleNode(h, s)
@@ -208,14 +210,14 @@ start. It opens no port, contacts no cluster and does not read or write the log 
 }
 
 // warnSingleNode warns of internal topics that need more brokers, if the node may be the whole cluster.
-func warnSingleNode(h Host, s *config.Config) {
+func warnSingleNode(h command.Host, s *config.Config) {
 	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 ||
 		len(s.BootstrapServers()) > 1 {
 		return
 	}
 	check := func(key config.IntKey, feature string) {
 		if n := s.Int(key); n > 1 {
-			warning(
+			command.Warning(
 				h.Err, "%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
 				key, n, feature, n,
 			)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 // A node that is recovering its logs accepts connections but does not respond yet. These commands
@@ -23,12 +24,12 @@ func TestErrorNamesUnresponsiveNode(t *testing.T) {
 	}
 	t.Cleanup(func() { l.Close() })
 	addr := l.Addr().String()
-	for _, command := range []string{"group list", "group delete g", "txn list"} {
-		t.Run(command, func(t *testing.T) {
+	for _, line := range []string{"group list", "group delete g", "txn list"} {
+		t.Run(line, func(t *testing.T) {
 			t.Parallel()
 			var errOutput bytes.Buffer
-			args := append(strings.Fields(command), "-b", addr, "--timeout", "1s")
-			code := cli.RunContext(t.Context(), cli.Host{
+			args := append(strings.Fields(line), "-b", addr, "--timeout", "1s")
+			code := cli.RunContext(t.Context(), command.Host{
 				Args: args,
 				In:   strings.NewReader(""),
 				Out:  io.Discard,
@@ -38,7 +39,7 @@ func TestErrorNamesUnresponsiveNode(t *testing.T) {
 			waited := "ottla: no response from " + addr + " within 1s"
 			again := "ottla: cannot reach " + addr + ": i/o timeout"
 			if code == 0 || !strings.HasPrefix(got, waited) && !strings.HasPrefix(got, again) {
-				t.Errorf("%s ends with %d and says %q, want an error and %q or %q", command, code, got, waited, again)
+				t.Errorf("%s ends with %d and says %q, want an error and %q or %q", line, code, got, waited, again)
 			}
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/standbyctl"
@@ -25,9 +26,9 @@ The connection flags always name the cluster that has the standby. Commands that
 print their plan, and act only with --execute. Any of them can be interrupted and run again. See
 docs/users/standby.md.`
 
-func newStandby(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newStandby(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "standby",
 		Short: "Copy another cluster with equal offsets, and switch or fail over to the copy",
 		Long:  standbyLong,
@@ -35,7 +36,7 @@ func newStandby(h Host) *cobra.Command {
   ottla standby status main
   ottla standby promote main --execute`,
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newStandbyCreate(h, c), newStandbyStatus(h, c), newStandbyVerify(h, c), newStandbyPromote(h, c),
 		newStandbyFailover(h, c), newStandbyFailback(h, c), newStandbyResync(h, c), newStandbyDelete(h, c),
@@ -45,21 +46,21 @@ func newStandby(h Host) *cobra.Command {
 }
 
 // standbyClient returns a client for the operations of standbys, and the function that closes it.
-func (c *cluster) standbyClient(explain func(error) error) (_ *standbyctl.Cluster, closeClient func(), _ error) {
-	client, err := c.client(kgo.RequestTimeoutOverhead(c.timeout + standbyctl.WorkTime))
+func standbyClient(c *command.Cluster, explain func(error) error) (_ *standbyctl.Cluster, closeClient func(), _ error) {
+	client, err := c.Client(kgo.RequestTimeoutOverhead(c.Timeout + standbyctl.WorkTime))
 	if err != nil {
 		return nil, nil, explain(err)
 	}
-	standby := standbyctl.New(client, admin.Options{Timeout: c.timeout, Annotate: explain})
-	if c.stderr != nil {
-		standby.Working = func(progress string) { fmt.Fprintf(c.stderr(), "  working: %s\n", output.Escape(progress)) }
+	standby := standbyctl.New(client, admin.Options{Timeout: c.Timeout, Annotate: explain})
+	if c.Stderr != nil {
+		standby.Working = func(progress string) { fmt.Fprintf(c.Stderr(), "  working: %s\n", output.Escape(progress)) }
 	}
 	return standby, client.Close, nil
 }
 
-// withStandby is withAdmin for the operations of standbys.
-func (c *cluster) withStandby(ctx context.Context, f func(context.Context, *standbyctl.Cluster) error) error {
-	standby, closeClient, err := c.standbyClient(c.explain)
+// withStandby is WithAdmin for the operations of standbys.
+func withStandby(ctx context.Context, c *command.Cluster, f func(context.Context, *standbyctl.Cluster) error) error {
+	standby, closeClient, err := standbyClient(c, c.Explain)
 	if err != nil {
 		return err
 	}
@@ -99,14 +100,14 @@ func topicsFlag(cmd *cobra.Command, patterns *[]string) {
 		"only the topics whose whole name matches this `regexp` (may be repeated)")
 }
 
-func printWarnings(h Host, warnings []string) {
+func printWarnings(h command.Host, warnings []string) {
 	for _, w := range warnings {
-		warning(h.Err, "%s", output.Escape(w))
+		command.Warning(h.Err, "%s", output.Escape(w))
 	}
 }
 
 // withProblems lists the problems of a plan that cannot be executed, which has the exit code 3.
-func withProblems(h Host, err error) error {
+func withProblems(h command.Host, err error) error {
 	var problems standbyctl.ProblemsError
 	if !errors.As(err, &problems) {
 		return err
@@ -116,7 +117,7 @@ func withProblems(h Host, err error) error {
 			fmt.Fprintf(h.Err, "problem: %s\n", output.Escape(p))
 		}
 	}
-	return ExitError(3, err)
+	return command.ExitError(3, err)
 }
 
 // waitingInterval limits how soon and how often a step prints what it waits for, which may have a number that changes.
@@ -131,7 +132,7 @@ type standbyProgress struct {
 	printed time.Time // when the step or waiting was
 }
 
-func newStandbyProgress(h Host) *standbyProgress {
+func newStandbyProgress(h command.Host) *standbyProgress {
 	return &standbyProgress{w: h.Err, bar: output.NewBar(h.Err)}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -33,8 +34,8 @@ the schemas and their IDs to --target-registry. --registry-config has basic.auth
 for the first, and the same with the prefix "target." for the second.`
 
 type standbyCreation struct {
-	h    Host
-	form form
+	h    command.Host
+	form command.Output
 
 	definition                                     mirror.Standby
 	source, sourceConfig                           string
@@ -44,7 +45,7 @@ type standbyCreation struct {
 	execute, noWait, loginOnly, noRegistry         bool
 }
 
-func newStandbyCreate(h Host, c *cluster) *cobra.Command {
+func newStandbyCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	s := &standbyCreation{h: h}
 	cmd := &cobra.Command{
 		Use:   "create NAME",
@@ -52,7 +53,7 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
 		Long:  standbyCreateLong,
 		Example: `  ottla standby create main --source kafka-1:9092
   ottla standby create main --source kafka-1:9093 --source-config reader.properties --topics 'orders.*' --execute`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if s.loginOnly {
 				return s.renewLogin(cmd, c, args[0])
@@ -60,7 +61,7 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
 			if err := s.define(args[0]); err != nil {
 				return err
 			}
-			return c.withStandby(cmd.Context(), s.run)
+			return withStandby(cmd.Context(), c, s.run)
 		},
 	}
 	d := &s.definition
@@ -83,8 +84,8 @@ func newStandbyCreate(h Host, c *cluster) *cobra.Command {
 	flags.BoolVar(&s.noRegistry, "no-registry", false, "stop copying a hosted schema registry")
 	flags.BoolVar(&s.noWait, "no-wait", false, "do not wait for the first checkpoint")
 	flags.BoolVar(&s.loginOnly, "login-only", false, "change only --source and --source-config of an existing standby")
-	executeFlag(cmd, &s.execute)
-	s.form.flag(cmd)
+	command.ExecuteFlag(cmd, &s.execute)
+	s.form.AddFlag(cmd)
 	return cmd
 }
 
@@ -93,9 +94,9 @@ func (s *standbyCreation) define(name string) (err error) {
 	d := &s.definition
 	d.Name = name
 	if d.ReplicationFactor < 0 {
-		return UsageErrorf("invalid --replication-factor %d", d.ReplicationFactor)
+		return command.UsageErrorf("invalid --replication-factor %d", d.ReplicationFactor)
 	}
-	configs, err := pairs(s.topicConfigs)
+	configs, err := command.ParsePairs(s.topicConfigs)
 	if err != nil {
 		return err
 	}
@@ -123,9 +124,9 @@ func (s *standbyCreation) client() (props map[string]string, err error) {
 	}
 	s.source = cmp.Or(s.source, props[bootstrapServers], s.storedSource)
 	if s.source == "" {
-		return nil, UsageErrorf("--source is required, since --source-config has no bootstrap.servers")
+		return nil, command.UsageErrorf("--source is required, since --source-config has no bootstrap.servers")
 	}
-	seeds, err := seedBrokers(s.source)
+	seeds, err := command.SeedBrokers(s.source)
 	props[bootstrapServers] = strings.Join(seeds, ",")
 	return props, err
 }
@@ -136,10 +137,12 @@ func (s *standbyCreation) registry() (props map[string]string, err error) {
 		return props, nil
 	}
 	if s.noRegistry {
-		return nil, UsageErrorf("--no-registry excludes --source-registry, --target-registry and --registry-config")
+		return nil, command.UsageErrorf(
+			"--no-registry excludes --source-registry, --target-registry and --registry-config",
+		)
 	}
 	if s.sourceRegistry == "" || s.targetRegistry == "" {
-		return nil, UsageErrorf("to copy a registry, specify both --source-registry and --target-registry")
+		return nil, command.UsageErrorf("to copy a registry, specify both --source-registry and --target-registry")
 	}
 	props = map[string]string{}
 	if s.registryConfig != "" {
@@ -158,7 +161,7 @@ func (s *standbyCreation) run(ctx context.Context, standby *standbyctl.Cluster) 
 	if s.definition.Client == nil {
 		status, err := standby.Status(ctx, name)
 		if standbyctl.IsUnknown(err) {
-			return UsageErrorf("--source is required for a new standby: the source's bootstrap brokers")
+			return command.UsageErrorf("--source is required for a new standby: the source's bootstrap brokers")
 		} else if err != nil {
 			return err
 		}
@@ -173,12 +176,12 @@ func (s *standbyCreation) run(ctx context.Context, standby *standbyctl.Cluster) 
 		return cmp.Or(printErr, withProblems(s.h, err))
 	}
 	if !s.execute {
-		printDryRun(s.h)
+		s.h.PrintDryRun()
 		return nil
 	}
 	if s.noWait {
 		fmt.Fprintf(s.h.Err, "standby %s is copying; `%s standby status %[1]s` shows how far it is\n",
-			name, s.h.ottla())
+			name, s.h.Name())
 		return nil
 	}
 	progress := newStandbyProgress(s.h)

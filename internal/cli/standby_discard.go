@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -17,8 +18,8 @@ here have no members. It neither changes nor needs the source.
 
 With --accept-loss it also undoes a real failover, as after a false alarm. The source must work then.`
 
-func newStandbyDiscard(h Host, c *cluster) *cobra.Command {
-	var f form
+func newStandbyDiscard(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var pair standbyctl.Pair
 	var req standbyop.DiscardRequest
 	cmd := &cobra.Command{
@@ -26,9 +27,9 @@ func newStandbyDiscard(h Host, c *cluster) *cobra.Command {
 		Short:   "Discard a rehearsed failover, and resume copying",
 		Long:    standbyDiscardLong,
 		Example: "  ottla standby discard main --execute",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 				progress := newStandbyProgress(h)
 				pair.Name = args[0]
 				pair.Standby = standby
@@ -44,8 +45,8 @@ func newStandbyDiscard(h Host, c *cluster) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.AcceptLoss, "accept-loss", false, "discard a failover that was no rehearsal")
 	cmd.Flags().DurationVar(&pair.Wait, "wait", defaultStandbyWait, "maximum `time` to wait for groups")
-	executeFlag(cmd, &req.Execute)
-	f.flag(cmd)
+	command.ExecuteFlag(cmd, &req.Execute)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -56,10 +57,10 @@ type discardRow struct {
 	Written    *int64 `json:"written" head:"offsets written here"`
 }
 
-func printDiscard(h Host, f form, plan standbyop.DiscardPlan, req standbyop.DiscardRequest) error {
+func printDiscard(h command.Host, f command.Output, plan standbyop.DiscardPlan, req standbyop.DiscardRequest) error {
 	isNeeded := plan.Rehearsal || len(plan.Topics) > 0
 	if isNeeded && !req.Execute {
-		defer printDryRun(h)
+		defer h.PrintDryRun()
 	}
 	if !f.IsText() {
 		return f.Print(h.Out, []standbyop.DiscardPlan{plan})
@@ -79,12 +80,14 @@ func printDiscard(h Host, f form, plan standbyop.DiscardPlan, req standbyop.Disc
 		fmt.Fprintf(h.Out, "would wait: %s\n", output.Escape(reason))
 	}
 	if !plan.Rehearsal && !req.AcceptLoss {
-		warning(h.Err, "this failover was no rehearsal, so --execute needs --accept-loss")
+		command.Warning(h.Err, "this failover was no rehearsal, so --execute needs --accept-loss")
 	}
 	fmt.Fprintf(h.Out, "%s what was written here, and %s the copy\n",
 		tense(req.Execute, "discard", "discarded"), tense(req.Execute, "resume", "resumed"))
 	if req.Execute {
-		fmt.Fprintln(h.Out, "delete the local state of the applications that ran here, such as Kafka Streams' state.dir")
+		fmt.Fprintln(
+			h.Out, "delete the local state of the applications that ran here, such as Kafka Streams' state.dir",
+		)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -20,12 +21,12 @@ func acceptLossFlag(cmd *cobra.Command, accept *bool) {
 }
 
 // printStandbyEffects prints the effects of a plan to standard error, like its warnings. where is the cluster that they apply to.
-func printStandbyEffects(h Host, effects standbyop.Effects, where string) {
+func printStandbyEffects(h command.Host, effects standbyop.Effects, where string) {
 	printEffectLines(h.Err, "rights "+where, effects.Rights)
 	printEffectLines(h.Err, "retention "+where, effects.Losses)
 }
 
-func printPromotionEffects(h Host, result standbyctl.Promotion, where string) {
+func printPromotionEffects(h command.Host, result standbyctl.Promotion, where string) {
 	printStandbyEffects(h, result.Effects, where)
 	var kept []string
 	for _, l := range result.Kept {
@@ -52,6 +53,6 @@ func (p *standbyPromotion) refuseLoss(err error, printPlan func() error) error {
 			return printErr
 		}
 	}
-	return ExitError(3, fmt.Errorf("nothing was changed, because %w\n"+
+	return command.ExitError(3, fmt.Errorf("nothing was changed, because %w\n"+
 		"Add --keep-retention to give the topics the source's values, or --accept-loss", err))
 }

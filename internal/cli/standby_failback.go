@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -33,9 +34,9 @@ The file has a line of JSON for each record, which ottla produce -i records read
 contents is never replaced. The flags for the source are those of ottla standby promote.`
 
 type standbyFailback struct {
-	h       Host
-	cluster *cluster
-	form    form
+	h       command.Host
+	cluster *command.Cluster
+	form    command.Output
 
 	pair   standbyctl.Pair
 	req    standbyctl.FailbackRequest
@@ -43,7 +44,7 @@ type standbyFailback struct {
 	file   savedRecords
 }
 
-func newStandbyFailback(h Host, c *cluster) *cobra.Command {
+func newStandbyFailback(h command.Host, c *command.Cluster) *cobra.Command {
 	b := &standbyFailback{h: h, cluster: c}
 	cmd := &cobra.Command{
 		Use:   "failback NAME --save FILE",
@@ -51,13 +52,13 @@ func newStandbyFailback(h Host, c *cluster) *cobra.Command {
 		Long:  standbyFailbackLong,
 		Example: `  ottla standby failback main --save unreplicated.json --no-switch --execute
   ottla standby failback main --save unreplicated.json --source-profile east --execute`,
-		Args: arguments(1, 1),
+		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if b.file.path == "" {
-				return UsageErrorf("--save is required: the file for the records that only the source has")
+				return command.UsageErrorf("--save is required: the file for the records that only the source has")
 			}
 			b.pair.Name = args[0]
-			return c.withStandby(cmd.Context(), b.run)
+			return withStandby(cmd.Context(), c, b.run)
 		},
 	}
 	flags := cmd.Flags()
@@ -71,8 +72,8 @@ func newStandbyFailback(h Host, c *cluster) *cobra.Command {
 	flags.BoolVar(&b.req.StopWrites, "stop-writes", false, "go on although producers still write to the source")
 	acceptLossFlag(cmd, &b.req.AcceptLoss)
 	b.source.flags(cmd)
-	executeFlag(cmd, &b.req.Execute)
-	b.form.flag(cmd)
+	command.ExecuteFlag(cmd, &b.req.Execute)
+	b.form.AddFlag(cmd)
 	return cmd
 }
 
@@ -86,7 +87,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	if errors.Is(err, standbyctl.ErrUnsupported) {
 		return fmt.Errorf("the source %s cannot be a standby, because it is not Ottla, or an earlier release\n"+
 			"Copy the topics back with MirrorMaker, as `%s connect mirror` does; see docs/users/mirroring.md",
-			status.Source, b.h.ottla())
+			status.Source, b.h.Name())
 	} else if err != nil {
 		return err
 	}
@@ -99,7 +100,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	result, err := b.pair.Failback(ctx, b.req)
 	progress.end()
 	if len(result.Excluded) > 0 {
-		warning(b.h.Err, "these promoted topics are excluded, and stay as they are in both clusters: %s",
+		command.Warning(b.h.Err, "these promoted topics are excluded, and stay as they are in both clusters: %s",
 			strings.Join(result.Excluded, ", "))
 	}
 	printWarnings(b.h, result.Warnings)
@@ -114,7 +115,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	if errors.As(err, new(*standbyctl.OtherClusterError)) {
 		return fmt.Errorf("%w\nCorrect the address with --source. If the source has lost its data, make the new "+
 			"cluster a standby of this one: run `%s standby create %s --source %s --execute` there, and later "+
-			"`%[2]s standby promote %[3]s`", err, b.h.ottla(), b.pair.Name, b.pair.DefaultReverse[bootstrapServers])
+			"`%[2]s standby promote %[3]s`", err, b.h.Name(), b.pair.Name, b.pair.DefaultReverse[bootstrapServers])
 	}
 	err = b.explain(result, status.Source, err)
 	if result.Switch != nil {
@@ -127,12 +128,15 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 	var reverse *standbyctl.ReverseError
 	switch {
 	case errors.As(err, new(*standbyctl.InUseError)):
-		return ExitError(3, fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
-			"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
-			"run `%s standby discard %s` instead", err, b.h.ottla(), b.pair.Name))
+		return command.ExitError(
+			3,
+			fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
+				"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
+				"run `%s standby discard %s` instead", err, b.h.Name(), b.pair.Name),
+		)
 	case isLossRefusal(err):
-		return ExitError(3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
-			"`%s standby promote %s --keep-retention` on the source", err, b.h.ottla(), b.pair.Name))
+		return command.ExitError(3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
+			"`%s standby promote %s --keep-retention` on the source", err, b.h.Name(), b.pair.Name))
 	case !errors.As(err, &reverse):
 		return withReadOnlyRemedy(b.h, err)
 	case result.Switch != nil:
@@ -140,7 +144,7 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 			"this cluster cannot become the standby again: %w\nTo pass another login, or --no-reverse, run "+
 				"`%s standby promote %s` on the source",
 			reverse.Err,
-			b.h.ottla(),
+			b.h.Name(),
 			b.pair.Name,
 		)
 	case reverse.Unreachable:
@@ -254,6 +258,6 @@ func (b *standbyFailback) printOutcome(rewinds int) {
 		if !b.req.NoSwitch {
 			fmt.Fprintln(w, "would switch over to the source, and make this cluster its standby again")
 		}
-		printDryRun(b.h)
+		b.h.PrintDryRun()
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -37,7 +38,7 @@ and ottla standby discard removes what the test has written.`
 // a source is lost, the copy and the checkpoints end within seconds of each other.
 const maxHeldBack = 30 * time.Second
 
-func newStandbyFailover(h Host, c *cluster) *cobra.Command {
+func newStandbyFailover(h command.Host, c *command.Cluster) *cobra.Command {
 	p := &standbyPromotion{h: h, cluster: c, req: standbyop.PromoteRequest{Failover: true}}
 	var toCheckpoint bool
 	cmd := p.command(&cobra.Command{
@@ -47,10 +48,10 @@ func newStandbyFailover(h Host, c *cluster) *cobra.Command {
 		Example: "  ottla standby failover main\n  ottla standby failover main --execute",
 	}, func(ctx context.Context, status standbyop.Status) error {
 		if toCheckpoint && p.req.KeepAll {
-			return UsageErrorf("--to-checkpoint excludes --keep-all")
+			return command.UsageErrorf("--to-checkpoint excludes --keep-all")
 		}
 		if p.req.Rehearse && (len(p.req.Topics) > 0 || p.pair.KeepRetention) {
-			return UsageErrorf("--rehearse excludes --topics and --keep-retention")
+			return command.UsageErrorf("--rehearse excludes --topics and --keep-retention")
 		}
 		p.req.Save = p.file.path != ""
 		p.pair.Saver = &p.file
@@ -83,9 +84,9 @@ type failoverRow struct {
 
 func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status) error {
 	if status.ResponseAgeMs != nil && countMirrors(status) > 0 && !p.req.Rehearse {
-		warning(p.h.Err, "the source responded %s ago, and after a failover both clusters accept writes; "+
+		command.Warning(p.h.Err, "the source responded %s ago, and after a failover both clusters accept writes; "+
 			"if it still works, use `%s standby promote %s`, or for a test --rehearse",
-			wholeSeconds(*status.ResponseAgeMs), p.h.ottla(), status.Name)
+			wholeSeconds(*status.ResponseAgeMs), p.h.Name(), status.Name)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
@@ -126,13 +127,23 @@ func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result sta
 	outcome := fmt.Sprintf("%d of %s failed over", promoted, human.Count(len(result.Topics), "topic", "topics"))
 	switch {
 	case promoted == len(result.Topics):
-		return fmt.Errorf("%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
-			err, outcome, p.h.ottla())
+		return fmt.Errorf(
+			"%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
+			err,
+			outcome,
+			p.h.Name(),
+		)
 	case !gaveUp:
 		return fmt.Errorf("%w\n%s so far; the same command fails over the others", err, outcome)
 	}
-	return fmt.Errorf("%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
-		"again with the same flags", err, outcome, p.h.ottla(), status.Name)
+	return fmt.Errorf(
+		"%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
+			"again with the same flags",
+		err,
+		outcome,
+		p.h.Name(),
+		status.Name,
+	)
 }
 
 // checkHeldBack returns an error for a plan whose execution the standby would reject.
@@ -145,7 +156,7 @@ func (p *standbyPromotion) checkHeldBack(plan standbyop.PromotePlan) error {
 		if t.HeldBackUnknown {
 			cause = "a leader of %s has changed or restarted, so its copy may have gone on for up to %s after the checkpoint"
 		}
-		return ExitError(3, fmt.Errorf(cause+"; choose --keep-all or --to-checkpoint",
+		return command.ExitError(3, fmt.Errorf(cause+"; choose --keep-all or --to-checkpoint",
 			t.Name, wholeSeconds(t.HeldBackMs)))
 	}
 	return nil
@@ -190,7 +201,7 @@ func failoverRows(topics []standbyop.PromotedTopic) []failoverRow {
 
 func (p *standbyPromotion) printFailover(status standbyop.Status, result standbyctl.Promotion) error {
 	if !p.req.Execute {
-		defer printDryRun(p.h)
+		defer p.h.PrintDryRun()
 	}
 	if !p.form.IsText() {
 		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
@@ -208,7 +219,7 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 	if p.req.Execute && p.req.Rehearse {
 		fmt.Fprintf(p.h.Out, "rehearsing a failover of %s; start test instances with this cluster's address\n",
 			promotedCounts(result))
-		fmt.Fprintf(p.h.Out, "nothing is copied until `%s standby discard %s`\n", p.h.ottla(), status.Name)
+		fmt.Fprintf(p.h.Out, "nothing is copied until `%s standby discard %s`\n", p.h.Name(), status.Name)
 		return nil
 	}
 	if p.req.Execute {
@@ -218,13 +229,13 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 		fmt.Fprintf(p.h.Out, "failed over %s; start the applications with this cluster's address\n",
 			promotedCounts(result))
 		fmt.Fprintf(p.h.Out, "when the source is back, keep clients away from it; if it is Ottla, "+
-			"run `%s standby failback %s`\n", p.h.ottla(), status.Name)
+			"run `%s standby failback %s`\n", p.h.Name(), status.Name)
 		return nil
 	}
 	printFailoverChoices(p.h.Out, status, result.PromotePlan, p.req.KeepAll)
 	if p.req.Rehearse {
 		fmt.Fprintf(p.h.Out, "would be a rehearsal: nothing would be copied until `%s standby discard %s`\n",
-			p.h.ottla(), status.Name)
+			p.h.Name(), status.Name)
 	}
 	for _, reason := range result.Waiting {
 		fmt.Fprintf(p.h.Out, "would wait: %s\n", output.Escape(reason))

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/config"
 )
@@ -17,16 +18,16 @@ const bootstrapServers = "bootstrap.servers"
 
 // readBrokersLogin reads the client properties with which a cluster's brokers, not this machine, connect to another
 // cluster. flag is the one that has named the file.
-func readBrokersLogin(h Host, flag, path string) (map[string]string, error) {
+func readBrokersLogin(h command.Host, flag, path string) (map[string]string, error) {
 	props, err := readResolved(path)
 	if err == nil {
-		for _, w := range clientWarnings(path, props) {
-			warning(h.Err, "%s", strings.Replace(w, "--command-config", flag, 1))
+		for _, w := range command.ClientWarnings(path, props) {
+			command.Warning(h.Err, "%s", strings.Replace(w, "--command-config", flag, 1))
 		}
 		err = client.TranslateLibrdkafka(props, os.ReadFile)
 	}
 	if err == nil && len(makePortable(h, flag, props)) == 0 {
-		_, err = newClientConfig(props) // otherwise only the brokers can check them
+		_, err = command.NewClientConfig(props) // otherwise only the brokers can check them
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", flag, path, err)
@@ -40,27 +41,27 @@ func readResolved(path string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	props, err := parseClientFile(text, "", new(readFiles))
+	props, err := command.ParseClientFile(text, "", new(command.ReadFiles))
 	maps.DeleteFunc(props, func(key, _ string) bool { return strings.HasPrefix(key, string(config.ConfigProviders)) })
 	return props, err
 }
 
 // makePortable replaces the paths of PEM files with their contents. It warns of the files that remain, which each broker
 // must have, and returns their properties.
-func makePortable(h Host, flag string, props map[string]string) (remaining []string) {
+func makePortable(h command.Host, flag string, props map[string]string) (remaining []string) {
 	for _, key := range slices.Sorted(maps.Keys(props)) {
 		if props[key] == "" || !namesFile(key, props[key]) || inlinePEM(props, key) {
 			continue
 		}
 		remaining = append(remaining, key)
 		if !strings.HasSuffix(key, ".location") { // the value may have a secret too
-			warning(h.Err, "%s: each broker needs the file that %s names, at the same path", flag, key)
+			command.Warning(h.Err, "%s: each broker needs the file that %s names, at the same path", flag, key)
 			continue
 		}
 		if path, err := filepath.Abs(props[key]); err == nil {
 			props[key] = path
 		}
-		warning(h.Err, "%s: each broker needs the file %s of %s; only PEM files are sent to them",
+		command.Warning(h.Err, "%s: each broker needs the file %s of %s; only PEM files are sent to them",
 			flag, props[key], key)
 	}
 	return remaining

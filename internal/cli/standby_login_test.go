@@ -6,22 +6,26 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 func TestABrokersLoginNeedsNothingFromThisMachine(t *testing.T) {
 	t.Chdir(t.TempDir())
 	var stderr strings.Builder
-	tls := newTLS(Host{Out: io.Discard, Err: &stderr})
+	tls := newTLS(command.Host{Out: io.Discard, Err: &stderr})
 	tls.SetArgs([]string{"init", "tls", "--node", "1=localhost"})
 	if err := tls.ExecuteContext(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	own, err := readClientConfig(filepath.Join("tls", "admin.properties"), "", nil)
+	own, err := command.ReadClientConfig(filepath.Join("tls", "admin.properties"), "", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	public := withoutLogin(own.props)
-	props, err := readBrokersLogin(Host{Err: &stderr}, "--source-config", filepath.Join("tls", "admin.properties"))
+	public := withoutLogin(own.Props)
+	props, err := readBrokersLogin(
+		command.Host{Err: &stderr}, "--source-config", filepath.Join("tls", "admin.properties"),
+	)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,7 +33,7 @@ func TestABrokersLoginNeedsNothingFromThisMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range []map[string]string{props, public} {
-		if _, err := newClientConfig(p); err != nil || p["ssl.truststore.certificates"] == "" {
+		if _, err := command.NewClientConfig(p); err != nil || p["ssl.truststore.certificates"] == "" {
 			t.Errorf("without the files: %v", err)
 		}
 	}
@@ -47,7 +51,7 @@ func TestABrokersLoginHasItsReferencesResolvedAndNamesOtherFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	var stderr strings.Builder
-	props, err := readBrokersLogin(Host{Err: &stderr}, "--source-config", path)
+	props, err := readBrokersLogin(command.Host{Err: &stderr}, "--source-config", path)
 	if err != nil || props["ssl.truststore.password"] != "hunter2" || props["config.providers"] != "" {
 		t.Errorf("got %v, %v", props, err)
 	}

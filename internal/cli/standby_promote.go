@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/standbyctl"
@@ -30,9 +31,9 @@ With any other source, stop the producers yourself, or deny Write to User:* ther
 
 // standbyPromotion is a run of promote or failover.
 type standbyPromotion struct {
-	h       Host
-	cluster *cluster
-	form    form
+	h       command.Host
+	cluster *command.Cluster
+	form    command.Output
 
 	pair     standbyctl.Pair
 	req      standbyop.PromoteRequest
@@ -45,15 +46,15 @@ type standbyPromotion struct {
 func (p *standbyPromotion) command(
 	cmd *cobra.Command, do func(context.Context, standbyop.Status) error,
 ) *cobra.Command {
-	cmd.Args = arguments(1, 1)
+	cmd.Args = command.Arguments(1, 1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if p.noSource && p.source.isSet() {
-			return UsageErrorf("--no-source excludes the other flags for the source")
+			return command.UsageErrorf("--no-source excludes the other flags for the source")
 		}
 		if p.pair.KeepRetention && p.req.AcceptLoss {
-			return UsageErrorf("--keep-retention excludes --accept-loss")
+			return command.UsageErrorf("--keep-retention excludes --accept-loss")
 		}
-		return p.cluster.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+		return withStandby(cmd.Context(), p.cluster, func(ctx context.Context, standby *standbyctl.Cluster) error {
 			p.pair.Name = args[0]
 			p.pair.Standby = standby
 			status, err := standby.Status(ctx, p.pair.Name)
@@ -68,8 +69,8 @@ func (p *standbyPromotion) command(
 	acceptLossFlag(cmd, &p.req.AcceptLoss)
 	cmd.Flags().BoolVar(&p.pair.KeepRetention, "keep-retention", false,
 		"replace the standby's own topic configs with the source's where they keep less")
-	executeFlag(cmd, &p.req.Execute)
-	p.form.flag(cmd)
+	command.ExecuteFlag(cmd, &p.req.Execute)
+	p.form.AddFlag(cmd)
 	return cmd
 }
 
@@ -82,7 +83,7 @@ func (p *standbyPromotion) run(ctx context.Context) (standbyctl.Promotion, error
 	return result, err
 }
 
-func newStandbyPromote(h Host, c *cluster) *cobra.Command {
+func newStandbyPromote(h command.Host, c *command.Cluster) *cobra.Command {
 	p := &standbyPromotion{h: h, cluster: c}
 	cmd := p.command(&cobra.Command{
 		Use:   "promote NAME",
@@ -153,7 +154,7 @@ func outcomeOf(result standbyctl.Promotion) string {
 
 // withPromotedRemedy adds what is left to do to the error of a switch-over that has promoted its topics. Without that,
 // the user would take the failure for one that has changed nothing, and return to the source.
-func withPromotedRemedy(h Host, result standbyctl.Promotion, err error) error {
+func withPromotedRemedy(h command.Host, result standbyctl.Promotion, err error) error {
 	hasRemedy := errors.As(err, new(*standbyctl.ReverseError))
 	if err == nil || hasRemedy || !isPromoted(result) {
 		return err
@@ -161,7 +162,7 @@ func withPromotedRemedy(h Host, result standbyctl.Promotion, err error) error {
 	remedy := "The topics have been promoted, so do not use or release them in the cluster that has handed them over."
 	if !result.Done {
 		remedy += fmt.Sprintf(" Their partitions accept writes as soon as the new leaders are ready; "+
-			"see `%s cluster health` on their cluster.", h.ottla())
+			"see `%s cluster health` on their cluster.", h.Name())
 	}
 	return fmt.Errorf("%w\n%s Run the command again with the same flags to finish", err, remedy)
 }
@@ -188,10 +189,14 @@ func (p *standbyPromotion) connect(ctx context.Context, status standbyop.Status)
 	case isOttla:
 		return nil, fmt.Errorf("%w\nTo stop the source's writes, pass an administrator's login "+
 			"with --source-config or --source-profile, or stop the writes yourself and pass --no-source. If the source "+
-			"is lost, use `%s standby failover`", err, p.h.ottla())
+			"is lost, use `%s standby failover`", err, p.h.Name())
 	default:
-		warning(p.h.Err, "this machine cannot use the source %s without a login; if it is Ottla, --source-config lets "+
-			"the command stop its writes", status.Source)
+		command.Warning(
+			p.h.Err,
+			"this machine cannot use the source %s without a login; if it is Ottla, --source-config lets "+
+				"the command stop its writes",
+			status.Source,
+		)
 	}
 	return func() {}, nil
 }
@@ -239,7 +244,7 @@ func stateOfPromoted(t standbyop.PromotedTopic) string {
 
 func (p *standbyPromotion) print(status standbyop.Status, result standbyctl.Promotion, complete bool) error {
 	if !p.req.Execute {
-		defer printDryRun(p.h)
+		defer p.h.PrintDryRun()
 	}
 	if !p.form.IsText() {
 		return p.form.Print(p.h.Out, []standbyctl.Promotion{result})
@@ -310,7 +315,7 @@ func (p *standbyPromotion) promotedEarlier(before standbyop.Status, result stand
 	}
 	if len(result.Topics) == 0 {
 		return fmt.Sprintf("standby %s has ended, and has handed its topics over or lost them; see `%s standby status`",
-			before.Name, p.h.ottla())
+			before.Name, p.h.Name())
 	}
 	topics := map[string]standbyop.TopicStatus{}
 	for _, t := range before.Topics {

@@ -8,13 +8,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
 // renewLogin runs `standby create --login-only`.
-func (s *standbyCreation) renewLogin(cmd *cobra.Command, c *cluster, name string) error {
+func (s *standbyCreation) renewLogin(cmd *cobra.Command, c *command.Cluster, name string) error {
 	allowed := []string{"login-only", "source", "source-config", "execute", "no-wait", "output"}
 	var other string
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -24,11 +25,11 @@ func (s *standbyCreation) renewLogin(cmd *cobra.Command, c *cluster, name string
 	})
 	switch {
 	case other != "":
-		return UsageErrorf("--login-only excludes --%s", other)
+		return command.UsageErrorf("--login-only excludes --%s", other)
 	case s.source == "" && s.sourceConfig == "":
-		return UsageErrorf("--login-only needs --source-config or --source")
+		return command.UsageErrorf("--login-only needs --source-config or --source")
 	}
-	return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+	return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 		return s.storeLogin(ctx, standby, name)
 	})
 }
@@ -48,7 +49,7 @@ func (s *standbyCreation) storeLogin(ctx context.Context, standby *standbyctl.Cl
 		return withProblems(s.h, err)
 	}
 	if !s.execute {
-		defer printDryRun(s.h)
+		defer s.h.PrintDryRun()
 	}
 	if !s.form.IsText() {
 		return s.form.Print(s.h.Out, []standbyop.CreatePlan{plan})

@@ -9,12 +9,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-func newStandbyResync(h Host, c *cluster) *cobra.Command {
-	var f form
+func newStandbyResync(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var req standbyop.ResyncRequest
 	cmd := &cobra.Command{
 		Use:   "resync NAME",
@@ -23,13 +24,13 @@ func newStandbyResync(h Host, c *cluster) *cobra.Command {
 the only copy. Read what you need with ottla consume first: the plan lists the offsets that are
 discarded. A topic that the source has deleted is deleted here.`,
 		Example: "  ottla standby resync main\n  ottla standby resync main --topics orders --all --execute",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			if req.All && len(req.Topics) == 0 {
-				return UsageErrorf("--all needs --topics, since it discards their whole copy")
+				return command.UsageErrorf("--all needs --topics, since it discards their whole copy")
 			}
-			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 				plan, err := standby.Resync(ctx, req)
 				if err != nil {
 					return err
@@ -42,8 +43,8 @@ discarded. A topic that the source has deleted is deleted here.`,
 	cmd.Flags().BoolVar(
 		&req.All, "all", false, "copy all partitions of --topics again, also those that are not stopped",
 	)
-	executeFlag(cmd, &req.Execute)
-	f.flag(cmd)
+	command.ExecuteFlag(cmd, &req.Execute)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -55,11 +56,11 @@ func tense(executed bool, would, did string) string {
 	return "would " + would
 }
 
-func printResync(h Host, f form, plan standbyop.ResyncPlan, executed bool) error {
+func printResync(h command.Host, f command.Output, plan standbyop.ResyncPlan, executed bool) error {
 	if len(plan.Partitions)+len(plan.Dropped) == 0 {
 		fmt.Fprintln(h.Err, "no partition is stopped")
 	} else if !executed {
-		defer printDryRun(h)
+		defer h.PrintDryRun()
 	}
 	if !f.IsText() {
 		return f.Print(h.Out, []standbyop.ResyncPlan{plan})
@@ -77,8 +78,8 @@ func printResync(h Host, f form, plan standbyop.ResyncPlan, executed bool) error
 	return nil
 }
 
-func newStandbyDelete(h Host, c *cluster) *cobra.Command {
-	var f form
+func newStandbyDelete(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var req standbyop.DeleteRequest
 	var yes bool
 	cmd := &cobra.Command{
@@ -88,10 +89,10 @@ func newStandbyDelete(h Host, c *cluster) *cobra.Command {
 needs the standby. Mirror topics must be promoted first, or deleted with --delete-topics. The source
 is not changed. After a failover, the command asks for confirmation, or in a script needs --yes.`,
 		Example: "  ottla standby delete main --execute",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
-			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 				if err := guardFailback(ctx, h, standby, req.Name, req.Execute && !yes); err != nil {
 					return err
 				}
@@ -100,7 +101,7 @@ is not changed. After a failover, the command asks for confirmation, or in a scr
 					return err
 				}
 				if !req.Execute {
-					defer printDryRun(h)
+					defer h.PrintDryRun()
 				}
 				if !f.IsText() {
 					return f.Print(h.Out, []standbyop.DeletePlan{plan})
@@ -116,30 +117,35 @@ is not changed. After a failover, the command asks for confirmation, or in a scr
 	}
 	cmd.Flags().BoolVar(&req.DeleteTopics, "delete-topics", false, "also delete the mirror topics")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation of giving up the failback")
-	executeFlag(cmd, &req.Execute)
-	f.flag(cmd)
+	command.ExecuteFlag(cmd, &req.Execute)
+	f.AddFlag(cmd)
 	return cmd
 }
 
 // guardFailback warns if the deletion of a standby rules out a failback, and returns nil if the command may go on.
-func guardFailback(ctx context.Context, h Host, standby *standbyctl.Cluster, name string, ask bool) error {
+func guardFailback(ctx context.Context, h command.Host, standby *standbyctl.Cluster, name string, ask bool) error {
 	status, err := standby.Status(ctx, name)
 	hasFailedOver := slices.ContainsFunc(status.Topics, func(t standbyop.TopicStatus) bool { return t.Failover })
 	if err != nil || !hasFailedOver || status.Definition.Rehearsal {
 		return err
 	}
-	warning(h.Err, "standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
-		"source has, nor return the topics there", name, h.ottla())
+	command.Warning(
+		h.Err,
+		"standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
+			"source has, nor return the topics there",
+		name,
+		h.Name(),
+	)
 	switch {
 	case !ask:
 		return nil
-	case h.interactive():
-		return confirm(ctx, h.In, h.Err)
+	case h.Interactive():
+		return command.Confirm(ctx, h.In, h.Err)
 	}
 	return errors.New("nothing was changed; add --yes to give up the failback")
 }
 
-func newStandbyRelease(h Host, c *cluster) *cobra.Command {
+func newStandbyRelease(h command.Host, c *command.Cluster) *cobra.Command {
 	var patterns []string
 	var execute, force bool
 	cmd := &cobra.Command{
@@ -151,21 +157,21 @@ standby was lost. Here the connection flags name the cluster with the read-only 
 A switch-over that is still waiting then fails. If a command has promoted the topics or was about to,
 you need --force: make sure first that the other cluster takes no writes.`,
 		Example: "  ottla standby release -b east-1:9092 --execute",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withStandby(cmd.Context(), func(ctx context.Context, source *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, source *standbyctl.Cluster) error {
 				return releaseTopics(ctx, h, source, patterns, execute, force)
 			})
 		},
 	}
 	topicsFlag(cmd, &patterns)
 	cmd.Flags().BoolVar(&force, "force", false, "also release topics that the other cluster may have promoted")
-	executeFlag(cmd, &execute)
+	command.ExecuteFlag(cmd, &execute)
 	return cmd
 }
 
 func releaseTopics(
-	ctx context.Context, h Host, source *standbyctl.Cluster, patterns []string, execute, force bool,
+	ctx context.Context, h command.Host, source *standbyctl.Cluster, patterns []string, execute, force bool,
 ) error {
 	topics, err := source.ReadOnlyTopics(ctx, patterns)
 	if err != nil {
@@ -175,10 +181,13 @@ func releaseTopics(
 		fmt.Fprintln(h.Err, "nothing to release: a switch-over has left no such topic read-only")
 		return nil
 	}
-	warning(h.Err, "the other cluster may already accept writes to these topics; `%s standby status` there shows that",
-		h.ottla())
+	command.Warning(
+		h.Err,
+		"the other cluster may already accept writes to these topics; `%s standby status` there shows that",
+		h.Name(),
+	)
 	if !execute {
-		defer printDryRun(h)
+		defer h.PrintDryRun()
 	} else if err := source.Release(ctx, topics, force); err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 func saveAll(path string, records ...*kgo.Record) error {
@@ -40,7 +42,7 @@ func TestProduceReadsSavedRecordsBackUnchanged(t *testing.T) {
 	if err := writer.Finish(); err != nil {
 		t.Fatal(err)
 	}
-	next, err := newInput(Host{In: &saved}, inputFlags{input: "records"})
+	next, err := newInput(command.Host{In: &saved}, inputFlags{input: "records"})
 	if err != nil {
 		t.Fatal(err)
 	}

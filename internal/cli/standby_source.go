@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -38,7 +39,7 @@ func (s *sourceFlags) flags(cmd *cobra.Command) {
 	flags.StringVar(&s.profile, "source-profile", "", "`name` of a connection profile with that login")
 	flags.StringVar(&s.reverseConfig, "reverse-config", "",
 		"client properties `file` that the source's brokers store, to copy from this cluster")
-	_ = cmd.RegisterFlagCompletionFunc("source-profile", completeProfiles(-1))
+	_ = cmd.RegisterFlagCompletionFunc("source-profile", command.CompleteProfiles(-1))
 }
 
 // isSet reports whether a flag has asked for a connection to the source.
@@ -57,39 +58,39 @@ func explainSource(err error) error {
 }
 
 // cluster returns the connection settings of the source. c are those of the standby.
-func (s *sourceFlags) cluster(c *cluster, status standbyop.Status) (*cluster, error) {
-	source := &cluster{config: s.config, timeout: c.timeout, network: c.network, stderr: c.stderr}
-	var saved profile
+func (s *sourceFlags) cluster(c *command.Cluster, status standbyop.Status) (*command.Cluster, error) {
+	source := &command.Cluster{Config: s.config, Timeout: c.Timeout, Network: c.Network, Stderr: c.Stderr}
+	var saved command.Profile
 	if s.profile != "" {
 		var err error
-		if saved, err = findProfile(s.profile); err != nil {
+		if saved, err = command.FindProfile(s.profile); err != nil {
 			return nil, err
 		}
 	}
-	if source.config == "" {
-		source.config = saved.Config
-		source.configDir = saved.Dir
+	if source.Config == "" {
+		source.Config = saved.Config
+		source.ConfigDir = saved.Dir
 	}
-	file, err := source.resolve()
+	file, err := source.Resolve()
 	if err != nil {
 		return nil, explainSource(err)
 	}
 	known := strings.Join(append([]string{status.Source}, status.Brokers...), ",")
-	source.servers = cmp.Or(s.servers, saved.Servers, file.servers, known)
+	source.Servers = cmp.Or(s.servers, saved.Servers, file.Servers, known)
 	return source, nil
 }
 
 // connect sets the source of a pair, and the source's way back. If the source is not Ottla, the error is
 // standbyctl.ErrUnsupported.
 func (s *sourceFlags) connect(
-	ctx context.Context, h Host, c *cluster, pair *standbyctl.Pair, status standbyop.Status,
+	ctx context.Context, h command.Host, c *command.Cluster, pair *standbyctl.Pair, status standbyop.Status,
 ) (closeClient func(), err error) {
 	settings, err := s.cluster(c, status)
 	if err != nil {
 		return nil, err
 	}
-	source, closeClient, err := settings.standbyClient(func(err error) error {
-		return explainSource(settings.explain(err))
+	source, closeClient, err := standbyClient(settings, func(err error) error {
+		return explainSource(settings.Explain(err))
 	})
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (s *sourceFlags) connect(
 }
 
 // setReverse never passes on the login with which this command runs.
-func (s *sourceFlags) setReverse(ctx context.Context, h Host, c *cluster, pair *standbyctl.Pair) error {
+func (s *sourceFlags) setReverse(ctx context.Context, h command.Host, c *command.Cluster, pair *standbyctl.Pair) error {
 	own, err := pair.Standby.Brokers(ctx)
 	if err != nil {
 		return err
@@ -116,7 +117,7 @@ func (s *sourceFlags) setReverse(ctx context.Context, h Host, c *cluster, pair *
 		addresses = append(addresses, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))))
 	}
 	servers := strings.Join(addresses, ",")
-	pair.DefaultReverse = withoutLogin(c.Resolved().props)
+	pair.DefaultReverse = withoutLogin(c.Resolved().Props)
 	pair.DefaultReverse[bootstrapServers] = servers
 	if s.reverseConfig == "" {
 		return nil
@@ -129,7 +130,7 @@ func (s *sourceFlags) setReverse(ctx context.Context, h Host, c *cluster, pair *
 }
 
 // withReadOnlyRemedy adds what to do about topics that a failed switch-over has left read-only.
-func withReadOnlyRemedy(h Host, err error) error {
+func withReadOnlyRemedy(h command.Host, err error) error {
 	var left *standbyctl.StillReadOnlyError
 	switch {
 	case !errors.As(err, &left):
@@ -137,7 +138,7 @@ func withReadOnlyRemedy(h Host, err error) error {
 	case left.HeldByOther:
 		return fmt.Errorf("%w\nThese topics stay read-only, because another command has made them so too: %s. If that "+
 			"no longer runs, repeat this command, or run `%s standby release` on the cluster that was to hand them over",
-			err, strings.Join(left.Topics, ", "), h.ottla())
+			err, strings.Join(left.Topics, ", "), h.Name())
 	case left.MayBePromoted:
 		return fmt.Errorf(
 			"%w\nThe promotion may have happened, so %s stay read-only in the cluster that is handing them "+
@@ -147,5 +148,5 @@ func withReadOnlyRemedy(h Host, err error) error {
 		)
 	}
 	return fmt.Errorf("%w\nThese topics may still be read-only: %s. Run the command again, or `%s standby release` "+
-		"on the cluster that was to hand them over", err, strings.Join(left.Topics, ", "), h.ottla())
+		"on the cluster that was to hand them over", err, strings.Join(left.Topics, ", "), h.Name())
 }

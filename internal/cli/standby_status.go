@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -18,8 +19,8 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newStandbyStatus(h Host, c *cluster) *cobra.Command {
-	var f form
+func newStandbyStatus(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var req standbyop.StatusRequest
 	cmd := &cobra.Command{
 		Use:   "status [NAME]",
@@ -30,20 +31,22 @@ failover loses. The lag counts offsets, and is unknown while the source does not
 With NAME, the command also lists the topics. The exit code is 3 if a standby is still starting, is
 degraded or has failed.`,
 		Example: "  ottla standby status\n  ottla standby status main --partitions -o json",
-		Args:    arguments(0, 1),
+		Args:    command.Arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = strings.Join(args, "")
-			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 				return showStandbys(ctx, h, f, standby, req)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&req.Partitions, "partitions", false, "list all partitions, not only those with a problem")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func showStandbys(ctx context.Context, h Host, f form, standby *standbyctl.Cluster, req standbyop.StatusRequest) error {
+func showStandbys(
+	ctx context.Context, h command.Host, f command.Output, standby *standbyctl.Cluster, req standbyop.StatusRequest,
+) error {
 	all, err := standby.Describe(ctx, req)
 	if err != nil {
 		return err
@@ -56,18 +59,23 @@ func showStandbys(ctx context.Context, h Host, f form, standby *standbyctl.Clust
 		return err
 	}
 	if len(readOnly) > 0 {
-		warning(h.Err, "a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
-			"undoes that", strings.Join(readOnly, ", "), h.ottla())
+		command.Warning(
+			h.Err,
+			"a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
+				"undoes that",
+			strings.Join(readOnly, ", "),
+			h.Name(),
+		)
 	}
 	for _, s := range all {
 		if s.State != condition.Working && s.State != condition.Idle && s.State != condition.Paused {
-			return ExitError(3, fmt.Errorf("the state of standby %s is %s", s.Name, s.State))
+			return command.ExitError(3, fmt.Errorf("the state of standby %s is %s", s.Name, s.State))
 		}
 	}
 	return nil
 }
 
-func printStandbys(h Host, f form, all []standbyop.Status, withTopics bool) error {
+func printStandbys(h command.Host, f command.Output, all []standbyop.Status, withTopics bool) error {
 	if !f.IsText() {
 		return f.Print(h.Out, append([]standbyop.Status{}, all...))
 	}

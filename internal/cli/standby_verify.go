@@ -6,13 +6,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newStandbyVerify(h Host, c *cluster) *cobra.Command {
-	var f form
+func newStandbyVerify(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var topics []string
 	cmd := &cobra.Command{
 		Use:   "verify NAME",
@@ -23,9 +24,9 @@ side are counted, and are no difference.
 
 The exit code is 3 if a record differs, or if a partition could not be compared.`,
 		Example: "  ottla standby verify main\n  ottla standby verify main --topics orders -o json",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withStandby(cmd.Context(), func(ctx context.Context, standby *standbyctl.Cluster) error {
+			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
 				bar := output.NewBar(h.Err)
 				results, err := standby.Verify(ctx, args[0], topics, func(p standbyctl.VerifyProgress) {
 					showShare(bar, h.Err, int64(p.Done), int64(p.Partitions), fmt.Sprintf(
@@ -40,11 +41,11 @@ The exit code is 3 if a record differs, or if a partition could not be compared.
 		},
 	}
 	topicsFlag(cmd, &topics)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func printVerified(h Host, f form, results []standbyctl.Verified) error {
+func printVerified(h command.Host, f command.Output, results []standbyctl.Verified) error {
 	var sum standbyctl.Verified
 	failed := 0
 	for _, r := range results {
@@ -70,15 +71,20 @@ func printVerified(h Host, f form, results []standbyctl.Verified) error {
 	}
 	switch {
 	case sum.Different > 0:
-		return ExitError(3, fmt.Errorf("found %s; `%s standby resync` with --topics and --all copies a topic again",
-			human.Count(sum.Different, "difference", "differences"), h.ottla()))
+		return command.ExitError(
+			3,
+			fmt.Errorf("found %s; `%s standby resync` with --topics and --all copies a topic again",
+				human.Count(sum.Different, "difference", "differences"), h.Name()),
+		)
 	case failed > 0:
-		return ExitError(3, fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions")))
+		return command.ExitError(
+			3, fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions")),
+		)
 	}
 	return nil
 }
 
-func printDifferences(h Host, r standbyctl.Verified) {
+func printDifferences(h command.Host, r standbyctl.Verified) {
 	for _, d := range r.Differences {
 		fmt.Fprintf(h.Out, "%s-%d, offset %d: %s\n", r.Topic, r.Partition, d.Offset, output.Escape(d.What))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -18,8 +19,8 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-func newStorage(h Host) *cobra.Command {
-	cmd := group(&cobra.Command{
+func newStorage(h command.Host) *cobra.Command {
+	cmd := command.Group(&cobra.Command{
 		Use:   "storage",
 		Short: "Format and inspect the log directories of a node",
 		Long: "Formats and inspects the log directories of a node, like kafka-storage. A single node does not\n" +
@@ -29,11 +30,11 @@ func newStorage(h Host) *cobra.Command {
 	return cmd
 }
 
-func newStorageRandom(h Host) *cobra.Command {
+func newStorageRandom(h command.Host) *cobra.Command {
 	return &cobra.Command{
 		Use:   "random-uuid",
 		Short: "Print a random UUID, for use as a cluster or directory ID",
-		Args:  arguments(0, 0),
+		Args:  command.Arguments(0, 0),
 		Run:   func(*cobra.Command, []string) { fmt.Fprintln(h.Out, model.RandomUUID(randomUint64)) },
 	}
 }
@@ -44,7 +45,7 @@ func randomUint64() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-func newStorageFormat(h Host) *cobra.Command {
+func newStorageFormat(h command.Host) *cobra.Command {
 	var src settingsSource
 	var cluster string
 	var ignore bool
@@ -59,10 +60,10 @@ func newStorageFormat(h Host) *cobra.Command {
 			"(--initial-controllers, the same on each), or by joining later (--no-initial-controllers).\n\n" +
 			"To create SCRAM users for nodes and clients before the first start, pass --add-scram on each\ninitial controller.",
 		Example: `  ottla storage format --config server.properties --cluster-id $(ottla storage random-uuid)`,
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cluster == "" {
-				return UsageErrorf("--cluster-id is required; generate one with `ottla storage random-uuid`")
+				return command.UsageErrorf("--cluster-id is required; generate one with `ottla storage random-uuid`")
 			}
 			s, err := storageSettings(&src)
 			if err != nil {
@@ -70,7 +71,7 @@ func newStorageFormat(h Host) *cobra.Command {
 			}
 			begin.settings = s
 			if err := begin.check(); err != nil {
-				return UsageError(err)
+				return command.UsageError(err)
 			}
 			return formatLogDirs(h, &begin, model.ClusterID(cluster), ignore)
 		},
@@ -111,7 +112,7 @@ func newStorageFormat(h Host) *cobra.Command {
 	return cmd
 }
 
-func formatLogDirs(h Host, begin *quorumBootstrap, id model.ClusterID, ignore bool) error {
+func formatLogDirs(h command.Host, begin *quorumBootstrap, id model.ClusterID, ignore bool) error {
 	s := begin.settings
 	for _, path := range logDirPaths(s) {
 		meta, err := format.PeekMeta(vfs.OS(), path)
@@ -127,7 +128,7 @@ func formatLogDirs(h Host, begin *quorumBootstrap, id model.ClusterID, ignore bo
 			return fmt.Errorf("%s belongs to cluster %s, not to %s", path, meta.ClusterID, id)
 		case err == nil:
 			fmt.Fprintf(
-				h.Out, h.wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path,
+				h.Out, h.Wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path,
 			)
 			continue
 		case !errors.Is(err, fs.ErrNotExist):
@@ -151,12 +152,12 @@ func formatLogDirs(h Host, begin *quorumBootstrap, id model.ClusterID, ignore bo
 	return nil
 }
 
-func newStorageInfo(h Host) *cobra.Command {
+func newStorageInfo(h command.Host) *cobra.Command {
 	var src settingsSource
 	cmd := &cobra.Command{
 		Use:   "info",
 		Short: "Show the node, cluster and directory IDs of each log directory",
-		Args:  arguments(0, 0),
+		Args:  command.Arguments(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			s, err := storageSettings(&src)
 			if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -154,7 +155,7 @@ func (b *quorumBootstrap) write(dir model.UUID) error {
 	return quorum.Format(vfs.OS(), s.MetadataLogDir(), voters, b.levels, b.users, time.Now().UnixMilli())
 }
 
-func newStorageRecover(h Host) *cobra.Command {
+func newStorageRecover(h command.Host) *cobra.Command {
 	var src settingsSource
 	var accept bool
 	cmd := &cobra.Command{
@@ -174,7 +175,7 @@ The command also lets a single controller with unrepairable metadata continue wi
 part. Partitions that are missing from that part get the suffix -stray at the next start.`,
 		Example: `  ottla storage recover --config server.properties
   ottla storage recover --config server.properties --accept-loss`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(*cobra.Command, []string) error {
 			s, err := storageSettings(&src)
 			if err != nil {
@@ -196,7 +197,7 @@ part. Partitions that are missing from that part get the suffix -stray at the ne
 	return cmd
 }
 
-func recoverQuorum(h Host, s *config.Config, accept bool) error {
+func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 	if !s.IsController() {
 		return errors.New("this node is not a controller: process.roles does not include controller")
 	}
@@ -229,7 +230,7 @@ func recoverQuorum(h Host, s *config.Config, accept bool) error {
 	}
 	fmt.Fprintf(
 		h.Out,
-		h.wording().Pick(
+		h.Wording().Pick(
 			"this node is now the only voter, starting at epoch %d\n"+
 				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
 			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old directories: "+

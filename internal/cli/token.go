@@ -13,14 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-func newToken(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newToken(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "token",
 		Short: "Create, list, renew and expire delegation tokens",
 		Long: "Creates, lists, renews and expires delegation tokens. A token lets a client authenticate as\n" +
@@ -28,7 +29,7 @@ func newToken(h Host) *cobra.Command {
 			"as password, and tokenauth=\"true\". These commands require an authenticated connection\n" +
 			"(--command-config) that does not itself use a token.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(newTokenCreate(h, c), newTokenList(h, c), newTokenRenew(h, c), newTokenExpire(h, c))
 	return cmd
 }
@@ -66,7 +67,7 @@ func principals(texts []string) (out []kadm.Principal, err error) {
 	for _, text := range texts {
 		p, err := model.ParsePrincipal(text)
 		if err != nil {
-			return nil, UsageError(err)
+			return nil, command.UsageError(err)
 		}
 		out = append(out, kadm.Principal{Type: p.Type, Name: p.Name})
 	}
@@ -92,8 +93,8 @@ func tokenError(err error) error {
 	return err
 }
 
-func newTokenCreate(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTokenCreate(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var owner string
 	var renewers []string
 	var life time.Duration
@@ -101,7 +102,7 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 		Use:     "create",
 		Short:   "Create a delegation token",
 		Example: "  ottla token create --command-config alice.properties --renewer User:scheduler --max-life 24h",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			req := kadm.CreateDelegationToken{MaxLifetime: life}
 			var err error
@@ -115,9 +116,9 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 				}
 				req.Owner = &of[0]
 			}
-			t, err := c.createToken(cmd.Context(), req)
+			t, err := createToken(cmd.Context(), c, req)
 			if err != nil {
-				return c.explain(tokenError(err))
+				return c.Explain(tokenError(err))
 			}
 			t.Renewers = req.Renewers // the response does not include them
 			return f.Print(h.Out, []tokenListed{newTokenListed(&t)})
@@ -130,8 +131,10 @@ func newTokenCreate(h Host, c *cluster) *cobra.Command {
 		nil,
 		"additional principal that may renew or expire the token, as `Type:name` (may be repeated)",
 	)
-	cmd.Flags().Var((*dayDuration)(&life), "max-life", "maximum `lifetime` of the token; 0 uses the cluster's maximum")
-	f.flag(cmd)
+	cmd.Flags().Var(
+		(*command.DayDuration)(&life), "max-life", "maximum `lifetime` of the token; 0 uses the cluster's maximum",
+	)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -139,19 +142,21 @@ var errTokenUnconfirmed = errors.New("the cluster has not confirmed the token, b
 	"look for it with `ottla token list` before you create another")
 
 // createToken repeats its request only if that has not reached a broker, because each copy creates a token.
-func (c *cluster) createToken(ctx context.Context, req kadm.CreateDelegationToken) (kadm.DelegationToken, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+func createToken(
+	ctx context.Context, c *command.Cluster, req kadm.CreateDelegationToken,
+) (kadm.DelegationToken, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	var token kadm.DelegationToken
 	err := admin.RetryListing(ctx, func() error {
-		client, err := c.client(kgo.RequestRetries(0))
+		client, err := c.Client(kgo.RequestRetries(0))
 		if err != nil {
 			return err
 		}
 		defer client.Close()
 		token, err = kadm.NewClient(client).CreateDelegationToken(ctx, req)
 		// A controller that times out or resigns may have written the token already.
-		if c.repeats.Lost(kmsg.CreateDelegationToken) || errclass.Transient(err) {
+		if c.Repeats.Lost(kmsg.CreateDelegationToken) || errclass.Transient(err) {
 			return errTokenUnconfirmed
 		}
 		return err
@@ -159,8 +164,8 @@ func (c *cluster) createToken(ctx context.Context, req kadm.CreateDelegationToke
 	return token, err
 }
 
-func newTokenList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTokenList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var owners []string
 	cmd := &cobra.Command{
 		Use:     "list",
@@ -168,13 +173,13 @@ func newTokenList(h Host, c *cluster) *cobra.Command {
 		Short:   "List the delegation tokens that you own or may describe",
 		Long: "Lists delegation tokens. Columns: token ID, HMAC, owner, requester, renewers, issue time,\n" +
 			"expiry time, and the time beyond which the token cannot be renewed.",
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			of, err := principals(owners)
 			if err != nil {
 				return err
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
+			return c.WithKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
 				tokens, err := admin.Retry(ctx, func() (kadm.DelegationTokens, error) {
 					return adm.DescribeDelegationTokens(ctx, of...)
 				})
@@ -190,18 +195,18 @@ func newTokenList(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringSliceVar(&owners, "owner", nil, "list only the tokens of these owners, as `Type:name`")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newTokenRenew(h Host, c *cluster) *cobra.Command {
+func newTokenRenew(h command.Host, c *command.Cluster) *cobra.Command {
 	var period time.Duration
 	cmd := &cobra.Command{
 		Use:   "renew HMAC",
 		Short: "Renew a delegation token",
-		Args:  arguments(1, 1),
+		Args:  command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.token(cmd.Context(), args[0], func(ctx context.Context, adm *kadm.Client, hmac []byte) error {
+			return withToken(cmd.Context(), c, args[0], func(ctx context.Context, adm *kadm.Client, hmac []byte) error {
 				at, err := adm.RenewDelegationToken(ctx, hmac, period)
 				if err != nil {
 					return tokenError(err)
@@ -212,19 +217,21 @@ func newTokenRenew(h Host, c *cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().Var(
-		(*dayDuration)(&period), "period", "`time` until the token must be renewed again; 0 uses the cluster default",
+		(*command.DayDuration)(&period),
+		"period",
+		"`time` until the token must be renewed again; 0 uses the cluster default",
 	)
 	return cmd
 }
 
-func newTokenExpire(h Host, c *cluster) *cobra.Command {
+func newTokenExpire(h command.Host, c *command.Cluster) *cobra.Command {
 	var period time.Duration
 	cmd := &cobra.Command{
 		Use:   "expire HMAC",
 		Short: "Expire a delegation token, now or after a delay",
-		Args:  arguments(1, 1),
+		Args:  command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.token(cmd.Context(), args[0], func(ctx context.Context, adm *kadm.Client, hmac []byte) error {
+			return withToken(cmd.Context(), c, args[0], func(ctx context.Context, adm *kadm.Client, hmac []byte) error {
 				after := period
 				if after <= 0 {
 					after = -time.Millisecond // a negative period expires the token immediately
@@ -232,7 +239,7 @@ func newTokenExpire(h Host, c *cluster) *cobra.Command {
 				at, err := adm.ExpireDelegationToken(ctx, hmac, after)
 				switch {
 				case err != nil:
-					return c.repeats.Explain(kmsg.ExpireDelegationToken, tokenError(err), "ottla token list")
+					return c.Repeats.Explain(kmsg.ExpireDelegationToken, tokenError(err), "ottla token list")
 				case after < 0:
 					fmt.Fprintln(h.Out, "ended")
 				default:
@@ -242,15 +249,17 @@ func newTokenExpire(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var((*dayDuration)(&period), "in", "`time` until the token expires; 0 expires it now")
+	cmd.Flags().Var((*command.DayDuration)(&period), "in", "`time` until the token expires; 0 expires it now")
 	return cmd
 }
 
-// token decodes a base64 HMAC, as `token list` prints it, and calls f with it.
-func (c *cluster) token(ctx context.Context, text string, f func(context.Context, *kadm.Client, []byte) error) error {
+// withToken decodes a base64 HMAC, as `token list` prints it, and calls f with it.
+func withToken(
+	ctx context.Context, c *command.Cluster, text string, f func(context.Context, *kadm.Client, []byte) error,
+) error {
 	hmac, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return UsageErrorf("invalid HMAC: expected base64, as printed by `ottla token list`")
+		return command.UsageErrorf("invalid HMAC: expected base64, as printed by `ottla token list`")
 	}
-	return c.withKadm(ctx, func(ctx context.Context, adm *kadm.Client) error { return f(ctx, adm, hmac) })
+	return c.WithKadm(ctx, func(ctx context.Context, adm *kadm.Client) error { return f(ctx, adm, hmac) })
 }

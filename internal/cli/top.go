@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
@@ -36,41 +37,41 @@ them, pass the metrics URLs of Ottla nodes (ottla.http.listener) with --metrics.
 
 // top holds the options of `ottla top`.
 type top struct {
-	*cluster
-	form    form
+	*command.Cluster
+	form    command.Output
 	every   time.Duration
 	metrics []string
 }
 
-func newTop(h Host) *cobra.Command {
-	t := top{cluster: new(cluster)}
+func newTop(h command.Host) *cobra.Command {
+	t := top{Cluster: new(command.Cluster)}
 	cmd := &cobra.Command{
 		Use:     "top",
 		Short:   "Show live throughput, consumer lag and disk usage",
 		Long:    topLong,
 		Example: "  ottla top\n  ottla top --every 10s --metrics http://kafka1:8080/metrics,http://kafka2:8080/metrics",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.every < time.Second/10 {
-				return UsageErrorf("invalid --every %v: must be at least 100ms", t.every)
+				return command.UsageErrorf("invalid --every %v: must be at least 100ms", t.every)
 			}
 			return t.run(cmd.Context(), h)
 		},
 	}
-	t.flags(cmd)
-	t.form.flag(cmd)
+	t.AddFlags(cmd)
+	t.form.AddFlag(cmd)
 	cmd.Flags().DurationVar(&t.every, "every", 2*time.Second, "refresh `interval`")
 	cmd.Flags().StringSliceVar(&t.metrics, "metrics", nil, "`URLs` of the nodes' metrics endpoints")
 	return cmd
 }
 
-func (t *top) run(ctx context.Context, h Host) error {
-	client, err := t.client()
+func (t *top) run(ctx context.Context, h command.Host) error {
+	client, err := t.Client()
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	lister := t.admin(client) // one for all samples, because it remembers a denial
+	lister := t.Admin(client) // one for all samples, because it remembers a denial
 	before, err := t.sample(ctx, client, lister)
 	if err != nil {
 		return err
@@ -84,7 +85,7 @@ func (t *top) run(ctx context.Context, h Host) error {
 			return err
 		}
 		for _, gap := range now.gaps {
-			warning(h.Err, "%s", gap)
+			command.Warning(h.Err, "%s", gap)
 		}
 		return t.form.Print(h.Out, []topView{now.since(before)})
 	}
@@ -145,7 +146,7 @@ func (l *topSample) gap(figures string, err error) {
 
 // sample queries the cluster and the metrics endpoints.
 func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Client) (*topSample, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 	defer cancel()
 	var l *topSample
 	err := admin.RetryListing(ctx, func() error {
@@ -153,7 +154,7 @@ func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Clie
 		return l.query(ctx, client, lister)
 	})
 	if err != nil {
-		return nil, t.explain(err)
+		return nil, t.Explain(err)
 	}
 	for _, page := range t.metrics {
 		n, err := scrapeMetrics(ctx, page)

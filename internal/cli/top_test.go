@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -44,7 +45,7 @@ func seen(at time.Time, end, size, committed int64, isr ...int32) *topSample {
 func TestTopShowsChangesSinceLastSample(t *testing.T) {
 	now := time.UnixMilli(1_000_000)
 	first := seen(now, 100, 5000, 90, 1, 2)
-	form := new(form)
+	form := new(command.Output)
 	out := new(bytes.Buffer)
 	for _, c := range []struct {
 		name string

@@ -6,25 +6,25 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newTopic(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newTopic(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "topic",
 		Short: "Manage topics, and keep them as Iceberg tables",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
 		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c),
@@ -33,7 +33,7 @@ func newTopic(h Host) *cobra.Command {
 	return cmd
 }
 
-func newTopicCreate(h Host, c *cluster) *cobra.Command {
+func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	var partitions int32
 	var factor int16
 	var configs []string
@@ -42,13 +42,13 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 		Use:     "create TOPIC…",
 		Short:   "Create topics",
 		Example: "  ottla topic create orders --partitions 6 --config retention.ms=86400000",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			settings, err := pairs(configs)
+			settings, err := command.ParsePairs(configs)
 			if err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				resp, err := kadm.NewClient(client).CreateTopics(ctx, partitions, factor, settings, names...)
 				if err != nil {
 					return err
@@ -61,7 +61,7 @@ func newTopicCreate(h Host, c *cluster) *cobra.Command {
 					}
 					var failure error
 					if !lenient || !errors.Is(r.Err, kerr.TopicAlreadyExists) {
-						failure = c.admin(client).ConfirmTopic(ctx, want, admin.WithMessage(r.Err, r.ErrMessage))
+						failure = c.Admin(client).ConfirmTopic(ctx, want, admin.WithMessage(r.Err, r.ErrMessage))
 					}
 					switch {
 					case r.Err == nil:
@@ -97,26 +97,4 @@ func notCreated(topic string, err error) error {
 		return fmt.Errorf("topic %s already exists; use --if-not-exists to ignore this", topic)
 	}
 	return fmt.Errorf("topic %s: %w", topic, err)
-}
-
-func pairs(kvs []string) (map[string]*string, error) {
-	out := make(map[string]*string, len(kvs))
-	for _, kv := range kvs {
-		k, v, ok := strings.Cut(kv, "=")
-		if !ok {
-			return nil, UsageErrorf("invalid config %q: expected key=value", kv)
-		}
-		out[k] = &v
-	}
-	return out, nil
-}
-
-// codecs are the values of --compression.
-var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
-
-func checkCodec(name string) error {
-	if slices.Contains(codecs, name) {
-		return nil
-	}
-	return UsageErrorf("invalid --compression %q: expected one of %s", name, strings.Join(codecs, ", "))
 }

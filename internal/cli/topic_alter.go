@@ -14,11 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
 )
 
-func newTopicAlter(h Host, c *cluster) *cobra.Command {
+func newTopicAlter(h command.Host, c *command.Cluster) *cobra.Command {
 	var set, unset []string
 	var partitions int32
 	var guard topicGuard
@@ -29,9 +30,9 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			"--partitions raises the number of partitions to a total, like `ottla topic add-partitions`.\n\n" +
 			guardLong,
 		Example: "  ottla topic alter orders --config retention.ms=86400000 --delete-config cleanup.policy",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 
 		RunE: func(cmd *cobra.Command, names []string) error {
 			changes, err := changesOf(set, unset)
@@ -40,7 +41,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			}
 			resize := cmd.Flags().Changed("partitions")
 			if len(changes) == 0 && !resize {
-				return UsageErrorf(
+				return command.UsageErrorf(
 					"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
 				)
 			}
@@ -48,7 +49,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 			if err := guard.check(cmd.Context(), h, c, change, names...); err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				var errs []error
 				for _, name := range names {
 					if len(changes) > 0 {
@@ -57,7 +58,7 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 						))
 					}
 					if resize {
-						errs = append(errs, c.resizeTopic(ctx, h, client, name, func(int) int {
+						errs = append(errs, resizeTopic(ctx, c, h, client, name, func(int) int {
 							return int(partitions)
 						}))
 					}
@@ -74,7 +75,9 @@ func newTopicAlter(h Host, c *cluster) *cobra.Command {
 }
 
 // resizeTopic raises the number of partitions of a topic to the result of total for the current number.
-func (c *cluster) resizeTopic(ctx context.Context, h Host, client *kgo.Client, name string, total func(int) int) error {
+func resizeTopic(
+	ctx context.Context, c *command.Cluster, h command.Host, client *kgo.Client, name string, total func(int) int,
+) error {
 	adm := kadm.NewClient(client)
 	topic, err := admin.TopicDetail(ctx, adm, name)
 	if err != nil {
@@ -94,7 +97,7 @@ func (c *cluster) resizeTopic(ctx context.Context, h Host, client *kgo.Client, n
 		err = admin.ErrNoResult
 	} else if r.Err != nil {
 		spec := admin.TopicSpec{Name: name, Partitions: int32(want)}
-		err = c.admin(client).ConfirmPartitions(ctx, spec, admin.WithMessage(r.Err, r.ErrMessage))
+		err = c.Admin(client).ConfirmPartitions(ctx, spec, admin.WithMessage(r.Err, r.ErrMessage))
 	}
 	if err != nil {
 		return admin.TopicError(name, err)
@@ -103,7 +106,7 @@ func (c *cluster) resizeTopic(ctx context.Context, h Host, client *kgo.Client, n
 	return nil
 }
 
-func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
+func newTopicAddPartitions(h command.Host, c *command.Cluster) *cobra.Command {
 	var guard topicGuard
 	cmd := &cobra.Command{
 		Use:   "add-partitions TOPIC NUMBER",
@@ -112,20 +115,20 @@ func newTopicAddPartitions(h Host, c *cluster) *cobra.Command {
 			"different partition than before. The number of partitions cannot be reduced.\n\n" +
 			"Internal topics such as __consumer_offsets lose their state that way, and need --internal.",
 		Example: "  ottla topic add-partitions orders 3",
-		Args:    arguments(2, 2),
+		Args:    command.Arguments(2, 2),
 
-		ValidArgsFunction: c.completeTopics(1),
+		ValidArgsFunction: c.CompleteTopics(1),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			more, err := strconv.ParseInt(args[1], 10, 32)
 			if err != nil || more < 1 {
-				return UsageErrorf("invalid number of partitions to add %q: expected 1 or more", args[1])
+				return command.UsageErrorf("invalid number of partitions to add %q: expected 1 or more", args[1])
 			}
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{AddPartitions: true}, args[0]); err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-				return c.resizeTopic(ctx, h, client, args[0], func(have int) int { return have + int(more) })
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+				return resizeTopic(ctx, c, h, client, args[0], func(have int) int { return have + int(more) })
 			})
 		},
 	}
@@ -140,10 +143,10 @@ type trimmed struct {
 	Start     int64  `json:"start"` // the new log start offset
 }
 
-func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
+func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 	var before string
 	var guard topicGuard
-	var f form
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "delete-records TOPIC|TOPIC:PARTITIONS…",
 		Short: "Delete the oldest records of topics",
@@ -152,13 +155,13 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 			guardLong,
 		Example: "  ottla topic delete-records orders --before 2026-11-01T00:00:00Z\n" +
 			"  ottla topic delete-records orders:0,2 --before latest",
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if before == "" {
-				return UsageErrorf("--before is required: it specifies the first record to keep")
+				return command.UsageErrorf("--before is required: it specifies the first record to keep")
 			}
 			selection, err := parseSelection(args, false)
 			if err != nil {
@@ -168,7 +171,7 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{DeleteRecords: true}, topics...); err != nil {
 				return err
 			}
-			return c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
+			return c.WithKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
 				scope, err := admin.SelectPartitions(ctx, adm, selection)
 				if err != nil {
 					return err
@@ -184,7 +187,7 @@ func newTopicDeleteRecords(h Host, c *cluster) *cobra.Command {
 		"",
 		"first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records",
 	)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	guard.flags(cmd)
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -30,14 +31,14 @@ With --erase, the deletion is final and the files are removed at once. If no top
 
 // topicDeletion is one run of `topic delete`.
 type topicDeletion struct {
-	h       Host
+	h       command.Host
 	repeats *admin.Repeats
 
 	lenient, erase bool
 }
 
-func newTopicDelete(h Host, c *cluster) *cobra.Command {
-	d := topicDeletion{h: h, repeats: &c.repeats}
+func newTopicDelete(h command.Host, c *command.Cluster) *cobra.Command {
+	d := topicDeletion{h: h, repeats: &c.Repeats}
 	var internal bool
 	var guard topicGuard
 	cmd := &cobra.Command{
@@ -46,9 +47,9 @@ func newTopicDelete(h Host, c *cluster) *cobra.Command {
 		Long:    topicDeleteLong + guardLong,
 		Example: "  ottla topic delete orders\n  ottla topic delete orders --erase",
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 
-		Args: arguments(1, -1),
+		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 && !internal {
 				return fmt.Errorf(
@@ -60,7 +61,7 @@ func newTopicDelete(h Host, c *cluster) *cobra.Command {
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names...); err != nil {
 				return err
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				return d.run(ctx, client, names)
 			})
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -48,8 +49,8 @@ type topicPartition struct {
 	End       *int64  `json:"end"`
 }
 
-func newTopicDescribe(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTopicDescribe(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "describe [TOPIC…]",
 		Short: "Show the configs, partitions and durability of topics",
@@ -71,9 +72,9 @@ Durability describes where a record is stored when a producer with acks=all rece
 acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all configs.`,
 		Example: "  ottla topic describe orders",
 
-		ValidArgsFunction: c.completeTopics(0),
+		ValidArgsFunction: c.CompleteTopics(0),
 		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				details, err := kadm.NewClient(client).ListTopicsWithInternal(ctx, names...)
 				if err != nil {
 					return err
@@ -83,14 +84,14 @@ acknowledgement. ` + "`ottla config describe topic TOPIC --all`" + ` shows all c
 					lister.markInternal(ctx, client, details)
 					all := len(details)
 					details.FilterInternal()
-					defer lister.printHidden(all-len(details), "`"+h.ottla()+" topic list --internal`")
+					defer lister.printHidden(all-len(details), "`"+h.Name()+" topic list --internal`")
 				}
 				items, err := describeTopics(ctx, client, details)
 				return f.PrintPartial(h.Out, items, err)
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 

@@ -1,27 +1,20 @@
 package cli
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"golang.org/x/term"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
 // guardLong is the part of a command's help that describes its topicGuard.
 const guardLong = "If that harms an internal topic of Kafka, the schema registry, Connect or SQL, the command says\n" +
 	"what would be lost. On a terminal it then asks for confirmation; in a script it goes on."
-
-var errNotConfirmed = errors.New("not confirmed; nothing was changed")
 
 // A topicGuard holds the flags of a command that can harm an internal topic.
 type topicGuard struct {
@@ -41,9 +34,11 @@ func (g *topicGuard) resizeFlags(cmd *cobra.Command) {
 
 // check warns of what a change would cost, and returns nil if the command may go on. It has a client of
 // its own, so that the time that the user takes does not count against the timeout of the change.
-func (g *topicGuard) check(ctx context.Context, h Host, c *cluster, change admin.TopicChange, topics ...string) error {
+func (g *topicGuard) check(
+	ctx context.Context, h command.Host, c *command.Cluster, change admin.TopicChange, topics ...string,
+) error {
 	var risks []admin.TopicRisk
-	err := c.withAdmin(ctx, func(ctx context.Context, a *admin.Client) (err error) {
+	err := c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) (err error) {
 		risks, err = a.TopicRisks(ctx, change, topics...)
 		return err
 	})
@@ -60,16 +55,18 @@ func (g *topicGuard) check(ctx context.Context, h Host, c *cluster, change admin
 		}
 	}
 	for _, risk := range risks {
-		warning(h.Err, "%s", risk)
+		command.Warning(h.Err, "%s", risk)
 	}
-	if g.yes || !h.interactive() {
+	if g.yes || !h.Interactive() {
 		return nil
 	}
-	return confirm(ctx, h.In, h.Err)
+	return command.Confirm(ctx, h.In, h.Err)
 }
 
 // checkConfigs is check for changes to the configs of any entity.
-func (g *topicGuard) checkConfigs(ctx context.Context, h Host, c *cluster, e entity, changes []change) error {
+func (g *topicGuard) checkConfigs(
+	ctx context.Context, h command.Host, c *command.Cluster, e entity, changes []change,
+) error {
 	if e.kind != kmsg.ConfigResourceTypeTopic {
 		return nil
 	}
@@ -87,35 +84,4 @@ func kadmChanges(changes []change) (converted []kadm.AlterConfig) {
 		converted = append(converted, kadm.AlterConfig{Op: ops[c.op], Name: c.name, Value: c.value})
 	}
 	return converted
-}
-
-// interactive reports whether a user is there to answer a question. A script that redirects any of the
-// three streams is never asked. output.IsTerminal would take /dev/null for a terminal.
-func (h Host) interactive() bool {
-	for _, stream := range []any{h.In, h.Out, h.Err} {
-		f, isFile := stream.(*os.File)
-		if !isFile || !term.IsTerminal(int(f.Fd())) {
-			return false
-		}
-	}
-	return true
-}
-
-// confirm asks whether to go on, and returns errNotConfirmed unless the answer is yes.
-func confirm(ctx context.Context, in io.Reader, prompt io.Writer) error {
-	fmt.Fprint(prompt, "Continue? [y/N] ")
-	answers := make(chan string, 1)
-	go func() { // Ctrl-C cancels ctx, but does not interrupt the read
-		line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
-		answers <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case answer := <-answers:
-		if answer == "y" || answer == "yes" {
-			return nil
-		}
-	case <-ctx.Done():
-		fmt.Fprintln(prompt)
-	}
-	return errNotConfirmed
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,9 +28,9 @@ type topicListed struct {
 	State      string     `json:"state,omitempty" show:"if-set"` // see standbyStates
 }
 
-func newTopicList(h Host, c *cluster) *cobra.Command {
+func newTopicList(h command.Host, c *command.Cluster) *cobra.Command {
 	var internal, deleted bool
-	var f form
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -37,30 +38,30 @@ func newTopicList(h Host, c *cluster) *cobra.Command {
 		Long: `Lists topics. A table on a terminal hides the internal topics of Kafka, Connect, SQL, the schema
 registry and the Iceberg catalog. A pipe, JSON and YAML also get those of the services, as in Kafka.
 If a topic is a mirror of a standby, or read-only after a switch-over, a last column shows that.`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted && internal {
-				return UsageErrorf("--deleted and --internal cannot be combined")
+				return command.UsageErrorf("--deleted and --internal cannot be combined")
 			}
 			if deleted {
 				return listDeleted(cmd.Context(), h, c, &f)
 			}
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				return topicLister{h, c, f}.list(ctx, client, internal)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that can be undeleted instead")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
 // A topicLister is a command that prints all topics.
 type topicLister struct {
-	host    Host
-	cluster *cluster
-	form    form
+	host    command.Host
+	cluster *command.Cluster
+	form    command.Output
 }
 
 func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal bool) error {
@@ -73,7 +74,7 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 	items := []topicListed{}
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {
-			warning(l.host.Err, "topic %s: %v", t.Topic, t.Err)
+			command.Warning(l.host.Err, "topic %s: %v", t.Topic, t.Err)
 		}
 		// A pipe gets the topics of the services, as in Kafka. The registry's ID topic has no counterpart there, and
 		// scripts do not expect it.
@@ -112,7 +113,7 @@ func (l topicLister) markInternal(ctx context.Context, client *kgo.Client, topic
 	if !l.isForPeople() {
 		return
 	}
-	found, _ := l.cluster.admin(client).ServiceTopics(ctx) // without it, only the topics with default names are hidden
+	found, _ := l.cluster.Admin(client).ServiceTopics(ctx) // without it, only the topics with default names are hidden
 	for name, t := range topics {
 		t.IsInternal = t.IsInternal || admin.IsInternalTopic(name, found, topics.Has)
 		topics[name] = t

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	clioutput "ottla.dev/ottla/internal/cli/output"
 )
 
@@ -28,7 +29,7 @@ func TestATerminalHidesInternalTopics(t *testing.T) {
 		terminal := clioutput.OpenScreen(io.Discard)
 		var stderr bytes.Buffer
 		args := append(strings.Fields(c.line), "-b", s.nodes[1].Addr("PLAINTEXT"))
-		code := cli.RunContext(t.Context(), cli.Host{Args: args, Out: terminal, Err: &stderr})
+		code := cli.RunContext(t.Context(), command.Host{Args: args, Out: terminal, Err: &stderr})
 		got := strings.Join(names.FindAllString(terminal.String(), -1), " ")
 		if code != 0 || !strings.HasPrefix(got, c.want) || stderr.String() != c.note {
 			t.Errorf("%s: exit code %d, topics %q, stderr %q", c.line, code, got, &stderr)

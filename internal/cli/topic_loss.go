@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
@@ -34,7 +35,7 @@ type lossOptions struct {
 	broker        int32
 }
 
-func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
+func newTopicAcceptLoss(h command.Host, c *command.Cluster) *cobra.Command {
 	var opts lossOptions
 	cmd := &cobra.Command{
 		Use:   "accept-loss TOPIC-PARTITION…",
@@ -44,13 +45,13 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 			"  ottla topic accept-loss orders-{0..99}\n  ottla topic accept-loss --broker 2",
 		Args: func(cmd *cobra.Command, names []string) error {
 			if cmd.Flags().Changed("broker") {
-				return arguments(0, 0)(cmd, names)
+				return command.Arguments(0, 0)(cmd, names)
 			}
-			return arguments(1, -1)(cmd, names)
+			return command.Arguments(1, -1)(cmd, names)
 		},
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if cmd.Flags().Changed("broker") {
-				return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 					return acceptLostDirs(ctx, h, a, opts)
 				})
 			}
@@ -58,13 +59,13 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 			for _, name := range names {
 				topic, p, ok := admin.ParsePartition(name)
 				if !ok {
-					return UsageErrorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)
+					return command.UsageErrorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)
 				}
 				parts = append(parts, model.TopicPartition{Topic: topic, Partition: p})
 			}
 			var errs []error
 			for _, tp := range parts {
-				errs = append(errs, c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				errs = append(errs, c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 					return acceptLoss(ctx, h, a, tp, opts)
 				}))
 			}
@@ -80,7 +81,7 @@ func newTopicAcceptLoss(h Host, c *cluster) *cobra.Command {
 }
 
 // acceptLostDirs is acceptLoss for each partition that awaits a log directory of a broker.
-func acceptLostDirs(ctx context.Context, h Host, a *admin.Client, opts lossOptions) error {
+func acceptLostDirs(ctx context.Context, h command.Host, a *admin.Client, opts lossOptions) error {
 	parts, err := a.AwaitingDirs(ctx, opts.broker)
 	if err != nil {
 		return err
@@ -95,7 +96,7 @@ func acceptLostDirs(ctx context.Context, h Host, a *admin.Client, opts lossOptio
 	return errors.Join(errs...)
 }
 
-func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPartition, opts lossOptions) error {
+func acceptLoss(ctx context.Context, h command.Host, a *admin.Client, tp model.TopicPartition, opts lossOptions) error {
 	plan, err := a.PlanLoss(ctx, tp)
 	if err != nil {
 		return err
@@ -126,7 +127,7 @@ func acceptLoss(ctx context.Context, h Host, a *admin.Client, tp model.TopicPart
 
 // checkSurplus warns of the intact records that the plan gives up, and returns an error if it is to be
 // executed without consent to that.
-func checkSurplus(h Host, plan *admin.Loss, opts lossOptions) error {
+func checkSurplus(h command.Host, plan *admin.Loss, opts lossOptions) error {
 	tp := plan.Best.TopicPartition
 	for i, n := range plan.Surplus {
 		if n > 0 {
@@ -142,7 +143,7 @@ func checkSurplus(h Host, plan *admin.Loss, opts lossOptions) error {
 }
 
 // printLoss prints which records are lost if the plan is accepted.
-func printLoss(h Host, plan *admin.Loss) {
+func printLoss(h command.Host, plan *admin.Loss) {
 	best := plan.Best
 	tp := plan.Best.TopicPartition
 	if best.DirMissing {

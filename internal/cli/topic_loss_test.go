@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -17,7 +18,7 @@ func TestAcceptLossGivesUpIntactRecordsOnlyWithConsent(t *testing.T) {
 		{execute: true, discardIntact: true}: false,
 	} {
 		var warnings strings.Builder
-		if err := checkSurplus(Host{Err: &warnings}, plan, opts); (err != nil) != refused {
+		if err := checkSurplus(command.Host{Err: &warnings}, plan, opts); (err != nil) != refused {
 			t.Errorf("%+v: error %v, want a refusal: %t", opts, err, refused)
 		}
 		if want := "broker 2 has 6 intact offsets that broker 1 lacks"; !strings.Contains(warnings.String(), want) {

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -22,24 +23,24 @@ const topicUndeleteLong = `Brings back a deleted topic with its records, offsets
 For each partition, a broker that was in sync at the deletion must be running and still have the
 records. Otherwise the command fails and changes nothing. It requires CREATE and READ on the topic.`
 
-func newTopicUndelete(h Host, c *cluster) *cobra.Command {
+func newTopicUndelete(h command.Host, c *command.Cluster) *cobra.Command {
 	var req trash.UndeleteRequest
 	cmd := &cobra.Command{
 		Use:     "undelete TOPIC",
 		Short:   "Bring back a deleted topic",
 		Long:    topicUndeleteLong,
 		Example: "  ottla topic undelete orders\n  ottla topic undelete orders --as orders-old",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			req.Name = names[0]
-			return c.withClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
+			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
 				resp, err := operation.Call[trash.UndeleteResponse](ctx, client, trash.UndeleteOperation, req)
 				if err != nil {
-					err = c.repeats.Explain(kmsg.DescribeCluster, err, "ottla topic list") // it carries the operation
+					err = c.Repeats.Explain(kmsg.DescribeCluster, err, "ottla topic list") // it carries the operation
 					return fmt.Errorf("cannot undelete %s: %w", req.Name, err)
 				}
 				for _, text := range resp.Warnings {
-					warning(h.Err, "%s", text)
+					command.Warning(h.Err, "%s", text)
 				}
 				fmt.Fprintf(h.Out, "undeleted %s: %s, id %s\n",
 					resp.Name, human.Count(resp.Partitions, "partition", "partitions"), resp.ID)
@@ -64,8 +65,8 @@ type topicDeleted struct {
 }
 
 // listDeleted prints the deleted topics that the cluster keeps.
-func listDeleted(ctx context.Context, h Host, c *cluster, f *form) error {
-	return c.withClient(ctx, func(ctx context.Context, client *kgo.Client) error {
+func listDeleted(ctx context.Context, h command.Host, c *command.Cluster, f *command.Output) error {
+	return c.WithClient(ctx, func(ctx context.Context, client *kgo.Client) error {
 		resp, err := operation.Call[trash.ListResponse](ctx, client, trash.ListOperation, trash.ListRequest{})
 		if errors.Is(err, operation.ErrUnsupported) {
 			return fmt.Errorf("this cluster keeps no deleted topics: %w", err)

@@ -8,27 +8,28 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-func newTxn(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newTxn(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "txn",
 		Short: "Inspect transactions and abort hanging ones",
 		Long: "Inspects transactions and aborts hanging ones (KIP-664).\n\n" +
 			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
 			"With -o json every line is an object.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(
 		newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c), newTxnAbort(h, c),
 	)
 	return cmd
 }
 
-func newTxnList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTxnList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var states []string
 	var producers []int64
 	cmd := &cobra.Command{
@@ -36,9 +37,9 @@ func newTxnList(h Host, c *cluster) *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List transactional IDs",
 		Long:    "Lists transactional IDs. Columns: transactional ID, producer ID, state, coordinator.",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				items, err := a.ListTransactions(ctx, producers, states)
 				return f.PrintPartial(h.Out, items, err)
 			})
@@ -48,25 +49,25 @@ func newTxnList(h Host, c *cluster) *cobra.Command {
 		&states, "state", nil, "list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …",
 	)
 	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "list only transactions with these producer `ids`")
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newTxnDescribe(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTxnDescribe(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:   "describe ID…",
 		Short: "Show the state, producer, start time and partitions of transactions",
 		Long: "Shows transactions by transactional ID. Columns: transactional ID, state, producer ID,\n" +
 			"producer epoch, timeout, start time, coordinator, partitions.",
 		Example: "  ottla txn describe till-1",
-		Args:    arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 
-		ValidArgsFunction: c.completeTxns,
+		ValidArgsFunction: completeTxns(c),
 
 		RunE: func(cmd *cobra.Command, ids []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				ctx, cancel := context.WithTimeout(ctx, c.timeout) // one timeout for all arguments
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
 				defer cancel()
 				var errs []error
 				var items []admin.Transaction
@@ -81,20 +82,20 @@ func newTxnDescribe(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-// completeTxns is a shell completion function for transactional IDs.
-func (c *cluster) completeTxns(cmd *cobra.Command, _ []string, _ string) (
-	[]cobra.Completion, cobra.ShellCompDirective,
-) {
-	c.timeout = min(c.timeout, 2*time.Second) // keep shell completion responsive
-	var ids []string
-	_ = c.withKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-		txns, err := adm.ListTransactions(ctx, nil, nil)
-		ids = txns.TransactionalIDs()
-		return err
-	})
-	return ids, cobra.ShellCompDirectiveNoFileComp
+// completeTxns returns a shell completion function for transactional IDs.
+func completeTxns(c *command.Cluster) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		c.Timeout = min(c.Timeout, 2*time.Second) // keep shell completion responsive
+		var ids []string
+		_ = c.WithKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
+			txns, err := adm.ListTransactions(ctx, nil, nil)
+			ids = txns.TransactionalIDs()
+			return err
+		})
+		return ids, cobra.ShellCompDirectiveNoFileComp
+	}
 }

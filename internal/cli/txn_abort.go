@@ -7,11 +7,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-func newTxnFindHanging(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTxnFindHanging(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	var topics []string
 	var older time.Duration
 	cmd := &cobra.Command{
@@ -22,13 +23,13 @@ block read_committed consumers indefinitely. Columns: topic, partition, producer
 epoch, start offset, time of the last record, reason.
 
 ` + "`ottla txn abort`" + ` aborts a hanging transaction.`,
-		Args: arguments(0, 0),
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				hanging, err := a.FindHanging(ctx, topics, older)
 				if f.IsText() {
 					for i := range hanging {
-						hanging[i].Hanging = hanging[i].HangingReason(h.wording())
+						hanging[i].Hanging = hanging[i].HangingReason(h.Wording())
 					}
 				}
 				return f.PrintPartial(h.Out, hanging, err)
@@ -39,7 +40,7 @@ epoch, start offset, time of the last record, reason.
 	cmd.Flags().DurationVar(
 		&older, "older-than", 0, "list only transactions that have been idle for this `duration`, as in 15m",
 	)
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
@@ -50,20 +51,20 @@ whose next request fails. Given a partition and --start-offset, an abort marker 
 that partition only. This is rejected if a coordinator still tracks the transaction, because
 only part of the transaction would be aborted.`
 
-func newTxnAbort(h Host, c *cluster) *cobra.Command {
+func newTxnAbort(h command.Host, c *command.Cluster) *cobra.Command {
 	var start int64
 	cmd := &cobra.Command{
 		Use:     "abort ID | abort TOPIC-PARTITION --start-offset OFFSET",
 		Short:   "Abort a transaction",
 		Long:    abortLong,
 		Example: "  ottla txn abort till-1\n  ottla txn abort orders-0 --start-offset 1234",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeTxns,
+		ValidArgsFunction: completeTxns(c),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cmd.Flags().Changed("start-offset") {
-				return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 					t, err := a.AbortTransaction(ctx, args[0])
 					if err == nil {
 						fmt.Fprintf(
@@ -76,15 +77,17 @@ func newTxnAbort(h Host, c *cluster) *cobra.Command {
 			}
 			topic, p, ok := admin.ParsePartition(args[0])
 			if !ok {
-				return UsageErrorf("invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
-					args[0])
+				return command.UsageErrorf(
+					"invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
+					args[0],
+				)
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				o, err := a.AbortHanging(ctx, topic, p, start)
 				if err == nil {
 					fmt.Fprintf(
 						h.Out,
-						h.wording().Pick(
+						h.Wording().Pick(
 							"aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
 							"aborted what producer %d epoch %d has open in %s-%d from offset %d on\n",
 						),

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
 )
@@ -13,27 +14,27 @@ const txnExplainLong = `For a transactional ID, explains what its transaction bl
 owns it, and when it will time out. For a partition, explains why read_committed consumers do
 not receive new records. Nothing is changed.`
 
-func newTxnExplain(h Host, c *cluster) *cobra.Command {
-	var f form
+func newTxnExplain(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:     "explain ID|TOPIC-PARTITION",
 		Short:   "Explain why records are not yet visible to read_committed consumers",
 		Long:    txnExplainLong,
 		Example: "  ottla txn explain orders-0\n  ottla txn explain till-1",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 
-		ValidArgsFunction: c.completeTxns,
+		ValidArgsFunction: completeTxns(c),
 
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				found, err := explain.Transaction(ctx, a, args[0])
 				if err != nil {
 					return err
 				}
-				return printFindings(h.Out, f, found)
+				return command.PrintFindings(h.Out, f, found)
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -16,15 +17,15 @@ import (
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
-func newUser(h Host) *cobra.Command {
-	c := new(cluster)
-	cmd := group(&cobra.Command{
+func newUser(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := command.Group(&cobra.Command{
 		Use:   "user",
 		Short: "Create, list and delete SCRAM users",
 		Long: "Creates, lists and deletes users that authenticate with SCRAM-SHA-256 or SCRAM-SHA-512.\n" +
 			"The cluster stores keys derived from the salted password, not the password itself.",
 	})
-	c.flags(cmd)
+	c.AddFlags(cmd)
 	cmd.AddCommand(newUserCreate(h, c), newUserList(h, c), newUserDelete(h, c))
 	return cmd
 }
@@ -33,7 +34,8 @@ func newUser(h Host) *cobra.Command {
 func mechanismFlag(name string) (string, error) {
 	m := strings.ToUpper(name)
 	if m != config.ScramSHA256 && m != config.ScramSHA512 {
-		return "", UsageErrorf("invalid --mechanism %q: expected %s or %s", name, config.ScramSHA256, config.ScramSHA512)
+		return "", command.UsageErrorf("invalid --mechanism %q: expected %s or %s",
+			name, config.ScramSHA256, config.ScramSHA512)
 	}
 	return m, nil
 }
@@ -42,10 +44,10 @@ func mechanismFlag(name string) (string, error) {
 const maxPassword = 64 << 10
 
 // secret reads a password from the first line of standard input.
-func secret(ctx context.Context, h Host) (string, error) {
-	lines, err := textfile.NewLines(until(ctx, h.In), textfile.Options{
+func secret(ctx context.Context, h command.Host) (string, error) {
+	lines, err := textfile.NewLines(command.CancelableReader(ctx, h.In), textfile.Options{
 		MaxRecord: maxPassword,
-		Warn:      func(err error) { warning(h.Err, "password: %v", err) },
+		Warn:      func(err error) { command.Warning(h.Err, "password: %v", err) },
 	})
 	if err != nil {
 		return "", err
@@ -60,7 +62,7 @@ func secret(ctx context.Context, h Host) (string, error) {
 	return "", errors.New("missing password: pass it as the first line of standard input")
 }
 
-func newUserCreate(h Host, c *cluster) *cobra.Command {
+func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	var mechanism string
 	var iterations int32
 	cmd := &cobra.Command{
@@ -69,7 +71,7 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 		Long: "Creates a user or changes a user's password. The password is read from the first line of\n" +
 			"standard input, which keeps it out of the process list and the shell history.",
 		Example: "  echo 'correct horse' | ottla user create alice",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := mechanismFlag(mechanism)
 			if err != nil {
@@ -79,7 +81,7 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				if err := a.SetPassword(
 					ctx, admin.Credential{User: args[0], Mechanism: m, Iterations: iterations}, password,
 				); err != nil {
@@ -99,16 +101,16 @@ func newUserCreate(h Host, c *cluster) *cobra.Command {
 	return cmd
 }
 
-func newUserList(h Host, c *cluster) *cobra.Command {
-	var f form
+func newUserList(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
 		Short:   "List users",
 		Long:    "Lists users. Columns: user, mechanism, iterations.",
-		Args:    arguments(0, 0),
+		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				items, err := a.ListCredentials(ctx)
 				if err != nil {
 					return err
@@ -117,11 +119,11 @@ func newUserList(h Host, c *cluster) *cobra.Command {
 			})
 		},
 	}
-	f.flag(cmd)
+	f.AddFlag(cmd)
 	return cmd
 }
 
-func newUserDelete(h Host, c *cluster) *cobra.Command {
+func newUserDelete(h command.Host, c *command.Cluster) *cobra.Command {
 	var mechanism string
 	cmd := &cobra.Command{
 		Use:   "delete USER",
@@ -129,7 +131,7 @@ func newUserDelete(h Host, c *cluster) *cobra.Command {
 		Long: "Deletes a user's credentials for all mechanisms, or for one. Existing connections stay open\n" +
 			"until they must reauthenticate.",
 		Example: "  ottla user delete alice",
-		Args:    arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			only := ""
 			if mechanism != "" {
@@ -139,7 +141,7 @@ func newUserDelete(h Host, c *cluster) *cobra.Command {
 				}
 				only = m
 			}
-			return c.withAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				n, err := a.DeleteCredentials(ctx, args[0], only)
 				if err != nil {
 					return err

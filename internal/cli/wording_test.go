@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	clioutput "ottla.dev/ottla/internal/cli/output"
 )
 
@@ -47,7 +48,7 @@ func TestOnlyTextOnATerminalHasTheStandardWording(t *testing.T) {
 	} {
 		check := func(out capturedOutput, want string) {
 			var stderr bytes.Buffer
-			code := cli.RunContext(t.Context(), cli.Host{Args: c.args, Out: out, Err: &stderr})
+			code := cli.RunContext(t.Context(), command.Host{Args: c.args, Out: out, Err: &stderr})
 			if code != 0 || !strings.Contains(out.String(), want) {
 				t.Errorf("%v to a %T: exit code %d, stdout %q, stderr %q; want %q",
 					c.args, out, code, out, &stderr, want)

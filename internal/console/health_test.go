@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
@@ -49,7 +50,11 @@ func TestTheConsoleAndTheCommandsReportAFullDisk(t *testing.T) {
 	const problem = "broker 1: log directory /data is full, and rejects writes"
 	run := func(args ...string) (stdout string, code int) {
 		var out bytes.Buffer
-		code = cli.RunContext(t.Context(), cli.Host{Args: append(args, "-b", bootstrap), Out: &out, Err: io.Discard})
+		code = cli.RunContext(t.Context(), command.Host{
+			Args: append(args, "-b", bootstrap),
+			Out:  &out,
+			Err:  io.Discard,
+		})
 		return out.String(), code
 	}
 	b.Await(web.HealthPath, "1 node failing")

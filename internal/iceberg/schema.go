@@ -158,7 +158,8 @@ func (s Schema) Validate() error {
 	for name, field := range s.all() {
 		nameBytes += len(name)
 		if nameBytes > maxNameBytes {
-			return invalid("the schema is too large: the full names of its fields have more than %d bytes", maxNameBytes)
+			return invalid("the schema is too large: the full names of its fields have more than %d bytes",
+				maxNameBytes)
 		}
 		if other, taken := nameOf[field.ID]; taken {
 			return invalid("fields %q and %q have the same ID %d", other, name, field.ID)

@@ -296,9 +296,13 @@ func (r *Repairs) unlisted(listed []storedWarning) []string {
 		return nil
 	case 1:
 		status := r.jobs[tables[0]].status()
-		return []string{fmt.Sprintf("the topic of %s may differ from the table; %s. This warning ends with a repair (%s)",
-			tables[0], status, r.command(tables[0]))}
+		return []string{
+			fmt.Sprintf("the topic of %s may differ from the table; %s. This warning ends with a repair (%s)",
+				tables[0], status, r.command(tables[0])),
+		}
 	}
-	return []string{fmt.Sprintf("the topics of %s may differ from their tables. This warning ends with their repair (%s)",
-		someOf(tables), r.command())}
+	return []string{
+		fmt.Sprintf("the topics of %s may differ from their tables. This warning ends with their repair (%s)",
+			someOf(tables), r.command()),
+	}
 }

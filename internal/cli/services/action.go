@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 )
@@ -18,7 +18,7 @@ type action struct {
 	done    string
 }
 
-func (a action) apply(ctx context.Context, h cli.Host, c *rest, names []string) error {
+func (a action) apply(ctx context.Context, h command.Host, c *rest, names []string) error {
 	var errs []error
 	for _, name := range names {
 		notice, err := c.connect().Act(ctx, name, a.request)
@@ -36,13 +36,13 @@ func (a action) apply(ctx context.Context, h cli.Host, c *rest, names []string) 
 	return errors.Join(errs...)
 }
 
-func newActions(h cli.Host) []*cobra.Command {
+func newActions(h command.Host) []*cobra.Command {
 	command := func(name, short string, a action) *cobra.Command {
 		cmd := &cobra.Command{
 			Use:     name + " NAME…",
 			Short:   short,
 			Example: "  ottla connect " + name + " orders",
-			Args:    cli.Arguments(1, -1),
+			Args:    command.Arguments(1, -1),
 		}
 		c := restFlags(cmd)
 		cmd.RunE = func(cmd *cobra.Command, names []string) error { return a.apply(cmd.Context(), h, c, names) }
@@ -60,9 +60,9 @@ func newActions(h cli.Host) []*cobra.Command {
 	}
 }
 
-func newRestart(h cli.Host) *cobra.Command {
+func newRestart(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restart NAME…", Short: "Restart connectors and their tasks", Args: cli.Arguments(1, -1),
+		Use: "restart NAME…", Short: "Restart connectors and their tasks", Args: command.Arguments(1, -1),
 		Example: "  ottla connect restart orders\n  ottla connect restart orders --failed\n  ottla connect restart orders --task 0",
 	}
 	c := restFlags(cmd)
@@ -72,7 +72,7 @@ func newRestart(h cli.Host) *cobra.Command {
 		a := action{restclient.Restart(*onlyFailed), "restarting"}
 		if cmd.Flags().Changed("task") {
 			if *onlyFailed {
-				return cli.UsageErrorf("--task and --failed cannot be combined")
+				return command.UsageErrorf("--task and --failed cannot be combined")
 			}
 			a.request = restclient.RestartTask(*task)
 			a.done = fmt.Sprintf("restarting task %d of", *task)

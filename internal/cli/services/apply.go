@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/sql"
@@ -17,13 +17,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-var _ cli.ApplyServices = services{}
+var _ command.ApplyServices = services{}
 
 // minWorkerTimeout leaves a worker time to validate a config against another system.
 const minWorkerTimeout = 100 * time.Second
 
-// AddServices implements cli.ApplyServices.
-func (services) AddServices(cluster *apply.Cluster, e cli.ApplyEndpoints) {
+// AddServices implements command.ApplyServices.
+func (services) AddServices(cluster *apply.Cluster, e command.ApplyEndpoints) {
 	worker := workerPeer("--connect").client(e.Connect)
 	worker.timeout = max(worker.timeout, minWorkerTimeout)
 	cluster.Connect = worker.do
@@ -34,7 +34,7 @@ func (services) AddServices(cluster *apply.Cluster, e cli.ApplyEndpoints) {
 	}
 }
 
-// ParseView implements cli.ApplyServices.
+// ParseView implements command.ApplyServices.
 func (services) ParseView(text string) (manifest.View, error) {
 	s, err := parseOne(text)
 	if err != nil {
@@ -75,7 +75,7 @@ func parseOne(text string) (syntax.Statement, error) {
 // views implements apply.SQL.
 type views struct {
 	session   *session.Session
-	endpoints cli.ApplyEndpoints
+	endpoints command.ApplyEndpoints
 }
 
 func (v views) List(ctx context.Context) (all []manifest.View, inserts map[string][]string, _ error) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -68,12 +68,12 @@ type captureCommand struct {
 	warnings []string // that have been printed
 }
 
-func newCapture(h cli.Host) *cobra.Command {
+func newCapture(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "capture URL [TABLE…]",
 		Short: "Copy a database into topics or another database, and follow its changes",
 		Long:  captureLong,
-		Args:  cli.Arguments(1, -1),
+		Args:  command.Arguments(1, -1),
 		Example: "  ottla connect capture postgres://app@db.example.com/shop orders customers\n" +
 			"  ottla connect capture postgres://localhost/shop --to postgres://localhost/replica\n" +
 			"  ottla connect capture 'mysql://app@db.example.com/shop?ssl-mode=REQUIRED' 'order*' --to iceberg\n" +
@@ -95,10 +95,10 @@ func newCapture(h cli.Host) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		// An unset variable in --to "$TARGET" must not look like a copy that has succeeded.
 		if flags.Changed("to") && c.to == "" {
-			return cli.UsageErrorf("--to is empty")
+			return command.UsageErrorf("--to is empty")
 		}
 		if err := c.parse(args[0], args[1:]); err != nil {
-			return cli.UsageErrorf("%v", err)
+			return command.UsageErrorf("%v", err)
 		}
 		c.warnOfUnusedOptions()
 		switch {
@@ -316,7 +316,7 @@ func invalid(faults []string) error {
 	if len(faults) == 0 {
 		return nil
 	}
-	return cli.ExitError(exitInvalid, errors.New(escapeLines(strings.Join(faults, "\n")+"\nNothing was changed")))
+	return command.ExitError(exitInvalid, errors.New(escapeLines(strings.Join(faults, "\n")+"\nNothing was changed")))
 }
 
 // warnOnce prints a warning, which the status of a connector then does not repeat.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/human"
@@ -24,7 +24,7 @@ func listTables(names []string) string {
 
 // A creationLog prints a line for each topic or SQL table that the command creates, or else their number.
 type creationLog struct {
-	h           cli.Host
+	h           command.Host
 	noun        string
 	onlyCounts  bool
 	done, total int

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker"
@@ -166,7 +166,7 @@ func (c *captureCommand) reportTargetTables(results []restclient.CreatedTable, c
 			c.h.Warn("%s", escapeLines(t.Name+" cannot be copied yet: "+result.Error))
 		case s.existing != nil: // it has written the rows of its tables itself
 		case result.About == restclient.AboutSource && !c.shared:
-			return cli.ExitError(exitInvalid, errors.New(escapeLines(t.Name+": "+result.Warning)+
+			return command.ExitError(exitInvalid, errors.New(escapeLines(t.Name+": "+result.Warning)+
 				"\nNo rows were written. Name another target, or if the sources are meant to share it, add --shared"))
 		case result.Warning != "" && result.About != restclient.AboutTable:
 			tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], t.Name)

@@ -10,7 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/sqlview"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
@@ -84,7 +84,7 @@ func (c *copyClient) checkViewRuns(ctx context.Context, name string, sinks map[s
 	}
 	i := slices.IndexFunc(queries, func(q session.Query) bool { return q.Name == name })
 	if i < 0 {
-		return cli.ExitError(exitNotInOrder, fmt.Errorf("view %s no longer exists; run `%s connect delete %s`",
+		return command.ExitError(exitNotInOrder, fmt.Errorf("view %s no longer exists; run `%s connect delete %s`",
 			name, c.h.Name(), strings.Join(slices.Sorted(maps.Keys(sinks)), " ")))
 	}
 	for _, sink := range sinks {
@@ -94,7 +94,7 @@ func (c *copyClient) checkViewRuns(ctx context.Context, name string, sinks map[s
 		err = fmt.Errorf("view %s has the state %q; see SHOW QUERIES", name, state)
 	}
 	if err != nil {
-		return cli.ExitError(exitNotInOrder, err)
+		return command.ExitError(exitNotInOrder, err)
 	}
 	return nil
 }

@@ -88,8 +88,14 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 	}
 	if lacking >= 0 && !w.streaming.IsZero() && time.Since(w.streaming) > missingRowsAfter {
 		t := w.tables[lacking]
-		return false, fmt.Errorf("the connector has not copied the rows of %s to topic %s; run `%s connect snapshot %s %s`",
-			output.Escape(t.Name), t.Topic, w.h.Name(), w.name, output.Escape(human.ShellWord(t.Name)))
+		return false, fmt.Errorf(
+			"the connector has not copied the rows of %s to topic %s; run `%s connect snapshot %s %s`",
+			output.Escape(t.Name),
+			t.Topic,
+			w.h.Name(),
+			w.name,
+			output.Escape(human.ShellWord(t.Name)),
+		)
 	}
 	// The last rows may still be on their way to the topic, unless this was already so at the poll before.
 	copied := lacking < 0 && !w.streaming.IsZero() && (len(w.stuck) == 0 || !settling)

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -26,7 +26,7 @@ const maxDrops = 3
 // reach checks that the cluster accepts a client with the given properties, so that a wrong address
 // or password is reported as it is by other commands. It waits up to --timeout for a broker that is
 // still starting, or restarts meanwhile. It returns the cluster's log directories on this machine.
-func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) (logDirs []string, err error) {
+func (f *serviceFlags) reach(ctx context.Context, h command.Host, props properties) (logDirs []string, err error) {
 	opts, err := client.Options(props, vfs.OS())
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (f *serviceFlags) reach(ctx context.Context, h cli.Host, props properties) 
 
 // Endpoint is that of the connection flags, for the cluster that reach has checked. The flags alone lack the
 // credentials in the service's own file.
-func (f *serviceFlags) Endpoint(url, variable string) cli.Endpoint {
+func (f *serviceFlags) Endpoint(url, variable string) command.Endpoint {
 	e := f.Connection.Endpoint(url, variable)
 	e.Cluster = func(ctx context.Context, use func(context.Context, *kgo.Client) error) error {
 		cl, err := kgo.NewClient(f.kafka...)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 // dropConnections returns the address of a proxy that closes its first connections after their first request.
@@ -50,7 +50,7 @@ func TestServiceOutlastsABrokerThatStopsWhileItConnects(t *testing.T) {
 		flags := addServiceFlags(cmd, slog.LevelInfo)
 		props := properties{"bootstrap.servers": dropConnections(t, broker, drops)}
 		noError(t, cmd.ParseFlags([]string{"-b", props["bootstrap.servers"]}))
-		if _, err := flags.reach(t.Context(), cli.Host{Err: io.Discard}, props); (err != nil) != wantError {
+		if _, err := flags.reach(t.Context(), command.Host{Err: io.Discard}, props); (err != nil) != wantError {
 			t.Errorf("after %d closed connections: got %v", drops, err)
 		}
 	}

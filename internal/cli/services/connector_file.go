@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/textfile"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -30,7 +30,7 @@ type connectorFile = spec.Creation
 type invalidFile struct{ error }
 
 // readText is readBytes for text.
-func readText(h cli.Host, name string) ([]byte, error) {
+func readText(h command.Host, name string) ([]byte, error) {
 	text, err := readBytes(h, name)
 	if err != nil {
 		return nil, err
@@ -42,7 +42,7 @@ func readText(h cli.Host, name string) ([]byte, error) {
 }
 
 // readBytes reads a user's small file, or standard input for "-".
-func readBytes(h cli.Host, name string) ([]byte, error) {
+func readBytes(h command.Host, name string) ([]byte, error) {
 	in := h.In
 	if name != "-" {
 		f, err := os.Open(name)
@@ -63,7 +63,7 @@ func readBytes(h cli.Host, name string) ([]byte, error) {
 }
 
 // readConnector reads a connector's file. A name that is not empty replaces the one in the file.
-func readConnector(h cli.Host, file, name string) (connectorFile, error) {
+func readConnector(h command.Host, file, name string) (connectorFile, error) {
 	data, err := readBytes(h, file)
 	if err != nil {
 		return connectorFile{}, err

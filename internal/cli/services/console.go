@@ -16,12 +16,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -37,25 +38,25 @@ With --login, each user logs in with a password of the cluster, or with OpenID C
 only that user's rights. The cluster's address must be a SASL listener, and --keystore is required.`
 
 type consoleFlags struct {
-	*cli.Connection
+	*command.Connection
 	listen, keystore, connect, registry string
 	login                               bool
 	oidc                                web.OIDC
 	cfg                                 web.Config
 }
 
-func newConsole(h cli.Host) *cobra.Command {
+func newConsole(h command.Host) *cobra.Command {
 	f := new(consoleFlags)
 	cmd := &cobra.Command{
 		Use:   "console",
 		Short: "Serve the web console for any Kafka cluster",
 		Long:  consoleLong,
-		Args:  cli.Arguments(0, 0),
+		Args:  command.Arguments(0, 0),
 		Example: "  ottla console -b kafka.example.com:9092\n  ottla console --profile production --read-only\n" +
 			"  ottla console --profile production --login --listen :8443 --keystore console.pem",
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), h) },
 	}
-	f.Connection = cli.ConnectionFlags(cmd)
+	f.Connection = command.ConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:8090", "`address` of the console")
 	flags.StringVar(&f.keystore, "keystore", "", "PEM `file` with the private key and certificate chain for HTTPS")
@@ -81,7 +82,7 @@ func newConsole(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
+func (f *consoleFlags) run(ctx context.Context, h command.Host) error {
 	props := properties{}
 	if err := f.Apply(props, ""); err != nil {
 		return err
@@ -110,7 +111,7 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 	if f.cfg.Key != "" {
 		address += "?key=" + f.cfg.Key
 		if !at.Addr().IsLoopback() {
-			return cli.UsageErrorf(
+			return command.UsageErrorf(
 				"--listen %s would share your credentials with the network: use a loopback address, or --login",
 				f.listen,
 			)
@@ -124,7 +125,7 @@ func (f *consoleFlags) run(ctx context.Context, h cli.Host) error {
 	server := console.New(f.cfg)
 	defer server.Close()
 	listener.ServePages(server)
-	fmt.Fprintf(h.Out, "ottla %s\n\n  cluster     %s\n  console     %s\n", cli.Version(), f.cfg.Name, address)
+	fmt.Fprintf(h.Out, "ottla %s\n\n  cluster     %s\n  console     %s\n", build.Name(), f.cfg.Name, address)
 	if !f.login && !at.Addr().IsLoopback() {
 		fmt.Fprintf(h.Out, "\nWARNING: %s.\n", openConsoleWarning(at, f.cfg.ReadOnly))
 	}
@@ -151,18 +152,18 @@ func (f *consoleFlags) configure(ctx context.Context, props properties) (err err
 	transport := maps.Clone(props)
 	switch {
 	case f.login && !config.UsesSASL(protocol):
-		return cli.UsageErrorf(
+		return command.UsageErrorf(
 			"--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config",
 		)
 	case f.login && f.keystore == "":
-		return cli.UsageErrorf("--login requires TLS: set --keystore")
+		return command.UsageErrorf("--login requires TLS: set --keystore")
 	case f.login:
 		transport["security.protocol"] = strings.TrimPrefix(protocol, "SASL_") // without the file's credentials
 		if cfg.Login, err = f.logins(props["sasl.mechanism"]); err != nil {
 			return err
 		}
 	case f.oidc.Issuer != "":
-		return cli.UsageErrorf("--oidc-issuer requires --login")
+		return command.UsageErrorf("--oidc-issuer requires --login")
 	case restrictionOf(nil, props) != unrestricted:
 		cfg.Key = rand.Text()
 	}
@@ -203,7 +204,7 @@ func (f *consoleFlags) service(ctx context.Context, c *rest) (*web.Service, erro
 		return nil, err
 	}
 	if f.login && !c.isPrivate() {
-		return nil, cli.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL",
+		return nil, command.UsageErrorf("%s would receive users' passwords unencrypted: use an https or loopback URL",
 			c.base)
 	}
 	transport, _ := c.transport.(*http.Transport)

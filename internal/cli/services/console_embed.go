@@ -16,10 +16,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -37,7 +37,7 @@ type nodeConsole struct {
 
 // embedConsole serves the console, or else a message at / that says why it is off. That is an error
 // only if the properties ask for the console.
-func embedConsole(n cli.Node, services []*server) (*nodeConsole, error) {
+func embedConsole(n local.Node, services []*server) (*nodeConsole, error) {
 	s := n.Settings
 	at, _ := netip.ParseAddrPort(n.Running.HTTPAddr()) // invalid if there is no listener
 	mode := s.String(config.OttlaConsoleEnable)
@@ -120,7 +120,7 @@ func openConsoleWarning(at netip.AddrPort, readOnly bool) string {
 }
 
 // consoleConfig returns the console's configuration and, if users must log in, that of its TLS.
-func consoleConfig(n cli.Node, services []*server) (cfg web.Config, secure *tls.Config, err error) {
+func consoleConfig(n local.Node, services []*server) (cfg web.Config, secure *tls.Config, err error) {
 	s := n.Settings
 	machine, _ := os.Hostname()
 	login := restrictionOf(&n, nil) != unrestricted
@@ -173,7 +173,7 @@ func configuredHosts(s *config.Config) []string {
 
 // useListener makes the console a client of one of the node's listeners. It presents the node's
 // certificate only if asked to: on an SSL listener, that would give the console the node's principal.
-func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate bool) {
+func useListener(n local.Node, l config.Listener, cfg *web.Config, certificate bool) {
 	address := n.ClientAddress(l)
 	cfg.Options = []kgo.Opt{kgo.SeedBrokers(address)}
 	cfg.Flags = nil
@@ -197,12 +197,12 @@ func useListener(n cli.Node, l config.Listener, cfg *web.Config, certificate boo
 }
 
 // assume returns the options of a client that has the rights of a principal at an address.
-func assume(n cli.Node, who model.Principal, host netip.Addr) []kgo.Opt {
+func assume(n local.Node, who model.Principal, host netip.Addr) []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(n.InterBrokerAddress()), kgo.Dialer(n.Running.DialAs(who, host))}
 }
 
 // requireLogin lets users log in as they would on the node's listeners.
-func requireLogin(n cli.Node, cfg *web.Config) (*tls.Config, error) {
+func requireLogin(n local.Node, cfg *web.Config) (*tls.Config, error) {
 	s := n.Settings
 	login := &web.Login{ByHost: n.Running.HasHostACLs}
 	login.Assume = func(who model.Principal, host netip.Addr) []kgo.Opt { return assume(n, who, host) }
@@ -279,7 +279,7 @@ func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
 
 // consoleTLS returns the TLS configuration of a listener's store or, if that is nil, of the node's
 // ssl.* properties. With optional, a browser without a certificate gets as far as the login page.
-func consoleTLS(n cli.Node, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
+func consoleTLS(n local.Node, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
 	if store == nil {
 		var err error
 		if store, err = cert.Follow(vfs.OS(), n.Settings, "console", cfg.Log); err != nil {

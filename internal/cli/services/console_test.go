@@ -31,7 +31,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"golang.org/x/oauth2"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/link"
@@ -54,7 +55,7 @@ type consoleNode struct {
 	*node.Node
 	t       *testing.T
 	ca      *cert.CA
-	host    cli.Node
+	host    local.Node
 	console *nodeConsole
 	mu      sync.Mutex
 	log     bytes.Buffer
@@ -87,7 +88,7 @@ func startConsoleNode(t *testing.T, more map[string]string) *consoleNode {
 	n.Node, err = node.Open(t.Context(), node.Config{Settings: s, Log: log})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, n.Close(context.Background())) })
-	n.host = cli.Node{Settings: s, Addr: n.Addr, Log: log, Running: n.Node}
+	n.host = local.Node{Settings: s, Addr: n.Addr, Log: log, Running: n.Node}
 	n.console, err = embedConsole(n.host, nil)
 	noError(t, err)
 	t.Cleanup(n.console.close)
@@ -426,7 +427,7 @@ func TestConsoleCommand(t *testing.T) {
 	}
 	run := func(args ...string) (address string) {
 		out := new(consoleNode)
-		cmd := newConsole(cli.Host{Out: out, Err: out})
+		cmd := newConsole(command.Host{Out: out, Err: out})
 		done := make(chan error, 1)
 		cmd.SetArgs(append(
 			args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"), "--listen", "127.0.0.1:0",

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker"
@@ -27,16 +27,16 @@ the topic, and otherwise current. Any other state comes with its cause, and the 
 // exitNotInOrder is the exit code if a table is not being copied.
 const exitNotInOrder = 3
 
-func newProgress(h cli.Host) *cobra.Command {
+func newProgress(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "progress NAME",
 		Short:   "Show how far each table of a captured database has been copied",
 		Long:    progressLong,
-		Args:    cli.Arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		Example: "  ottla connect progress shop\n  ottla connect progress shop -o json",
 	}
 	c := newCopyClient(h, cmd)
-	format := cli.OutputFlag(cmd)
+	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.with(func() error {
 			state, err := c.readCopy(cmd.Context(), args[0])
@@ -49,11 +49,11 @@ func newProgress(h cli.Host) *cobra.Command {
 			}
 			for _, sink := range state.sinks {
 				if err := sink.checkNoRowsWait(); err != nil {
-					return cli.ExitError(exitNotInOrder, err)
+					return command.ExitError(exitNotInOrder, err)
 				}
 			}
 			if slices.ContainsFunc(rows, func(r progressRow) bool { return !r.isInOrder() }) {
-				return cli.ExitError(exitNotInOrder, errors.New(summarize(rows)))
+				return command.ExitError(exitNotInOrder, errors.New(summarize(rows)))
 			}
 			fmt.Fprintln(h.Err, summarize(rows))
 			return nil
@@ -64,18 +64,18 @@ func newProgress(h cli.Host) *cobra.Command {
 
 // A copyClient reaches both the cluster and its worker, for the commands capture and progress.
 type copyClient struct {
-	h          cli.Host
-	connection *cli.Connection
+	h          command.Host
+	connection *command.Connection
 	workerURL  *string // the flag
 
 	worker *rest
 	admin  *kadm.Client
 }
 
-func newCopyClient(h cli.Host, cmd *cobra.Command) copyClient {
+func newCopyClient(h command.Host, cmd *cobra.Command) copyClient {
 	workerURL := cmd.Flags().String("url", "",
 		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")")
-	return copyClient{h: h, connection: cli.ConnectionFlags(cmd), workerURL: workerURL}
+	return copyClient{h: h, connection: command.ConnectionFlags(cmd), workerURL: workerURL}
 }
 
 // with sets c.admin and c.worker for the time of a call.
@@ -139,7 +139,7 @@ func (c *copyClient) readSource(ctx context.Context, name string) (copyState, er
 	c.warnOf(status)
 	tables, err := c.worker.connect().Tables(ctx, name)
 	if restclient.Status(err) == http.StatusBadGateway { // the database is out of reach, so no table is being copied
-		err = cli.ExitError(exitNotInOrder, err)
+		err = command.ExitError(exitNotInOrder, err)
 	}
 	sortByName(tables)
 	return copyState{source: &status, tables: tables}, err

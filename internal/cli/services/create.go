@@ -9,16 +9,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
 
-func newCreate(h cli.Host) *cobra.Command {
+func newCreate(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "create FILE", Short: "Create a connector on a worker", Args: cli.Arguments(1, 1),
+		Use: "create FILE", Short: "Create a connector on a worker", Args: command.Arguments(1, 1),
 		Long:    "Validates a connector's config and starts the connector on the workers of a group.\n\n" + fileHelp,
 		Example: "  ottla connect create orders.json\n  ottla connect create orders.json --replace",
 	}
@@ -37,7 +37,7 @@ func newCreate(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func (c *rest) create(ctx context.Context, h cli.Host, file connectorFile, replace bool) error {
+func (c *rest) create(ctx context.Context, h command.Host, file connectorFile, replace bool) error {
 	// Only validation returns warnings. Errors are left to the request that stores the config.
 	problems, err := c.validate(ctx, file)
 	if err != nil {
@@ -135,18 +135,18 @@ warning. Many connectors also check the set-up of the other system.
 
 The exit code is 3 if the config has errors.`
 
-func newValidate(h cli.Host) *cobra.Command {
+func newValidate(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "validate FILE", Short: "Check a connector's config", Long: validateLong, Args: cli.Arguments(1, 1),
+		Use: "validate FILE", Short: "Check a connector's config", Long: validateLong, Args: command.Arguments(1, 1),
 		Example: "  ottla connect validate orders.json",
 	}
 	c := restFlags(cmd)
 	name := nameFlag(cmd)
-	format := cli.OutputFlag(cmd)
+	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readConnector(h, args[0], *name)
 		if errors.As(err, new(invalidFile)) {
-			return cli.ExitError(3, err)
+			return command.ExitError(3, err)
 		} else if err != nil {
 			return err
 		}
@@ -167,7 +167,7 @@ func newValidate(h cli.Host) *cobra.Command {
 			}
 		}
 		if invalid > 0 {
-			return cli.ExitError(3, fmt.Errorf("%s has %s", args[0], human.Count(invalid, "error", "errors")))
+			return command.ExitError(3, fmt.Errorf("%s has %s", args[0], human.Count(invalid, "error", "errors")))
 		}
 		if format.IsText() {
 			fmt.Fprintln(h.Out, args[0], "is valid")

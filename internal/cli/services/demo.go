@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -36,8 +36,8 @@ const demoOrder = `{"type":"record","name":"Order","namespace":"shop","fields":[
 // demoCoupon is the field that the second version of the schema adds.
 const demoCoupon = `,{"name":"coupon","default":null,"type":["null",{"type":"string","arg.properties":{"options":["WELCOME","SPRING"]}}]}`
 
-// Demo implements cli.Services.
-func (services) Demo(ctx context.Context, d cli.Demo, ready func()) error {
+// Demo implements command.Services.
+func (services) Demo(ctx context.Context, d command.Demo, ready func()) error {
 	setup, cancel := context.WithTimeout(ctx, demoTimeout)
 	defer cancel()
 	if err := setUpDemo(setup, d); err != nil {
@@ -69,7 +69,7 @@ func (services) Demo(ctx context.Context, d cli.Demo, ready func()) error {
 	return nil
 }
 
-func setUpDemo(ctx context.Context, d cli.Demo) error {
+func setUpDemo(ctx context.Context, d command.Demo) error {
 	worker := &rest{url: d.Connect, peer: workerPeer(""), timeout: demoTimeout}
 	registry := &rest{url: d.Registry, peer: peer{name: "schema registry"}, timeout: demoTimeout}
 	err := errors.Join(

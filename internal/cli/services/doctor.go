@@ -11,7 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
 	"ottla.dev/ottla/internal/client/admin"
@@ -25,7 +25,7 @@ import (
 
 // Diagnose adds the problems of the connectors of a worker's group to those of the cluster.
 func (services) Diagnose(
-	ctx context.Context, e cli.Endpoint, cluster []admin.Problem, reported []condition.Entry,
+	ctx context.Context, e command.Endpoint, cluster []admin.Problem, reported []condition.Entry,
 ) []admin.Problem {
 	found := slices.Clone(cluster)
 	c := workerPeer("--connect-url").client(e)

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 )
@@ -29,11 +29,11 @@ type embedded struct {
 }
 
 // Embed sets up the services that a node's properties enable. They are ordinary clients of the node.
-func (s services) Embed(ctx context.Context, n cli.Node) (cli.Embedded, error) {
+func (s services) Embed(ctx context.Context, n local.Node) (local.Embedded, error) {
 	return embed(ctx, n, s.table())
 }
 
-func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, error) {
+func embed(ctx context.Context, n local.Node, table []service) (local.Embedded, error) {
 	if n.Settings.String(config.OttlaSQLListener) != "" && switchedBy(config.OttlaSQLEnable)(n.Settings) == modeOff {
 		return nil, fmt.Errorf("%s requires %s=true", config.OttlaSQLListener, config.OttlaSQLEnable)
 	}
@@ -82,7 +82,7 @@ func embed(ctx context.Context, n cli.Node, table []service) (cli.Embedded, erro
 }
 
 // serviceTopicsOf returns a function that recognizes the topics of services by their names, as the console does.
-func serviceTopicsOf(n cli.Node) func(topic string) bool {
+func serviceTopicsOf(n local.Node) func(topic string) bool {
 	exists := func(topic string) bool {
 		_, ok := n.Running.Image().Topic(topic)
 		return ok
@@ -90,7 +90,7 @@ func serviceTopicsOf(n cli.Node) func(topic string) bool {
 	return func(topic string) bool { return admin.RoleByName(topic, exists) != admin.UserTopic }
 }
 
-func protectedFiles(n cli.Node) protected {
+func protectedFiles(n local.Node) protected {
 	files := protected{secret: slices.Concat(n.Settings.LogDirs(), n.Referenced, []string{
 		n.Settings.MetadataLogDir(), n.File, n.Settings.String(config.OttlaConnectConfig),
 	})}
@@ -157,10 +157,10 @@ func (row service) startAtDefault(ctx context.Context, props properties, l launc
 		return started, nil, nil
 	}
 	if errors.Is(err, syscall.EADDRINUSE) {
-		started, err = startAt(cli.FreeAddress)
+		started, err = startAt(local.FreeAddress)
 	}
 	if err == nil {
-		moved := cli.MovedListener(at.name, at.nodeKey, at.address, started.url())
+		moved := local.MovedListener(at.name, at.nodeKey, at.address, started.url())
 		if at.variable != "" {
 			moved.Fix += fmt.Sprintf(". Until then, give commands %s=%s", at.variable, started.url())
 		}
@@ -177,7 +177,7 @@ func (row service) startAtDefault(ctx context.Context, props properties, l launc
 }
 
 // demand returns what tells an offered service that it is needed, or nil if it must start at once.
-func (row service) demand(n cli.Node, raw properties) (*demand, error) {
+func (row service) demand(n local.Node, raw properties) (*demand, error) {
 	props, err := raw.resolved()
 	if err != nil {
 		return nil, err
@@ -268,7 +268,7 @@ func (e embedded) PrintWarnings(w io.Writer) {
 		s.printWarnings(w)
 	}
 	for _, part := range e.listeners {
-		cli.PrintProblem(w, part)
+		local.PrintProblem(w, part)
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -16,7 +16,7 @@ import (
 
 // embeddedProperties returns the properties of a service inside a node: those in its own file, with
 // the node's listener, and with authentication if the node has it.
-func (k kind) embeddedProperties(n cli.Node) (properties, error) {
+func (k kind) embeddedProperties(n local.Node) (properties, error) {
 	s := n.Settings
 	if !s.IsBroker() {
 		return nil, errors.New("the node must have the broker role")
@@ -109,7 +109,7 @@ func (k kind) checkPrincipal(s *config.Config, protocol string, kafka properties
 }
 
 // requirePasswords turns authentication on in props, and points it at a SASL listener of the node.
-func (k kind) requirePasswords(n cli.Node, protocol string, props properties) error {
+func (k kind) requirePasswords(n local.Node, protocol string, props properties) error {
 	key := k.prefix() + "authentication"
 	if method := props[key]; method != "" && !strings.EqualFold(method, "basic") {
 		return fmt.Errorf("%s must be basic, because the node requires authentication", key)
@@ -132,7 +132,7 @@ func (k kind) requirePasswords(n cli.Node, protocol string, props properties) er
 }
 
 // passwordListener returns a listener that takes passwords, preferably with the given protocol, and its mechanisms.
-func passwordListener(n cli.Node, protocol string) (_ config.Listener, mechanisms []string, found bool) {
+func passwordListener(n local.Node, protocol string) (_ config.Listener, mechanisms []string, found bool) {
 	for _, p := range []string{protocol, "SASL_SSL", "SASL_PLAINTEXT"} {
 		l, ok := listenerWith(n.Settings, p)
 		if !ok || !config.UsesSASL(p) {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -26,7 +26,7 @@ import (
 const viaNodeKey = "ottla.via.node"
 
 // isViaNode reports whether a service connects as its node. n is nil outside a node.
-func isViaNode(n *cli.Node, kafka properties) bool { return n != nil && kafka[viaNodeKey] != "" }
+func isViaNode(n *local.Node, kafka properties) bool { return n != nil && kafka[viaNodeKey] != "" }
 
 // stateOptions returns what a service adds to the options of the clients for its own topics.
 func (l launch) stateOptions(kafka properties) []kgo.Opt {
@@ -46,7 +46,7 @@ func namesConnection(kafka properties) bool {
 
 // connectByDefault completes the properties of a service that names no connection. Where the node expects no
 // credentials, the service is User:ANONYMOUS, as its callers are.
-func (k kind) connectByDefault(n cli.Node, props properties) (viaNode bool, _ error) {
+func (k kind) connectByDefault(n local.Node, props properties) (viaNode bool, _ error) {
 	_, hasPlaintext := listenerWith(n.Settings, "PLAINTEXT")
 	_, readsCertificates := certificateListener(n)
 	limit := restrictionOf(&n, nil)
@@ -61,7 +61,7 @@ func (k kind) connectByDefault(n cli.Node, props properties) (viaNode bool, _ er
 }
 
 // connectViaNode also decides how callers log in: with passwords if a listener takes them, or else with certificates.
-func (k kind) connectViaNode(n cli.Node, props properties) error {
+func (k kind) connectViaNode(n local.Node, props properties) error {
 	props[k.clientPrefix+viaNodeKey] = "true"
 	props[k.clientPrefix+"bootstrap.servers"] = n.InterBrokerAddress()
 	passwords, _, takesPasswords := passwordListener(n, "")
@@ -85,7 +85,7 @@ func (k kind) connectViaNode(n cli.Node, props properties) error {
 }
 
 // certificateListener returns a listener on which a client's certificate is its principal.
-func certificateListener(n cli.Node) (config.Listener, bool) {
+func certificateListener(n local.Node) (config.Listener, bool) {
 	for _, l := range n.Settings.BrokerListeners() {
 		if l.Protocol == "SSL" && clientAuth(n, l) != tls.NoClientCert {
 			return l, true
@@ -95,7 +95,7 @@ func certificateListener(n cli.Node) (config.Listener, bool) {
 }
 
 // listenerSSL returns the static properties of a listener that start with one of the prefixes.
-func listenerSSL(n cli.Node, l config.Listener, prefixes ...string) properties {
+func listenerSSL(n local.Node, l config.Listener, prefixes ...string) properties {
 	if !strings.HasSuffix(l.Protocol, "SSL") {
 		return nil
 	}
@@ -108,7 +108,7 @@ func listenerSSL(n cli.Node, l config.Listener, prefixes ...string) properties {
 }
 
 // trust makes the service's clients accept the certificate of a listener, unless they have a truststore.
-func (k kind) trust(n cli.Node, l config.Listener, props properties) {
+func (k kind) trust(n local.Node, l config.Listener, props properties) {
 	if len(props.under(k.clientPrefix+"ssl.truststore.")) > 0 {
 		return
 	}
@@ -118,7 +118,7 @@ func (k kind) trust(n cli.Node, l config.Listener, props properties) {
 }
 
 // offerHTTPS gives the service's https listeners the stores of a broker listener, unless they have their own.
-func (k kind) offerHTTPS(n cli.Node, l config.Listener, clientAuth string, props properties) {
+func (k kind) offerHTTPS(n local.Node, l config.Listener, clientAuth string, props properties) {
 	const prefix = "listeners.https."
 	stores := listenerSSL(n, l, "ssl.keystore.", "ssl.key.password", "ssl.truststore.")
 	hasOwn := len(props.under(prefix)) > 0 || len(props.under("ssl.keystore.")) > 0
@@ -132,7 +132,7 @@ func (k kind) offerHTTPS(n cli.Node, l config.Listener, clientAuth string, props
 }
 
 // knowsCallersByCertificate reports whether a service that connects as its node takes no passwords.
-func (k kind) knowsCallersByCertificate(props properties, n *cli.Node) bool {
+func (k kind) knowsCallersByCertificate(props properties, n *local.Node) bool {
 	takesPasswords := strings.EqualFold(props[k.prefix()+"authentication"], "basic")
 	return isViaNode(n, props.under(k.clientPrefix)) && !k.metricsOnly && !takesPasswords
 }
@@ -163,7 +163,7 @@ func (n localACLs) certificateRights(_ context.Context, by httpauth.Caller, topi
 }
 
 // withSender tells next who has sent each request. The listener must have authenticated the request.
-func (k kind) withSender(props properties, n *cli.Node, next http.Handler) http.Handler {
+func (k kind) withSender(props properties, n *local.Node, next http.Handler) http.Handler {
 	if !isViaNode(n, props.under(k.clientPrefix)) {
 		return next
 	}
@@ -187,7 +187,7 @@ func (k kind) withSender(props properties, n *cli.Node, next http.Handler) http.
 }
 
 // checkOwners returns why a worker that connects as its node cannot run connectors as their owners.
-func checkOwners(n cli.Node, hasJavaCluster bool) error {
+func checkOwners(n local.Node, hasJavaCluster bool) error {
 	if hasJavaCluster {
 		return errors.New("the connectors of a Java cluster cannot run as their owners, so the service needs a " +
 			"principal of its own: add its credentials to the file that ottla.connect.config names")
@@ -196,7 +196,7 @@ func checkOwners(n cli.Node, hasJavaCluster bool) error {
 }
 
 // checkSuperUser fails if no node may act as the owner of some work.
-func checkSuperUser(n cli.Node, work string, file config.StringKey) error {
+func checkSuperUser(n local.Node, work string, file config.StringKey) error {
 	if strings.TrimSpace(n.Settings.String(config.SuperUsers)) != "" {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/file"
 	"ottla.dev/ottla/connect/schemaconvert"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/iceberg"
@@ -290,7 +290,7 @@ func TestConnectorHasTheRightsOfItsOwner(t *testing.T) {
 
 // lastRecord returns the last record with a key in the config topic, without its position.
 func (n *servingNode) lastRecord(key string) (last *kgo.Record) {
-	source, err := openTableSource(n.t.Context(), n.root, "connect-configs", cli.Endpoint{}, wait.Limit)
+	source, err := openTableSource(n.t.Context(), n.root, "connect-configs", command.Endpoint{}, wait.Limit)
 	noError(n.t, err)
 	noError(n.t, source.read(n.t.Context(), source.partitions[0], func(r *kgo.Record) bool {
 		if string(r.Key) == key {

@@ -9,10 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -20,7 +21,7 @@ import (
 // localRegistry is the registry of a node, as the other services of that node reach it: in the process, without a
 // password, and with the rights that the brokers give their principals.
 type localRegistry struct {
-	node    cli.Node
+	node    local.Node
 	urls    []string // as its listeners are bound
 	handler http.Handler
 }
@@ -84,7 +85,7 @@ func (r *localRegistry) reader(ctx context.Context, address string) decode.Regis
 	if err != nil || base.User != nil || !r.isAt(base) {
 		return nil
 	}
-	c := registryClient(cli.Endpoint{})
+	c := registryClient(command.Endpoint{})
 	c.base = base
 	c.transport = inProcess{r.handler}
 	return lookup.Registry(c.getSchema).Codecs(ctx)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -36,7 +36,7 @@ type service struct {
 	// hasWork reports whether the service has stored state, which it must then act on or guard.
 	hasWork func(*image.Image, properties) bool
 	// obstacle returns why an offered service must not start. It may be nil.
-	obstacle func(cli.Node, properties) error
+	obstacle func(local.Node, properties) error
 	unused   unusedReply
 }
 
@@ -62,7 +62,7 @@ func (s services) table() []service {
 				name:     "registry",
 				nodeKey:  config.OttlaRegistryListener,
 				key:      "listeners",
-				address:  cli.DefaultRegistryAddress,
+				address:  local.DefaultRegistryAddress,
 				variable: registryURLEnv,
 			},
 			start:   startRegistry,
@@ -78,7 +78,7 @@ func (s services) table() []service {
 				name:     catalogName,
 				nodeKey:  config.OttlaIcebergListener,
 				key:      string(config.OttlaIcebergListener),
-				address:  cli.DefaultIcebergAddress,
+				address:  local.DefaultIcebergAddress,
 				optional: true,
 			},
 			start:    startCatalog,
@@ -95,7 +95,7 @@ func (s services) table() []service {
 				name:     "connect",
 				nodeKey:  config.OttlaConnectListener,
 				key:      "listeners",
-				address:  cli.DefaultConnectAddress,
+				address:  local.DefaultConnectAddress,
 				variable: urlEnv,
 			},
 			start:    s.startWorker,
@@ -112,7 +112,7 @@ func (s services) table() []service {
 				name:     "postgres",
 				nodeKey:  config.OttlaSQLListener,
 				key:      sqlListenerKey,
-				address:  cli.DefaultPostgresAddress,
+				address:  local.DefaultPostgresAddress,
 				optional: true,
 			},
 			start:    startSQL,
@@ -188,7 +188,7 @@ func workerHasWork(img *image.Image, props properties) bool {
 
 // belongsToOtherWorkers keeps an offered worker from the topics of another Connect cluster, such as Kafka Connect with
 // the same default names. The worker would lock that cluster out of its group, or run its connectors a second time.
-func belongsToOtherWorkers(n cli.Node, props properties) error {
+func belongsToOtherWorkers(n local.Node, props properties) error {
 	_, offsets := worker.StateTopics(props)
 	topic, exists := n.Running.Image().Topic(offsets.Name)
 	if !exists || offsets.Partitions < 1 || topic.NumPartitions() == int(offsets.Partitions) {

@@ -4,10 +4,11 @@ import (
 	"net/http"
 	"strings"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/registry"
+	"ottla.dev/ottla/internal/sys/build"
 )
 
 // This file has the responses of a service that has never stored anything. They cover what probes, `ottla doctor` and
@@ -20,22 +21,22 @@ const (
 )
 
 // unusedReply returns the response to a GET request, or false if it needs the service.
-type unusedReply func(n cli.Node, r *http.Request) (reply, bool)
+type unusedReply func(n local.Node, r *http.Request) (reply, bool)
 
 func succeed(body any) (reply, bool) { return reply{http.StatusOK, body}, true }
 
-func unusedHealth(_ cli.Node, r *http.Request) (reply, bool) {
+func unusedHealth(_ local.Node, r *http.Request) (reply, bool) {
 	if r.URL.Path != "/health" {
 		return reply{}, false
 	}
 	return succeed(map[string]string{"status": "healthy", "message": "The service starts at its first use."})
 }
 
-func unusedWorker(n cli.Node, r *http.Request) (reply, bool) {
+func unusedWorker(n local.Node, r *http.Request) (reply, bool) {
 	switch path := r.URL.Path; {
 	case path == "/":
 		return succeed(map[string]string{
-			"version": cli.Version(), "commit": "unknown", "kafka_cluster_id": n.Running.ClusterID().String(),
+			"version": build.Name(), "commit": "unknown", "kafka_cluster_id": n.Running.ClusterID().String(),
 		})
 	case path == "/connectors" && r.URL.Query().Has("expand"):
 		return succeed(struct{}{})
@@ -49,7 +50,7 @@ func unusedWorker(n cli.Node, r *http.Request) (reply, bool) {
 	return unusedHealth(n, r)
 }
 
-func unusedRegistry(n cli.Node, r *http.Request) (reply, bool) {
+func unusedRegistry(n local.Node, r *http.Request) (reply, bool) {
 	collection, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	name, detail, _ := strings.Cut(rest, "/")
 	switch {

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/worker"
@@ -17,7 +17,7 @@ import (
 
 // lacksSharedWarehouse keeps a cluster from creating its catalog in a directory that only one of its machines has. The
 // warehouse cannot be changed later.
-func lacksSharedWarehouse(n cli.Node, props properties) error {
+func lacksSharedWarehouse(n local.Node, props properties) error {
 	hasWarehouse := props[string(config.OttlaIcebergWarehouse)] != "" || catalogHasWork(n.Running.Image(), props)
 	if hasWarehouse {
 		return nil
@@ -40,7 +40,7 @@ func lacksSharedWarehouse(n cli.Node, props properties) error {
 //
 // A restore changes the cluster ID, so the new ID becomes a link to the old directory. The warehouse must be known
 // without the topic, because it is what shows that the topic has been lost.
-func useDefaultWarehouse(cfg *catalog.Config, access worker.Access, n cli.Node) error {
+func useDefaultWarehouse(cfg *catalog.Config, access worker.Access, n local.Node) error {
 	exists := catalogHasWork(n.Running.Image(), nil)
 	parent, err := createBesideData(n.Settings, warehouseDir)
 	if err != nil && exists {

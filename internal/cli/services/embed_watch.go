@@ -1,13 +1,13 @@
 package services
 
 import (
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/services/workcheck"
+	"ottla.dev/ottla/internal/host/local"
 )
 
 // watchStoredWork makes a broker report the cluster's connectors, views and tables, whichever services it has itself.
 // It returns nil for a node that is only a controller.
-func watchStoredWork(n cli.Node) *workcheck.Watcher {
+func watchStoredWork(n local.Node) *workcheck.Watcher {
 	if !n.Settings.IsBroker() {
 		return nil
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/sql/filter"
@@ -21,7 +21,7 @@ type recordFilter struct {
 }
 
 // Filter parses the filter of consume.
-func (services) Filter(ctx context.Context, f cli.Filtering) (cli.RecordFilter, error) {
+func (services) Filter(ctx context.Context, f command.Filtering) (command.RecordFilter, error) {
 	parsed, err := filter.Parse(f.Filter, time.Now())
 	if err != nil {
 		return nil, err

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/security/cert"
@@ -114,7 +114,7 @@ func (l launch) watch(socket net.Listener, w node.Watch) net.Listener {
 }
 
 // notice returns the warning for a service whose callers cannot log in, although it has credentials.
-func (k kind) notice(props properties, n *cli.Node, users *httpauth.Users) string {
+func (k kind) notice(props properties, n *local.Node, users *httpauth.Users) string {
 	key := k.prefix() + "authentication"
 	switch {
 	case k.metricsOnly, users.TakesPasswords(), restrictionOf(n, props.under(k.clientPrefix)) < byCredentials:

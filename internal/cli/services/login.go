@@ -12,9 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -41,7 +41,7 @@ const (
 
 // restrictionOf is the only place that decides whether a listener must know its callers. n is nil outside a node.
 // kafka are the client properties of the service, or nil for one that has none.
-func restrictionOf(n *cli.Node, kafka properties) restriction {
+func restrictionOf(n *local.Node, kafka properties) restriction {
 	hasSASL, hasCertificate := credentialsOf(kafka)
 	if n == nil {
 		if hasSASL || hasCertificate {
@@ -86,7 +86,7 @@ func credentialsOf(kafka properties) (hasSASL, hasCertificate bool) {
 }
 
 // isClientOf reports whether a service is known to connect to the node that it runs in.
-func isClientOf(n cli.Node, kafka properties) bool {
+func isClientOf(n local.Node, kafka properties) bool {
 	servers := client.Servers(kafka["bootstrap.servers"])
 	return len(servers) == 0 || slices.ContainsFunc(n.Settings.BrokerListeners(), func(l config.Listener) bool {
 		return slices.Contains(servers, n.ClientAddress(l))
@@ -94,7 +94,7 @@ func isClientOf(n cli.Node, kafka properties) bool {
 }
 
 // listenerTLS returns the TLS settings that a listener has now, with its dynamic configs, or nil if it has none.
-func listenerTLS(n cli.Node, l config.Listener) *tls.Config {
+func listenerTLS(n local.Node, l config.Listener) *tls.Config {
 	store := n.Running.Certificates(l.Name)
 	if store == nil {
 		return nil
@@ -103,7 +103,7 @@ func listenerTLS(n cli.Node, l config.Listener) *tls.Config {
 	return current
 }
 
-func clientAuth(n cli.Node, l config.Listener) tls.ClientAuthType {
+func clientAuth(n local.Node, l config.Listener) tls.ClientAuthType {
 	if current := listenerTLS(n, l); current != nil {
 		return current.ClientAuth
 	}
@@ -130,13 +130,13 @@ func clientOptions(kafka properties) ([]kgo.Opt, error) {
 
 // lends reports whether the operator has chosen to give all callers the rights of a service, such as behind a proxy
 // that authenticates them. A node does not offer that choice.
-func (k kind) lends(props properties, n *cli.Node) bool {
+func (k kind) lends(props properties, n *local.Node) bool {
 	isOff := strings.EqualFold(props[k.prefix()+"authentication"], "none")
 	return n == nil && isOff && restrictionOf(n, props.under(k.clientPrefix)) != unrestricted
 }
 
 // users returns what checks the callers of a service's HTTP listeners, or nil if all may do everything.
-func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
+func (k kind) users(props properties, n *local.Node) (*httpauth.Users, error) {
 	// Confluent's authentication.method must not be ignored, or the listener would be open.
 	method := strings.ToLower(cmp.Or(props[k.prefix()+"authentication"], props["authentication.method"], "none"))
 	if method != "none" && method != "basic" {
@@ -180,7 +180,7 @@ func (k kind) users(props properties, n *cli.Node) (*httpauth.Users, error) {
 }
 
 // localACLs takes the rights of callers from the node's own authorizer, which can apply them to any address.
-type localACLs struct{ cli.Node }
+type localACLs struct{ local.Node }
 
 func (n localACLs) rights(who model.Principal, by httpauth.Caller, topics []string) httpauth.Rights {
 	rights := httpauth.Rights{

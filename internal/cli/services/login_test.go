@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/console"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -68,7 +68,7 @@ func TestEveryRouteWithoutCredentials(t *testing.T) {
 			servers, err = n.alone(nil, startSQL)
 			checkSQL(t, s.alone.sql, servers, err)
 
-			flags := consoleFlags{Connection: cli.ConnectionFlags(new(cobra.Command))}
+			flags := consoleFlags{Connection: command.ConnectionFlags(new(cobra.Command))}
 			noError(t, flags.configure(t.Context(), merged(n.client, properties{"bootstrap.servers": n.Addr("L0")})))
 			guest.walk(s.alone.console, serveConsole(t, flags.cfg))
 		})

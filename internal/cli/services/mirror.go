@@ -16,9 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -41,12 +42,12 @@ invalid, or if a flow is failing when the command stops.`
 // mirrorStartTimeout limits one attempt to start the worker of a flow.
 const mirrorStartTimeout = 2 * time.Minute
 
-func (s services) newMirror(h cli.Host) *cobra.Command {
+func (s services) newMirror(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "mirror FILE",
 		Short:   "Mirror topics between clusters, as MirrorMaker 2 does",
 		Long:    mirrorLong,
-		Args:    cli.Arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 		Example: "  ottla connect mirror mm2.properties\n  ottla connect mirror mm2.properties --clusters backup",
 	}
 	targets := cmd.Flags().StringSlice(
@@ -59,7 +60,7 @@ func (s services) newMirror(h cli.Host) *cobra.Command {
 	cmd.Flags().TextVar(&level, "log-level", slog.LevelWarn, "minimum log `level`: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 1 && len(*targets) == 0 {
-			return cli.UsageErrorf("unexpected argument %q: select target clusters with --clusters", args[1])
+			return command.UsageErrorf("unexpected argument %q: select target clusters with --clusters", args[1])
 		}
 		props, err := readProperties(args[0])
 		if err != nil {
@@ -68,7 +69,7 @@ func (s services) newMirror(h cli.Host) *cobra.Command {
 		for _, pair := range *set {
 			key, value, ok := strings.Cut(pair, "=")
 			if !ok {
-				return cli.UsageErrorf("invalid --set %s: expected key=value", pair)
+				return command.UsageErrorf("invalid --set %s: expected key=value", pair)
 			}
 			props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 		}
@@ -88,11 +89,11 @@ func (s services) newMirror(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func runMirror(ctx context.Context, h cli.Host, file *mirrorFile, flows []mirrorFlow, level slog.Level) error {
+func runMirror(ctx context.Context, h command.Host, file *mirrorFile, flows []mirrorFlow, level slog.Level) error {
 	stderr := &lockedWriter{w: h.Err}
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
-	cli.LimitMemory(log)
-	fmt.Fprintf(h.Out, "ottla %s\n\n", cli.Version())
+	command.LimitMemory(log)
+	fmt.Fprintf(h.Out, "ottla %s\n\n", build.Name())
 	for _, f := range flows {
 		what := "heartbeats only"
 		if f.enabled {
@@ -111,7 +112,7 @@ func runMirror(ctx context.Context, h cli.Host, file *mirrorFile, flows []mirror
 			Properties: f.worker,
 			Plugins:    file.plugins,
 			Log:        log.With("flow", f.name),
-			Version:    cli.Version(),
+			Version:    build.Name(),
 			Access:     worker.Access{Unrestricted: true},
 			WorkerID:   fmt.Sprintf("%s/%s/%x", machine, f.name, time.Now().UnixNano()),
 		}

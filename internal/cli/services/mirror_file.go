@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -94,7 +94,7 @@ func (m *mirrorFile) enabled(source, target string) bool {
 func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 	for _, target := range targets {
 		if !slices.Contains(m.clusters, target) {
-			return nil, cli.UsageErrorf("unknown cluster %q in --clusters: expected one of %s",
+			return nil, command.UsageErrorf("unknown cluster %q in --clusters: expected one of %s",
 				target, strings.Join(m.clusters, ", "))
 		}
 	}

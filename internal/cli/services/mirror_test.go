@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/mirror"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -44,7 +45,7 @@ func startMirror(t *testing.T, props map[string]string, args ...string) *mirrorP
 	args = append([]string{"connect", "mirror", testbed.WriteProperties(t, props)}, args...)
 	go func() {
 		defer close(p.exited)
-		p.code = cli.RunContext(ctx, cli.Host{Args: args, Out: p, Err: p, Services: services.New(plugins)})
+		p.code = cli.RunContext(ctx, command.Host{Args: args, Out: p, Err: p, Services: services.New(plugins)})
 	}()
 	t.Cleanup(func() {
 		p.stop()

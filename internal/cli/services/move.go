@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -21,12 +21,12 @@ incomplete: repeat the command to finish it, or move the connector to its origin
 The config must set key.converter and value.converter, because the defaults of the two runtimes may
 differ. If they are the same, add --same-converters instead.`
 
-func newMove(h cli.Host) *cobra.Command {
+func newMove(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "move NAME --to RUNTIME",
 		Short: "Move a connector between Ottla and the Java cluster, with its offsets",
 		Long:  moveLong,
-		Args:  cli.Arguments(1, 1),
+		Args:  command.Arguments(1, 1),
 		Example: `  ottla connect move orders --to ottla
   ottla connect move orders --to java --config orders.json`,
 	}
@@ -40,7 +40,7 @@ func newMove(h cli.Host) *cobra.Command {
 	)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if body.To != connectstatus.Ottla && body.To != connectstatus.Java {
-			return cli.UsageErrorf("specify --to ottla or --to java")
+			return command.UsageErrorf("specify --to ottla or --to java")
 		}
 		if *file != "" {
 			connector, err := readConnector(h, *file, args[0])

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 )
@@ -55,18 +55,18 @@ type offsetsFlags struct {
 	reset, execute bool
 }
 
-func newOffsets(h cli.Host) *cobra.Command {
+func newOffsets(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "offsets NAME",
 		Short: "Show, set or reset the offsets of a connector",
 		Long:  offsetsLong,
-		Args:  cli.Arguments(1, 1),
+		Args:  command.Arguments(1, 1),
 		Example: `  ottla connect offsets orders -o json >offsets.json
   ottla connect offsets orders --set offsets.json --execute
   ottla connect offsets orders --reset --execute`,
 	}
 	c := restFlags(cmd)
-	f := offsetsFlags{format: cli.OutputFlag(cmd)}
+	f := offsetsFlags{format: command.OutputFlag(cmd)}
 	cmd.Flags().StringVar(&f.set, "set", "", "set the offsets in this JSON `file`")
 	cmd.Flags().BoolVar(&f.reset, "reset", false, "delete all offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply --set or --reset")
@@ -74,10 +74,10 @@ func newOffsets(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFlags) error {
+func (c *rest) offsets(ctx context.Context, h command.Host, name string, f offsetsFlags) error {
 	changes := f.reset || f.set != ""
 	if f.reset && f.set != "" || f.execute && !changes {
-		return cli.UsageErrorf("specify either --set or --reset")
+		return command.UsageErrorf("specify either --set or --reset")
 	}
 	stored, err := c.connect().Offsets(ctx, name)
 	if restclient.IsNotFound(err) {
@@ -121,7 +121,7 @@ func (c *rest) offsets(ctx context.Context, h cli.Host, name string, f offsetsFl
 	return err
 }
 
-func readOffsets(h cli.Host, file string) (list offsetList, err error) {
+func readOffsets(h command.Host, file string) (list offsetList, err error) {
 	text, err := readText(h, file)
 	if err != nil {
 		return list, err

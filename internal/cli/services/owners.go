@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -41,7 +41,7 @@ var errSignature = errors.New("the signature does not match, so the record was c
 // would expose, such a credential cannot be read by clients, and changing it takes Alter on the cluster, which allows
 // changing the ACLs anyway. Every node has it, controllers of every release store it, and backups encrypt it.
 type nodeOwners struct {
-	node     cli.Node
+	node     local.Node
 	creating sync.Mutex
 	// runsQueries is set if the SQL runner of this node needs owners.
 	runsQueries atomic.Bool

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -80,14 +80,14 @@ func (p properties) checkNames(prefix string, known []string) error {
 
 // serviceFlags are the flags of a command that runs a worker, a connector or a registry.
 type serviceFlags struct {
-	*cli.Connection
+	*command.Connection
 	set   []string
 	level slog.Level
 	kafka []kgo.Opt // set by reach
 }
 
 func addServiceFlags(cmd *cobra.Command, level slog.Level) *serviceFlags {
-	f := &serviceFlags{Connection: cli.ConnectionFlags(cmd)}
+	f := &serviceFlags{Connection: command.ConnectionFlags(cmd)}
 	cmd.Flags().StringArrayVar(
 		&f.set, "set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)",
 	)
@@ -104,7 +104,7 @@ func (f *serviceFlags) load(file, prefix string) (properties, error) {
 	for _, pair := range f.set {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok {
-			return nil, cli.UsageErrorf("invalid --set %s: expected key=value", pair)
+			return nil, command.UsageErrorf("invalid --set %s: expected key=value", pair)
 		}
 		props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -38,9 +38,9 @@ func registryKind() kind {
 	}
 }
 
-func newRegistryServe(h cli.Host) *cobra.Command {
+func newRegistryServe(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "serve [FILE]", Short: "Run a schema registry", Long: registryLong, Args: cli.Arguments(0, 1),
+		Use: "serve [FILE]", Short: "Run a schema registry", Long: registryLong, Args: command.Arguments(0, 1),
 		Example: "  ottla registry serve\n  ottla registry serve schema-registry.properties\n  ottla registry serve -b kafka1:9092",
 	}
 	f := addServiceFlags(cmd, slog.LevelInfo)

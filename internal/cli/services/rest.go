@@ -17,17 +17,18 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const (
-	urlEnv      = cli.ConnectURLEnv
+	urlEnv      = command.ConnectURLEnv
 	passwordEnv = "OTTLA_CONNECT_PASSWORD" //nolint:gosec // the name of a variable
 	configEnv   = "OTTLA_COMMAND_CONFIG"
 	// idleTimeout is shorter than that of a Java worker, 30 seconds.
@@ -49,7 +50,7 @@ func workerPeer(flag string) peer {
 	return peer{
 		name:     "worker",
 		service:  "connect",
-		address:  cli.DefaultConnectAddress,
+		address:  local.DefaultConnectAddress,
 		flag:     flag,
 		variable: urlEnv,
 		start:    "ottla connect worker",
@@ -59,8 +60,8 @@ func workerPeer(flag string) peer {
 	}
 }
 
-func (p peer) client(e cli.Endpoint) *rest {
-	return &rest{endpoint: func() cli.Endpoint { return e }, timeout: e.Timeout, peer: p}
+func (p peer) client(e command.Endpoint) *rest {
+	return &rest{endpoint: func() command.Endpoint { return e }, timeout: e.Timeout, peer: p}
 }
 
 // rest is a command's way to a Connect worker or a schema registry. It adds the flags, the check of the default
@@ -69,15 +70,15 @@ type rest struct {
 	url, user, config string // the flags
 	timeout           time.Duration
 	peer              peer
-	endpoint          func() cli.Endpoint // called after the flags are parsed; nil if url is all that there is
-	clusterTimeout    time.Duration       // for a cluster from clusterFlags
-	checked           atomic.Bool         // checkDefault has accepted the server
+	endpoint          func() command.Endpoint // called after the flags are parsed; nil if url is all that there is
+	clusterTimeout    time.Duration           // for a cluster from clusterFlags
+	checked           atomic.Bool             // checkDefault has accepted the server
 
 	// locate sets the fields below, once.
 	locating sync.Mutex
 	connection
-	urls    []string        // all servers among which it has chosen; nil for the default address
-	cluster cli.WithCluster // which the server at the default address must suit; nil for another server
+	urls    []string            // all servers among which it has chosen; nil for the default address
+	cluster command.WithCluster // which the server at the default address must suit; nil for another server
 	// mayRunElsewhere means that the default address is used because the cluster has refused to name its servers.
 	mayRunElsewhere bool
 }
@@ -126,8 +127,8 @@ func restFlags(cmd *cobra.Command) *rest {
 
 func (c *rest) clusterFlags(cmd *cobra.Command) {
 	c.clusterTimeout = optionalClusterTimeout
-	resolve := cli.ClusterFlags(cmd, &c.config, &c.clusterTimeout)
-	c.endpoint = func() cli.Endpoint { return resolve(c.url, c.peer.variable) }
+	resolve := command.ClusterFlags(cmd, &c.config, &c.clusterTimeout)
+	c.endpoint = func() command.Endpoint { return resolve(c.url, c.peer.variable) }
 	cmd.Flags().StringVar(
 		&c.config,
 		"command-config",
@@ -140,16 +141,16 @@ func (c *rest) connect() restclient.Connect   { return restclient.Connect{Call: 
 func (c *rest) registry() restclient.Registry { return restclient.Registry{Call: c.do} }
 
 // open returns the connection to an address. It sends nothing.
-func (c *rest) open(e cli.Endpoint, address string) (connection, error) {
+func (c *rest) open(e command.Endpoint, address string) (connection, error) {
 	base, err := url.Parse(strings.TrimRight(withScheme(address), "/"))
 	if err != nil || base.Host == "" || base.Scheme != "http" && base.Scheme != "https" {
-		return connection{}, cli.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
+		return connection{}, command.UsageErrorf("invalid URL: expected http://host:port or https://host:port")
 	}
 	to := connection{base: base, login: base.User, anyScheme: !strings.Contains(address, "://")}
 	base.User = nil
 	if c.user != "" {
 		if os.Getenv(passwordEnv) == "" {
-			return connection{}, cli.UsageErrorf("--user requires the password in the environment variable %s",
+			return connection{}, command.UsageErrorf("--user requires the password in the environment variable %s",
 				passwordEnv)
 		}
 		to.login = url.UserPassword(c.user, os.Getenv(passwordEnv))
@@ -217,8 +218,14 @@ func (c *rest) explain(err error) error {
 			"the %s at %s expects HTTPS: use https://%[2]s%s in %s, %s or the profile",
 			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable))
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return fmt.Errorf("the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
-			c.peer.name, c.base.Host, c.base.Path, c.peer.flag, c.peer.variable)
+		return fmt.Errorf(
+			"the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
+			c.peer.name,
+			c.base.Host,
+			c.base.Path,
+			c.peer.flag,
+			c.peer.variable,
+		)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",

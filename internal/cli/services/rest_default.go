@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -22,7 +22,7 @@ import (
 // optionalClusterTimeout limits the check in a command that does not otherwise need the brokers.
 const optionalClusterTimeout = 2 * time.Second
 
-// checkDefault locates the server. It returns a cli.ErrDefaultAddress if that is at the default address, and does not
+// checkDefault locates the server. It returns a command.ErrDefaultAddress if that is at the default address, and does not
 // suit the command's cluster. Any other error is that of an unavailable server.
 func (c *rest) checkDefault(ctx context.Context) error {
 	if err := c.locate(ctx); err != nil {
@@ -43,7 +43,7 @@ func (c *rest) checkDefault(ctx context.Context) error {
 	}
 	err = c.cluster(ctx, func(ctx context.Context, cl *kgo.Client) error { return c.peer.suits(ctx, cl, owner) })
 	switch {
-	case errors.Is(err, cli.ErrDefaultAddress):
+	case errors.Is(err, command.ErrDefaultAddress):
 		return err
 	case err != nil: // only from a command that cannot work without its cluster
 		// The cause is not wrapped, so that no caller replaces the message with that of a network error.
@@ -53,15 +53,15 @@ func (c *rest) checkDefault(ctx context.Context) error {
 	return nil
 }
 
-// unsuitable returns a cli.ErrDefaultAddress whose text also serves as a warning.
+// unsuitable returns a command.ErrDefaultAddress whose text also serves as a warning.
 func (p peer) unsuitable(owner, reason string) error {
-	return admin.WithMessage(cli.ErrDefaultAddress, fmt.Sprintf(
+	return admin.WithMessage(command.ErrDefaultAddress, fmt.Sprintf(
 		"the %s at the default address %s belongs to cluster %s: %s\n"+
 			"Select a %[1]s with %[5]s or %[6]s; a node prints its addresses when it starts",
 		p.name, p.address, output.Escape(owner), reason, p.flag, p.variable))
 }
 
-// suits returns a cli.ErrDefaultAddress if the cluster of cl must not use a server of the cluster with the ID owner,
+// suits returns a command.ErrDefaultAddress if the cluster of cl must not use a server of the cluster with the ID owner,
 // and another error if that is not known.
 func (p peer) suits(ctx context.Context, cl *kgo.Client, owner string) error {
 	own, err := admin.Retry(ctx, func() (kadm.Metadata, error) { return kadm.NewClient(cl).BrokerMetadata(ctx) })

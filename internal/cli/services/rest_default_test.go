@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/test/testbed"
@@ -45,11 +45,11 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	}
 	schema := func(cmd *cobra.Command) *rest { return schemaFlags(cmd).rest }
 	consume := func(cmd *cobra.Command) *rest {
-		return registryClient(cli.ConnectionFlags(cmd).Endpoint("", registryURLEnv))
+		return registryClient(command.ConnectionFlags(cmd).Endpoint("", registryURLEnv))
 	}
 
 	expect(nil, restFlags, worker, toFirst)
-	expect(cli.ErrDefaultAddress, restFlags, worker, toSecond)
+	expect(command.ErrDefaultAddress, restFlags, worker, toSecond)
 	expect(nil, restFlags, worker, toSecond, "--url", worker)
 
 	expect(nil, consume, registry, toSecond) // it has no registry of its own yet
@@ -57,8 +57,8 @@ func TestADefaultAddressMustSuitTheCluster(t *testing.T) {
 	compact := map[string]*string{"cleanup.policy": new("compact")}
 	_, err := topics.CreateTopic(t.Context(), 1, 1, compact, "_schemas") // as a separate registry would
 	noError(t, err)
-	expect(cli.ErrDefaultAddress, consume, registry, toSecond)
-	expect(cli.ErrDefaultAddress, schema, registry, toSecond)
+	expect(command.ErrDefaultAddress, consume, registry, toSecond)
+	expect(command.ErrDefaultAddress, schema, registry, toSecond)
 
 	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"scope":{"path":[],"clusters":{"kafka-cluster":"other"}}}`)
@@ -91,7 +91,7 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 	defer other.Close()
 
 	var stderr strings.Builder
-	command := func(client func(*cobra.Command) *rest, args ...string) *rest {
+	parsed := func(client func(*cobra.Command) *rest, args ...string) *rest {
 		cmd := &cobra.Command{}
 		cmd.SetContext(t.Context())
 		cmd.SetErr(&stderr)
@@ -115,23 +115,23 @@ func TestADefaultAddressFailsOnlyOnAProvenMismatch(t *testing.T) {
 		}
 	}
 
-	expect(command(restFlags, "-b", down), nil, "without checking")
+	expect(parsed(restFlags, "-b", down), nil, "without checking")
 	t.Setenv("OTTLA_BOOTSTRAP_SERVER", down)
-	expect(command(restFlags), nil, "")
+	expect(parsed(restFlags), nil, "")
 	t.Setenv("OTTLA_BOOTSTRAP_SERVER", broker)
-	expect(command(withLongTimeout), nil, "belongs to cluster other")
+	expect(parsed(withLongTimeout), nil, "belongs to cluster other")
 
-	c := command(withLongTimeout, "-b", broker)
+	c := parsed(withLongTimeout, "-b", broker)
 	failing.Store(true)
 	expect(c, nil, "")
 	failing.Store(false)
-	expect(c, cli.ErrDefaultAddress, "")
+	expect(c, command.ErrDefaultAddress, "")
 
 	consume := func(cmd *cobra.Command) *rest {
-		return registryClient(cli.ConnectionFlags(cmd).Endpoint("", registryURLEnv))
+		return registryClient(command.ConnectionFlags(cmd).Endpoint("", registryURLEnv))
 	}
-	expect(command(consume), nil, "")
+	expect(parsed(consume), nil, "")
 
 	t.Setenv("OTTLA_PROFILE", "no-such-profile")
-	expect(command(restFlags), nil, "")
+	expect(parsed(restFlags), nil, "")
 }

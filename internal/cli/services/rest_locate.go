@@ -8,12 +8,12 @@ import (
 	"net/http"
 	"time"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
-// This file chooses the server of a command, in the order that cli.Endpoint describes. Each node of a cluster has its
+// This file chooses the server of a command, in the order that command.Endpoint describes. Each node of a cluster has its
 // own registry and worker, so there may be several URLs. The command keeps the first that responds: a request that has
 // been sent to one server is never repeated at another.
 
@@ -27,7 +27,7 @@ func (c *rest) locate(ctx context.Context) (err error) {
 	if c.transport != nil {
 		return nil
 	}
-	e := cli.Endpoint{URL: c.url}
+	e := command.Endpoint{URL: c.url}
 	if c.endpoint != nil {
 		e = c.endpoint()
 	}
@@ -44,7 +44,7 @@ func (c *rest) locate(ctx context.Context) (err error) {
 }
 
 // locateByCluster uses a server that the cluster reports, or else the default address.
-func (c *rest) locateByCluster(ctx context.Context, e cli.Endpoint) error {
+func (c *rest) locateByCluster(ctx context.Context, e command.Endpoint) error {
 	atDefault, err := c.open(e, c.peer.address)
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (c *rest) locateByCluster(ctx context.Context, e cli.Endpoint) error {
 		}
 		// A tunnel, or the published port of a container, may lead from the default address to the node.
 		if !defaultSuits() {
-			return fmt.Errorf("%w\n%w", err, cli.ErrReportedAddress)
+			return fmt.Errorf("%w\n%w", err, command.ErrReportedAddress)
 		}
 	}
 	c.connection = atDefault
@@ -76,7 +76,7 @@ func (c *rest) locateByCluster(ctx context.Context, e cli.Endpoint) error {
 }
 
 // firstLive connects to the first server that can serve requests. If there is none, it returns the first error.
-func (c *rest) firstLive(ctx context.Context, e cli.Endpoint, urls []string, clusterID string) (connection, error) {
+func (c *rest) firstLive(ctx context.Context, e command.Endpoint, urls []string, clusterID string) (connection, error) {
 	var first error
 	var unavailable connection
 	for _, address := range urls {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/test/testbed"
 )
@@ -45,7 +46,7 @@ func TestAProfilesPasswordGoesOnlyToItsServices(t *testing.T) {
 		{"schema list --command-config admin --registry https" + own.URL[len("http"):], "does not use TLS"},
 	} {
 		var out strings.Builder
-		host := cli.Host{Args: strings.Fields(step.command), Out: &out, Err: &out, Services: services{}}
+		host := command.Host{Args: strings.Fields(step.command), Out: &out, Err: &out, Services: services{}}
 		cli.RunContext(t.Context(), host)
 		if !strings.Contains(out.String(), step.want) {
 			t.Errorf("%s printed %q, want %q", step.command, &out, step.want)
@@ -67,7 +68,7 @@ func TestAServiceThatTheUserMayNotLocateIsNotCalledStopped(t *testing.T) {
 	worker := workerPeer("--url")
 	worker.address = testbed.FreeAddr(t)
 	denied := func(context.Context, string) admin.ServiceLocation { return admin.ServiceLocation{Denied: true} }
-	c := worker.client(cli.Endpoint{Locate: denied, Timeout: time.Minute})
+	c := worker.client(command.Endpoint{Locate: denied, Timeout: time.Minute})
 	noError(t, c.locate(t.Context()))
 	_, err := worker.clusterID(t.Context(), c.exchange)
 	if err == nil || !strings.Contains(err.Error(), "only to a user with Describe") {

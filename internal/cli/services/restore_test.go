@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/connect/opensearch"
 	"ottla.dev/ottla/connect/s3"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -29,7 +30,7 @@ const backupKey = "the key of the backups"
 func mustRun(t *testing.T, args ...string) {
 	t.Helper()
 	var out strings.Builder
-	if cli.Run(cli.Host{Args: args, Out: &out, Err: &out}) != 0 {
+	if cli.Run(command.Host{Args: args, Out: &out, Err: &out}) != 0 {
 		t.Fatalf("ottla %s: %s", args, &out)
 	}
 }

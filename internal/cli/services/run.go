@@ -12,8 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -28,9 +29,9 @@ The connector can use every file and environment variable that you can. A task t
 restarted with back-off; the exit code is 1 if it is still failing when the command stops.
 --worker-config and --set take worker properties, such as the default converters.`
 
-func (s services) newRun(h cli.Host) *cobra.Command {
+func (s services) newRun(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "run FILE", Short: "Run one connector in the foreground", Long: runLong, Args: cli.Arguments(1, 1),
+		Use: "run FILE", Short: "Run one connector in the foreground", Long: runLong, Args: command.Arguments(1, 1),
 		Example: "  ottla connect run orders.json\n  ottla connect run orders.json -b kafka1:9092 --set exactly.once.source.support=enabled",
 	}
 	f := addServiceFlags(cmd, slog.LevelWarn)
@@ -58,7 +59,7 @@ func nameFlag(cmd *cobra.Command) *string {
 }
 
 func (s services) run(
-	ctx context.Context, h cli.Host, f *serviceFlags, props properties, c connectorFile, reset bool,
+	ctx context.Context, h command.Host, f *serviceFlags, props properties, c connectorFile, reset bool,
 ) error {
 	resolved, err := props.resolved()
 	if err != nil {
@@ -69,12 +70,12 @@ func (s services) run(
 	}
 	p := &progress{w: h.Err, terminal: output.IsTerminal(h.Err), now: time.Now}
 	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.level}))
-	cli.LimitMemory(log)
+	command.LimitMemory(log)
 	cfg := worker.Config{
 		Properties: props,
 		Plugins:    s.plugins(),
 		Log:        log,
-		Version:    cli.Version(),
+		Version:    build.Name(),
 		Access:     worker.Access{Unrestricted: true},
 	}
 	l := launch{log: log, s3: h.S3}

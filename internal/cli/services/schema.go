@@ -8,13 +8,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
 const (
-	registryURLEnv = cli.RegistryURLEnv
+	registryURLEnv = command.RegistryURLEnv
 	schemaTimeout  = 30 * time.Second
 )
 
@@ -28,8 +28,8 @@ and orders-value. A subject in a context is written :.CONTEXT:SUBJECT.
   ottla schema list
   ottla schema show orders-value`
 
-func newSchema(h cli.Host) *cobra.Command {
-	cmd := cli.Group(&cobra.Command{Use: "schema", Short: "Manage the schemas in a registry", Long: schemaLong})
+func newSchema(h command.Host) *cobra.Command {
+	cmd := command.Group(&cobra.Command{Use: "schema", Short: "Manage the schemas in a registry", Long: schemaLong})
 	cmd.AddCommand(
 		newSchemaList(h), newSchemaShow(h), newSchemaRegister(h), newSchemaCheck(h), newSchemaCompare(h),
 		newSchemaDelete(h), newSchemaSetting(h, compatibilitySetting()), newSchemaSetting(h, modeSetting()),
@@ -42,7 +42,7 @@ type schemaClient struct{ *rest }
 
 // schemaFlags adds the flags that select a registry to cmd.
 func schemaFlags(cmd *cobra.Command) schemaClient {
-	c := registryClient(cli.Endpoint{})
+	c := registryClient(command.Endpoint{})
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
 	flags.Func(
@@ -85,13 +85,13 @@ func (v *versionNumber) String() string {
 
 func (*versionNumber) Type() string { return "version" }
 
-// subjectArguments is cli.Arguments for a command that starts with a subject. An empty argument, as from an unset
+// subjectArguments is command.Arguments for a command that starts with a subject. An empty argument, as from an unset
 // variable, would address another resource, such as the settings of the whole registry.
 func subjectArguments(least, most int) cobra.PositionalArgs {
-	return cobra.MatchAll(cli.Arguments(least, most), func(_ *cobra.Command, args []string) error {
+	return cobra.MatchAll(command.Arguments(least, most), func(_ *cobra.Command, args []string) error {
 		for i, arg := range args {
 			if arg == "" {
-				return cli.UsageErrorf("argument %d is empty", i+1)
+				return command.UsageErrorf("argument %d is empty", i+1)
 			}
 		}
 		return nil

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
@@ -44,7 +44,7 @@ type comparison struct {
 	Lines []string `json:"lines"` // each starts with -, +, a space, or @@ for lines that are left out
 }
 
-func newSchemaCompare(h cli.Host) *cobra.Command {
+func newSchemaCompare(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "compare SUBJECT [FROM [TO]]",
 		Aliases: []string{"diff"},
@@ -55,7 +55,7 @@ func newSchemaCompare(h cli.Host) *cobra.Command {
 		Args: subjectArguments(1, 3),
 	}
 	c := schemaFlags(cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	name := cmd.Flags().String("file", "", "compare with the schema in this `FILE`")
 	file := schemaFileFlags(cmd)
 	exitCode := cmd.Flags().Bool("exit-code", false, "exit with 3 if the schemas differ")
@@ -63,7 +63,7 @@ func newSchemaCompare(h cli.Host) *cobra.Command {
 		ctx := cmd.Context()
 		subject := args[0]
 		if *name == "" && (file.schemaType != "" || len(file.references) > 0) {
-			return cli.UsageErrorf("--type and --reference need --file")
+			return command.UsageErrorf("--type and --reference need --file")
 		}
 		numbers, err := c.comparedVersions(ctx, subject, args[1:], *name != "")
 		if err != nil {
@@ -95,7 +95,7 @@ func newSchemaCompare(h cli.Host) *cobra.Command {
 			return err
 		}
 		if *exitCode && !result.Same {
-			return cli.ExitError(exitDifferent, errors.New("the schemas differ"))
+			return command.ExitError(exitDifferent, errors.New("the schemas differ"))
 		}
 		return nil
 	}
@@ -109,7 +109,7 @@ func (c schemaClient) comparedVersions(
 	numbers := make([]versionNumber, len(args))
 	for i, arg := range args {
 		if err := numbers[i].Set(arg); err != nil {
-			return nil, cli.UsageErrorf("invalid version %q: %w; --file names a file", arg, err)
+			return nil, command.UsageErrorf("invalid version %q: %w; --file names a file", arg, err)
 		}
 	}
 	wanted := 2
@@ -118,7 +118,7 @@ func (c schemaClient) comparedVersions(
 	}
 	switch len(numbers) {
 	case wanted + 1:
-		return nil, cli.UsageErrorf("--file takes the place of TO, so specify at most one version")
+		return nil, command.UsageErrorf("--file takes the place of TO, so specify at most one version")
 	case wanted:
 		return numbers, nil
 	case wanted - 1:

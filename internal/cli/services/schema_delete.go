@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -29,7 +29,7 @@ type schemaDeletion struct {
 	live     bool // it is not soft-deleted yet
 }
 
-func newSchemaDelete(h cli.Host) *cobra.Command {
+func newSchemaDelete(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete SUBJECT…",
 		Short: "Delete subjects or versions",

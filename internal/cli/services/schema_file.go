@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/text/textfile"
@@ -72,7 +72,7 @@ func endsContext(subject string, i int) bool {
 
 // read returns the schema in a file, with its type and with numbers for the versions of its references.
 func (f *schemaFile) read(
-	ctx context.Context, h cli.Host, c schemaClient, subject, name string,
+	ctx context.Context, h command.Host, c schemaClient, subject, name string,
 ) (restclient.Content, error) {
 	text, err := readSchemaText(h, name)
 	if err != nil {
@@ -85,7 +85,7 @@ func (f *schemaFile) read(
 	if s.Type == "" {
 		latest, err := c.version(ctx, subject, latestVersion, false)
 		if restclient.IsNotFound(err) {
-			return s, cli.UsageErrorf("%s could be Avro or JSON Schema; specify --type avro or --type json", name)
+			return s, command.UsageErrorf("%s could be Avro or JSON Schema; specify --type avro or --type json", name)
 		} else if err != nil {
 			return s, err
 		}
@@ -110,7 +110,7 @@ func (f *schemaFile) read(
 
 // readSchemaText returns a file as UTF-8, and warns if it has to guess the encoding. Bytes in Shift JIS are also valid
 // in Windows-1252, and a default with the wrong letters would reach every consumer.
-func readSchemaText(h cli.Host, name string) ([]byte, error) {
+func readSchemaText(h command.Host, name string) ([]byte, error) {
 	file, err := readBytes(h, name)
 	if err != nil {
 		return nil, err

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -68,7 +68,7 @@ func TestSchemaFileWithAGuessedEncodingGetsAWarning(t *testing.T) {
 		"UTF-16":    {"\xff\xfe\"\x00\xe9\x00\"\x00", false},
 	} {
 		var said strings.Builder
-		h := cli.Host{In: strings.NewReader(c.file), Err: &said}
+		h := command.Host{In: strings.NewReader(c.file), Err: &said}
 		_, err := new(schemaFile).read(t.Context(), h, schemaClient{}, "s", "-")
 		noError(t, err)
 		if (said.Len() > 0) != c.warns || c.warns && !strings.Contains(said.String(), "line 2 is not UTF-8") {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/schematext"
@@ -28,7 +28,7 @@ type submission struct {
 }
 
 // submissionFlags adds the flags of register and check to cmd. The result reads the arguments SUBJECT and FILE.
-func submissionFlags(h cli.Host, cmd *cobra.Command) func(args []string) (*submission, error) {
+func submissionFlags(h command.Host, cmd *cobra.Command) func(args []string) (*submission, error) {
 	s := &submission{client: schemaFlags(cmd)}
 	file := schemaFileFlags(cmd)
 	cmd.Flags().BoolVar(&s.normalize, "normalize", false, "ignore differences of order that have no meaning")
@@ -75,7 +75,7 @@ func (r checkResult) failure(file string) error {
 	for _, reason := range r.Reasons {
 		text += "\n  " + reason
 	}
-	return cli.ExitError(exitIncompatible, errors.New(escapeLines(text)))
+	return command.ExitError(exitIncompatible, errors.New(escapeLines(text)))
 }
 
 const schemaCheckLong = `Checks that a schema is valid and meets the compatibility level of a subject, as register does, but
@@ -83,7 +83,7 @@ changes nothing. The exit code is 3 if the schema is incompatible.
 
 ` + schemaFileLong
 
-func newSchemaCheck(h cli.Host) *cobra.Command {
+func newSchemaCheck(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check SUBJECT FILE",
 		Short: "Check whether a schema is compatible with a subject",
@@ -93,7 +93,7 @@ func newSchemaCheck(h cli.Host) *cobra.Command {
 		Args: subjectArguments(2, 2),
 	}
 	read := submissionFlags(h, cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	var against versionNumber
 	cmd.Flags().Var(&against, "version", "check only against the version with this `number`, or latest")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -121,7 +121,7 @@ func newSchemaCheck(h cli.Host) *cobra.Command {
 }
 
 // warnIfUnchecked warns if any valid schema would pass the check, as it does for a misspelled subject.
-func (s *submission) warnIfUnchecked(ctx context.Context, h cli.Host) {
+func (s *submission) warnIfUnchecked(ctx context.Context, h command.Host) {
 	subject := output.Escape(s.subject)
 	if _, err := s.client.versionNumbers(ctx, s.subject, false); restclient.IsNotFound(err) {
 		h.Warn("subject %s has no versions, so any valid schema is compatible", subject)
@@ -147,7 +147,7 @@ subject already has the schema, nothing changes. The exit code is 3 if the schem
 
 ` + schemaFileLong
 
-func newSchemaRegister(h cli.Host) *cobra.Command {
+func newSchemaRegister(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "register SUBJECT FILE",
 		Aliases: []string{"create"},
@@ -158,7 +158,7 @@ func newSchemaRegister(h cli.Host) *cobra.Command {
 		Args: subjectArguments(2, 2),
 	}
 	read := submissionFlags(h, cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := read(args)
 		if err != nil {
@@ -194,7 +194,7 @@ func (s *submission) register(ctx context.Context) (registration, error) {
 		if result, checkErr := s.check(ctx, 0); checkErr == nil && !result.Compatible {
 			return r, result.failure(s.file)
 		}
-		return r, cli.ExitError(exitIncompatible, err)
+		return r, command.ExitError(exitIncompatible, err)
 	}
 	if err != nil {
 		return r, s.explain(err)

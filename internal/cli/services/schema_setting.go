@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -66,7 +66,7 @@ type settingRow struct {
 	Inherited bool   `json:"inherited"`
 }
 
-func newSchemaSetting(h cli.Host, s schemaSetting) *cobra.Command {
+func newSchemaSetting(h command.Host, s schemaSetting) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   s.command + " [SUBJECT]",
 		Short: "Show or set the " + s.title + " of a subject or the registry",
@@ -76,7 +76,7 @@ func newSchemaSetting(h cli.Host, s schemaSetting) *cobra.Command {
 		Args:    subjectArguments(0, 1),
 	}
 	c := schemaFlags(cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	var value string
 	cmd.Flags().Func("set", "new `value`", func(text string) error {
 		value = strings.ToUpper(strings.ReplaceAll(text, "-", "_"))
@@ -91,7 +91,7 @@ func newSchemaSetting(h cli.Host, s schemaSetting) *cobra.Command {
 		subject := cmp.Or(args...)
 		switch {
 		case *reset && (value != "" || subject == ""):
-			return cli.UsageErrorf("--reset needs a subject, and cannot be combined with --set")
+			return command.UsageErrorf("--reset needs a subject, and cannot be combined with --set")
 		case *reset:
 			err = s.reset(ctx, c, subject)
 		case value != "":

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
@@ -31,7 +31,7 @@ func rowOf(v restclient.Version) versionRow {
 	return versionRow{Subject: v.Subject, Version: v.Version, ID: v.ID, Type: v.SchemaType()}
 }
 
-func newSchemaList(h cli.Host) *cobra.Command {
+func newSchemaList(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [SUBJECT…]",
 		Short:   "List subjects with their latest version, or all versions of some subjects",
@@ -39,7 +39,7 @@ func newSchemaList(h cli.Host) *cobra.Command {
 		Args:    subjectArguments(0, -1),
 	}
 	c := schemaFlags(cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	deleted := cmd.Flags().Bool("deleted", false, "list all versions, including those that are soft-deleted")
 	cmd.RunE = func(cmd *cobra.Command, subjects []string) error {
 		rows, err := c.list(cmd.Context(), subjects, *deleted)
@@ -118,7 +118,7 @@ the one in a record. With --id, SUBJECT only selects the context of the ID.
 In a pipe, the text format has only the schema, so that it can be saved as a file. A terminal and
 -o json also show the version, the ID, its references and the IDs of the schemas that refer to it.`
 
-func newSchemaShow(h cli.Host) *cobra.Command {
+func newSchemaShow(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "show [SUBJECT]",
 		Aliases: []string{"describe"},
@@ -129,7 +129,7 @@ func newSchemaShow(h cli.Host) *cobra.Command {
 		Args: subjectArguments(0, 1),
 	}
 	c := schemaFlags(cmd)
-	form := cli.OutputFlag(cmd)
+	form := command.OutputFlag(cmd)
 	number := latestVersion
 	cmd.Flags().Var(&number, "version", "`number` of the version")
 	id := cmd.Flags().Uint32("id", 0, "schema `ID`, instead of a version")
@@ -140,11 +140,11 @@ func newSchemaShow(h cli.Host) *cobra.Command {
 		var v restclient.Version
 		switch byID := cmd.Flags().Changed("id"); {
 		case byID && cmd.Flags().Changed("version"):
-			return cli.UsageErrorf("--id and --version cannot be combined")
+			return command.UsageErrorf("--id and --version cannot be combined")
 		case byID:
 			v, err = c.versionWithID(ctx, int(*id), subject)
 		case subject == "":
-			return cli.UsageErrorf("specify a subject or --id")
+			return command.UsageErrorf("specify a subject or --id")
 		default:
 			v, err = c.version(ctx, subject, number, *deleted)
 		}

@@ -11,22 +11,23 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // This file lets produce and consume use the schemas in a registry.
 
-func registryClient(e cli.Endpoint) *rest {
+func registryClient(e command.Endpoint) *rest {
 	return peer{
 		name:     "schema registry",
 		service:  "registry",
-		address:  cli.DefaultRegistryAddress,
+		address:  local.DefaultRegistryAddress,
 		flag:     "--registry",
 		variable: registryURLEnv,
 		start:    "ottla registry serve",
@@ -46,14 +47,14 @@ func (c *rest) getSchema(ctx context.Context, path string, into any) error {
 }
 
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject.
-func (services) Encoder(ctx context.Context, e cli.Endpoint, subject string) (
+func (services) Encoder(ctx context.Context, e command.Endpoint, subject string) (
 	func([]byte) ([]byte, error), map[string]textfile.Type, error,
 ) {
 	return lookup.Registry(registryClient(e).getSchema).Encoder(ctx, subject)
 }
 
 // Decoder returns the decoder for a format of consume.
-func (s services) Decoder(ctx context.Context, d cli.Decoding) (cli.RecordDecoder, error) {
+func (s services) Decoder(ctx context.Context, d command.Decoding) (command.RecordDecoder, error) {
 	part := decode.ValuePart
 	if d.Part == decode.KeyPart.String() {
 		part = decode.KeyPart
@@ -77,7 +78,7 @@ func (s services) Decoder(ctx context.Context, d cli.Decoding) (cli.RecordDecode
 	return func(r *kgo.Record) ([]byte, error) { return decoderFor(r.Topic).Native(r, part) }, nil
 }
 
-func numberDecoder(read func([]byte) (decode.Payload, error), part decode.Part) cli.RecordDecoder {
+func numberDecoder(read func([]byte) (decode.Payload, error), part decode.Part) command.RecordDecoder {
 	return func(r *kgo.Record) ([]byte, error) {
 		p, err := read(part.Of(r))
 		if err != nil {
@@ -87,7 +88,7 @@ func numberDecoder(read func([]byte) (decode.Payload, error), part decode.Part) 
 	}
 }
 
-func packedDecoder(format payload.Format, part decode.Part) cli.RecordDecoder {
+func packedDecoder(format payload.Format, part decode.Part) command.RecordDecoder {
 	var decoder payload.Decoder
 	return func(r *kgo.Record) ([]byte, error) {
 		p := decoder.Decode(r, part, format)
@@ -128,7 +129,7 @@ func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, e
 }
 
 // SchemaRegistry connects to a registry, so that a command fails before its first record.
-func (services) SchemaRegistry(ctx context.Context, e cli.Endpoint) (decode.Registry, error) {
+func (services) SchemaRegistry(ctx context.Context, e command.Endpoint) (decode.Registry, error) {
 	c := registryClient(e)
 	if _, err := c.registry().Types(ctx); err != nil {
 		return nil, err
@@ -138,7 +139,7 @@ func (services) SchemaRegistry(ctx context.Context, e cli.Endpoint) (decode.Regi
 
 // lazyRegistry connects to the registry when a record needs it. If a registry that was named is unavailable, or the
 // default one is of another cluster, the error is temporary. Otherwise such a record may just be binary data.
-func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
+func lazyRegistry(ctx context.Context, e command.Endpoint) decode.Registry {
 	var mu sync.Mutex
 	var registry decode.Registry
 	var err error
@@ -154,7 +155,8 @@ func lazyRegistry(ctx context.Context, e cli.Endpoint) decode.Registry {
 		switch {
 		case registry != nil:
 			return registry(request)
-		case isNamed(), ctx.Err() != nil, errors.Is(err, cli.ErrDefaultAddress), errors.Is(err, cli.ErrReportedAddress):
+		case isNamed(), ctx.Err() != nil, errors.Is(err, command.ErrDefaultAddress),
+			errors.Is(err, command.ErrReportedAddress):
 			return nil, decode.Unavailable(err)
 		}
 		return nil, sql.NoRegistry(err)

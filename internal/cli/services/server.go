@@ -14,9 +14,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/worker"
@@ -72,9 +74,9 @@ type launch struct {
 	metrics   *metric.Registry // of the node
 	catalog   *server          // that of the node; nil if it has none
 	schemas   *server          // the registry of the node; nil if it has none
-	registry  cli.Endpoint     // the default of a SQL runner
+	registry  command.Endpoint // the default of a SQL runner
 	s3        objstore.Opener  // nil in a program without the S3 client
-	node      *cli.Node        // nil outside a node
+	node      *local.Node      // nil outside a node
 	owners    *nodeOwners      // nil outside a node
 }
 
@@ -243,7 +245,7 @@ func (s *server) printWarnings(w io.Writer) {
 type starter func(ctx context.Context, props properties, l launch) (*server, error)
 
 // serve runs a worker or registry as a process of its own. args may name a properties file.
-func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []string, start starter) error {
+func (k kind) serve(ctx context.Context, h command.Host, f *serviceFlags, args []string, start starter) error {
 	began := time.Now()
 	file := strings.Join(args, "")
 	props, err := f.load(file, k.clientPrefix)
@@ -255,7 +257,7 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{Level: f.level}))
-	cli.LimitMemory(log)
+	command.LimitMemory(log)
 	var s *server
 	logDirs, err := f.reach(ctx, h, resolved.under(k.clientPrefix))
 	if err == nil {
@@ -275,7 +277,7 @@ func (k kind) serve(ctx context.Context, h cli.Host, f *serviceFlags, args []str
 		return err
 	}
 	fmt.Fprintf(h.Out, "ottla %s\n\n  %-12s%s\n",
-		cli.Version(), "cluster", resolved[k.clientPrefix+"bootstrap.servers"])
+		build.Name(), "cluster", resolved[k.clientPrefix+"bootstrap.servers"])
 	s.printAddresses(h.Out)
 	s.printWarnings(h.Out)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Stop with Ctrl-C.\n", time.Since(began).Milliseconds())

@@ -2,7 +2,7 @@
 // worker, a single connector or a schema registry, and is a client of their REST interfaces. It also
 // starts the runner of `ottla sql serve`, which is configured and embedded in a node in the same way.
 //
-// It is separate from package cli, which receives it through cli.Host, so that the core build links
+// It is separate from package cli, which receives it through command.Host, so that the core build links
 // none of it.
 package services
 
@@ -10,13 +10,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 )
 
 type services struct{ plugins func() connect.Plugins }
 
 // New returns the services. It calls plugins only when a command needs them.
-func New(plugins func() connect.Plugins) cli.Services { return services{plugins} }
+func New(plugins func() connect.Plugins) command.Services { return services{plugins} }
 
 const connectLong = `Runs connectors, which import records into topics (sources) or export them (sinks). Connector
 configs, worker properties and the REST interface are those of Kafka Connect.
@@ -31,8 +31,8 @@ configs, worker properties and the REST interface are those of Kafka Connect.
 The commands other than run and worker are clients of a worker's REST interface. Except for
 capture, move, progress, skip, snapshot and verify, they also work with Kafka Connect.`
 
-func (s services) Commands(h cli.Host) []*cobra.Command {
-	connectors := cli.Group(&cobra.Command{
+func (s services) Commands(h command.Host) []*cobra.Command {
+	connectors := command.Group(&cobra.Command{
 		Use:   "connect",
 		Short: "Capture databases, and run connectors to other systems",
 		Long:  connectLong,
@@ -44,7 +44,7 @@ func (s services) Commands(h cli.Host) []*cobra.Command {
 	connectors.AddCommand(newCapture(h), newProgress(h))
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(s.newMirror(h))
-	registry := cli.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
+	registry := command.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
 	registry.AddCommand(newRegistryServe(h))
 	return []*cobra.Command{connectors, newConsole(h), registry, newSchema(h)}
 }

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect/schemaconvert"
 	"ottla.dev/ottla/connect/transform"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/sys/loopback"
 	"ottla.dev/ottla/internal/test/wait"
@@ -27,9 +28,9 @@ import (
 
 // TestMain makes the test binary act as `ottla`, and as its core build, for the transcripts.
 func TestMain(m *testing.M) {
-	command := func(s cli.Services) func() {
+	command := func(s command.Services) func() {
 		return func() {
-			os.Exit(cli.Run(cli.Host{Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Services: s}))
+			os.Exit(cli.Run(command.Host{Args: os.Args[1:], In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Services: s}))
 		}
 	}
 	plugins := func() connect.Plugins {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 )
@@ -19,12 +19,12 @@ if several topics are held.
 The target then lacks the record's change, and the status keeps a warning. Once the cause is removed,
 "ottla connect verify NAME --repair" writes the row to a JDBC table.`
 
-func newSkip(h cli.Host) *cobra.Command {
+func newSkip(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "skip NAME [TOPIC]",
 		Short:   "Skip a record that a sink cannot write",
 		Long:    skipLong,
-		Args:    cli.Arguments(1, 2),
+		Args:    command.Arguments(1, 2),
 		Example: "  ottla connect skip replica\n  ottla connect skip replica shop.public.orders --all",
 	}
 	c := restFlags(cmd)
@@ -39,7 +39,7 @@ func newSkip(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func (c *rest) skip(ctx context.Context, h cli.Host, name, topic string, all bool) error {
+func (c *rest) skip(ctx context.Context, h command.Host, name, topic string, all bool) error {
 	skipped, err := c.connect().Skip(ctx, name, topic, all)
 	// The message for a missing connector names it.
 	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -32,12 +32,12 @@ const (
 	snapshotProgressInterval = 5 * time.Second
 )
 
-func newSnapshot(h cli.Host) *cobra.Command {
+func newSnapshot(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "snapshot NAME [TABLE…]",
 		Short:   "Read captured tables again, and remove the keys that are gone",
 		Long:    snapshotLong,
-		Args:    cli.Arguments(1, -1),
+		Args:    command.Arguments(1, -1),
 		Example: "  ottla connect snapshot shop public.orders\n  ottla connect snapshot shop --no-wait",
 	}
 	c := restFlags(cmd)
@@ -61,7 +61,7 @@ func newSnapshot(h cli.Host) *cobra.Command {
 
 // snapshotWatch follows a request for a snapshot.
 type snapshotWatch struct {
-	host      cli.Host
+	host      command.Host
 	client    *rest
 	connector string
 	request   connectstatus.Request

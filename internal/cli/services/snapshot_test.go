@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -27,7 +27,7 @@ func TestSnapshotWaitsForItsOwnTables(t *testing.T) {
 		"true the connector has failed; the snapshot continues when it recovers: down ": {State: "FAILED", Trace: "down"},
 	} {
 		var out strings.Builder
-		s := snapshotWatch{host: cli.Host{Out: &out}, request: request}
+		s := snapshotWatch{host: command.Host{Out: &out}, request: request}
 		done, err := s.observe(worker.Status{Tasks: []worker.TaskStatus{{State: task}}})
 		if got := fmt.Sprint(done, err, " ", strings.TrimSpace(out.String())); got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -44,9 +44,9 @@ func sqlKind() kind {
 	}
 }
 
-func (services) SQLServe(h cli.Host) *cobra.Command {
+func (services) SQLServe(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "serve [FILE]", Short: "Run persistent SQL queries", Long: sqlLong, Args: cli.Arguments(0, 1),
+		Use: "serve [FILE]", Short: "Run persistent SQL queries", Long: sqlLong, Args: command.Arguments(0, 1),
 		Example: "  ottla sql serve\n  ottla sql serve -b kafka1:9092 --state-dir /var/lib/ottla-sql --metrics 127.0.0.1:9465",
 	}
 	f := addServiceFlags(cmd, slog.LevelInfo)
@@ -91,8 +91,8 @@ func (services) SQLServe(h cli.Host) *cobra.Command {
 }
 
 // nodeRegistry returns the registry that a runner inside a node uses by default. own is the node's, or nil.
-func nodeRegistry(s *config.Config, own *server) cli.Endpoint {
-	e := cli.Endpoint{CommandConfig: s.String(config.OttlaSQLConfig), Timeout: 15 * time.Second}
+func nodeRegistry(s *config.Config, own *server) command.Endpoint {
+	e := command.Endpoint{CommandConfig: s.String(config.OttlaSQLConfig), Timeout: 15 * time.Second}
 	if own == nil {
 		return e
 	}

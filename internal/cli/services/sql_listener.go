@@ -20,8 +20,8 @@ import (
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
 	"ottla.dev/ottla/internal/broker/api"
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
@@ -175,7 +175,7 @@ func sqlListenerConfig(props properties, l launch, certificates *cert.Store) (cf
 
 // sqlCertificates uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil
 // if there is neither.
-func sqlCertificates(props properties, n *cli.Node, log *slog.Logger) (*cert.Store, error) {
+func sqlCertificates(props properties, n *local.Node, log *slog.Logger) (*cert.Store, error) {
 	own := props.under(sqlListenerKey + ".")
 	if own["ssl.keystore.location"] == "" {
 		if n == nil {
@@ -196,7 +196,7 @@ func sqlCertificates(props properties, n *cli.Node, log *slog.Logger) (*cert.Sto
 
 // sqlCluster returns how the listener's users reach the brokers. They never get the runner's credentials, so they must
 // log in if the runner does. n is nil outside a node.
-func sqlCluster(props properties, n *cli.Node) (c pgwire.Cluster, err error) {
+func sqlCluster(props properties, n *local.Node) (c pgwire.Cluster, err error) {
 	method := strings.ToLower(props[sqlListenerKey+".authentication"])
 	wantsLogin := method != "" || props["ottla.sql.authentication.security.protocol"] != ""
 	needsLogin := wantsLogin || restrictionOf(n, props) >= byCredentials
@@ -224,7 +224,7 @@ func sqlCluster(props properties, n *cli.Node) (c pgwire.Cluster, err error) {
 }
 
 // sqlLogin prefers SCRAM, which only a node can offer, because it needs the users' stored keys.
-func sqlLogin(props properties, n *cli.Node, method string) (c pgwire.Cluster, _ error) {
+func sqlLogin(props properties, n *local.Node, method string) (c pgwire.Cluster, _ error) {
 	if method != "" && method != scramLogin && method != passwordLogin {
 		return c, fmt.Errorf("invalid %s.authentication %q: expected %s or %s",
 			sqlListenerKey, method, scramLogin, passwordLogin)

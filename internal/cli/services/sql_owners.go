@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
@@ -15,14 +15,14 @@ import (
 )
 
 // ownersOf makes the broker of a node sign the owners of queries.
-func ownersOf(n cli.Node) *nodeOwners {
+func ownersOf(n local.Node) *nodeOwners {
 	o := &nodeOwners{node: n}
 	operation.Handle(n.Running.Operations(), catalog.SignOperation, operation.CheckedByHandler, o.signQuery)
 	return o
 }
 
 // cannotRunQueries returns why the runner of a node has neither credentials nor a way to act as the queries' owners.
-func cannotRunQueries(n cli.Node, props properties) error {
+func cannotRunQueries(n local.Node, props properties) error {
 	if !isViaNode(&n, props) {
 		return nil
 	}

@@ -3,7 +3,7 @@ package services
 import (
 	"context"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -11,7 +11,7 @@ import (
 )
 
 // serveSQLStates makes the broker of a node serve session.StatesOperation, also if the node has no runner.
-func serveSQLStates(n cli.Node) {
+func serveSQLStates(n local.Node) {
 	if !n.Settings.IsBroker() {
 		return
 	}

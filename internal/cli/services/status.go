@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/text/human"
@@ -115,14 +115,14 @@ const listLong = `Lists the connectors. The state is FAILED if the connector or 
 If the worker has a Java cluster, the last column is the runtime, ottla or java. While that cluster
 is down, the state of its connectors is UNREACHABLE.`
 
-func newList(h cli.Host) *cobra.Command {
+func newList(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List connectors", Args: cli.Arguments(0, 0),
+		Use: "list", Aliases: []string{"ls"}, Short: "List connectors", Args: command.Arguments(0, 0),
 		Long:    listLong,
 		Example: "  ottla connect list\n  ottla connect list --url https://connect1:8443 -o json",
 	}
 	c := restFlags(cmd)
-	format := cli.OutputFlag(cmd)
+	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		all, outage, err := c.statuses(cmd.Context(), nil)
 		if outage != "" {
@@ -145,16 +145,16 @@ connectors are shown. -o json includes the whole trace of a failure.
 The exit code is 3 if a connector or task has failed, cannot write one of its topics, or is on a
 Java cluster that is unreachable.`
 
-func newStatus(h cli.Host) *cobra.Command {
+func newStatus(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status [NAME…]",
 		Short:   "Show the status of connectors and their tasks",
 		Long:    statusLong,
-		Args:    cli.Arguments(0, -1),
+		Args:    command.Arguments(0, -1),
 		Example: "  ottla connect status\n  ottla connect status orders -o json",
 	}
 	c := restFlags(cmd)
-	format := cli.OutputFlag(cmd)
+	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
 		all, outage, err := c.statuses(cmd.Context(), names)
 		if outage != "" {
@@ -172,14 +172,14 @@ func newStatus(h cli.Host) *cobra.Command {
 				h.Warn("%s", escapeLines(r.unit()+": "+w))
 			}
 			if r.State == failed && err == nil {
-				err = cli.ExitError(3, fmt.Errorf("%s has failed", output.Escape(r.unit())))
+				err = command.ExitError(3, fmt.Errorf("%s has failed", output.Escape(r.unit())))
 			} else if r.State == connectstatus.Unreachable && err == nil {
-				err = cli.ExitError(3, fmt.Errorf("%s is unreachable", output.Escape(r.unit())))
+				err = command.ExitError(3, fmt.Errorf("%s is unreachable", output.Escape(r.unit())))
 			}
 		}
 		for _, s := range all {
 			if held := s.Held(); len(held) > 0 && err == nil {
-				err = cli.ExitError(exitNotInOrder, fmt.Errorf("connector %s cannot write topic %s",
+				err = command.ExitError(exitNotInOrder, fmt.Errorf("connector %s cannot write topic %s",
 					output.Escape(s.Name), output.Escape(held[0].Table)))
 			}
 		}

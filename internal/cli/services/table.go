@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/iceberg"
@@ -58,8 +58,8 @@ const (
 
 // tableCommand is one run of `ottla topic table`.
 type tableCommand struct {
-	h          cli.Host
-	connection *cli.Connection
+	h          command.Host
+	connection *command.Connection
 
 	// The flags.
 	table, mode, format, partitionBy string
@@ -76,13 +76,13 @@ type tableCommand struct {
 }
 
 // TopicTable returns the subcommand table of the command topic, whose connection flags it shares.
-func (services) TopicTable(h cli.Host, connection *cli.Connection) *cobra.Command {
+func (services) TopicTable(h command.Host, connection *command.Connection) *cobra.Command {
 	c := &tableCommand{h: h, connection: connection}
 	cmd := &cobra.Command{
 		Use:   "table TOPIC",
 		Short: "Keep an Iceberg table equal to a topic",
 		Long:  tableLong,
-		Args:  cli.Arguments(1, 1),
+		Args:  command.Arguments(1, 1),
 		Example: "  ottla topic table orders\n" +
 			"  ottla topic table clicks --table web.clicks --partition-by 'day(time)'\n" +
 			"  ottla topic table orders --set iceberg.catalog.uri=https://catalog.example.com",
@@ -117,14 +117,15 @@ func (services) TopicTable(h cli.Host, connection *cli.Connection) *cobra.Comman
 func (c *tableCommand) parseFlags(hasInterval bool) (map[string]string, error) {
 	c.table = cmp.Or(c.table, "default."+strings.NewReplacer(".", "_", "-", "_").Replace(c.topic))
 	if _, err := iceberg.ParseIdentifier(c.table); err != nil || strings.ContainsAny(c.table, ",/") {
-		return nil, cli.UsageErrorf("invalid --table %q: expected NAMESPACE.TABLE, without commas and slashes", c.table)
+		return nil, command.UsageErrorf("invalid --table %q: expected NAMESPACE.TABLE, without commas and slashes",
+			c.table)
 	}
 	c.connector = "iceberg-" + c.table
 	if _, known := findFormat(c.format); c.format != "" && !known {
-		return nil, cli.UsageErrorf("invalid --format %q: expected %s", c.format, formatNames())
+		return nil, command.UsageErrorf("invalid --format %q: expected %s", c.format, formatNames())
 	}
 	if c.interval < time.Millisecond {
-		return nil, cli.UsageErrorf("invalid --commit-interval: it must be at least 1ms")
+		return nil, command.UsageErrorf("invalid --commit-interval: it must be at least 1ms")
 	}
 	chosen := map[string]string{}
 	switch c.mode {
@@ -132,7 +133,7 @@ func (c *tableCommand) parseFlags(hasInterval bool) (map[string]string, error) {
 	case appendMode, upsertMode:
 		chosen[upsertProperty] = strconv.FormatBool(c.mode == upsertMode)
 	default:
-		return nil, cli.UsageErrorf("invalid --mode %q: expected append or upsert", c.mode)
+		return nil, command.UsageErrorf("invalid --mode %q: expected append or upsert", c.mode)
 	}
 	if c.partitionBy != "" {
 		chosen[partitionByProperty] = c.partitionBy
@@ -146,10 +147,11 @@ func (c *tableCommand) parseFlags(hasInterval bool) (map[string]string, error) {
 	for _, pair := range c.set {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok {
-			return nil, cli.UsageErrorf("invalid --set: expected key=value")
+			return nil, command.UsageErrorf("invalid --set: expected key=value")
 		}
 		if slices.Contains([]string{"name", "connector.class", "topics", "topics.regex", "iceberg.tables"}, key) {
-			return nil, cli.UsageErrorf("--set cannot change %s; use --table, or `%s connect create`", key, c.h.Name())
+			return nil, command.UsageErrorf("--set cannot change %s; use --table, or `%s connect create`",
+				key, c.h.Name())
 		}
 		chosen[strings.TrimSpace(key)] = strings.TrimSpace(value)
 	}
@@ -174,7 +176,7 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	switch {
 	case restclient.IsNotFound(err):
 		err = c.create(ctx, source, chosen)
-	case err != nil && restclient.Status(err) == 0 && !errors.Is(err, cli.ErrDefaultAddress):
+	case err != nil && restclient.Status(err) == 0 && !errors.Is(err, command.ErrDefaultAddress):
 		err = fmt.Errorf("%w\nA node with a properties file offers a worker and a catalog with "+
 			"ottla.services.enable=true, and only a worker with ottla.connect.enable=true", err)
 	case err == nil:
@@ -212,7 +214,7 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 	}
 	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
 		registry := registryClient(source.registry)
-		if err := registry.checkDefault(ctx); errors.Is(err, cli.ErrDefaultAddress) {
+		if err := registry.checkDefault(ctx); errors.Is(err, command.ErrDefaultAddress) {
 			return err
 		}
 		// With the URLs of all nodes, a task finds its own node's registry, which it uses without a password.

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
@@ -37,7 +37,7 @@ type tableSource struct {
 	client     *kgo.Client
 	admin      *kadm.Client
 	topic      *fetch.Topic
-	registry   cli.Endpoint
+	registry   command.Endpoint
 	decoder    *decode.Decoder
 	timeout    time.Duration
 }
@@ -49,7 +49,7 @@ type offsetRange struct {
 }
 
 func openTableSource(
-	ctx context.Context, cl *kgo.Client, name string, registry cli.Endpoint, timeout time.Duration,
+	ctx context.Context, cl *kgo.Client, name string, registry command.Endpoint, timeout time.Duration,
 ) (*tableSource, error) {
 	s := &tableSource{
 		name:     name,

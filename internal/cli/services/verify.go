@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -90,21 +90,21 @@ func verifyRows(v *connectstatus.Verification) (rows []verifyRow) {
 	return rows
 }
 
-func newVerify(h cli.Host) *cobra.Command {
+func newVerify(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "verify NAME",
 		Short:   "Compare the tables of a connector with their topics",
 		Long:    verifyLong,
-		Args:    cli.Arguments(1, 1),
+		Args:    command.Arguments(1, 1),
 		Example: "  ottla connect verify shop\n  ottla connect verify warehouse --repair",
 	}
 	c := restFlags(cmd)
-	format := cli.OutputFlag(cmd)
+	format := command.OutputFlag(cmd)
 	repair := cmd.Flags().Bool("repair", false, "correct the keys that differ")
 	cancel := cmd.Flags().Bool("cancel", false, "stop a verification that another command has started")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *cancel && *repair {
-			return cli.UsageErrorf("--cancel and --repair cannot be combined")
+			return command.UsageErrorf("--cancel and --repair cannot be combined")
 		}
 		if err := format.Check(reflect.TypeFor[verifyRow]()); err != nil {
 			return err
@@ -114,17 +114,17 @@ func newVerify(h cli.Host) *cobra.Command {
 			return err
 		}
 		if err != nil { // a usage error keeps its own code
-			return cli.ExitError(exitUnverified, err)
+			return command.ExitError(exitUnverified, err)
 		}
 		if *cancel {
 			return c.cancelSteps(cmd.Context(), steps)
 		}
 		c.runSteps(cmd.Context(), h, steps, *repair)
 		if len(steps) == 1 && steps[0].err != nil {
-			return cli.ExitError(exitUnverified, steps[0].err)
+			return command.ExitError(exitUnverified, steps[0].err)
 		}
 		if err := format.Print(h.Out, rowsOfSteps(steps)); err != nil {
-			return cli.ExitError(exitUnverified, err)
+			return command.ExitError(exitUnverified, err)
 		}
 		return verdictOfSteps(h, steps)
 	}
@@ -143,7 +143,7 @@ func (c *rest) startStep(ctx context.Context, step *verifyStep, repair bool) {
 }
 
 // finishStep waits for the result of a step that startStep has started. An interrupt cancels the verification.
-func (c *rest) finishStep(ctx context.Context, h cli.Host, step *verifyStep) {
+func (c *rest) finishStep(ctx context.Context, h command.Host, step *verifyStep) {
 	if step.err == nil {
 		step.result, step.err = c.awaitVerification(ctx, h, step.connector, step.id)
 	}
@@ -159,7 +159,7 @@ func (c *rest) finishStep(ctx context.Context, h cli.Host, step *verifyStep) {
 }
 
 func (c *rest) awaitVerification(
-	ctx context.Context, h cli.Host, name, id string,
+	ctx context.Context, h command.Host, name, id string,
 ) (*connectstatus.Verification, error) {
 	onTerminal := output.IsTerminal(h.Err)
 	if onTerminal {
@@ -193,7 +193,7 @@ func (c *rest) awaitVerification(
 }
 
 // verdict prints what the rows do not show, and returns an error unless the copy is equal.
-func verdict(h cli.Host, name string, v *connectstatus.Verification) error {
+func verdict(h command.Host, name string, v *connectstatus.Verification) error {
 	for _, t := range v.Tables {
 		for _, limit := range t.Limits {
 			h.Warn("%s", escapeLines(t.Name()+" was not compared completely: "+limit))

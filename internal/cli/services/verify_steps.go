@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -46,7 +46,7 @@ func (c *rest) cancelSteps(ctx context.Context, steps []*verifyStep) (err error)
 }
 
 // runSteps runs comparisons at the same time. Repairs run in order, because a sink is repaired from the topics.
-func (c *rest) runSteps(ctx context.Context, h cli.Host, steps []*verifyStep, repair bool) {
+func (c *rest) runSteps(ctx context.Context, h command.Host, steps []*verifyStep, repair bool) {
 	together := len(steps)
 	if repair {
 		together = 1
@@ -86,7 +86,7 @@ func rowsOfSteps(steps []*verifyStep) (rows []verifyRow) {
 }
 
 // verdictOfSteps is verdict for all steps. A difference decides the exit code, even if another step has no result.
-func verdictOfSteps(h cli.Host, steps []*verifyStep) error {
+func verdictOfSteps(h command.Host, steps []*verifyStep) error {
 	if names := tablesWithoutTarget(steps); len(names) > 0 {
 		h.Warn("no target gets %s; to add them, repeat `%s connect capture` with --to", listTables(names), h.Name())
 	}
@@ -103,7 +103,7 @@ func verdictOfSteps(h cli.Host, steps []*verifyStep) error {
 		}
 	}
 	if err := errors.Join(faults...); err != nil {
-		return cli.ExitError(code, err)
+		return command.ExitError(code, err)
 	}
 	return nil
 }

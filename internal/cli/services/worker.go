@@ -15,9 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -55,9 +56,9 @@ func workerKind() kind {
 	}
 }
 
-func (s services) newWorker(h cli.Host) *cobra.Command {
+func (s services) newWorker(h command.Host) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "worker [FILE]", Short: "Run a Connect worker", Long: workerLong, Args: cli.Arguments(0, 1),
+		Use: "worker [FILE]", Short: "Run a Connect worker", Long: workerLong, Args: command.Arguments(0, 1),
 		Example: `  ottla connect worker
   ottla connect worker worker.properties
   ottla connect worker -b kafka1:9092 --set ottla.connect.allowed.paths=/srv/export`,
@@ -111,7 +112,7 @@ func (s services) startWorker(ctx context.Context, raw properties, l launch) (*s
 				Properties: raw,
 				Plugins:    s.plugins(),
 				Log:        l.log,
-				Version:    cli.Version(),
+				Version:    build.Name(),
 				WorkerID:   workerID(props, url),
 				Access:     allowed,
 				Metrics:    metrics,

@@ -6,13 +6,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // anonymousCheck returns worker.Config.IsAnonymous, or nil if connectors have no owners or all principals are equal.
-func anonymousCheck(n *cli.Node, props properties) func(*kmsg.MetadataResponse, bool) bool {
+func anonymousCheck(n *local.Node, props properties) func(*kmsg.MetadataResponse, bool) bool {
 	if !isViaNode(n, props) {
 		return nil
 	}
@@ -31,7 +31,7 @@ func anonymousCheck(n *cli.Node, props properties) func(*kmsg.MetadataResponse, 
 
 // respondingListener reports whether a response is from the node's cluster, and names the listener if it can.
 // The cluster ID alone does not show that, because clusters that were set up from one template share it.
-func respondingListener(n cli.Node, cluster *kmsg.MetadataResponse) (name string, isOwn bool) {
+func respondingListener(n local.Node, cluster *kmsg.MetadataResponse) (name string, isOwn bool) {
 	if cluster.ClusterID == nil || *cluster.ClusterID != n.Running.ClusterID().String() {
 		return "", false
 	}

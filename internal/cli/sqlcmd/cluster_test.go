@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/kafka"
@@ -100,7 +101,7 @@ func (c cluster) start(args ...string) (out *screen, exitCode, interrupt func() 
 	out = new(screen)
 	code := make(chan int, 1)
 	go func() {
-		code <- cli.RunContext(ctx, cli.Host{
+		code <- cli.RunContext(ctx, command.Host{
 			Args: append([]string{"sql", "-b", c.broker}, args...),
 			Out:  out,
 			Err:  out,

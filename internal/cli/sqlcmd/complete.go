@@ -27,7 +27,7 @@ const (
 // completer completes keywords, functions, topics, and the fields in the first records of the topics
 // that the line names.
 type completer struct {
-	*command
+	*invocation
 	ctx    context.Context
 	list   io.Writer           // shows the candidates
 	fields map[string][]string // by topic; nil until the first completion of a statement
@@ -36,7 +36,7 @@ type completer struct {
 
 func (c *completer) forget() { c.fields = nil }
 
-func (c *command) topics(ctx context.Context) ([]string, error) {
+func (c *invocation) topics(ctx context.Context) ([]string, error) {
 	names, err := c.session().Names(ctx)
 	return names, c.connection.Explain(err)
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine/store"
@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-const registryEnv = cli.RegistryURLEnv
+const registryEnv = command.RegistryURLEnv
 
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
@@ -36,7 +36,7 @@ func memoryLimits(total int64) (runtime, state int64) {
 	return max(total-program, least), max(total/8, (total-program-working)/4*3)
 }
 
-func (c *command) executeAll(ctx context.Context, script string) error {
+func (c *invocation) executeAll(ctx context.Context, script string) error {
 	limit, _ := memoryLimits(c.memory.bytes)
 	if os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
@@ -73,12 +73,12 @@ func withState(err error) error {
 	}
 }
 
-func (c *command) session() *session.Session {
+func (c *invocation) session() *session.Session {
 	return &session.Session{Connect: c.connection.Client, Timeout: c.connection.Timeout()}
 }
 
 // owner returns the SASL user name or, without one, the name of the local user.
-func (c *command) owner() string {
+func (c *invocation) owner() string {
 	props := map[string]string{}
 	if c.connection.Apply(props, "") == nil {
 		if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil && login.Options["username"] != "" {
@@ -92,7 +92,7 @@ func (c *command) owner() string {
 }
 
 // withOptions calls f with the options of a statement.
-func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.Options) error) error {
+func (c *invocation) withOptions(ctx context.Context, f func(context.Context, sql.Options) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	_, state := memoryLimits(c.memory.bytes)
@@ -116,7 +116,7 @@ func (c *command) withOptions(ctx context.Context, f func(context.Context, sql.O
 	return c.connection.Explain(err)
 }
 
-func (c *command) execute(ctx context.Context, s syntax.Statement) error {
+func (c *invocation) execute(ctx context.Context, s syntax.Statement) error {
 	return c.withOptions(ctx, func(ctx context.Context, o sql.Options) error {
 		status := newStatusLine(c.host.Err)
 		live := c.follow && s.Kind == syntax.SelectStatement
@@ -185,16 +185,16 @@ func tempFile() (store.File, error) {
 	return f, nil
 }
 
-// registryConnector is a method of the full build's services. It is not in cli.Services, because the core build
+// registryConnector is a method of the full build's services. It is not in command.Services, because the core build
 // must not import the decoder.
 type registryConnector interface {
-	SchemaRegistry(context.Context, cli.Endpoint) (decode.Registry, error)
+	SchemaRegistry(context.Context, command.Endpoint) (decode.Registry, error)
 }
 
 // registryDecoder connects to the registry when the first value needs it. If the user has named a
 // registry that is unavailable, the query fails. Otherwise sql.NoRegistry applies.
 // A registry that fails later is retried until the timeout, and then the query fails.
-func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseFunc) decode.Registry {
+func (c *invocation) registryDecoder(ctx context.Context, fail context.CancelCauseFunc) decode.Registry {
 	services, ok := c.host.Services.(registryConnector)
 	if !ok {
 		return nil
@@ -202,7 +202,7 @@ func (c *command) registryDecoder(ctx context.Context, fail context.CancelCauseF
 	connect := sync.OnceValues(func() (decode.Registry, error) {
 		endpoint := c.connection.Endpoint(c.registry, registryEnv)
 		registry, err := services.SchemaRegistry(ctx, endpoint)
-		if errors.Is(err, cli.ErrDefaultAddress) || errors.Is(err, cli.ErrReportedAddress) {
+		if errors.Is(err, command.ErrDefaultAddress) || errors.Is(err, command.ErrReportedAddress) {
 			fail(err)
 		}
 		if err != nil && c.registry+os.Getenv(registryEnv) != "" {

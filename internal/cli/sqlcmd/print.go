@@ -46,7 +46,7 @@ func (w clearing) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (c *command) newPrinter(
+func (c *invocation) newPrinter(
 	ctx context.Context, selected []sql.Column, retracts, follow bool, status *statusLine,
 ) (*printer, error) {
 	if retracts {

@@ -24,7 +24,7 @@ Tab completes words, and the arrow keys recall earlier queries. Ctrl-C cancels a
 const maxLine = 4096
 
 // prompt reads and runs queries until the input ends. SIGINT cancels only the running query.
-func (c *command) prompt(ctx context.Context, in *os.File) error {
+func (c *invocation) prompt(ctx context.Context, in *os.File) error {
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	keys := &keyboard{in: in}
@@ -33,7 +33,7 @@ func (c *command) prompt(ctx context.Context, in *os.File) error {
 		io.Reader
 		io.Writer
 	}{keys, c.host.Err}, "")
-	words := &completer{command: c, ctx: ctx, list: editor}
+	words := &completer{invocation: c, ctx: ctx, list: editor}
 	editor.History = past
 	editor.AutoCompleteCallback = words.complete
 	fmt.Fprintln(c.host.Err, promptHelp)
@@ -82,7 +82,7 @@ func shortcut(text string) string {
 	return ""
 }
 
-func (c *command) listTopics(ctx context.Context) error {
+func (c *invocation) listTopics(ctx context.Context) error {
 	topics, err := c.topics(ctx)
 	for _, topic := range topics {
 		fmt.Fprintln(c.host.Out, syntax.Printable(syntax.Quote(topic)))
@@ -90,7 +90,7 @@ func (c *command) listTopics(ctx context.Context) error {
 	return err
 }
 
-func (c *command) runTyped(ctx context.Context, text string) error {
+func (c *invocation) runTyped(ctx context.Context, text string) error {
 	if _, err := syntax.Parse(text); err != nil {
 		return withState(err)
 	}

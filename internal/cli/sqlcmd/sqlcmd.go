@@ -1,6 +1,6 @@
 // Package sqlcmd implements the command `ottla sql`: its flags, its output formats and its prompt.
 //
-// It is separate from package cli, which receives it through cli.Host, so that the core build links
+// It is separate from package cli, which receives it through command.Host, so that the core build links
 // none of it.
 package sqlcmd
 
@@ -19,7 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/human"
@@ -49,10 +49,10 @@ const examples = `  ottla sql "SELECT addr.city, count(*) AS n FROM orders WHERE
   ottla sql --follow "SELECT window_end, sum(total) FROM TUMBLE(orders, _timestamp, INTERVAL '1 minute') GROUP BY window_end"
   ottla sql "CREATE MATERIALIZED VIEW spent AS SELECT customer, sum(total) AS total FROM orders GROUP BY customer"`
 
-// command holds the flags.
-type command struct {
-	host        cli.Host
-	connection  *cli.Connection
+// An invocation is one run of `ottla sql`, with its flags.
+type invocation struct {
+	host        command.Host
+	connection  *command.Connection
 	format      format
 	follow      bool
 	strict      bool
@@ -78,22 +78,28 @@ func (z *timeZone) Set(text string) (err error) {
 }
 
 // New returns the command.
-func New(h cli.Host) *cobra.Command {
-	c := &command{host: h, format: textFormat, grace: time.Second, idle: 10 * time.Second, memory: size{256e6, "256MB"}}
+func New(h command.Host) *cobra.Command {
+	c := &invocation{
+		host:   h,
+		format: textFormat,
+		grace:  time.Second,
+		idle:   10 * time.Second,
+		memory: size{256e6, "256MB"},
+	}
 	cmd := &cobra.Command{
 		Use: "sql [QUERY]", Short: "Query topics with SQL", Long: long, Example: examples,
-		Args: cli.Arguments(0, 1), ValidArgsFunction: cobra.NoFileCompletions,
+		Args: command.Arguments(0, 1), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			durations := map[string]time.Duration{"grace": c.grace, "idle": c.idle, "corrections": c.corrections}
 			for name, d := range durations {
 				if d < 0 || d > 0 && d < time.Millisecond {
-					return cli.UsageErrorf("invalid --%s %v: expected 0 or at least 1ms", name, d)
+					return command.UsageErrorf("invalid --%s %v: expected 0 or at least 1ms", name, d)
 				}
 			}
 			return c.run(cmd.Context(), args)
 		},
 	}
-	c.connection = cli.ConnectionFlags(cmd)
+	c.connection = command.ConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.VarP(&c.format, "output", "o", "output `format`: text (a table), json or csv")
 	flags.BoolVarP(
@@ -117,16 +123,16 @@ func New(h cli.Host) *cobra.Command {
 		"",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")",
 	)
-	cli.DurationFlag(
+	command.DurationFlag(
 		cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order",
 	)
-	cli.DurationFlag(
+	command.DurationFlag(
 		cmd,
 		&c.idle,
 		"idle",
 		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never",
 	)
-	cli.DurationFlag(
+	command.DurationFlag(
 		cmd,
 		&c.corrections,
 		"corrections",
@@ -138,9 +144,9 @@ func New(h cli.Host) *cobra.Command {
 	return cmd
 }
 
-func (c *command) run(ctx context.Context, args []string) error {
+func (c *invocation) run(ctx context.Context, args []string) error {
 	if len(args) == 1 && namesFile(args[0]) {
-		return cli.UsageErrorf("expected a query, not the name of a file; to run the file, use: %s sql < %s",
+		return command.UsageErrorf("expected a query, not the name of a file; to run the file, use: %s sql < %s",
 			c.host.Name(), human.ShellWord(args[0]))
 	}
 	if len(args) == 0 {
@@ -162,7 +168,7 @@ func (c *command) run(ctx context.Context, args []string) error {
 		isEmpty = false
 	}
 	if isEmpty {
-		return cli.UsageErrorf("missing query; usage: %s sql \"SELECT * FROM topic\"", c.host.Name())
+		return command.UsageErrorf("missing query; usage: %s sql \"SELECT * FROM topic\"", c.host.Name())
 	}
 	return c.executeAll(ctx, args[0])
 }

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/sys/loopback"
@@ -26,15 +27,15 @@ import (
 
 // TestMain makes the test binary act as `ottla`, and as its core build.
 func TestMain(m *testing.M) {
-	command := func(h cli.Host) func() {
+	program := func(h command.Host) func() {
 		h.Args = os.Args[1:]
 		h.In = os.Stdin
 		h.Out = os.Stdout
 		h.Err = os.Stderr
 		return func() { os.Exit(cli.Run(h)) }
 	}
-	full := cli.Host{SQL: sqlcmd.New, Services: services.New(func() connect.Plugins { return connect.Plugins{} })}
-	testscript.Main(m, map[string]func(){"ottla": command(full), "ottla-core": command(cli.Host{})})
+	full := command.Host{SQL: sqlcmd.New, Services: services.New(func() connect.Plugins { return connect.Plugins{} })}
+	testscript.Main(m, map[string]func(){"ottla": program(full), "ottla-core": program(command.Host{})})
 }
 
 var free loopback.Addrs

@@ -1,7 +1,7 @@
 // Package streamscmd implements the command `ottla streams`, which manages applications of the streams
 // library. Its subcommand reset previews and deletes an application's group and internal topics.
 //
-// It is separate from package cli, which receives it through cli.Host, so that the core build links
+// It is separate from package cli, which receives it through command.Host, so that the core build links
 // none of it.
 package streamscmd
 
@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/engine/runtime"
@@ -29,14 +29,14 @@ Without --execute, the command only prints what it would delete. The deletion ca
 All instances must be stopped.`
 
 // New returns the command.
-func New(h cli.Host) *cobra.Command {
-	parent := cli.Group(&cobra.Command{Use: "streams", Short: "Manage stream processing applications"})
+func New(h command.Host) *cobra.Command {
+	parent := command.Group(&cobra.Command{Use: "streams", Short: "Manage stream processing applications"})
 	cmd := &cobra.Command{
 		Use: "reset ID", Short: "Reset an application to the beginning of its inputs", Long: resetLong,
 		Example: "  ottla streams reset turnover\n  ottla streams reset turnover --execute",
-		Args:    cli.Arguments(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
+		Args:    command.Arguments(1, 1), ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	r := &reset{host: h, connection: cli.ConnectionFlags(cmd), format: cli.OutputFlag(cmd)}
+	r := &reset{host: h, connection: command.ConnectionFlags(cmd), format: command.OutputFlag(cmd)}
 	cmd.Flags().BoolVar(&r.execute, "execute", false, "apply the plan instead of only printing it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) }
 	parent.AddCommand(cmd)
@@ -44,8 +44,8 @@ func New(h cli.Host) *cobra.Command {
 }
 
 type reset struct {
-	host       cli.Host
-	connection *cli.Connection
+	host       command.Host
+	connection *command.Connection
 	format     *output.Format
 	execute    bool
 }
@@ -58,7 +58,7 @@ type deletion struct {
 
 func (r *reset) run(ctx context.Context, id string) error {
 	if !output.IsPlainName(id) {
-		return cli.UsageErrorf("invalid application ID %q: expected letters, digits, '.', '_' and '-'", id)
+		return command.UsageErrorf("invalid application ID %q: expected letters, digits, '.', '_' and '-'", id)
 	}
 	cl, err := r.connection.Client()
 	if err != nil {

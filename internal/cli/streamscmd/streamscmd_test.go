@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/ottlatest"
 )
 
@@ -45,7 +46,7 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 	} {
 		var out, errs strings.Builder
 		args := append(strings.Fields(step.args), "-b", c.Bootstrap()[0])
-		code := cli.Run(cli.Host{Args: args, In: strings.NewReader(""), Out: &out, Err: &errs, Streams: New})
+		code := cli.Run(command.Host{Args: args, In: strings.NewReader(""), Out: &out, Err: &errs, Streams: New})
 		if code != step.code || out.String() != step.out ||
 			slices.ContainsFunc(step.errs, func(s string) bool { return !strings.Contains(errs.String(), s) }) {
 			t.Errorf("%s: exit code %d, output %q, errors %q", step.args, code, &out, &errs)

@@ -42,7 +42,9 @@ func (c *Client) Unpin(ctx context.Context, pinned []Move) error {
 	plan := &Reassignment{intent: balance.Intent{Unpin: true}}
 	err := c.submit(ctx, plan, pinned)
 	if err == nil && len(pinned) > 0 && !plan.understood {
-		return errors.New("nothing was unpinned: the active controller runs Apache Kafka or an earlier release of Ottla")
+		return errors.New(
+			"nothing was unpinned: the active controller runs Apache Kafka or an earlier release of Ottla",
+		)
 	}
 	return err
 }

@@ -21,7 +21,9 @@ func TestTheFixForASlowGroupFitsItsLoad(t *testing.T) {
 		"too few writes to show skew": {"ab", []int64{9, 1}, "alter t --partitions", "key"},
 		"hot":                         {"aab", []int64{94, 3, 3}, "t-0 gets 94 % of the writes", "more consumers"},
 		"hot, and the others unused":  {"aab", []int64{50, 0, 0}, "t-0 gets 100 % of the writes", "more consumers"},
-		"two hot, one member":         {"aabbcc", []int64{50, 46, 1, 1, 1, 1}, "start more consumers", "add partitions"},
+		"two hot, one member": {
+			"aabbcc", []int64{50, 46, 1, 1, 1, 1}, "start more consumers", "add partitions",
+		},
 	} {
 		g := &admin.Group{Members: make([]admin.Member, tc.owners[len(tc.owners)-1]-'a'+1)}
 		measured := pace{over: time.Minute, writtenTo: map[model.TopicPartition]int64{}}

@@ -45,7 +45,8 @@ func FewStateReplicas(topic string, replicas, configured, brokers int) []admin.P
 		Level: admin.Warn,
 		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
 			topic, human.Count(replicas, "replica", "replicas"), configured),
-		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`", topic, want),
+		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
+			topic, want),
 	}}
 }
 

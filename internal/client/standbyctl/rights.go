@@ -33,8 +33,11 @@ func (c *Cluster) checkReadable(ctx context.Context, topics []string) error {
 		for _, t := range resp.Topics {
 			lacksRead := t.ErrorCode == 0 && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
 			if lacksRead || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-				return nil, fmt.Errorf("your login lacks the right Read on topic %s; the command needs that on all its "+
-					"topics, to compare the clusters", *t.Topic)
+				return nil, fmt.Errorf(
+					"your login lacks the right Read on topic %s; the command needs that on all its "+
+						"topics, to compare the clusters",
+					*t.Topic,
+				)
 			}
 		}
 		return resp, nil

@@ -106,7 +106,9 @@ func ruleTest(t *testing.T, rules string, scraped []sample, firing []string) []b
 	text, err := json.Marshal(object{ // JSON is YAML
 		"rule_files":          []string{rules},
 		"evaluation_interval": "10s",
-		"tests":               []object{{"interval": "10s", "input_series": input, "promql_expr_test": []object{query}}},
+		"tests": []object{
+			{"interval": "10s", "input_series": input, "promql_expr_test": []object{query}},
+		},
 	})
 	check(t, err)
 	return text

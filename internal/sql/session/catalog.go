@@ -53,8 +53,12 @@ func (c *call) warnIfDeleted(ctx context.Context) {
 // warnOfLoss is no error, because only the lost entries would show whether a statement is affected.
 func (c *call) warnOfLoss(problem, remedy string) {
 	c.lossWarning.Do(func() {
-		c.options.Warn(fmt.Sprintf("%s; lost views and declared tables are read as plain topics, with old versions and "+
-			"deletions as rows; %s", problem, remedy))
+		c.options.Warn(fmt.Sprintf(
+			"%s; lost views and declared tables are read as plain topics, with old versions and "+
+				"deletions as rows; %s",
+			problem,
+			remedy,
+		))
 	})
 }
 

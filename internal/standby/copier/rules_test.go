@@ -34,8 +34,14 @@ func TestOnlyALastingSignOfALossStopsARoute(t *testing.T) {
 		cause         mirror.Cause
 		leader        int32 // 0 if the partition cannot be fetched
 	}{
-		"deleted":                  {metadataIndex: []partitionMetadata{found, unknown, unknown, unknown}, cause: mirror.Deleted},
-		"recreated":                {metadataIndex: []partitionMetadata{unknown, other, other, other}, cause: mirror.Recreated},
+		"deleted": {
+			metadataIndex: []partitionMetadata{found, unknown, unknown, unknown},
+			cause:         mirror.Deleted,
+		},
+		"recreated": {
+			metadataIndex: []partitionMetadata{unknown, other, other, other},
+			cause:         mirror.Recreated,
+		},
 		"briefly unknown":          {metadataIndex: []partitionMetadata{unknown, unknown, found, unknown, unknown}},
 		"unknown around an outage": {metadataIndex: []partitionMetadata{unknown, down, down, unknown}},
 		"denied":                   {metadataIndex: []partitionMetadata{denied, denied, denied, denied}},

@@ -44,8 +44,9 @@ func TestProfileAssumesItsRole(t *testing.T) {
 		{credentials: role + key, want: "user"},
 		{
 			credentials: "[b];" + key,
-			config:      role + "source_profile=a;role_session_name=n;external_id=X;[profile a];role_arn=q;source_profile=b",
-			want:        "user-q.ottla-r.nX",
+			config: role +
+				"source_profile=a;role_session_name=n;external_id=X;[profile a];role_arn=q;source_profile=b",
+			want: "user-q.ottla-r.nX",
 		},
 		{config: "[default];region=eu-west-1", want: "container"},
 		{config: role + "web_identity_token_file=token", want: "jwt-r.ottla"},

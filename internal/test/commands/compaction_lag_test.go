@@ -10,7 +10,8 @@ const lagConflict = "conflict topic config setting min.compaction.lag.ms (10) > 
 
 func TestARequestCannotCrossTheCompactionLags(t *testing.T) {
 	inEmptyRegions(t, 1, memcluster.Props{}, func(_ *testing.T, r regions) {
-		r.expect("topic create t --config min.compaction.lag.ms=10 --config max.compaction.lag.ms=5"+east, 1, lagConflict)
+		r.expect("topic create t --config min.compaction.lag.ms=10 --config max.compaction.lag.ms=5"+east,
+			1, lagConflict)
 		r.must("topic create t --config min.compaction.lag.ms=10"+east, "")
 		settle()
 		r.expect("config set topic t max.compaction.lag.ms=5"+east, 1, lagConflict)

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect/builtin"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/kafkatool"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
@@ -122,8 +123,8 @@ func otherCommands() map[string]string {
 }
 
 // host returns a Host with all commands.
-func host() cli.Host {
-	return cli.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(builtin.Plugins)}
+func host() command.Host {
+	return command.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(builtin.Plugins)}
 }
 
 // allCommands returns the commands that do something, which are those without subcommands and those with arguments.

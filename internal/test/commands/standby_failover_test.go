@@ -112,7 +112,8 @@ func TestAFailoverKeepsRecordsAndOffsetsOnRequest(t *testing.T) {
 
 func TestAFailoverAfterThatOfAViewsInputIsNotOneInstant(t *testing.T) {
 	inRegions(t, func(_ *testing.T, r regions) {
-		r.must("produce _ottla_sql -s ="+east, `totals/x={"kind":"view","table":{"topic":"totals"},"inputs":["orders"]}`)
+		r.must("produce _ottla_sql -s ="+east,
+			`totals/x={"kind":"view","table":{"topic":"totals"},"inputs":["orders"]}`)
 		r.must("topic create totals"+east, "")
 		r.follow()
 		r.must(failover+" --topics orders"+west, "")

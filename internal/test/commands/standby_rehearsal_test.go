@@ -53,7 +53,8 @@ func TestARehearsalLeavesNoTrace(t *testing.T) {
 
 func TestTheSourceIsLostDuringARehearsal(t *testing.T) {
 	inGuardedRegions(t, func(r regions) {
-		r.must("topic create prices -c cleanup.policy=compact -c segment.ms=1000 -c min.cleanable.dirty.ratio=0"+east, "")
+		r.must("topic create prices -c cleanup.policy=compact -c segment.ms=1000 -c min.cleanable.dirty.ratio=0"+east,
+			"")
 		r.must("produce prices -s ="+east, "apple=real")
 		r.must("group reset-offsets billing --topic ledger --to-earliest --execute"+east, "")
 		r.followBriefly()

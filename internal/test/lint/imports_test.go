@@ -35,7 +35,7 @@ type fence struct {
 
 // kafkaClients lists the packages that reach a cluster through the Kafka protocol.
 const kafkaClients = "internal/client/admin internal/client internal/client/httpauth internal/registry/... internal/worker/... " +
-	"internal/client/load internal/cli/... internal/data/decode internal/client/apply " +
+	"internal/client/load internal/cli/... internal/host/... internal/data/decode internal/client/apply " +
 	"internal/client/fetch internal/client/statetopic internal/engine/runtime internal/iceberg/catalog " +
 	"internal/client/health internal/client/explain internal/client/baseline internal/client/servicetopic " +
 	"internal/client/errclass internal/client/standbyctl internal/client/cleanup internal/data/changetopic " +
@@ -115,7 +115,7 @@ var fences = []fence{
 	},
 	{
 		"github.com/spf13/cobra",
-		"internal/cli internal/cli/services internal/cli/sqlcmd internal/cli/streamscmd cmd/...",
+		"internal/cli/... cmd/...",
 		"command-line parsing belongs in the CLI",
 	},
 	{
@@ -151,7 +151,7 @@ var fences = []fence{
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
 const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/... " +
-	"examples/... " +
+	"internal/cli/command examples/... " +
 	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,

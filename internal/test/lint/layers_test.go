@@ -20,7 +20,7 @@ var innerLayers = map[string]string{
 	"internal/standby": "copier instant settings < checkpoint < .",
 	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
-	"internal/cli":     "output kafkatool < . < services sqlcmd streamscmd",
+	"internal/cli":     "output kafkatool < command < . < services sqlcmd streamscmd",
 }
 
 // groups returns the directories in the tables of ARCHITECTURE.md, whose order is that of the imports.

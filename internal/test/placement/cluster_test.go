@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -64,7 +65,7 @@ func (c cluster) restart(ids ...int32) {
 // try runs a command, and returns all that it has printed.
 func (c cluster) try(line, input string) (printed string, code int) {
 	var out bytes.Buffer
-	code = cli.RunContext(c.Context(), cli.Host{
+	code = cli.RunContext(c.Context(), command.Host{
 		Args: append(strings.Fields(line), "--bootstrap-server", c.Running().BrokerAddr()),
 		In:   strings.NewReader(input),
 		Out:  &out,

@@ -93,7 +93,8 @@ func TestADrainKeepsTheRacksOrSaysSo(t *testing.T) {
 		}
 		c.must("cluster reassign orders --partition 0,1,2,3,4,5 --to 1,4 --execute") // which pins them
 		c.settle()
-		c.want("cluster drain 4 --execute", 0, `leaves 8 partitions in fewer racks \(first: orders-\d, in 1 instead of 2`)
+		c.want("cluster drain 4 --execute",
+			0, `leaves 8 partitions in fewer racks \(first: orders-\d, in 1 instead of 2`)
 
 		c.restart(4)
 		c.want("cluster health", 0, "broker 4 is still drained.*leaves 8 partitions in fewer racks.*cluster add 4")

@@ -26,6 +26,7 @@ import (
 
 	"ottla.dev/ottla"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/test/wait"
@@ -121,7 +122,7 @@ func (p *product) run(line string, more ...string) result {
 }
 
 // host returns the host for a command line, without outputs, and the full name of the command.
-func (p *product) host(line string, more ...string) (cli.Host, string) {
+func (p *product) host(line string, more ...string) (command.Host, string) {
 	h := newHost()
 	args := append(strings.Fields(line), more...)
 	cmd, _, err := cli.Tree(h).Find(args)

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/builtin"
 	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/cli/streamscmd"
@@ -29,7 +30,7 @@ import (
 
 // newHost returns the host of the whole product. Its workers also have the connector Probe, which
 // reports a gauge and then runs, fails or finishes, as its property "then" specifies.
-func newHost() cli.Host {
+func newHost() command.Host {
 	probe := connect.Connector{
 		Class: "Probe", Config: connect.ConfigDef{{Name: "then", Values: []string{"run", "fail", "finish"}}},
 		Source: func(ctx context.Context, env connect.Env, _ connect.SourceTask) error {
@@ -47,7 +48,7 @@ func newHost() cli.Host {
 		},
 	}
 	verified := verifiedSink()
-	return cli.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(func() connect.Plugins {
+	return command.Host{SQL: sqlcmd.New, Streams: streamscmd.New, Services: services.New(func() connect.Plugins {
 		return builtin.Plugins().With(connect.Plugins{Connectors: []connect.Connector{probe, verified}})
 	})}
 }

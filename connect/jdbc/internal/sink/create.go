@@ -107,7 +107,8 @@ func (s *sink) checkSource(ctx context.Context, id database.TableID, t connect.C
 		isServer := w.Server == copyOf || t.Topic == w.Server+"."+cmp.Or(t.Schema, t.Database)+"."+t.Table
 		if !isServer || w.Database != t.Database || w.Schema != t.Schema || w.Table != t.Table {
 			return connect.Problem{Warning: true, Property: "source", Message: fmt.Sprintf(
-				"the target has the rows of another source, %v; rows with the same keys would be overwritten", w.TableID)}
+				"the target has the rows of another source, %v; rows with the same keys would be overwritten",
+				w.TableID)}
 		}
 	}
 	return nil

@@ -102,7 +102,9 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 					{Table: "s.b", State: connectstatus.TableSuspended, Detail: "too large"},
 				}
 			},
-			[]string{connectorWorks, "task out-0 failed table s.b is suspended: too large .*ottla connect snapshot out .*"},
+			[]string{
+				connectorWorks, "task out-0 failed table s.b is suspended: too large .*ottla connect snapshot out .*",
+			},
 		},
 		"a topic is held": {
 			func(s *sinkScene) {
@@ -168,8 +170,11 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 				s.failTask("cannot open postgres://ann:dummy@db/shop\nconnection refused")
 				s.task.Details.Lag = new(int64(3))
 			},
-			[]string{connectorWorks, `task out-0 failed it has failed \(lag 3\): cannot open postgres://ann:\[hidden\].db/shop; ` +
-				"connection refused .*ottla connect restart out --failed`"},
+			[]string{
+				connectorWorks,
+				`task out-0 failed it has failed \(lag 3\): cannot open postgres://ann:\[hidden\].db/shop; ` +
+					"connection refused .*ottla connect restart out --failed`",
+			},
 		},
 		"warnings and skipped records": {
 			func(s *sinkScene) {

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"context"
@@ -6,6 +6,9 @@ import (
 	"net"
 	"syscall"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -39,26 +42,26 @@ func dialOf(ctx context.Context) client.Dial {
 }
 
 // hostDial returns Host.Dial.
-func (c *cluster) hostDial() client.Dial {
-	if c.network == nil {
+func (c *Cluster) hostDial() client.Dial {
+	if c.Network == nil {
 		return nil
 	}
-	return c.network()
+	return c.Network()
 }
 
 // dialer returns the dial function of a client with the given bootstrap servers.
-func (c *cluster) dialer(file *clientConfig, seeds []string) client.Dial {
+func (c *Cluster) dialer(file *ClientConfig, seeds []string) client.Dial {
 	dial := file.dial
 	if dial == nil {
 		dial = c.hostDial()
 	}
 	if dial == nil {
-		dial = (&net.Dialer{Timeout: c.timeout}).DialContext
+		dial = (&net.Dialer{Timeout: c.Timeout}).DialContext
 	}
 	if len(seeds) != 1 { // the client tries the next one
 		return dial
 	}
-	return retryRefused(dial, seeds[0], time.Now().Add(min(startGrace, c.timeout/shareOfTimeout)))
+	return retryRefused(dial, seeds[0], time.Now().Add(min(startGrace, c.Timeout/shareOfTimeout)))
 }
 
 // retryRefused returns a dial function that retries refused connections to one address until a
@@ -73,4 +76,21 @@ func retryRefused(dial client.Dial, seed string, until time.Time) client.Dial {
 			}
 		}
 	}
+}
+
+// ConnectAs returns a client without the command's own login, and without the hooks that explain its failures.
+func (c *Cluster) ConnectAs(file *ClientConfig, mechanism sasl.Mechanism) (*kgo.Client, error) {
+	seeds, err := SeedBrokers(c.Servers)
+	if err != nil {
+		return nil, err
+	}
+	failover := client.NewFailover(seeds, c.dialer(file, seeds))
+	return kgo.NewClient(
+		kgo.SeedBrokers(failover.Live(c.Timeout/shareOfTimeout)...),
+		kgo.ClientID("ottla-password-check"),
+		kgo.Dialer(failover.Dial),
+		kgo.SASL(mechanism),
+		kgo.RetryTimeout(c.Timeout),
+		kgo.MetadataMinAge(10*time.Millisecond),
+	)
 }

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"slices"
@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// A flagSection is a heading in the help of a command, and the names of the flags under it, separated by spaces.
-type flagSection struct{ title, flags string }
+// A FlagSection is a heading in the help of a command, and the names of the flags under it, separated by spaces.
+type FlagSection struct{ Title, Flags string }
 
-// groupFlags makes the help of a command list its flags by task. Flags that no section names come last.
-func groupFlags(cmd *cobra.Command, sections []flagSection) {
+// GroupFlags makes the help of a command list its flags by task. Flags that no section names come last.
+func GroupFlags(cmd *cobra.Command, sections []FlagSection) {
 	plain := cmd.UsageFunc()
 	cmd.SetUsageFunc(func(c *cobra.Command) error {
 		if c != cmd { // subcommands inherit the function
@@ -30,7 +30,7 @@ func groupFlags(cmd *cobra.Command, sections []flagSection) {
 	})
 }
 
-func sectionsText(flags *pflag.FlagSet, sections []flagSection) string {
+func sectionsText(flags *pflag.FlagSet, sections []FlagSection) string {
 	var texts, listed []string
 	add := func(title string, belongs func(name string) bool) {
 		var set pflag.FlagSet
@@ -43,7 +43,7 @@ func sectionsText(flags *pflag.FlagSet, sections []flagSection) string {
 		texts = append(texts, title+"\n"+set.FlagUsages())
 	}
 	for _, s := range sections {
-		add(s.title, func(name string) bool { return slices.Contains(strings.Fields(s.flags), name) })
+		add(s.Title, func(name string) bool { return slices.Contains(strings.Fields(s.Flags), name) })
 	}
 	add("Other flags:", func(name string) bool { return !slices.Contains(listed, name) })
 	return strings.Join(texts, "\n")

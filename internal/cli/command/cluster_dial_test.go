@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"errors"
@@ -36,8 +36,8 @@ func TestACommandWaitsBrieflyForAStartingNode(t *testing.T) {
 				defer socket.Close()
 				start := time.AfterFunc(c.startsIn, func() { _ = listen() })
 				defer start.Stop()
-				command := &cluster{timeout: time.Minute}
-				dial := command.dialer(&clientConfig{dial: network.Dialer("client")}, c.seeds)
+				command := &Cluster{Timeout: time.Minute}
+				dial := command.dialer(&ClientConfig{dial: network.Dialer("client")}, c.seeds)
 				if _, err := dial(t.Context(), "tcp", "n1:9092"); !errors.Is(err, c.want) {
 					t.Errorf("got %v, want %v", err, c.want)
 				}

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"cmp"
@@ -31,7 +31,7 @@ func brokerAddress(b kgo.BrokerMetadata) string {
 
 // OnBrokerConnect records which broker is unreachable, because the client's errors do not identify
 // it.
-func (c *cluster) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+func (c *Cluster) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
 	switch last := c.unreachable.Load(); {
 	case errors.Is(err, context.Canceled): // the caller gave up; the broker is not at fault
 	case err != nil:
@@ -43,14 +43,14 @@ func (c *cluster) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.
 }
 
 // OnBrokerRead records the address of a broker that sent no valid response.
-func (c *cluster) OnBrokerRead(from kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
+func (c *Cluster) OnBrokerRead(from kgo.BrokerMetadata, _ int16, _ int, _, _ time.Duration, err error) {
 	if err != nil && !errors.Is(err, context.Canceled) {
 		c.suspect.Store(new(brokerAddress(from)))
 	}
 }
 
-// explain adds the likely cause and a fix to connection and authentication errors.
-func (c *cluster) explain(err error) error {
+// Explain adds the likely cause and a fix to connection and authentication errors.
+func (c *Cluster) Explain(err error) error {
 	var op *net.OpError
 	var dns *net.DNSError
 	// A request that waits for one of the client's internal requests, such as broker discovery,
@@ -76,18 +76,18 @@ func (c *cluster) explain(err error) error {
 	}
 	switch {
 	case errors.As(err, &dns):
-		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.servers, dns.Name)
+		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.Servers, dns.Name)
 	case refused():
 		return fmt.Errorf(
 			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
-			c.servers,
+			c.Servers,
 			op.Err,
 		)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
 		return fmt.Errorf(
 			"%s closed the connection without a response\nA broker does this while it stops "+
 				"or is at its connection limit; check its log",
-			c.servers,
+			c.Servers,
 		)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return c.explainLogin(err)
@@ -96,25 +96,25 @@ func (c *cluster) explain(err error) error {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
-			c.servers,
+			c.Servers,
 		)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf(
 			"%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms",
-			c.servers,
+			c.Servers,
 			err,
 		)
 	case errors.Is(err, kerr.IllegalSaslState):
 		return fmt.Errorf(
 			"%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL",
-			c.servers,
+			c.Servers,
 			err,
 		)
 	case unanswered:
 		return fmt.Errorf(
 			"no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer",
-			c.servers,
-			c.timeout,
+			c.Servers,
+			c.Timeout,
 			err,
 		)
 	}
@@ -123,15 +123,15 @@ func (c *cluster) explain(err error) error {
 
 // explainLogin rewords a failed SASL authentication. A broker gives the same response for an unknown user and a wrong
 // password. Any other reason that it gives is kept.
-func (c *cluster) explainLogin(err error) error {
-	failed := fmt.Sprintf("authentication to %s failed: ", c.servers)
+func (c *Cluster) explainLogin(err error) error {
+	failed := fmt.Sprintf("authentication to %s failed: ", c.Servers)
 	if strings.Contains(err.Error(), failed) { // an error can pass through explain twice
 		return err
 	}
 	reason := strings.Replace(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ", "", 1)
 	isMismatch := strings.Contains(reason, "invalid credentials") || strings.Contains(reason, "Invalid username")
 	if file := c.resolved.Load(); file != nil && isMismatch {
-		reason = cmp.Or(wrongCredentials(file.props), reason)
+		reason = cmp.Or(wrongCredentials(file.Props), reason)
 	}
 	return admin.WithMessage(err, failed+reason)
 }
@@ -169,31 +169,34 @@ func isProtocolError(err error) bool {
 
 // probe returns the reason why the client cannot use the listener that failed last, or nil if its
 // protocol is the client's or is unknown. Each failure is probed once.
-func (c *cluster) probe() error {
+func (c *Cluster) probe() error {
 	addr := c.suspect.Swap(nil)
 	file := c.resolved.Load()
 	if addr == nil || file == nil || c.hostDial() != nil { // Probe knows only the machine's network
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), min(c.timeout, 3*time.Second))
+	ctx, cancel := context.WithTimeout(context.Background(), min(c.Timeout, 3*time.Second))
 	defer cancel()
-	hasKey := file.props["ssl.keystore.location"]+file.props["ssl.keystore.key"] != ""
-	protocol := cmp.Or(strings.ToUpper(file.props["security.protocol"]), "PLAINTEXT")
+	hasKey := file.Props["ssl.keystore.location"]+file.Props["ssl.keystore.key"] != ""
+	protocol := cmp.Or(strings.ToUpper(file.Props["security.protocol"]), "PLAINTEXT")
 	listener := client.Probe(ctx, *addr, strings.HasSuffix(protocol, "SSL"))
 	err := mismatch(*addr, listener, protocol, hasKey)
 	isSecured := listener.TLS || len(listener.Mechanisms) > 0
 	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
-		return fmt.Errorf("%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
-			err, human.ShellWord(name))
+		return fmt.Errorf(
+			"%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
+			err,
+			human.ShellWord(name),
+		)
 	}
 	return err
 }
 
 // bypassedProfile returns the name of the default profile, if it has client properties that -b has kept from being used.
 // They do not apply by themselves, because -b may name another cluster, which must not get the profile's password.
-func (c *cluster) bypassedProfile() string {
-	all, err := readProfiles()
-	if err != nil || c.isSet == nil || c.config != "" || c.profile != "" || all.Profiles[all.Used].Config == "" {
+func (c *Cluster) bypassedProfile() string {
+	all, err := ReadProfiles()
+	if err != nil || c.isSet == nil || c.Config != "" || c.profile != "" || all.Profiles[all.Used].Config == "" {
 		return ""
 	}
 	return all.Used

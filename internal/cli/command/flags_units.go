@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"errors"
@@ -14,10 +14,10 @@ import (
 	"ottla.dev/ottla/internal/text/timetext"
 )
 
-// acceptUnits makes the duration flags of a command, and its flags for properties, take what timetext.Duration
+// AcceptUnits makes the duration flags of a command, and its flags for properties, take what timetext.Duration
 // parses. A command can therefore declare a flag with pflag's DurationVar, which knows neither 7d nor PT30S.
 // Likewise, --throttle takes 50MB.
-func acceptUnits(cmd *cobra.Command) {
+func AcceptUnits(cmd *cobra.Command) {
 	propertyFlags := []string{"set", "override", "config", "topic-config", "command-property"}
 	adapt := func(f *pflag.Flag) {
 		switch {
@@ -62,11 +62,11 @@ func (f byteRateFlag) Set(text string) error {
 
 type propertyFlag struct{ pflag.Value }
 
-func (f propertyFlag) Set(pair string) error { return f.Value.Set(inMilliseconds(pair)) }
+func (f propertyFlag) Set(pair string) error { return f.Value.Set(InMilliseconds(pair)) }
 
-// inMilliseconds turns retention.ms=7d into retention.ms=604800000. It returns any other pair unchanged, for the
+// InMilliseconds turns retention.ms=7d into retention.ms=604800000. It returns any other pair unchanged, for the
 // property's own validation. That includes a negative duration, because a negative number often means "unlimited".
-func inMilliseconds(pair string) string {
+func InMilliseconds(pair string) string {
 	key, value, _ := strings.Cut(pair, "=")
 	d, err := timetext.Duration(strings.TrimSpace(value))
 	if !strings.HasSuffix(strings.TrimSpace(key), ".ms") || err != nil || d < 0 || d%time.Millisecond != 0 {

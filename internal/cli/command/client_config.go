@@ -1,8 +1,10 @@
-package cli
+package command
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,16 +19,16 @@ import (
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
-// clientConfig holds the connection settings from a Kafka client properties file, the file that
+// ClientConfig holds the connection settings from a Kafka client properties file, the file that
 // Kafka's tools take as --command-config. Other properties in the file are ignored.
-type clientConfig struct {
-	servers string // bootstrap.servers, or "" if unset
-	props   map[string]string
+type ClientConfig struct {
+	Servers string // bootstrap.servers, or "" if unset
+	Props   map[string]string
 	opts    []kgo.Opt
 	dial    client.Dial // the dialer among opts; nil without TLS
 	files   []string    // the file itself, and those that its references have read
 
-	warnings []string // warnings about likely misspelled keys; they never include values
+	Warnings []string // warnings about likely misspelled keys; they never include values
 	// lostServers is set if servers is empty although the file appears to specify them:
 	// bootstrap.servers is blank or misspelled.
 	lostServers bool
@@ -55,9 +57,9 @@ func meantKey(key string) string {
 	return config.NearMiss(key, clientKeys)
 }
 
-// clientWarnings finds keys that were probably meant to be one of clientKeys. Other unknown
+// ClientWarnings finds keys that were probably meant to be one of clientKeys. Other unknown
 // keys are normal: the file is shared with producers and consumers.
-func clientWarnings(path string, props map[string]string) (warnings []string) {
+func ClientWarnings(path string, props map[string]string) (warnings []string) {
 	add := func(format string, a ...any) {
 		warnings = append(warnings, "--command-config "+path+": "+fmt.Sprintf(format, a...))
 	}
@@ -110,20 +112,20 @@ func isSecurityProperty(name string) bool {
 	return name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")
 }
 
-// readClientConfig reads a client properties file, if path is not empty, resolving relative paths in
+// ReadClientConfig reads a client properties file, if path is not empty, resolving relative paths in
 // it against dir, and applies the overrides. Its errors do not include property values, which may be
 // secret.
-func readClientConfig(path, dir string, overrides map[string]string) (p *clientConfig, err error) {
-	var files readFiles
+func ReadClientConfig(path, dir string, overrides map[string]string) (p *ClientConfig, err error) {
+	var files ReadFiles
 	var warnings, sources []string
 	props := map[string]string{}
 	if path != "" {
-		text, readErr := files.read(path)
+		text, readErr := files.Read(path)
 		if readErr != nil {
 			return nil, fmt.Errorf("--command-config: %w", readErr)
 		}
-		props, err = parseClientFile(text, dir, &files)
-		warnings = clientWarnings(path, props)
+		props, err = ParseClientFile(text, dir, &files)
+		warnings = ClientWarnings(path, props)
 		sources = []string{"--command-config " + path}
 	}
 	if err == nil && len(overrides) > 0 {
@@ -132,10 +134,10 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 		applyOverrides(props, overrides)
 	}
 	if err == nil {
-		err = client.TranslateLibrdkafka(props, files.read)
+		err = client.TranslateLibrdkafka(props, files.Read)
 	}
 	if err == nil {
-		p, err = newClientConfig(props)
+		p, err = NewClientConfig(props)
 	}
 	if err != nil {
 		if len(props) > 0 && len(warnings) > 0 { // a misspelled key may be the cause
@@ -143,18 +145,18 @@ func readClientConfig(path, dir string, overrides map[string]string) (p *clientC
 		}
 		return nil, fmt.Errorf("%s: %w", strings.Join(sources, " with "), err)
 	}
-	p.warnings = warnings
+	p.Warnings = warnings
 	p.files = files
 	for key := range props {
-		if p.servers == "" && (key == "bootstrap.servers" || meantKey(key) == "bootstrap.servers") {
+		if p.Servers == "" && (key == "bootstrap.servers" || meantKey(key) == "bootstrap.servers") {
 			p.lostServers = true
 		}
 	}
 	return p, nil
 }
 
-// parseClientText parses properties, or the JSON that `ottla app create` writes.
-func parseClientText(text []byte) (map[string]string, error) {
+// ParseClientText parses properties, or the JSON that `ottla app create` writes.
+func ParseClientText(text []byte) (map[string]string, error) {
 	var settings struct {
 		Kafka    map[string]any `json:"kafka"`
 		Registry map[string]any `json:"registry"`
@@ -176,10 +178,12 @@ func parseClientText(text []byte) (map[string]string, error) {
 	return props, nil
 }
 
-func parseClientFile(text []byte, dir string, files *readFiles) (map[string]string, error) {
-	props, err := parseClientText(text)
+// ParseClientFile parses client properties and resolves their references, adding the files that it reads to files.
+// Relative paths are taken from dir.
+func ParseClientFile(text []byte, dir string, files *ReadFiles) (map[string]string, error) {
+	props, err := ParseClientText(text)
 	if err == nil {
-		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
+		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.Read})
 	}
 	for key, value := range props {
 		value = strings.TrimSpace(value) // Kafka trims values too, including passwords
@@ -192,11 +196,11 @@ func parseClientFile(text []byte, dir string, files *readFiles) (map[string]stri
 }
 
 // resolveOverrides resolves the references in -X with the config providers of a file's properties.
-func resolveOverrides(overrides, props map[string]string, files *readFiles) (map[string]string, error) {
+func resolveOverrides(overrides, props map[string]string, files *ReadFiles) (map[string]string, error) {
 	all := maps.Clone(props)
 	maps.DeleteFunc(all, func(key, _ string) bool { return !strings.HasPrefix(key, string(config.ConfigProviders)) })
 	maps.Copy(all, overrides)
-	return config.Resolve(all, config.Sources{Env: os.LookupEnv, ReadFile: files.read})
+	return config.Resolve(all, config.Sources{Env: os.LookupEnv, ReadFile: files.Read})
 }
 
 // applyOverrides copies overrides to props. An override with librdkafka's name also replaces the
@@ -216,17 +220,19 @@ func applyOverrides(props, overrides map[string]string) {
 	maps.Copy(props, overrides)
 }
 
-// readFiles records the names of the files that it reads.
-type readFiles []string
+// ReadFiles records the names of the files that it reads.
+type ReadFiles []string
 
-func (f *readFiles) read(name string) ([]byte, error) {
+// Read reads a file, and adds its name to f.
+func (f *ReadFiles) Read(name string) ([]byte, error) {
 	*f = append(*f, name)
 	return os.ReadFile(name)
 }
 
-func newClientConfig(props map[string]string) (*clientConfig, error) {
+// NewClientConfig validates client properties, and derives the options of a client from them.
+func NewClientConfig(props map[string]string) (*ClientConfig, error) {
 	for _, key := range []string{"bootstrap.servers", "security.protocol", "sasl.mechanism"} {
-		if isQuoted(props[key]) {
+		if IsQuoted(props[key]) {
 			return nil, fmt.Errorf("%s: remove the quotes; in a properties file they are part of the value", key)
 		}
 	}
@@ -245,10 +251,16 @@ func newClientConfig(props map[string]string) (*clientConfig, error) {
 		return nil, err
 	}
 	dial, err := client.TLSDialer(props, vfs.OS())
-	return &clientConfig{servers: props["bootstrap.servers"], props: props, opts: opts, dial: dial}, err
+	return &ClientConfig{Servers: props["bootstrap.servers"], Props: props, opts: opts, dial: dial}, err
 }
 
-// isQuoted reports whether value is enclosed in shell-style single or double quotes.
-func isQuoted(value string) bool {
+// IsQuoted reports whether value is enclosed in shell-style single or double quotes.
+func IsQuoted(value string) bool {
 	return len(value) >= 2 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]
+}
+
+// IsMissing reports whether no file exists at path.
+func IsMissing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"errors"
@@ -10,10 +10,10 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// limitMemory sets the Go runtime's soft memory limit, unless GOMEMLIMIT is set. The node derives
+// LimitMemory sets the Go runtime's soft memory limit, unless GOMEMLIMIT is set. The node derives
 // its memory budgets from that limit (config.Memory). Without a limit, the garbage collector lets
 // the heap grow to twice the live data, regardless of the container's limit.
-func limitMemory(log *slog.Logger) {
+func LimitMemory(log *slog.Logger) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memoryLimit(log, memlimit.FromCgroup, memlimit.FromSystem))
 	}

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"context"
@@ -16,7 +16,7 @@ func TestOnlyYesConfirms(t *testing.T) {
 		"no\n":    errNotConfirmed,
 		"":        errNotConfirmed,
 	} {
-		if err := confirm(t.Context(), strings.NewReader(answer), io.Discard); !errors.Is(err, want) {
+		if err := Confirm(t.Context(), strings.NewReader(answer), io.Discard); !errors.Is(err, want) {
 			t.Errorf("answer %q: got %v, want %v", answer, err, want)
 		}
 	}
@@ -27,7 +27,7 @@ func TestInterruptEndsTheQuestion(t *testing.T) {
 	defer keyboard.Close()
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	if err := confirm(ctx, in, io.Discard); !errors.Is(err, errNotConfirmed) {
+	if err := Confirm(ctx, in, io.Discard); !errors.Is(err, errNotConfirmed) {
 		t.Errorf("got %v", err)
 	}
 }

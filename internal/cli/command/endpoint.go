@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"cmp"
@@ -58,7 +58,7 @@ type Endpoint struct {
 	Locate func(ctx context.Context, service string) admin.ServiceLocation
 
 	isRegistry bool
-	profile    profile
+	profile    Profile
 	trusted    []string // the URLs that are known to belong to the profile's cluster
 }
 
@@ -85,16 +85,16 @@ func (e *Endpoint) Trust(urls []string) { e.trusted = slices.Concat(e.trusted, u
 func (e Endpoint) properties() (map[string]string, error) {
 	from := e.profile
 	if e.CommandConfig != "" {
-		from = profile{Config: e.CommandConfig}
+		from = Profile{Config: e.CommandConfig}
 	}
 	if from.Config == "" {
 		return map[string]string{}, nil
 	}
-	file, err := readClientConfig(from.Config, from.Dir, nil)
+	file, err := ReadClientConfig(from.Config, from.Dir, nil)
 	if err != nil {
 		return nil, err
 	}
-	return file.props, nil
+	return file.Props, nil
 }
 
 // ClientProperties returns the TLS settings and the login for a server, either of which may be nil.
@@ -120,7 +120,7 @@ func (e Endpoint) ClientProperties(address string) (map[string]string, *url.User
 
 func isHTTPSOnBroker(address, servers string) bool {
 	u, err := url.Parse(address)
-	seeds, _ := seedBrokers(servers) // an empty list has no such host
+	seeds, _ := SeedBrokers(servers) // an empty list has no such host
 	return err == nil && u.Scheme == "https" && slices.ContainsFunc(seeds, func(seed string) bool {
 		host, _, _ := net.SplitHostPort(seed)
 		return strings.EqualFold(host, u.Hostname())
@@ -140,17 +140,17 @@ func (with WithCluster) Locate(ctx context.Context, service string) (found admin
 	return found
 }
 
-// endpoint returns the Endpoint of the service that has the environment variable. flag is "" if it is not set.
-func (c *cluster) endpoint(flag, variable string) Endpoint {
+// Endpoint returns the Endpoint of the service that has the environment variable. flag is "" if it is not set.
+func (c *Cluster) Endpoint(flag, variable string) Endpoint {
 	e := Endpoint{
-		Timeout:    c.timeout,
-		Cluster:    c.withClient,
-		Locate:     WithCluster(c.withClient).Locate,
+		Timeout:    c.Timeout,
+		Cluster:    c.WithClient,
+		Locate:     WithCluster(c.WithClient).Locate,
 		isRegistry: variable == RegistryURLEnv,
 		profile:    c.selectedProfile(),
 	}
 	if c.isSet != nil && c.isSet("command-config") {
-		e.CommandConfig = c.config
+		e.CommandConfig = c.Config
 	}
 	saved := e.profile.ConnectURL
 	if e.isRegistry {
@@ -162,16 +162,16 @@ func (c *cluster) endpoint(flag, variable string) Endpoint {
 }
 
 // selectedProfile returns the profile that the command names or, if it names no cluster at all, the default profile.
-func (c *cluster) selectedProfile() profile {
+func (c *Cluster) selectedProfile() Profile {
 	if c.isSet == nil {
-		return profile{}
+		return Profile{}
 	}
 	namesCluster := c.isSet("bootstrap-server") || c.isSet("command-config") ||
 		c.override("bootstrap.servers", "metadata.broker.list") != ""
 	if namesCluster && !c.isSet("profile") {
-		return profile{}
+		return Profile{}
 	}
-	found, _ := findProfile(c.profile) // resolve reports the error
+	found, _ := FindProfile(c.profile) // resolve reports the error
 	return found
 }
 
@@ -180,45 +180,45 @@ func (c *cluster) selectedProfile() profile {
 // commands. So the only error of Endpoint.Cluster is an ErrDefaultAddress for a cluster that one of the two flags names.
 // The result is like Connection.Endpoint.
 func ClusterFlags(cmd *cobra.Command, commandConfig *string, timeout *time.Duration) func(string, string) Endpoint {
-	c := &cluster{}
+	c := &Cluster{}
 	c.selectionFlags(cmd)
-	c.stderr = nil // the file need not have been written for a Kafka client
+	c.Stderr = nil // the file need not have been written for a Kafka client
 	isSet := c.isSet
 	c.isSet = func(flag string) bool { return isSet(flag) || cmd.Flags().Changed(flag) }
 	check := func(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
 		err := c.withNamed(ctx, f)
 		isMismatch := errors.Is(err, ErrDefaultAddress)
-		byFlag := c.changed("bootstrap-server") || c.changed("profile")
+		byFlag := c.Changed("bootstrap-server") || c.Changed("profile")
 		switch {
 		case isMismatch && byFlag:
 			return err
 		case isMismatch:
-			warning(cmd.ErrOrStderr(), "%v", err)
+			Warning(cmd.ErrOrStderr(), "%v", err)
 		case err != nil && byFlag:
-			warning(cmd.ErrOrStderr(), "using the default address without checking its cluster: %v", err)
+			Warning(cmd.ErrOrStderr(), "using the default address without checking its cluster: %v", err)
 		}
 		return nil
 	}
 	return func(flag, variable string) Endpoint {
-		c.config = *commandConfig
-		c.timeout = *timeout
-		e := c.endpoint(flag, variable)
+		c.Config = *commandConfig
+		c.Timeout = *timeout
+		e := c.Endpoint(flag, variable)
 		e.Cluster = check
 		e.Locate = WithCluster(c.withNamed).Locate
 		return e
 	}
 }
 
-// withNamed calls f if a flag, a variable, a profile or a file names a cluster. Unlike withClient, it spends no time
+// withNamed calls f if a flag, a variable, a profile or a file names a cluster. Unlike WithClient, it spends no time
 // on diagnosing an error.
-func (c *cluster) withNamed(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
-	file, err := c.resolve()
+func (c *Cluster) withNamed(ctx context.Context, f func(context.Context, *kgo.Client) error) error {
+	file, err := c.Resolve()
 	if err != nil || !file.named {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	client, err := c.client()
+	client, err := c.Client()
 	if err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"errors"
@@ -40,7 +40,8 @@ func (r right) grant() string {
 	return command
 }
 
-func (r right) remedy() string { return "An administrator can allow it with `" + r.grant() + "`" }
+// Remedy returns a sentence with the command that grants the right.
+func (r right) Remedy() string { return "An administrator can allow it with `" + r.grant() + "`" }
 
 func (r right) String() string {
 	object := r.resource + " " + strings.Join(r.names, ", ")
@@ -52,9 +53,9 @@ func (r right) String() string {
 	return strings.ReplaceAll(r.operations, ",", " and ") + " on " + object
 }
 
-// explainDenial adds the missing ACL and its command to an authorization error, and returns any other error
+// ExplainDenial adds the missing ACL and its command to an authorization error, and returns any other error
 // unchanged. Kafka's protocol reports only the type of the resource, so the rest comes from the command line.
-func explainDenial(cmd *cobra.Command, err error) error {
+func ExplainDenial(cmd *cobra.Command, err error) error {
 	code, resource := denialIn(err)
 	if code == nil || strings.Contains(err.Error(), "ottla acl add") {
 		return err
@@ -64,12 +65,12 @@ func explainDenial(cmd *cobra.Command, err error) error {
 	at := slices.IndexFunc(needed, func(r right) bool { return r.resource == resource })
 	if at < 0 {
 		unknown := right{operations: "OPERATION", resource: resource}
-		return admin.WithMessage(err, text+"\nThe broker's authorizer log names the operation. "+unknown.remedy())
+		return admin.WithMessage(err, text+"\nThe broker's authorizer log names the operation. "+unknown.Remedy())
 	}
 
 	missing := needed[at]
 	missing.names = mentioned(missing.names, resource, text)
-	text += fmt.Sprintf("\nThe command needs the right %v\n%s", missing, missing.remedy())
+	text += fmt.Sprintf("\nThe command needs the right %v\n%s", missing, missing.Remedy())
 	for i, other := range needed {
 		if i != at && len(other.names) > 0 {
 			text += fmt.Sprintf("\nIt also needs %v, unless the user has that: `%s`", other, other.grant())
@@ -104,8 +105,8 @@ func mentioned(names []string, resource, text string) []string {
 	return found
 }
 
-// commandName returns the path of a command without the program, such as "topic create".
-func commandName(cmd *cobra.Command) string {
+// Name returns the path of a command without the program, such as "topic create".
+func Name(cmd *cobra.Command) string {
 	_, name, _ := strings.Cut(cmd.CommandPath(), " ")
 	return name
 }

@@ -1,4 +1,4 @@
-package cli
+package local
 
 import (
 	"net"
@@ -7,8 +7,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/standby"
-	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // ClientAddress returns the advertised address of a listener, which its certificate names, or else
@@ -36,12 +34,4 @@ func (n Node) InterBrokerAddress() string {
 // SelfOptions returns the options of a client that has the rights of the node, which must be a broker.
 func (n Node) SelfOptions() []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(n.InterBrokerAddress()), kgo.Dialer(n.Running.DialAsSelf())}
-}
-
-// startStandbys lets a broker take part in the standbys of its cluster.
-func (n Node) startStandbys() (stop func()) {
-	if n.Running.Broker() == nil {
-		return func() {}
-	}
-	return standby.Start(standby.Config{Node: n.Running, Local: n.SelfOptions(), FS: vfs.OS(), Log: n.Log}).Close
 }

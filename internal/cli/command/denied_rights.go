@@ -1,4 +1,4 @@
-package cli
+package command
 
 import (
 	"strings"
@@ -13,36 +13,36 @@ func rightsOf(cmd *cobra.Command) []right {
 	first := args[:min(1, len(args))]
 	topics := flagValues(cmd, "topic")
 	rights := map[string][]right{
-		"consume":       {onTopics("read", args), onGroups("read", flagValues(cmd, "group", "share"))},
-		"bench consume": {onTopics("read", args)},
+		"consume":       {OnTopics("read", args), onGroups("read", flagValues(cmd, "group", "share"))},
+		"bench consume": {OnTopics("read", args)},
 
-		"topic create":         {onTopics("create", args)},
-		"topic describe":       {onTopics("describe,describe-configs", args)},
-		"topic alter":          {onTopics(alterOperations(cmd), args)},
-		"topic add-partitions": {onTopics("alter", first)},
-		"topic delete":         {onTopics("delete", args)},
-		"topic delete-records": {onTopics("delete", args)},
-		"topic undelete":       {onTopics("create,read", append(flagValues(cmd, "as"), args...))},
+		"topic create":         {OnTopics("create", args)},
+		"topic describe":       {OnTopics("describe,describe-configs", args)},
+		"topic alter":          {OnTopics(alterOperations(cmd), args)},
+		"topic add-partitions": {OnTopics("alter", first)},
+		"topic delete":         {OnTopics("delete", args)},
+		"topic delete-records": {OnTopics("delete", args)},
+		"topic undelete":       {OnTopics("create,read", append(flagValues(cmd, "as"), args...))},
 
-		"group describe":       {onGroups("describe", args), onTopics("describe", nil)},
-		"group explain":        {onGroups("describe", args), onTopics("describe", nil)},
+		"group describe":       {onGroups("describe", args), OnTopics("describe", nil)},
+		"group explain":        {onGroups("describe", args), OnTopics("describe", nil)},
 		"group delete":         {onGroups("delete", args)},
-		"group delete-offsets": {onGroups("delete", args), onTopics("read", topics)},
-		"group reset-offsets":  {onGroups("read", args), onTopics("read", topics)},
+		"group delete-offsets": {onGroups("delete", args), OnTopics("read", topics)},
+		"group reset-offsets":  {onGroups("read", args), OnTopics("read", topics)},
 
 		"txn describe":     {{operations: "describe", resource: "transactional-id", names: args}},
-		"txn find-hanging": {onTopics("read", topics)},
+		"txn find-hanging": {OnTopics("read", topics)},
 
-		"config list":     {onCluster("describe-configs"), onTopics("describe-configs", nil)},
+		"config list":     {onCluster("describe-configs"), OnTopics("describe-configs", nil)},
 		"config describe": {onEntity("describe-configs", args)},
 		"config set":      {onEntity("alter-configs", args)},
 		"config delete":   {onEntity("alter-configs", args)},
 	}
-	name := commandName(cmd)
+	name := Name(cmd)
 	switch name {
 	case "acl list", "acl explain", "user list", "broker list", "broker describe", "cluster status", "cluster health",
 		"cluster restart-check", "cluster voter list", "standby status":
-		return []right{onCluster("describe"), onTopics("describe,describe-configs", nil)}
+		return []right{onCluster("describe"), OnTopics("describe,describe-configs", nil)}
 	case "acl add", "acl remove", "app create", "user create", "user delete", "broker unregister", "cluster elect",
 		"cluster feature set", "cluster voter add", "cluster voter remove":
 		return []right{onCluster("alter")}
@@ -73,8 +73,8 @@ func alterOperations(cmd *cobra.Command) string {
 	return "alter"
 }
 
-// onTopics takes topics with or without partitions, as in orders:0,1.
-func onTopics(operations string, selections []string) right {
+// OnTopics takes topics with or without partitions, as in orders:0,1.
+func OnTopics(operations string, selections []string) right {
 	r := right{operations: operations, resource: "topic"}
 	for _, selection := range selections {
 		topic, _, _ := strings.Cut(selection, ":")

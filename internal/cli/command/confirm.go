@@ -1,0 +1,81 @@
+package command
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"golang.org/x/term"
+)
+
+// Confirm asks a user at a terminal whether to go on, and fails unless the answer is yes. It does not ask a script.
+func (h Host) Confirm(ctx context.Context) error {
+	if !h.Interactive() {
+		return nil
+	}
+	return Confirm(ctx, h.In, h.Err)
+}
+
+// ReadPassword asks a user at a terminal for a password, without showing it. It returns "" to a script.
+func (h Host) ReadPassword(ctx context.Context, prompt string) (string, error) {
+	in, isFile := h.In.(*os.File)
+	if !isFile || !h.Interactive() {
+		return "", nil
+	}
+	state, err := term.GetState(int(in.Fd()))
+	if err != nil {
+		return "", err
+	}
+	fmt.Fprint(h.Err, prompt)
+	defer fmt.Fprintln(h.Err)
+	var password []byte
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		password, err = term.ReadPassword(int(in.Fd()))
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return string(password), err
+	case <-ctx.Done(): // the read cannot be canceled, and has switched the echo off
+		return "", errors.Join(ctx.Err(), term.Restore(int(in.Fd()), state))
+	}
+}
+
+var errNotConfirmed = errors.New("not confirmed; nothing was changed")
+
+// Interactive reports whether a user is there to answer a question. A script that redirects any of the
+// three streams is never asked. output.IsTerminal would take /dev/null for a terminal.
+func (h Host) Interactive() bool {
+	for _, stream := range []any{h.In, h.Out, h.Err} {
+		f, isFile := stream.(*os.File)
+		if !isFile || !term.IsTerminal(int(f.Fd())) {
+			return false
+		}
+	}
+	return true
+}
+
+// Confirm asks whether to go on, and returns errNotConfirmed unless the answer is yes.
+func Confirm(ctx context.Context, in io.Reader, prompt io.Writer) error {
+	fmt.Fprint(prompt, "Continue? [y/N] ")
+	answers := make(chan string, 1)
+	go func() { // Ctrl-C cancels ctx, but does not interrupt the read
+		line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case answer := <-answers:
+		if answer == "y" || answer == "yes" {
+			return nil
+		}
+	case <-ctx.Done():
+		fmt.Fprintln(prompt)
+	}
+	return errNotConfirmed
+}

@@ -1,0 +1,75 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
+)
+
+// Output is the -o flag of a command.
+type Output struct{ output.Format }
+
+// AddFlag adds the -o flag to cmd.
+func (f *Output) AddFlag(cmd *cobra.Command) {
+	cmd.Flags().VarP(
+		&f.Format, "output", "o", "output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'",
+	)
+}
+
+// PrintFindings prints each finding, followed by its fix on an indented line.
+func PrintFindings(w io.Writer, f Output, all []admin.Finding) error {
+	if !f.IsText() {
+		return f.Print(w, all)
+	}
+	for _, x := range all {
+		fmt.Fprintln(w, x.What)
+		if x.Fix != "" {
+			fmt.Fprintf(w, "  → %s\n", x.Fix)
+		}
+	}
+	return nil
+}
+
+// problemRow is an admin.Problem as it is printed: the fix follows the description in one column.
+type problemRow struct {
+	Level admin.Level `json:"level"`
+	What  string      `json:"what" head:"problem"`
+}
+
+// PrintProblems prints a table of problems, each with its fix.
+func PrintProblems(w io.Writer, f Output, problems []admin.Problem) error {
+	rows := make([]problemRow, len(problems))
+	for i, p := range problems {
+		rows[i] = problemRow{p.Level, p.String()}
+	}
+	return f.Print(w, rows)
+}
+
+// ExecuteFlag adds --execute to a command that previews its changes by default.
+func ExecuteFlag(cmd *cobra.Command, execute *bool) {
+	cmd.Flags().BoolVar(execute, "execute", false, "apply the plan instead of only printing it")
+}
+
+// PrintDryRun reports that a command only previewed its changes.
+func (h Host) PrintDryRun() {
+	fmt.Fprintln(h.Err, "dry run: nothing was changed; add --execute to apply")
+}
+
+// WarnDeadLetters warns if a share group cannot use a dead-letter topic, which brokers accept all the same.
+func WarnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic string) {
+	for _, p := range a.DeadLetterProblems(ctx, group, topic) {
+		Warning(h.Err, "%s; %s", p.What, p.Fix)
+	}
+}
+
+// OutputFlag adds the -o flag to cmd.
+func OutputFlag(cmd *cobra.Command) *output.Format {
+	f := new(Output)
+	f.AddFlag(cmd)
+	return &f.Format
+}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/command"
+)
+
+func serviceCommands(h command.Host) (commands []*cobra.Command) {
+	if h.Services != nil {
+		return h.Services.Commands(h)
+	}
+	for _, name := range []string{"connect", "console", "registry", "schema"} {
+		commands = append(commands, &cobra.Command{
+			Use: name, Short: "Not available in the core build", DisableFlagParsing: true,
+			RunE: func(*cobra.Command, []string) error { return command.CoreBuildError(name) },
+		})
+	}
+	return commands
+}
+
+func topicTableCommand(h command.Host, topic *cobra.Command, c *command.Cluster) *cobra.Command {
+	if h.Services != nil {
+		return h.Services.TopicTable(h, c.Connection(topic))
+	}
+	return &cobra.Command{
+		Use: "table", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error { return command.CoreBuildError("topic table") },
+	}
+}
+
+func sqlCommand(h command.Host) *cobra.Command {
+	if h.SQL != nil {
+		return h.SQL(h)
+	}
+	return &cobra.Command{
+		Use: "sql", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errors.New("sql: this binary was built without SQL (-tags core); use the full build")
+		},
+	}
+}
+
+func streamsCommand(h command.Host) *cobra.Command {
+	if h.Streams != nil {
+		return h.Streams(h)
+	}
+	return &cobra.Command{
+		Use: "streams", Short: "Not available in the core build", DisableFlagParsing: true,
+		RunE: func(*cobra.Command, []string) error {
+			return errors.New(
+				"streams: this binary was built without stream processing (-tags core); use the full build",
+			)
+		},
+	}
+}

@@ -1,0 +1,6 @@
+// Package local describes a running node to the code that shares its process: the services of package host, and the
+// standbys. It also has the default addresses of the services.
+//
+// It is separate from package host because `ottla serve` needs these names in the core build too, which links no
+// service.
+package local

@@ -1,0 +1,33 @@
+package local
+
+import (
+	"context"
+	"io"
+	"log/slog"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/objstore"
+)
+
+// Node describes a running node to the services inside it.
+type Node struct {
+	Settings   *config.Config
+	File       string   // of its properties; "" for none
+	Referenced []string // the files that references in its properties have read
+	Addr       func(listener string) string
+	Log        *slog.Logger
+	Running    *node.Node
+	Metrics    *metric.Registry
+	S3         objstore.Opener // nil in a program without the S3 client
+
+	DefaultHTTP bool // the user has not chosen the address of the HTTP listener
+}
+
+// Embedded are the services that run inside a node.
+type Embedded interface {
+	PrintAddresses(w io.Writer)
+	PrintWarnings(w io.Writer)
+	Close(ctx context.Context) error
+}
