@@ -14,14 +14,18 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file adopts a log directory written by Apache Kafka. Its logs, indexes, snapshots and
-// checkpoints use the same formats as this package, so adoption only has to open them. First,
-// however, it rejects data that would be lost or misread: messages in format v0 or v1, which only
-// brokers before 0.11 wrote. They precede all v2 batches in a log, so checking the first bytes of
-// each segment is enough. (If recovery finds such a message later, it also returns an error and
-// never truncates it as a torn tail: see oldMessage.)
+// This file checks whether a log directory written by Apache Kafka can be adopted, that is, used by Ottla in place.
+// Kafka's logs, indexes, snapshots and checkpoints have the formats that this package uses, so adoption only has to
+// open them.
 //
-// Kafka ignores Ottla's marker file and can still open the directory afterwards.
+// The exception is messages in format v0 or v1, which only brokers before 0.11 wrote. Ottla cannot read them, and to
+// recovery they would look like the invalid bytes of an interrupted write, which it truncates. OpenLogDir therefore
+// rejects such a directory before it changes any data. Old messages precede all v2 batches in a log, so checking the
+// first bytes of each segment is enough. If recovery finds such a message later, it also returns an error instead of
+// truncating (see oldMessage).
+//
+// An adopted directory gets the marker file .ottla. Kafka ignores that file and can still open the directory
+// afterwards.
 
 // adoptable returns an error unless a log directory written by Apache Kafka can be adopted. It
 // modifies nothing.
@@ -72,7 +76,8 @@ const maxOldMessage = 64 << 20
 // size counts the bytes after it, and the CRC-32 (IEEE) covers the bytes after the CRC. The
 // checksum ensures that neither a torn tail nor zeros are mistaken for a message.
 func oldMessage(f vfs.File, pos, size int64) error {
-	// least: CRC, magic, attributes and two lengths
+	// head is the number of bytes up to and including the magic. least is the smallest possible value of the size
+	// field: the CRC, the magic, the attributes, and the lengths of the key and the value.
 	const (
 		head  = 17
 		least = 14

@@ -11,6 +11,15 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// This file is the first half of the append path. It takes appends from a log's queue, assigns their offsets and stages
+// them, which means that it collects them in memory for one write. append_write.go then writes the staged batches.
+//
+// A log has no goroutine of its own. The caller of Append that finds the queue idle becomes the log's writer, the only
+// goroutine that may change the log. Say that batches B and C arrive while the writer is writing batch A. Their callers
+// only enqueue them and return, and the writer then writes B and C with a single system call. Under load, the writes
+// therefore get larger instead of more numerous. Truncations and other changes go through the same queue (Log.do), so
+// they need no lock to exclude appends.
+
 const (
 	// maxWrite and maxVec bound one combined write; a single larger batch is
 	// written whole.
@@ -29,8 +38,8 @@ type Append struct {
 	// its bytes. The caller must not modify them until Done is called.
 	Batch batch.Batch
 
-	// Epoch is the leader epoch of the append: the one passed to SetLeaderEpoch on a leader, or to
-	// SetFollowerEpoch on a follower.
+	// Epoch is the leader epoch in which the caller appends. A leader must have passed it to SetLeaderEpoch, and a
+	// follower to SetFollowerEpoch.
 	Epoch model.Epoch
 
 	// MaxTimestamp and MaxTimestampOffset (the offset delta of the first record with that
@@ -42,11 +51,13 @@ type Append struct {
 	// The caller has verified its CRC. Offsets may have gaps.
 	Replica bool
 
-	// Leap means that a leader keeps the batch's base offset, if that is beyond the log end offset (leap.go).
+	// Leap lets a leader skip offsets: if the batch's base offset is beyond the log end offset, the batch keeps it. A
+	// restore from a backup leaves such a gap (leap.go).
 	Leap bool
 
-	// Copied means that a leader appends a batch which another log has accepted, so neither its size nor its
-	// producer is checked. It must continue the log at its own base offset (see Continues), and needs Leap.
+	// Copied means that a leader appends a batch which another log has already accepted, so neither the batch's size
+	// nor its producer is checked. The batch must continue the log at its own base offset (see Continues). Leap must be
+	// set too.
 	Copied bool
 
 	// FetchOffset is the offset at which a follower fetched the batch. If the log has since been
@@ -62,18 +73,20 @@ type Append struct {
 	// and the caller has already called AdmitTxn or AdmitMarker.
 	Coordinated bool
 
-	// Verify means that a transactional batch requires an open transaction or a valid Guard; see
-	// guard.go. After ErrUnverified, Guard holds the value to pass in the retry. Bumps means that
-	// the producer uses transaction.version 2.
+	// Verify means that a transactional batch is accepted only if its transaction is already open on this log, or if
+	// Guard shows that the coordinator has verified the transaction (KIP-890, producer/guard.go). After ErrUnverified,
+	// Guard holds the value to pass in the retry. Bumps means that the producer uses transaction.version 2, which bumps
+	// its epoch for each transaction.
 	Verify, Bumps bool
 	Guard         producer.Guard
 
-	// AfterGap means that an earlier batch of the producer was rejected and may be missing. The batch is
-	// then not accepted as the first of a producer that the log does not know.
+	// AfterGap means that an earlier batch of the producer was rejected and may be missing. The log then rejects this
+	// batch if it has no state for the producer. Normally an unknown producer may start at any sequence number, which
+	// would let this batch overtake the rejected batch.
 	AfterGap bool
 
-	// More means that the caller is appending to several logs, and calls LogDir.FlushJournal when all
-	// appends are done. They then share one sync of the journal.
+	// More means that the caller is appending to several logs, and calls LogDir.FlushJournal when all appends are done.
+	// The appends then share one sync of the log directory's write-ahead journal.
 	More bool
 
 	// Done is called once, in append order, when the batch has been written (not necessarily
@@ -135,9 +148,10 @@ func (l *Log) AppendAll(as ...*Append) {
 	l.push(as[0], as[len(as)-1])
 }
 
+// push enqueues the linked appends from first to last, and drains the queue if no other goroutine is draining it.
 func (l *Log) push(first, last *Append) {
 	switch drain, next := l.queue.push(first, last); {
-	case next != nil: // the log has moved to another log directory
+	case next != nil: // the log was replaced, by a move to another log directory or by a repair
 		next.push(first, last)
 	case drain:
 		l.drain()
@@ -163,9 +177,10 @@ func (l *Log) serve(list *Append) {
 		list = a.next
 		a.next = nil
 		if a.op != nil {
+			// The operation must see every append that was queued before it.
 			l.commit()
 			a.op(l)
-			if l.onForwarded != nil { // another log has replaced this one
+			if l.onForwarded != nil { // the operation has replaced l with a new Log
 				l.forwardQueue(list)
 				return
 			}
@@ -176,8 +191,7 @@ func (l *Log) serve(list *Append) {
 	l.commit()
 }
 
-// forwardQueue forwards the appends in list, and all appends queued after them, to the log that replaces
-// this one.
+// forwardQueue hands the appends in list, and all appends queued after them, to the Log that has replaced l.
 func (l *Log) forwardQueue(list *Append) {
 	l.queue.forward(list, l.next.Load())
 	forwarded := l.onForwarded
@@ -193,6 +207,7 @@ func (l *Log) stage(a *Append) {
 	a.Duplicate = false
 	a.AppendTime = -1
 	w := l.writer
+	// An idle log has no write buffers. The Syncer's sweep frees them again when the appends stop.
 	if w == nil {
 		w = &writer{}
 		l.writer = w
@@ -206,15 +221,15 @@ func (l *Log) stage(a *Append) {
 		l.place(a)
 	}
 	a.prev = nil
+	// Rejected appends and duplicates are staged too, so that the Done callbacks run in append order.
 	w.staged = append(w.staged, a)
 	if w.bytes >= maxWrite || len(w.vecs) >= maxVec || len(w.staged) >= maxVec {
 		l.commit()
 	}
 }
 
-// accept returns an error if the batch may not be appended. If the batch does not fit, it rolls the
-// segment before checking the producer: rolling writes the staged batches, and a failure of that
-// write changes the producer state.
+// accept chooses the batch's base offset, and returns an error if the batch may not be appended. It rolls the segment
+// if the batch does not fit.
 func (l *Log) accept(a *Append) error {
 	if err := l.check(a); err != nil {
 		return err
@@ -225,9 +240,13 @@ func (l *Log) accept(a *Append) error {
 		a.Base = b.BaseOffset()
 	}
 	last := a.Base + model.Offset(b.LastOffsetDelta())
+	// Neither the batch's last offset nor the new log end offset may overflow.
 	if last < a.Base || last == math.MaxInt64 {
 		return fmt.Errorf("%w: offsets %d to %d", ErrOffset, a.Base, last)
 	}
+
+	// Roll before checking the producer. Rolling writes the staged batches, and a failure of that write rolls back the
+	// producer state on which the check would have relied.
 	if l.mustRoll(b, last) {
 		if len(l.writer.staged) > 0 {
 			l.commit()
@@ -241,6 +260,8 @@ func (l *Log) accept(a *Append) error {
 		}
 	}
 	err := l.checkProducer(a)
+	// State that was loaded from a snapshot has only the last batch of each producer, so the retry of an earlier batch
+	// looks out of sequence. Load the earlier batches from the log and check again.
 	if l.needsBackfill && errors.Is(err, producer.ErrSequence) {
 		if len(l.writer.staged) > 0 { // the scan for a producer's earlier batches reads the segment file, so write the staged batches first
 			l.commit()
@@ -262,6 +283,7 @@ func (l *Log) begin() {
 func (l *Log) place(a *Append) {
 	w := l.writer
 	b := a.Batch
+	// The CRC covers neither of these fields, so it stays valid.
 	if !a.Replica {
 		b.SetBaseOffset(a.Base)
 		b.SetLeaderEpoch(a.Epoch)
@@ -293,6 +315,7 @@ func (l *Log) applyProducer(b batch.Batch) (t producer.CompletedTxn, kind batch.
 		return t, 0, false
 	}
 	kind, epoch, ok := l.marker(b)
+	// Control types above Commit, such as a leader change, do not end a transaction.
 	if !ok || kind > batch.Commit {
 		return t, 0, false
 	}

@@ -8,7 +8,14 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
-// This file decides whether a log accepts an append.
+// This file decides whether a log accepts an append. The checks run on the log's writer, the goroutine that currently
+// drains the append queue, because the log can change while an append is queued. For example, a batch that was produced
+// in leader epoch 4 must be rejected if the node has become a follower in epoch 5 by the time the batch is written.
+//
+// The rules depend on where the batch comes from. A producer's batch is checked against the size limits and the
+// producer state. A batch that is replicated from the leader, or copied from another log, has already been accepted
+// there. Rejecting it for its size or sequence number would stop replication for good, so only its framing, epoch and
+// offsets are checked.
 
 // check validates everything about an append except the producer state.
 func (l *Log) check(a *Append) error {
@@ -22,9 +29,11 @@ func (l *Log) check(a *Append) error {
 	}
 	switch size := int64(len(b)); {
 	case a.Replica:
+		// A replica's offsets may have gaps, so nothing else would notice that the preceding batch is missing.
 		if a.prev != nil && a.prev.Err != nil {
 			return a.prev.Err
 		}
+		// l.term is the latest leader epoch that the log was given, as a leader or as a follower.
 		if a.Epoch < l.term {
 			return fmt.Errorf("%w: replicated in epoch %d, current epoch is %d", ErrFenced, a.Epoch, l.term)
 		}
@@ -48,7 +57,7 @@ func (l *Log) check(a *Append) error {
 	return nil
 }
 
-// checkCopied is the part of check for a copied batch.
+// checkCopied is the part of check for a batch that a leader copies from another log (Append.Copied).
 func (l *Log) checkCopied(a *Append) error {
 	switch {
 	case a.prev != nil && a.prev.Err != nil:
@@ -70,9 +79,11 @@ func (l *Log) checkProducer(a *Append) error {
 		return nil
 	}
 	if !b.Control() {
+		// A coordinator's records have no sequence numbers.
 		if a.Coordinated {
 			return l.producers.CheckEpoch(b.Producer())
 		}
+		// A retry succeeds with the offsets of the original batch, and is not written again.
 		if dup, ok := l.producers.Duplicate(b); ok {
 			a.Duplicate = true
 			a.Base = dup.Base
@@ -85,6 +96,7 @@ func (l *Log) checkProducer(a *Append) error {
 				return err
 			}
 		}
+		// Check lets an unknown producer start at any sequence number, so it would not notice the missing batch.
 		if a.AfterGap && !l.producers.Knows(b.Producer().ID) {
 			return fmt.Errorf("%w: an earlier batch of producer %d is missing", producer.ErrSequence, b.Producer().ID)
 		}

@@ -8,7 +8,16 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file writes the batches that append.go has staged, and makes them visible.
+// This file writes the batches that append.go has staged (validated and collected in memory), and then publishes them:
+// it advances the log end offset, so that readers can see them. All of it runs on the log's writer, the goroutine that
+// currently drains the append queue.
+//
+// A write succeeds or fails as a whole. If the disk fills up after two of three staged batches, the segment is
+// truncated to its previous size, the producer state is rolled back, and all three appends fail. Otherwise the retry of
+// a batch that never reached the log would be acknowledged as a duplicate.
+//
+// A published batch is not durable yet. The writer only requests a sync (sync.go), or hands a copy to the log
+// directory's write-ahead journal (journal.go), and goes on with the next appends.
 
 // maxUnsynced is the number of unsynced bytes that triggers a sync, regardless of the flush
 // policy. A segment is synced when it is rolled. If the whole segment were still dirty at that
@@ -33,6 +42,7 @@ func (l *Log) commit() {
 			flushed, sync = l.publish()
 		}
 	}
+	// The sync that follows a segment roll covers this write too.
 	if l.syncRolled() {
 		sync = false
 	}
@@ -59,6 +69,7 @@ func (l *Log) write() error {
 	if err := l.disk.admit(w.bytes, l.mayUseReserve()); err != nil {
 		return err
 	}
+	// The segment has to be opened, so wait if the log directory has reached its limit of descriptors.
 	if s.file.Load() == nil {
 		l.disk.files.await()
 	}
@@ -78,21 +89,22 @@ func (l *Log) write() error {
 	if l.disk.Failed() != nil {
 		return err
 	}
-	// Truncate durably, so that the next write cannot mix with remnants of this one (invariant D6).
+	// The file may contain a part of the failed write. Truncate it durably, so that a crash cannot mix those bytes with
+	// the next write (invariant D6 in doc.go).
 	if cut := h.f.Truncate(s.size); cut != nil {
 		return l.disk.fail(cut)
 	}
-	w.allocated = 0
+	w.allocated = 0 // the truncation has freed the preallocated blocks
 	if cut := h.f.Sync(); cut != nil {
 		return l.disk.fail(cut)
 	}
 	return err
 }
 
-// mayUseReserve reports whether the pending write may use the disk reserve because consumers depend on it:
-// it holds coordinator state (group membership and offset commits), transaction markers, or batches
-// that the leader has already accepted. Writes to a future replica, which has no Notify, are not
-// vital, and neither are copied batches, which their source keeps.
+// mayUseReserve reports whether the pending write may use the free space that is kept in reserve on a nearly full disk.
+// It may if consumers depend on it: it holds coordinator state (group membership and offset commits), only transaction
+// markers, or batches that the leader has already accepted. Writes to a future replica, which has no Notify, may not
+// use the reserve. Neither may copied batches, because their source still has them.
 func (l *Log) mayUseReserve() bool {
 	if l.writer.staged[0].Copied {
 		return false
@@ -118,6 +130,8 @@ func (l *Log) publish() (flushed, sync bool) {
 	s := l.active()
 	from := l.EndOffset()
 	end := w.next
+
+	// Readers see the index entries, epochs, transactions and end offset change in one critical section.
 	l.mu.Lock()
 	s.writing = false
 	records := int64(0)
@@ -128,6 +142,7 @@ func (l *Log) publish() (flushed, sync bool) {
 		s.noteTime(b.MaxTimestamp(), last)
 		s.addIndexLocked(last, s.size, size, int64(l.cfg.IndexInterval))
 		s.size += size
+		// A leader's new epoch is already in memory (setEpoch), but is checkpointed only with its first batch.
 		if l.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) || l.epochs.beginsAt(b.BaseOffset()) {
 			l.sync.epochs = true
 		}
@@ -139,17 +154,21 @@ func (l *Log) publish() (flushed, sync bool) {
 	}
 	l.done = append(l.done, w.done...)
 	l.publishOpenTxns()
+	// Readers that have caught up ask for this offset next. Caching its position saves them an index lookup.
 	l.hintLocked(hint{offset: end, pos: s.size, s: s})
 	l.end.Store(int64(end))
+	// Unless flush.messages is 1, records count as flushed as soon as they are written, as in Kafka.
 	strict := l.cfg.FlushMessages == 1
 	if !strict {
 		flushed = l.raiseLocked(end)
 	}
 	w.unsynced += records
-	// The journal's checkpoints sync the segment too. If they did not count, the partitions of an evenly loaded topic
-	// would all reach maxUnsynced at the same moment, and their syncs would delay the journal.
+	// The journal's checkpoints sync the segment too, so count only the bytes that are still unsynced. Otherwise the
+	// partitions of an evenly loaded topic would all reach maxUnsynced at the same moment, and their syncs would delay
+	// the journal.
 	w.unsyncedBytes = min(w.unsyncedBytes+w.bytes, s.size-s.synced)
 	w.written = true
+	// A file with unsynced data cannot be closed, so a shortage of descriptors also calls for a sync.
 	sync = w.unsynced >= l.cfg.FlushMessages || w.unsyncedBytes >= maxUnsynced || l.disk.files.scarce()
 	spill := len(s.index.tail) >= spillBytes || len(s.times.tail) >= spillBytes
 	l.mu.Unlock()
@@ -159,6 +178,7 @@ func (l *Log) publish() (flushed, sync bool) {
 	journaled := l.journalWrite(from)
 	switch {
 	case journaled:
+		// The journal makes the write durable. The segment is synced only to limit its dirty pages.
 		if sync = w.unsyncedBytes >= maxUnsynced; sync {
 			w.unsynced = 0
 			w.unsyncedBytes = 0
@@ -173,7 +193,8 @@ func (l *Log) publish() (flushed, sync bool) {
 	if spill {
 		l.spillActive()
 	}
-	if !journaled { // no producer waits for a checkpoint's sync, so it may allocate the blocks
+	// Preallocation speeds up the segment's sync. After a journaled write, no producer waits for that sync.
+	if !journaled {
 		l.reserveAhead(s)
 	}
 	return flushed, sync

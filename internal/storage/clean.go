@@ -19,8 +19,12 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// Compaction keeps the newest record of each key. It works on segments that are inactive, below the
-// last stable offset and old enough:
+// This file decides which logs of a log directory are compacted, and when. The broker calls Cleaner.Round periodically.
+//
+// Compaction keeps the newest record of each key: of a=1, b=2, a=3 it removes a=1. It goes through the log from its
+// start, which would be wasteful for a few new records. A log is therefore due only when its dirty section, the part
+// that has not been compacted yet, exceeds min.cleanable.dirty.ratio or is older than max.compaction.lag.ms. Compaction
+// works on segments that are inactive, below the last stable offset and old enough:
 //
 //	start ──── clean ────┬──── dirty ────┬── not yet ──┬─ active ─▶
 //	                 firstDirty      uncleanable
@@ -108,12 +112,13 @@ type Candidate struct {
 	Log     *Log
 	Cleanup Cleanup
 	Stable  model.Offset // the last stable offset
-	// Replicas delays the removal of tombstones and transaction markers. If it is nil, they are
-	// removed as soon as they expire.
+	// Replicas reports how far the other replicas have compacted, which delays the removal of tombstones and
+	// transaction markers (cleanlimit.go). If Replicas is nil, both are removed as soon as they expire.
 	Replicas Replicas
 }
 
-// now returns the time that decides what has expired.
+// now returns the time against which expiry is checked. After a jump of the wall clock, it is the earlier of the times
+// with and without the jump, so that a wrong clock does not expire tombstones.
 func (c *Cleaner) now() time.Time {
 	if c.cfg.Clock == nil {
 		return c.f.disk.now()
@@ -121,8 +126,8 @@ func (c *Cleaner) now() time.Time {
 	return c.cfg.Clock.Earliest()
 }
 
-// Round inspects the logs and compacts those that are due, dirtiest first. It reports whether any
-// of them made progress, in which case another round may find more work.
+// Round inspects the given logs, and compacts each log that is due, dirtiest first. It reports whether any compaction
+// made progress, in which case another round may find more work.
 func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more bool, err error) {
 	type job struct {
 		Candidate
@@ -157,6 +162,7 @@ type Dirtiness struct {
 	Ratio float64 // dirty bytes divided by clean plus dirty bytes
 	Due   bool    // the log should be compacted now
 
+	// The offsets in [first, uncleanable) are dirty and may be compacted.
 	first, uncleanable model.Offset
 	gen                uint32 // Log.gen at the time of inspection
 	replicas           Replicas
@@ -166,6 +172,8 @@ type Dirtiness struct {
 // compaction failed earlier is never due. Neither is a log in another log directory: it may have
 // moved since it was listed, and that directory's cleaner handles it.
 func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time) (Dirtiness, error) {
+	// Compaction also waits while the log is being copied to another log directory (future.go), and while it has lost
+	// records that a repair may restore (lost.go).
 	if !p.Compact || l.logDir != c.f || c.bad[l] != nil || l.usable() != nil || l.copying.Load() > 0 ||
 		l.Loss() != nil {
 		return Dirtiness{}, nil
@@ -177,12 +185,15 @@ func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time)
 		return Dirtiness{}, nil
 	}
 	late, dirty, err := c.lags(l, dirty, p, now)
+	// A read that raced with the removal of segments, or with closing the log, is no sign of corruption.
 	if err != nil && (l.changedSince(gen) || !l.alive.Load()) {
 		return Dirtiness{}, nil
 	}
 	if err != nil {
 		return Dirtiness{}, l.readError(nil, fmt.Errorf("inspecting %s for compaction: %w", l.dir, err))
 	}
+
+	// Stop before the last stable offset, because the records above it may still be aborted or truncated.
 	bytes := int64(0)
 	for _, v := range dirty {
 		if v.next > stable { // whole segments only
@@ -199,8 +210,9 @@ func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time)
 	return d, nil
 }
 
-// parts returns the total size of the segments that start below the offset first, and the list of
-// inactive segments from the one that contains that offset onward.
+// parts divides the inactive segments at first, the first dirty offset. clean is the total size of the segments that
+// start below it. dirty lists the segment that contains first and all later inactive segments. gen is the log's
+// generation, which changes when segments are removed or truncated.
 func (l *Log) parts(first model.Offset) (gen uint32, clean int64, dirty []view) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -298,6 +310,7 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 		c.bad[l] = err
 		err = fmt.Errorf("compaction of %s failed and will not be retried until the node restarts: %w", l.dir, err)
 	}
+	// Closed logs no longer count as uncleanable.
 	for x := range c.bad {
 		if !x.alive.Load() {
 			delete(c.bad, x)
@@ -318,6 +331,7 @@ func (f *LogDir) cleanedPoint(tp model.TopicPartition) model.Offset {
 // firstDirty returns the offset at which compaction of the log resumes.
 func (f *LogDir) firstDirty(l *Log) model.Offset {
 	at := f.cleanedPoint(l.tp)
+	// The checkpoint can lie outside the log, for example after retention has deleted the compacted part.
 	if start := l.StartOffset(); at < start || at > l.EndOffset() {
 		return start
 	}

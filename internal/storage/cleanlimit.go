@@ -9,24 +9,28 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A tombstone or a transaction marker gives earlier records their meaning. Each replica compacts on
-// its own, and a follower copies from whichever replica leads. A replica may therefore remove a
-// tombstone or a marker only when no replica still has the records that depend on it. That every
-// replica has fetched it is not enough: a new replica could copy the old value from one leader, and
-// then continue with another leader that has removed the tombstone.
+// This file decides when compaction may remove a tombstone or a transaction marker. Its delete horizon, a time that an
+// earlier compaction has stored in its batch, must have passed. In addition, no replica may still have the records that
+// the tombstone deletes or that the marker commits or aborts.
+//
+// The second rule is needed because each replica compacts on its own. Say that replicas A and B both have k=1 and a
+// later tombstone for k. A removes both, while B has not compacted yet. A new replica copies k=1 from leader B, and
+// then the leadership moves to A. The new replica never receives the tombstone, and keeps k=1 for ever. So it is not
+// enough that every replica has fetched a tombstone: every replica must have compacted past it.
 
 // Replicas represents the other replicas of a log that is being compacted.
 type Replicas interface {
-	// CleanedOffset returns an offset below which all of them have compacted their logs, or
-	// model.NoOffset if that is unknown.
+	// CleanedOffset returns an offset below which all other replicas have compacted their logs, or model.NoOffset if
+	// that is unknown.
 	CleanedOffset(ctx context.Context) model.Offset
-	// Held reports how many expired tombstones and markers a compaction has kept for their sake.
+	// Held is called after a compaction with the number of expired tombstones and markers that were kept because of the
+	// other replicas.
 	Held(records int64)
 }
 
-// CleanedOffset returns the offset below which the log has been compacted: the log has no record
-// that a record below this offset replaces or deletes. It returns model.NoOffset for an incomplete
-// log, which may yet be restored from a replica that has such records.
+// CleanedOffset returns the offset below which the log has been compacted. Every value that was overwritten or deleted
+// by a record below this offset has been removed. It returns model.NoOffset for a log that has lost records, because a
+// repair may copy such values back from another replica.
 func (l *Log) CleanedOffset() model.Offset {
 	if l.logDir == nil || l.usable() != nil || l.Loss() != nil {
 		return model.NoOffset
@@ -61,13 +65,14 @@ func (x removalLimit) allows(b batch.Batch) bool {
 	return !x.limited || b.LastOffset() < x.tombstones
 }
 
-// horizonSlack is how far a delete horizon may exceed the one that would be set now. A later horizon
+// horizonSlack is how much later a stored delete horizon may be than a horizon that is set now. A horizon beyond that
 // was set by a clock that was ahead, or with a longer delete.retention.ms, and is replaced.
 const horizonSlack = 24 * time.Hour
 
 // horizon returns the delete horizon for a batch that needs one.
 func (r *rules) horizon() int64 {
 	from := max(r.now, r.horizonFrom)
+	// An unlimited delete.retention.ms must not overflow into the past.
 	if r.deleteRetention >= math.MaxInt64-from {
 		return math.MaxInt64
 	}
@@ -79,5 +84,5 @@ func (r *rules) hasHorizon(b batch.Batch) bool {
 	return b.HasHorizon() && b.BaseTimestamp()-horizonSlack.Milliseconds() <= r.horizon()
 }
 
-// expired reports whether the batch's delete horizon has passed.
+// expired reports whether the batch's delete horizon, which is stored in place of its base timestamp, has passed.
 func (r *rules) expired(b batch.Batch) bool { return b.HasHorizon() && b.BaseTimestamp() <= r.now }

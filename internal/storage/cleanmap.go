@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// To drop the record a=1 at offset 5, compaction must know that the key a occurs again at offset 90. Its first pass
+// (cleanpass.go) therefore enters the keys of the uncompacted records in a keyMap, and its second pass looks up each
+// record. The map is limited to log.cleaner.dedupe.buffer.size. If it fills up, the rest of the log is left for the
+// next compaction.
+
 // keyMap maps each key to the offset of its newest record, for compaction. It stores only 128-bit
 // hashes, so an entry takes 24 bytes regardless of key length, and colliding keys would count as
 // one. The hash is cryptographic, so an attacker cannot craft a collision to delete another key's
@@ -51,6 +56,8 @@ func hashKey(key []byte) (a, b uint64) {
 
 // find returns the slot that holds the key, or the empty slot where it belongs.
 func (m *keyMap) find(a, b uint64) *keySlot {
+	// The high word of the product maps the hash to a slot without a division. The loop ends because the load factor is
+	// below 1, so some slot is always empty.
 	i, _ := bits.Mul64(a, uint64(len(m.slots)))
 	for {
 		s := &m.slots[i]
@@ -67,6 +74,7 @@ func (m *keyMap) find(a, b uint64) *keySlot {
 func (m *keyMap) put(key []byte, offset model.Offset) bool {
 	a, b := hashKey(key)
 	s := m.find(a, b)
+	// Only a new key needs a slot, so a full map still accepts updates.
 	if s.next == 0 {
 		if m.used >= int(m.load*float64(len(m.slots))) {
 			if len(m.slots) >= m.limit {

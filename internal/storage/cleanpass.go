@@ -15,14 +15,23 @@ import (
 	"ottla.dev/ottla/internal/storage/scan"
 )
 
+// This file runs one compaction of one log, for Cleaner.Clean. A record can be dropped only if its key occurs again
+// later, so there are two passes. For the records a=1, b=2, a=3 at offsets 0 to 2, the first pass (fill) learns that
+// the newest offsets of a and b are 2 and 1. The second pass (rewrite) copies the segments without offset 0, and swaps
+// the copies in (cleanswap.go). cleanrule.go decides about each batch.
+//
+// Both passes run while the log is in use. If a truncation removed a=3 in the meantime, dropping a=1 would lose the
+// key. A compaction therefore remembers Log.gen, which changes whenever segments are removed or truncated, and gives up
+// with errMoved if anything else has changed it.
+
 // cleaning holds the state of one compaction of one log.
 type cleaning struct {
 	c        *Cleaner
 	l        *Log
 	p        Cleanup
 	now      time.Time
-	from, to model.Offset
-	replicas Replicas // may be nil
+	from, to model.Offset // the dirty offsets that may be compacted
+	replicas Replicas     // may be nil
 
 	rules
 	builder *batch.Builder
@@ -31,20 +40,25 @@ type cleaning struct {
 	gen       uint32       // last observed Log.gen
 	nextDirty model.Offset // the log's first dirty offset after this compaction
 
-	read, written, uncharged int64 // bytes
+	// These fields count bytes. The uncharged bytes have not been passed to the throttle yet.
+	read, written, uncharged int64
 }
 
+// do runs both passes, and then checkpoints the offset at which the next compaction starts.
 func (r *cleaning) do(ctx context.Context) error {
 	l := r.l
 	if err := l.usable(); err != nil {
 		return err
 	}
-	if l.hasGuard() { // the journal may have entries for the segments that will be replaced
+	// The write-ahead journal may have entries for the segments that will be replaced. Revoke them, or a replay after a
+	// crash would write old batches into the new segments.
+	if l.hasGuard() {
 		if err := l.doHere(func() error { return l.leaveJournal(true) }); err != nil {
 			return err
 		}
 	}
-	// Sync the log, so that the recovery point covers the whole range.
+	// Sync the log and checkpoint a recovery point above the whole range. Recovery would otherwise mistake the gaps
+	// between compacted segments for lost data (invariant D9 in doc.go).
 	if err := l.await(ctx, l.wantSync(true)); err != nil {
 		return err
 	}
@@ -58,6 +72,8 @@ func (r *cleaning) do(ctx context.Context) error {
 	if err := r.c.f.write(format.RecoveryName); err != nil {
 		return err
 	}
+
+	// The first pass reads only the dirty offsets.
 	if err := r.prepare(); err != nil {
 		return err
 	}
@@ -67,6 +83,9 @@ func (r *cleaning) do(ctx context.Context) error {
 	if err := r.fill(ctx); err != nil {
 		return fmt.Errorf("first pass: %w", err)
 	}
+
+	// The second pass starts at the beginning of the log, because a dirty record can replace a record that an earlier
+	// compaction has kept.
 	groups, err := r.groups()
 	if err != nil {
 		return err
@@ -79,6 +98,7 @@ func (r *cleaning) do(ctx context.Context) error {
 		return err
 	}
 	r.txns = newTxnRules(aborted)
+	// Go from the oldest group to the newest, so that an interruption never leaves a value without its tombstone.
 	for _, g := range groups {
 		if err := r.rewrite(ctx, g); err != nil {
 			return fmt.Errorf("second pass, segment %d: %w", g[0].base, err)
@@ -97,6 +117,8 @@ func (r *cleaning) verifyAborted(ctx context.Context, aborted []format.AbortedTx
 	wrong := error(nil)
 	for _, s := range r.within(aborted[0].First, r.to) {
 		err := r.each(ctx, s, func(b batch.Batch) error {
+			// According to the index, this producer's transaction is aborted. Its next marker must then be an abort
+			// marker at the offset that the index gives.
 			if t := txns.open[b.Producer().ID]; t != nil && t.data && b.Control() {
 				kind, _, ok := r.l.marker(b)
 				if ok && (kind == batch.Commit || kind == batch.Abort && t.Last != b.LastOffset()) {
@@ -139,6 +161,7 @@ func (r *cleaning) prepare() error {
 	if err != nil {
 		return err
 	}
+	// The last batch of each producer must be kept. Only the log's writer may read the producer state.
 	return r.l.do(func(l *Log) error {
 		for _, p := range l.producers.Snapshot() {
 			r.last[p.Producer.ID] = producerTail{data: p.LastOffset, epoch: p.Producer.Epoch}
@@ -147,7 +170,7 @@ func (r *cleaning) prepare() error {
 	})
 }
 
-// within lists the log's segments that have offsets in [from, to).
+// within lists the log's inactive segments that have offsets in [from, to).
 func (r *cleaning) within(from, to model.Offset) []*segment {
 	l := r.l
 	l.mu.Lock()
@@ -172,6 +195,7 @@ func (r *cleaning) fill(ctx context.Context) error {
 			if b.LastOffset() < r.from {
 				return nil
 			}
+			// An aborted record must not replace a committed record with the same key, so it stays out of the map.
 			obsolete := r.txns.observe(r.codecs, b)
 			if !obsolete && !b.Control() {
 				for rec, err := range r.codecs.Records(b, 0) {
@@ -181,6 +205,7 @@ func (r *cleaning) fill(ctx context.Context) error {
 					if rec.Key == nil || rec.Offset < r.from {
 						continue
 					}
+					// If the map is full, this record is where the next compaction continues.
 					if full = !r.keys.put(rec.Key, rec.Offset); full {
 						end = rec.Offset
 						return errStop
@@ -210,6 +235,9 @@ func (r *cleaning) each(ctx context.Context, s *segment, f func(b batch.Batch) e
 		return r.segmentError(s, err)
 	}
 	defer h.unpin()
+
+	// No CRC covers a batch's base offset or leader epoch, so the scanner compares both with the log's state. The
+	// epochs are cloned because the scan runs without the lock.
 	l.mu.Lock()
 	want := l.expectLocked()
 	limit := l.limit(l.findLocked(s.base))
@@ -264,7 +292,8 @@ func (r *cleaning) segmentError(s *segment, err error) error {
 	return err
 }
 
-// throttle charges n bytes to the throttle, and returns an error if ctx is canceled.
+// throttle counts n bytes of I/O, and charges them to the cleaner's Throttle in steps of 64 KiB. It returns an error if
+// ctx is canceled.
 func (r *cleaning) throttle(ctx context.Context, n int64) error {
 	const step = 64 << 10
 	if r.uncharged += n; r.uncharged < step {
@@ -299,6 +328,8 @@ func (r *cleaning) groups() ([][]*segment, error) {
 			return nil, err
 		}
 		n := len(groups)
+		// The sizes are from before the compaction. The last condition keeps every offset within the 31 bits that an
+		// index entry has for the distance from the base offset.
 		joins := n > 0 && bytes+s.size <= int64(cfg.SegmentBytes) && index+i <= int64(cfg.IndexBytes) &&
 			times+t <= int64(cfg.IndexBytes) && int64(end-1-groups[n-1][0].base) <= math.MaxInt32
 		if joins {
@@ -328,7 +359,7 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	l.mu.Lock()
 	interval := int64(l.cfg.IndexInterval)
 	l.mu.Unlock()
-	changed := len(group) > 1
+	changed := len(group) > 1 // merging segments is worthwhile even if every record stays
 	r.txns.index = func(t format.AbortedTxn) { o.txns = append(o.txns, t) }
 	for _, s := range group {
 		err := r.each(ctx, s, func(b batch.Batch) error {
@@ -356,6 +387,8 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	if !changed && len(o.txns) == r.entries(group[0]) { // the segment is unchanged
 		return nil
 	}
+
+	// The new segment keeps the modification time, which retention uses if the records have no timestamps.
 	mod, err := l.SegmentModified(group[len(group)-1].base)
 	if err != nil {
 		return r.segmentError(group[len(group)-1], err)
@@ -366,11 +399,13 @@ func (r *cleaning) rewrite(ctx context.Context, group []*segment) (err error) {
 	if err = o.replace(group, r.gen); err == nil {
 		r.gen = o.gen
 	}
+	// After any other error the swap may be half done, and the next open of the log needs the files.
 	drop = errors.Is(err, errMoved) || errors.Is(err, ErrClosed) || errors.Is(err, ErrFull)
 	return err
 }
 
-// entries returns the number of aborted transactions in a segment's transaction index.
+// entries returns the number of aborted transactions in a segment's transaction index, or -1 if the index cannot be
+// read.
 func (r *cleaning) entries(s *segment) int {
 	txns, err := r.l.readTxns(s)
 	if err != nil {

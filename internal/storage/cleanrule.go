@@ -6,9 +6,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// The compaction rules are applied to each batch in log order. Offsets and timestamps never change.
-// A batch keeps its first and last offset, and therefore its sequence numbers, even if records are
-// removed:
+// This file decides which batches and records compaction keeps. It does no I/O: cleanpass.go passes it each batch in
+// log order, after it has filled the key map with the newest offset of each key.
+//
+// Keeping only the newest value of each key is not enough. For example, a consumer that has read k=1 must get time to
+// read the tombstone for k, and a replica that rebuilds its producer state must still find each producer's last
+// sequence number. The rules are Kafka's. Offsets and timestamps never change. A batch keeps its first and last offset,
+// and therefore its sequence numbers, even if records are removed:
 //
 //   - A record is kept if no later record has its key. Records without a key are removed. All
 //     records from upper on are kept, because the key map does not cover them.
@@ -36,13 +40,13 @@ const (
 type rules struct {
 	codecs          *batch.Codecs
 	keys            *keyMap
-	upper           model.Offset // the key map covers the offsets below this one
+	upper           model.Offset // the key map covers the offsets below upper
 	end             model.Offset // end of the cleanable range, at least upper; may be the log end offset
 	now             int64        // milliseconds; decides which delete horizons have passed
-	horizonFrom     int64        // milliseconds; new delete horizons count from now or stamp, whichever is later
+	horizonFrom     int64        // milliseconds; new delete horizons count from here if it is later than now
 	limit           removalLimit
-	deleteRetention int64 // delete.retention.ms
-	last            map[int64]producerTail
+	deleteRetention int64                  // delete.retention.ms
+	last            map[int64]producerTail // by producer ID
 	txns            txnRules
 
 	keep    []bool // which records of the current batch are kept
@@ -53,15 +57,16 @@ type rules struct {
 
 // producerTail identifies the batch from which a producer's state is rebuilt.
 type producerTail struct {
-	data  model.Offset // last offset of its last batch; NoOffset if there is none in this epoch
+	data  model.Offset // last offset of the producer's last data batch; NoOffset if this epoch has none
 	epoch int16
 }
 
-// decideBatch returns the verdict for the next batch. With rebuildBatch, r.keep marks the records to
-// keep.
+// decideBatch returns the action for the next batch. With rebuildBatch, r.keep marks the records to keep, and
+// newHorizon reports whether the batch must get a delete horizon.
 func (r *rules) decideBatch(b batch.Batch) (v batchAction, newHorizon bool, err error) {
 	obsolete := r.txns.observe(r.codecs, b) // aborted data, or a marker with no data left
 	removed := obsolete
+	// Aborted data is removed at once. A marker also waits for its delete horizon and for the other replicas.
 	if b.Control() {
 		removed = obsolete && r.expired(b)
 		if removed && !r.limit.allows(b) {
@@ -79,7 +84,7 @@ func (r *rules) decideBatch(b batch.Batch) (v batchAction, newHorizon bool, err 
 	r.dropped += int64(b.Count()) - int64(kept)
 	newHorizon = !r.hasHorizon(b) && (tombstones || b.Control() && obsolete)
 	switch {
-	case kept == 0 && r.needed(b) && b.Count() == 0:
+	case kept == 0 && r.needed(b) && b.Count() == 0: // the batch is already empty
 		return keepBatch, false, nil
 	case kept == 0 && r.needed(b):
 		return emptyBatch, false, nil
@@ -113,6 +118,7 @@ func (r *rules) records(b batch.Batch) (kept int, tombstones bool, err error) {
 	return kept, tombstones && !b.Control(), nil
 }
 
+// stays reports whether compaction keeps a record of a data batch.
 func (r *rules) stays(rec *batch.Record, dropTombstones bool) bool {
 	switch {
 	case rec.Offset >= r.upper:
@@ -120,7 +126,7 @@ func (r *rules) stays(rec *batch.Record, dropTombstones bool) bool {
 	case rec.Key == nil:
 		r.keyless++
 		return false
-	case rec.Offset < r.keys.get(rec.Key):
+	case rec.Offset < r.keys.get(rec.Key): // a later record has the same key
 		return false
 	}
 	return rec.Value != nil || !dropTombstones
@@ -139,6 +145,7 @@ func (r *rules) needed(b batch.Batch) bool {
 	case last.data != model.NoOffset:
 		return b.LastOffset() == last.data
 	}
+	// The producer has no data in its current epoch, so only a marker records that epoch.
 	return b.Control() && by.Epoch == last.epoch // fences older epochs
 }
 
@@ -165,6 +172,7 @@ func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v batchAction, newHoriz
 			i++
 		}
 	}
+	// In these cases the records do not determine the batch's largest timestamp.
 	if v == emptyBatch || b.LogAppendTime() {
 		w.SetMaxTimestamp(b.MaxTimestamp())
 	}
@@ -180,6 +188,7 @@ type txnRules struct {
 	index     func(t format.AbortedTxn) // called for each aborted transaction that still had data; may be nil
 }
 
+// txnOpen is an aborted transaction whose marker has not been read yet.
 type txnOpen struct {
 	format.AbortedTxn
 	data bool // a data batch of the transaction was seen
@@ -208,10 +217,13 @@ func (t *txnRules) observe(c *batch.Codecs, b batch.Batch) (obsolete bool) {
 		t.open[id].data = true
 		return true
 	}
+
+	// Compaction stays below the last stable offset, so a transaction that was not aborted is committed.
 	t.committed[id] = struct{}{}
 	return false
 }
 
+// marker is the part of observe for a control batch of the producer id.
 func (t *txnRules) marker(c *batch.Codecs, b batch.Batch, id int64) (obsolete bool) {
 	if b.Count() == 0 { // emptied by an earlier compaction
 		return true
@@ -227,6 +239,8 @@ func (t *txnRules) marker(c *batch.Codecs, b batch.Batch, id int64) (obsolete bo
 	case batch.Abort:
 		a := t.open[id]
 		delete(t.open, id)
+		// A reader may still hold the aborted records that this compaction removes, so the marker and its index entry
+		// stay for now.
 		if a != nil && a.data {
 			if t.index != nil {
 				t.index(a.AbortedTxn)

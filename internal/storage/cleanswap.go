@@ -16,8 +16,9 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Compaction replaces a group of adjacent segments with one new segment. Its files are renamed in
-// these steps, where B is the base offset of the first segment:
+// Compaction replaces a group of adjacent segments with one new segment, for example 0.log and 100.log with a new
+// 0.log. No single rename can do that, and a crash halfway must leave neither missing nor duplicated offsets. The files
+// are therefore renamed in these steps, where B is the base offset of the first segment:
 //
 //	1. B.log.cleaned …    written; the files and then the directory are synced
 //	2. B.log.swap …       renamed and synced. This is the commit point: after a crash,
@@ -40,7 +41,7 @@ type output struct {
 	s       *segment
 	pins    []*handle // all open files, the .log file first
 	h       *handle   // the .log file
-	buf     []byte    // not written yet
+	buf     []byte    // batches that have not been written to the file yet
 	bufSize int       // size at which buf is flushed
 	txns    []format.AbortedTxn
 	gen     uint32 // Log.gen after the segment was swapped in
@@ -52,6 +53,7 @@ var errLarge = errors.New("a compacted segment would be larger than 2 GiB")
 // outputFiles are the suffixes of a segment's files, in the order of their renaming.
 var outputFiles = [...]string{format.LogSuffix, format.IndexSuffix, format.TimeSuffix, format.TxnSuffix}
 
+// newOutput creates the .cleaned file of a segment. room is the size of the write buffer.
 func newOutput(l *Log, base model.Offset, room int) (*output, error) {
 	o := &output{l: l, s: newSegment(base, l.disk.now().UnixMilli()), bufSize: room}
 	o.s.index.count = 0
@@ -104,7 +106,8 @@ func (o *output) flush() error {
 	return err
 }
 
-// finish completes and syncs the files under their .cleaned names.
+// finish completes and syncs the files under their .cleaned names (step 1 of the swap). mod becomes the modification
+// time of the .log file.
 func (o *output) finish(mod time.Time) error {
 	s := o.s
 	l := o.l
@@ -112,6 +115,7 @@ func (o *output) finish(mod time.Time) error {
 		return err
 	}
 	s.synced = s.size
+	// The time index of an inactive segment must end with the segment's largest timestamp.
 	if s.size > 0 {
 		s.addTimeLocked()
 	}
@@ -160,8 +164,8 @@ func (o *output) finish(mod time.Time) error {
 // has reports whether the segment has a file with this suffix.
 func (o *output) has(suffix string) bool { return suffix != format.TxnSuffix || len(o.txns) > 0 }
 
-// close unpins the files. If drop is set, it also removes those that are still named .cleaned, as
-// opening the log would.
+// close unpins the files. If drop is set, it also removes the files that are still named .cleaned, as opening the log
+// would.
 func (o *output) close(drop bool) {
 	for _, h := range o.pins {
 		h.unpin()
@@ -178,10 +182,9 @@ func (o *output) close(drop bool) {
 	}
 }
 
-// replace puts o in the place of the segments of group. It returns errMoved if the log's segments have
-// changed since gen, because records may have been dropped in favor of newer ones that no longer
-// exist. Nothing has changed after errMoved or ErrClosed. Any other error fails the log directory or, if
-// files have vanished, only the log. The next open completes or rolls back the swap.
+// replace puts o in the place of the segments of group. gen is the value of Log.gen on which the compaction is based.
+// Nothing has changed after errMoved, ErrClosed or ErrFull. Any other error fails the log directory or, if files have
+// vanished, only the log. The next open then completes or rolls back the swap.
 func (o *output) replace(group []*segment, gen uint32) error {
 	l := o.l
 	return l.doHere(func() error {
@@ -190,6 +193,8 @@ func (o *output) replace(group []*segment, gen uint32) error {
 		}
 		l.mu.Lock()
 		i := slices.Index(l.segments, group[0])
+		// If the segments have changed, the output may lack records that were dropped in favor of newer records which
+		// no longer exist. A move to another log directory that has started since also forbids the swap (future.go).
 		moved := l.gen != gen || l.copying.Load() > 0
 		l.mu.Unlock()
 		if moved {
@@ -206,8 +211,7 @@ func (o *output) replace(group []*segment, gen uint32) error {
 	})
 }
 
-// rename renames the new segment's files with the given suffixes, replacing the extension in from
-// (such as .cleaned) with the one in to (such as .swap).
+// rename changes the extension of the new segment's files with the given suffixes, for example from .cleaned to .swap.
 func (o *output) rename(from, to string, suffixes ...string) error {
 	for _, suffix := range suffixes {
 		if !o.has(suffix) {
@@ -260,6 +264,8 @@ func (o *output) swapIn(group []*segment, i int) error {
 	if err := l.disk.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
+	// Rename the .log file durably before its indexes. After a crash, indexes next to a .log.swap file would be taken
+	// for the old segment's indexes and removed.
 	if err := errors.Join(o.rename(format.SwapSuffix, "", format.LogSuffix), l.disk.fs.SyncDir(l.dir)); err != nil {
 		return err
 	}

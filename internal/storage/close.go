@@ -8,6 +8,16 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file has the three ways in which a log gives up its files and memory:
+//
+//   - Close, for example at shutdown, writes the indexes and a producer snapshot, so that the next start need not scan
+//     the log.
+//   - releaseIdle is for a log that has had no recent appends. The log stays usable. Without it, a node with 50,000
+//     quiet partitions would keep buffers and preallocated disk blocks for each of them.
+//   - abort closes a log whose state is not worth saving, for example because it is being deleted.
+//
+// Each goes through the log's append queue (doHere), so it runs after the earlier appends and never during a write.
+
 // Close writes and syncs the state that makes the next start fast, and closes the log's files.
 // Later appends fail with ErrClosed. Logs in a LogDir are closed by LogDir.Close.
 func (l *Log) Close() error {
@@ -21,6 +31,7 @@ func (l *Log) Close() error {
 		}
 		err = cmp.Or(l.leaveJournal(false), err)
 		l.mu.Lock()
+		// Only a log that was written out completely may report its end offset as its recovery point.
 		l.sync.sealed = err == nil
 		l.mu.Unlock()
 		l.alive.Store(false)
@@ -59,8 +70,8 @@ func (l *Log) releaseIdle() error {
 	})
 }
 
-// writeOut writes the buffered index entries, releases preallocated blocks and syncs the log. If
-// final is set, it also writes the last time index entry and a producer snapshot.
+// writeOut writes the buffered index entries, releases preallocated blocks and syncs the log. If final is set, it also
+// ends the time index with the segment's largest timestamp, and writes a producer snapshot.
 func (l *Log) writeOut(final bool) error {
 	s := l.active()
 	l.mu.Lock()
@@ -69,6 +80,7 @@ func (l *Log) writeOut(final bool) error {
 		l.sync.completed < l.sync.requested || // a queued sync job would find the log closed
 		final && s.maxTime > s.lastTime
 	l.mu.Unlock()
+	// A log with nothing to save costs no I/O, which matters when a node stops with thousands of idle logs.
 	if !busy && (!final || l.noProducers || l.snapshot >= l.EndOffset() || s.size == 0) {
 		return nil
 	}
@@ -100,6 +112,7 @@ func (l *Log) retire() {
 	l.disk.unregister(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// No job will serve the pending sync requests, so release the goroutines that wait for them.
 	l.sync.completed = l.sync.requested
 	l.wakeLocked()
 	closeAll(l.dropSparesLocked())
@@ -116,15 +129,18 @@ func (l *Log) retire() {
 	}
 }
 
-// abort closes the log without writing anything. It is used when the log is being deleted or its
-// log directory has failed.
+// abort closes the log without writing its indexes or a snapshot. It is used when the log is being deleted or its log
+// directory has failed.
 func (l *Log) abort() error {
 	return l.doHere(func() error {
 		l.repair.cancelRetry()
 		if !l.alive.Load() {
 			return errors.Join(ErrClosed)
 		}
-		_ = l.leaveJournal(false) // a stray keeps its records, and a crash may undo a deletion
+		// Records that are durable only in the write-ahead journal must still be synced to the segments: a log that is
+		// set aside as a stray keeps its records, and a crash may undo a deletion. An error here has already failed the
+		// log directory.
+		_ = l.leaveJournal(false)
 		l.markClosed()
 		return nil
 	})

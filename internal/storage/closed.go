@@ -15,14 +15,21 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file gives tiered storage (internal/tier) access to a log's closed segments, which are all segments except the
+// active one. The uploader lists them with Segments, and reads each with OpenClosed.
+//
+// After an upload the local segment may be deleted, so corruption that was copied to the object store would become
+// permanent. OpenClosed therefore verifies every batch first. It also returns the aborted transactions and the producer
+// state, which the segment's own bytes do not determine: a transaction that starts in one segment may be aborted in the
+// next.
+
 // SegmentInfo describes one segment of a log.
 type SegmentInfo struct {
 	Base, End model.Offset // End is the next segment's base offset, or the log end offset
 	Size      int64
 }
 
-// Segments returns the segments from the log start offset on. The last one is the active segment.
-// It does no I/O.
+// Segments returns the segments from the log start offset on, ending with the active segment. It does no I/O.
 func (l *Log) Segments() []SegmentInfo {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -36,7 +43,8 @@ func (l *Log) Segments() []SegmentInfo {
 	return infos
 }
 
-// viewOf returns a view of the segment with the given base offset.
+// viewOf returns the current size and end offset of the segment with the given base offset. The error is errMoved if
+// the log has no such segment.
 func (l *Log) viewOf(base model.Offset) (view, error) {
 	for range maxRetries {
 		l.mu.Lock()
@@ -69,7 +77,8 @@ func (l *Log) SegmentModified(base model.Offset) (time.Time, error) {
 	return info.ModTime(), nil
 }
 
-// Expired returns the log start offset that Expire would set, or NoOffset if it would set none.
+// Expired returns the offset to which retention (Expire) would advance the log start offset, or NoOffset if no segment
+// has expired. It does not advance the offset.
 func (l *Log) Expired(c Cleanup, now time.Time, high model.Offset) (model.Offset, error) {
 	if !c.Delete || c.RetentionMs < 0 && c.RetentionBytes < 0 {
 		return model.NoOffset, nil
@@ -81,7 +90,8 @@ func (l *Log) Expired(c Cleanup, now time.Time, high model.Offset) (model.Offset
 	return p.to, err
 }
 
-// Roll closes the active segment, if that still has the given base offset and is not empty.
+// Roll closes the active segment and starts a new segment. It does nothing if the active segment is empty, or no longer
+// has the given base offset because the log has rolled in the meantime.
 func (l *Log) Roll(base model.Offset) error {
 	return l.doHere(func() error {
 		if err := l.usable(); err != nil {
@@ -97,12 +107,12 @@ func (l *Log) Roll(base model.Offset) error {
 	})
 }
 
-// ClosedSegment is the verified tail of a closed segment, with the state that a copy of it needs.
-// It stays readable until Close, even if the segment is deleted.
+// ClosedSegment holds the verified batches of a closed segment from some offset on, with the state that must accompany
+// a copy of them. It stays readable until Close, even if the segment is deleted.
 type ClosedSegment struct {
 	*io.SectionReader // the batches
 
-	Aborted   []format.AbortedTxn    // those that overlap the batches
+	Aborted   []format.AbortedTxn    // the aborted transactions that overlap the batches
 	Producers []format.ProducerEntry // as of the end of the segment
 
 	file vfs.File
@@ -111,9 +121,9 @@ type ClosedSegment struct {
 // Close releases the segment's file.
 func (c *ClosedSegment) Close() error { return c.file.Close() }
 
-// OpenClosed verifies the closed segment with the given base offset as a scrub does, and returns its
-// batches from the one that contains from, calling visit with each of them. The segment must end at
-// or below the last stable offset, or the list of aborted transactions may be incomplete.
+// OpenClosed verifies the batches and indexes of the closed segment with the given base offset. It returns the batch
+// that contains the offset from and all later batches of the segment, and calls visit with each of them. The segment
+// must end at or below the last stable offset, or the list of aborted transactions may be incomplete.
 //
 // It returns ErrCorrupt if the segment is corrupt, or if its records or their markers may be lost.
 func (l *Log) OpenClosed(
@@ -136,6 +146,8 @@ func (l *Log) OpenClosed(
 			_ = file.Close()
 		}
 	}()
+
+	// The whole segment is verified, but the batches before from are left out of the result.
 	var skipped int64
 	err = scrub.verifyFile(ctx, file, func(b batch.Batch) {
 		if b.NextOffset() <= from {
@@ -154,19 +166,22 @@ func (l *Log) OpenClosed(
 	if c.Producers, err = l.ProducersAt(v.next); err != nil {
 		return nil, fmt.Errorf("reading the producer state at offset %d of %s: %w", v.next, l.dir, err)
 	}
-	// A repair or a deletion in the meantime may have replaced what was read.
+	// No lock was held during the reads, so a repair or a deletion may have replaced the segment.
 	if now, err := l.viewOf(base); err != nil || now.s != v.s || now.size != v.size {
 		return nil, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
 	}
 	return c, l.undecided.decidedIn(l, from, v.next)
 }
 
-// ProducersAt returns the producer state before the offset end. A roll leaves a snapshot at each segment
-// boundary. Without a valid one, the log is replayed from an earlier one.
+// ProducersAt returns the producer state after the records below the offset end. That usually takes one read, because a
+// roll leaves a snapshot at each segment boundary.
 func (l *Log) ProducersAt(end model.Offset) ([]format.ProducerEntry, error) {
 	if entries, ok, err := readSnapshot(l.disk.fs, l.dir, end); ok || err != nil {
 		return entries, err
 	}
+
+	// There is no valid snapshot at end. Load the newest valid snapshot before it, if any, and replay the batches in
+	// between.
 	all, err := listSnapshots(l.disk.fs, l.dir)
 	if err != nil {
 		return nil, err
@@ -195,8 +210,8 @@ func (l *Log) ProducersAt(end model.Offset) ([]format.ProducerEntry, error) {
 	return state.FullSnapshot(), nil
 }
 
-// basesOver returns the base offsets of the segments that overlap [from, end). Unlike Segments, it includes
-// those below the log start offset that are not deleted yet.
+// basesOver returns the base offsets of the segments that overlap [from, end). Unlike Segments, it includes segments
+// below the log start offset that are not deleted yet.
 func (l *Log) basesOver(from, end model.Offset) (bases []model.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

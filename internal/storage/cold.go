@@ -6,8 +6,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A disk counts as having writers for writersWindow after each sync. The commits of a consumer, which come every few
-// seconds, thus slow its own reads little.
+// A consumer that reads a topic from its beginning fills the disk's queue with reads, and every sync, for which a
+// producer is waiting, queues up behind them. This file detects when that can happen: the records are old enough that
+// they may have left the page cache (Log.Cold), and the disk has recently synced a write. Log.Read marks such a chunk
+// (Chunk.Competes), and the broker pauses while it sends the chunk to a consumer. Without writers, the consumer reads
+// at full speed.
+
+// writersWindow is how long after each sync a disk counts as having writers. It is short because a consumer's offset
+// commits cause syncs too. They come only every few seconds, so they do little to slow down that consumer's own reads.
 const writersWindow = 500 * time.Millisecond
 
 // noteWriter notes that a sync has just ended.

@@ -11,6 +11,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file removes partitions from a log directory. Unlinking the files of a large log takes long, and a topic with
+// the same name may be created right after the deletion. The directory orders-0 is therefore first renamed to
+// orders-0.HEX-delete, as in Kafka, which frees the name in one step. unlink.go removes the files later.
+//
+// A stray, which is a partition that the cluster metadata does not assign to this node, is renamed to
+// orders-0.HEX-stray instead. Its files stay until an operator removes them.
+
 // Delete closes a log and deletes its partition directory, which is renamed immediately and removed
 // after file.delete.delay.ms. A crash may undo the rename, in which case applying the cluster
 // metadata deletes the directory again.
@@ -87,7 +94,7 @@ func (f *LogDir) withdraw(l *Log) error {
 	if err != nil && !errors.Is(err, ErrClosed) {
 		return err
 	}
-	if n := l.next.Load(); n != nil && n.logDir == f { // Recover has replaced the log
+	if n := l.next.Load(); n != nil && n.logDir == f { // a repair has reopened the partition as a new Log
 		return ErrClosed
 	}
 	l.retire()
@@ -103,6 +110,7 @@ func (f *LogDir) closeUnused(l *Log) {
 	defer f.mu.Unlock()
 	if f.logs[l.tp] == l {
 		delete(f.logs, l.tp)
+		// Keep the log's offset range and size, with which the next Open detects missing data (durable.go).
 		if e := l.extent(); e != (extent{}) {
 			f.unopened[l.tp] = e
 		}
@@ -144,7 +152,7 @@ func (f *LogDir) list(d *PartitionDir) {
 	f.dirs[d.TopicPartition] = d
 }
 
-// unlist removes a partition whose directory is gone from the log directory's lists.
+// unlist removes a partition from the log directory's maps, after its directory was renamed or has vanished.
 func (f *LogDir) unlist(tp model.TopicPartition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,25 +16,31 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A log cannot detect from its own files that some of them are missing. The log directory therefore
-// records the extent of each log in .ottla_durable (docs/formats/ottla.md). A log that opens with
-// less than its recorded extent has lost data.
+// A log cannot detect from its own files that some of them are missing. If the last segment, with the offsets 900 to
+// 999, is lost while the node is down, the rest looks like a healthy log that ends at 900. As a leader, this replica
+// would then make its followers truncate acknowledged records.
+//
+// The log directory therefore records the extent of each log, meaning its offset range and size, in .ottla_durable
+// (docs/formats/ottla.md). The broker calls SaveExtents periodically. A log that opens with less than its recorded
+// extent has lost data. The file may lag behind a growing log, but it must never be ahead, or recovery would report a
+// loss that did not happen:
 //
 //	D10  The recorded extent never exceeds the log. It is replaced before a truncation,
 //	     retention or compaction removes anything that it counts.
 
 // extent describes the offsets and bytes that a log is known to have contained.
 type extent struct {
-	id model.UUID
+	id model.UUID // topic ID
 
-	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written
-	// were at least in the page cache, which outlives the process. The leader epoch stored with each offset is that of the
-	// record before it.
+	// Offsets in [start, synced) were on disk, in a segment or in the journal. Offsets below written were at least in
+	// the page cache, which outlives the process. syncedEpoch and writtenEpoch are the leader epochs of the records at
+	// synced-1 and written-1.
 	start, synced, written    model.Offset
 	syncedEpoch, writtenEpoch model.Epoch
 
-	// bytes is the size of the segments from the one that contains start up to, but excluding, the
-	// one whose base offset is sealed. It is -1 during compaction.
+	// sealed is the base offset of the segment that contains synced. The segments before it no longer grow, and bytes
+	// is their total size, counted from the segment that contains start. The size reveals a missing segment in the
+	// middle of the log. It is -1 during compaction.
 	sealed model.Offset
 	bytes  int64
 
@@ -56,8 +62,8 @@ type extents struct {
 	// unopened holds the recorded extents of logs that are not open. Guarded by LogDir.mu.
 	unopened map[model.TopicPartition]extent
 
-	// recorded and closedBy mirror the file's contents. recorded is nil if there is no file.
-	// Guarded by LogDir.writing.
+	// recorded and closedBy mirror the file's contents. recorded is nil if there is no file. closedBy is the broker
+	// epoch of a clean shutdown, or stillOpen. Guarded by LogDir.writing.
 	recorded map[model.TopicPartition]extent
 	closedBy string
 
@@ -72,12 +78,14 @@ func (l *Log) extent() extent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e := extent{id: l.id, start: max(l.StartOffset(), l.segments[0].base), written: l.EndOffset(), bytes: -1}
+	// A truncation records its target before it removes anything (invariant D10).
 	if l.truncating != nil {
 		e.written = min(e.written, *l.truncating)
 	}
 	if x := l.loss.Load(); x != nil {
 		e.refill = x.Refill
 	}
+	// A log that was emptied in order to fetch it again must still be known as incomplete.
 	if e.written <= e.start && e.refill > 0 {
 		return extent{id: l.id, bytes: -1, refill: e.refill}
 	}
@@ -94,8 +102,8 @@ func (l *Log) extent() extent {
 	return e
 }
 
-// bytesWithin returns the total size of the segments from the one that contains the offset start to
-// the last one whose base offset is below sealed.
+// bytesWithin returns the total size of the segments whose base offsets are below sealed, beginning with the segment
+// that contains the offset start.
 func (l *Log) bytesWithin(start, sealed model.Offset) (n int64) {
 	for _, s := range l.segments[l.findLocked(start):] {
 		if s.base >= sealed {
@@ -115,6 +123,7 @@ func (f *LogDir) SaveExtents() error {
 	f.disk.logsMu.Lock()
 	busy := len(f.disk.active) > 0
 	f.disk.logsMu.Unlock()
+	// Appends do not set changed. Storing busy in it causes one more save after the last log has become idle.
 	if err := f.Failed(); err != nil || !f.disk.changed.Swap(busy) && !busy {
 		return err
 	}
@@ -123,8 +132,9 @@ func (f *LogDir) SaveExtents() error {
 	return f.saveExtentsLocked(stillOpen)
 }
 
-// Cold reports whether the record at an offset is old: it was written before the second most recent
-// call of SaveExtents, or before the log was opened.
+// Cold reports whether the record at an offset is old: it was written before the second most recent call of
+// SaveExtents, or before the log was opened. Such a record may have to be read from the disk, so fetches of it may be
+// verified and paced.
 func (l *Log) Cold(offset model.Offset) bool { return int64(offset) < l.cold.Load() }
 
 // stillOpen is the value of the closedBy field in .ottla_durable while the log directory is in use.
@@ -139,9 +149,10 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	logs := maps.Clone(f.logs)
 	f.mu.Unlock()
 	for tp, l := range logs {
-		if l == nil {
+		if l == nil { // the log is being opened, and keeps its entry from f.unopened
 			continue
 		}
+		// The periodic saves also serve as the clock for Log.Cold.
 		l.cold.Store(l.warm.Swap(l.end.Load()))
 		if now[tp] = l.extent(); now[tp] == (extent{}) {
 			delete(now, tp)
@@ -157,10 +168,13 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 		f.closedBy = closedBy
 		return nil
 	}
+
+	// The write has failed, so the next SaveExtents must try again.
 	f.disk.changed.Store(true)
 	if !isNoSpace(err) && !vfs.Shortage(err) {
 		return fmt.Errorf("checkpoint %s: %w", path, f.disk.writeError(err))
 	}
+	// Retention must be able to free a full disk. Removing the file needs no space, and satisfies invariant D10.
 	for tp, e := range f.recorded {
 		if e.exceeds(now[tp]) {
 			if err := errors.Join(removeFile(f.disk.fs, path), f.disk.fs.SyncDir(f.path)); err != nil {
@@ -211,8 +225,8 @@ func (f *LogDir) Expects(tp model.TopicPartition, id model.UUID) bool {
 	return ok && e.id == id
 }
 
-// ForgetMissing drops the .ottla_durable entries of logs whose partition directories are missing,
-// except those for which keep returns true.
+// ForgetMissing drops the .ottla_durable entry of each log whose partition directory is missing, unless keep returns
+// true for the partition.
 func (f *LogDir) ForgetMissing(keep func(model.TopicPartition, model.UUID) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -264,6 +278,7 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 
 // surviving returns the part of a log's recorded offset range that is guaranteed to exist after a
 // restart.
+// After a reboot, only the synced records are certain to exist.
 func (e extent) surviving(sameBoot bool) extent {
 	if !sameBoot {
 		e.written = e.synced
@@ -316,10 +331,9 @@ func (x extentFile) kafkaCrashed(fsys vfs.FS, path string) bool {
 	return false
 }
 
-// preallocated reports whether a segment's indexes look like those of an active segment in a
-// running Kafka broker: both padded with zeros to segment.index.bytes, rounded down to whole
-// entries. Ottla never pads indexes, and its recovery replaces padded ones. Small indexes do not
-// count, because corruption could make them look the same.
+// preallocated reports whether a segment's indexes look the way a running Kafka broker keeps them for an active
+// segment: both padded with zeros to segment.index.bytes, rounded down to whole entries. Ottla never pads indexes, and
+// its recovery replaces padded indexes. Small indexes do not count, because corruption could make them look the same.
 func preallocated(fsys vfs.FS, dir string, base model.Offset) bool {
 	const least = 64 << 10
 	var sizes [2]int64
@@ -342,6 +356,7 @@ func preallocated(fsys vfs.FS, dir string, base model.Offset) bool {
 // sameBoot reports whether the machine has not rebooted since .ottla_durable was written. In that
 // case the page cache has survived, and no unsynced write was lost.
 func (x extentFile) sameBoot(fsys vfs.FS, path, boot string) bool {
+	// After a failed sync the page cache may have dropped data, even without a reboot (failure_marker.go).
 	_, err := fsys.Stat(filepath.Join(path, suspectFile))
 	return boot != "" && x.boot == boot && err != nil
 }

@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/storage/scan"
 )
 
+// Two replicas can have different records at the same offset. Say that a leader writes the offsets 0 to 11 in epoch 3
+// and fails, and a replica that has only 0 to 9 takes over in epoch 4. When the old leader returns, it asks where epoch
+// 3 ends, learns that it ends at 10, and truncates there. This file keeps the list of epochs that answers the question.
+// The list is stored in leader-epoch-checkpoint, and recovery completes and checks it with the epochs in the batch
+// headers.
+
 // epochs is a log's leader epoch history, ascending by both epoch and start offset. Followers and
 // consumers use it to find where two logs diverge (KIP-101).
 type epochs []format.EpochStart
@@ -22,9 +28,8 @@ func (e epochs) latest() (model.Epoch, bool) {
 	return e[len(e)-1].Epoch, true
 }
 
-// assign records that epoch starts at start, and reports whether the history changed. An older or
-// equal epoch is ignored. An epoch without records (its start offset is not below the new one) is
-// replaced.
+// assign records that epoch starts at the offset start, and reports whether the history changed. An epoch that is not
+// newer than the latest epoch is ignored. Earlier epochs that start at or after start have no records, and are dropped.
 func (e *epochs) assign(epoch model.Epoch, start model.Offset) bool {
 	if last, ok := e.latest(); epoch < 0 || ok && epoch <= last {
 		return false
@@ -45,9 +50,8 @@ func (e epochs) begun(end model.Offset) epochs {
 	return e
 }
 
-// end implements OffsetForLeaderEpoch. It returns the largest known epoch that does not exceed the
-// requested one, and its end offset. It returns NoEpoch and NoOffset if the requested epoch is
-// undefined or newer than every known epoch.
+// end implements OffsetForLeaderEpoch. It returns the largest known epoch that does not exceed asked, and the offset at
+// which that epoch ends. It returns NoEpoch and NoOffset if asked is undefined or newer than every known epoch.
 func (e epochs) end(asked model.Epoch, logEnd model.Offset) (model.Epoch, model.Offset) {
 	last, ok := e.latest()
 	switch {
@@ -88,8 +92,9 @@ func (e *epochs) cutStart(start model.Offset) bool {
 	return true
 }
 
-// refillEpochs scans the log for epochs that precede the first one in the checkpoint. The
-// checkpoint may have been written for a log start offset that a crash rolled back.
+// refillEpochs scans the log for epochs that precede the checkpoint's first entry. Retention removes the entries below
+// the log start offset. If a crash then rolls back the start offset, the log again has records whose epochs are not
+// listed.
 func (ld *loader) refillEpochs(start, end model.Offset) error {
 	l := ld.log
 	first := end
@@ -125,8 +130,9 @@ func (ld *loader) refillEpochs(start, end model.Offset) error {
 	return nil
 }
 
-// epochCheck detects a corrupt leader epoch checkpoint: two adjacent batches have the same leader
-// epoch, but the checkpoint lists a different one.
+// epochCheck detects a corrupt leader epoch checkpoint. No checksum covers the checkpoint or the epoch in a batch
+// header, so after one mismatch either could be wrong. The checkpoint counts as corrupt only if two adjacent batches
+// agree on an epoch that it contradicts.
 type epochCheck struct {
 	epochs     epochs
 	from, to   model.Offset // the offsets that the checkpoint must cover
@@ -134,6 +140,7 @@ type epochCheck struct {
 	last       model.Epoch
 }
 
+// contradicted takes the next batch, and reports whether it proves the checkpoint wrong.
 func (c *epochCheck) contradicted(b batch.Batch) bool {
 	e := b.LeaderEpoch()
 	base := b.BaseOffset()

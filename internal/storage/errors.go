@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file defines the package's errors. For errors of the disk, callers must distinguish how far the problem reaches:
+// ErrFull is temporary, ErrCorrupt concerns one log until it is repaired, and ErrFailed takes every partition of the
+// log directory offline.
+
 // Errors returned by appends and other log operations. internal/broker/api maps them to Kafka error codes.
 var (
 	// ErrFenced means that the operation's leader epoch is not the log's current epoch.
@@ -33,7 +37,8 @@ var (
 	// deletion continue, and appends resume when space is freed.
 	ErrFull = errors.New("disk is full")
 
-	// ErrFailed means that the log directory has failed permanently (invariant D4).
+	// ErrFailed means that the log directory has failed permanently. A failed sync is never retried, because the kernel
+	// may already have dropped the data (invariant D4 in doc.go).
 	ErrFailed = errors.New("log directory has failed")
 
 	// ErrClosed means that the log or its log directory was closed or deleted.

@@ -11,6 +11,13 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file supports the migration of a log directory from Apache Kafka to Ottla and back (`ottla migrate`).
+//
+// Both programs use the same files. If a service manager restarted the old Kafka broker after Ottla had taken over,
+// Kafka would open the logs without regard to Ottla's write-ahead journal or its lists of lost offsets. SetFence
+// prevents that by writing a version to meta.properties that Kafka cannot parse. On the way back, CheckDisown verifies
+// that the segments alone have every record, and Disown removes Ottla's own files.
+
 // SetFence sets or clears format.Meta.Fenced in a log directory. A process that has the directory open
 // is not affected, so the caller needs no lock.
 func SetFence(fsys vfs.FS, path string, fenced bool, now time.Time) error {
@@ -69,8 +76,8 @@ func CheckDisown(fsys vfs.FS, path string) error {
 	return nil
 }
 
-// Disown removes Ottla's own files from a locked log directory that has passed CheckDisown. They describe
-// the logs, and would be wrong once Apache Kafka has changed those.
+// Disown removes Ottla's own files, whose names start with .ottla, from a locked log directory that has passed
+// CheckDisown. These files describe the logs, and would be wrong once Apache Kafka has changed the logs.
 func Disown(fsys vfs.FS, path string) error {
 	names, err := vfs.Names(fsys, path)
 	if err != nil {

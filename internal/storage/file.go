@@ -12,6 +12,15 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file is a log directory's cache of open files. A node with 50,000 partitions has several files for each, far
+// more than a process should keep open. A file is therefore opened when it is first used, and closed again when the
+// cache is full or the file is idle.
+//
+// A goroutine pins a file, that is, holds a reference to it, for as long as it uses the file. That lets a fetch finish
+// reading a segment that retention has just deleted. Pinning is one atomic operation, so appends and reads of different
+// partitions do not compete for a lock. A file with unsynced data is never closed, because a descriptor that is opened
+// later might not report that writing the data back has failed.
+
 // handle is a reference-counted open file in the descriptor cache. Users pin it, and an unpinned
 // handle can be evicted at any time. A handle with unsynced data stays pinned until it is synced
 // (invariant D5).
@@ -58,6 +67,7 @@ func (h *handle) unpin() {
 	if n == closing && h.state.CompareAndSwap(closing, closing|closed) {
 		h.close()
 	}
+	// The file can be evicted now, which frees a descriptor for a waiting write.
 	if n == 0 && h.files.awaited.Load() > 0 {
 		h.files.wakeWaiter()
 	}
@@ -93,6 +103,7 @@ func (h *handle) evict() bool {
 }
 
 func (h *handle) close() {
+	// The slot may already hold a newer handle of the same file, which must stay.
 	if h.slot != nil {
 		h.slot.CompareAndSwap(h, nil)
 	}
@@ -153,11 +164,12 @@ func (c *files) acquire(slot *atomic.Pointer[handle], name string, flag int) (*h
 // longestAwait limits how long a write waits for a free file descriptor.
 const longestAwait = 10 * time.Second
 
-// await blocks before a file is opened for writing while the descriptor limit is reached. Files are
-// pinned only briefly, while they are read or until they are synced. When descriptors are scarce,
-// writes are synced immediately (publish) together with their indexes (commit), regardless of the
-// flush policy, so three eighths of the descriptors always become free. The caller must not hold a
-// pin, because other goroutines may be waiting for that file.
+// await blocks while the descriptor limit is reached. The writer calls it before it opens a segment. The caller must
+// not hold a pin, because other goroutines may be waiting for that file.
+//
+// The wait is short, because files are pinned only while they are read or until they are synced. From five eighths of
+// the limit on (scarce), writes are synced immediately together with their indexes, regardless of the flush policy, so
+// the other three eighths always become free again.
 func (c *files) await() {
 	if c.limit == 0 || c.open() < c.limit {
 		return
@@ -235,8 +247,10 @@ func (c *files) trimWithin(steps int) {
 		return
 	}
 	c.mu.Lock()
+	// It can take two rounds to find a victim, because the first round may only clear the used flags.
 	victims := c.victimsLocked(len(c.ring)-c.max, min(steps, 2*len(c.ring)))
 	c.mu.Unlock()
+	// Closing a file takes c.mu again. evict skips a file that was pinned in the meantime.
 	for _, v := range victims {
 		v.evict()
 	}
@@ -260,6 +274,7 @@ func (c *files) victimsLocked(n, steps int) []*handle {
 	return victims
 }
 
+// forget removes a handle from the ring, and moves the ring's last handle into its place.
 func (c *files) forget(h *handle) {
 	c.mu.Lock()
 	last := len(c.ring) - 1

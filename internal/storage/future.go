@@ -11,9 +11,10 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A log moves to another log directory through a copy, the future replica, which catches up with
-// the log and then replaces it (KIP-113). The copy's directory name marks it as not yet a regular
-// log:
+// An operator can move a partition from a full disk to another disk of the same broker. Copying may take hours, and
+// appends must go on meanwhile. The log therefore moves through a copy, the future replica, which catches up like a
+// follower and then replaces the log (KIP-113). The broker calls NewFuture, then Copy until the copy has caught up, and
+// then Swap. The copy's directory name marks it as not yet a regular log:
 //
 //	T-P.HEX-future      the copy, in the destination log directory
 //	T-P                 the current log; the copy takes this name in the swap
@@ -38,7 +39,8 @@ type Future struct {
 	// 0 if unknown.
 	cleaned model.Offset
 
-	// gen and refills are the source log's counters when the copy was last aligned with it.
+	// gen and refills are the source's Log.gen and Repair.refills when the copy was last aligned with it. They change
+	// when the source loses segments or records, and when a repair fetches it again from the leader.
 	gen, refills uint32
 }
 
@@ -123,15 +125,17 @@ func (c *Future) align() error {
 		if err != nil {
 			return err
 		}
-		// A refill keeps the epochs, but the leader's copy may have been compacted differently.
+		// A repair has fetched the log again from the leader. The leader epochs are the same as before, so they show no
+		// difference, but the leader's log may have been compacted differently.
 		if n := c.src.repair.refills.Load(); n != c.refills {
 			c.refills = n
 			return c.restart(base)
 		}
 		end := c.log.EndOffset()
 		start := c.src.StartOffset()
-		// Epochs cannot validate the batch that contains the log start offset: the copy's version
-		// may be older.
+		// Start over if the copy begins after the log's first batch, or ends before that batch. Also start over if the
+		// copy ends between that batch's base offset and the log start offset. The log has no epochs below its start
+		// offset, so it cannot confirm that the copy has the same batch.
 		if c.log.first() > base || end < base || base < end && end <= start {
 			return c.restart(base)
 		}
@@ -142,6 +146,7 @@ func (c *Future) align() error {
 		if to >= c.log.EndOffset() {
 			return c.advanceStart()
 		}
+		// The truncation may uncover an older epoch that diverges too, so the loop compares again.
 		if err := c.log.TruncateTo(to); err != nil {
 			return err
 		}
@@ -174,7 +179,7 @@ func (c *Future) common() (to model.Offset, ok bool) {
 
 func (c *Future) restart(base model.Offset) error { return c.log.TruncateAll(base) }
 
-// advanceStart advances the copy's start offset to that of the log.
+// advanceStart advances the copy's start offset to the source log's start offset, as far as the copy reaches.
 func (c *Future) advanceStart() error {
 	return c.log.AdvanceStart(min(c.src.StartOffset(), c.log.EndOffset()))
 }
@@ -194,6 +199,8 @@ func (c *Future) step() (int64, error) {
 		return 0, err
 	}
 	defer chunk.Close()
+	// The source is deleted after the move, so corruption must be found now. The copy itself accepts gaps, and would
+	// not notice a batch that a corrupt base offset has hidden from the read.
 	if err := c.src.VerifyChunk(&chunk, max(from, c.src.StartOffset())); err != nil {
 		return 0, err
 	}
@@ -246,6 +253,7 @@ func (c *Future) Discard() error {
 	mine := c.f.copies[c.src.tp] == c.log
 	delete(c.f.copies, c.src.tp)
 	c.f.mu.Unlock()
+	// Swap has already taken the copy out of f.copies, or the copy was discarded before.
 	if !mine {
 		return nil
 	}

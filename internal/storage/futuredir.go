@@ -10,6 +10,16 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file manages the directories of future replicas in the log directory to which they are moving. A future replica
+// is the unfinished copy of a log that moves between two disks of a broker (future.go).
+//
+// If the broker restarts during a move, the directory orders-0.HEX-future is the only record that the move was
+// requested. Opening the log directory lists it in LogDir.found, and the broker then resumes or drops it.
+//
+// Checkpoints identify a log only by topic and partition. Before a new log or copy is created, forget therefore removes
+// the entries of an earlier log with that name. An old log start offset of 500 would otherwise hide the first 500
+// records of the new log after a crash.
+
 // noteFuture registers a future replica found while opening the log directory.
 func (f *LogDir) noteFuture(fsys vfs.FS, name string) {
 	path := filepath.Join(f.path, name)
@@ -63,8 +73,8 @@ func (f *LogDir) deleteCopy(tp model.TopicPartition, path string) error {
 	return nil
 }
 
-// openCopy opens the future replica of a log in this log directory, creating it if there is none to
-// resume. found reports whether an existing one was resumed.
+// openCopy opens the future replica of a log in this log directory, and creates it if there is none to resume. found
+// reports whether an existing copy was resumed.
 func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) {
 	tp := l.tp
 	f.mu.Lock()
@@ -79,6 +89,8 @@ func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) 
 	case busy:
 		return nil, false, fmt.Errorf("the log directory already contains the partition")
 	case found && (d.TopicID != l.id || o.Config.Compact || o.Cleaned > 0):
+		// The copy belongs to an earlier topic, or the source may have been compacted since the copy was interrupted.
+		// The copy could then have a value whose tombstone the source has removed.
 		if err := f.DropFuture(tp); err != nil {
 			return nil, false, err
 		}
@@ -87,6 +99,9 @@ func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) 
 	if err := f.forgetExtent(tp); err != nil {
 		return nil, false, err
 	}
+
+	// A resumed copy is recovered with this directory's checkpoints. A new copy starts at the source's first batch.
+	// Neither notifies the partition, whose offsets still come from the source.
 	o.TopicID = l.id
 	o.Clean = false
 	o.RecoveryPoint = 0
@@ -119,10 +134,12 @@ func (f *LogDir) openCopy(l *Log, o LogOptions) (c *Log, found bool, err error) 
 	return c, found, nil
 }
 
-// forgetPredecessor removes what the log directory has recorded about an earlier log, before a new
-// partition directory is created. After a crash, that directory may lack the topic ID that tells them apart.
+// forgetPredecessor removes the log directory's records of an earlier log with the same name. It must run before the
+// new partition directory is created: after a crash, that directory may lack its topic ID, and could not be told from
+// the earlier log's directory.
 func (f *LogDir) forgetPredecessor(tp model.TopicPartition, id model.UUID) error {
-	// The entry of a log whose directory was lost must stay, because it shows the loss.
+	// If .ottla_durable has an entry with the same topic ID, the partition is not new: its directory was lost. The
+	// entry must stay, so that recovery reports the loss.
 	if !f.Expects(tp, id) {
 		if err := f.forgetExtent(tp); err != nil {
 			return err
@@ -146,6 +163,7 @@ func (f *LogDir) forget(tp model.TopicPartition) error {
 		return nil
 	}
 	err := f.writePoints()
+	// Put the entries back, or the retry would find nothing to remove and leave them on disk.
 	if err != nil {
 		f.mu.Lock()
 		defer f.mu.Unlock()

@@ -10,13 +10,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// The swap runs on the log's writer, so new appends wait in the queue until it ends.
+// This file ends a move between log directories (future.go) by swapping the copy, the future replica, for the log. With
+// active producers the copy is always a few batches behind, and a batch that reached the old log after the last copy
+// step would be lost. The swap therefore runs as an operation in the log's append queue, where new appends wait until
+// it ends:
 //
 //  1. The remaining batches are copied. The copy receives the log's epochs and producer state, and
 //     is closed, which syncs it.
 //  2. The copy is durably renamed to the regular partition name and reopened.
 //  3. The old log is durably renamed to -delete.
-//  4. Queued operations continue in order on the new log (queue.pass).
+//  4. Queued operations continue in order on the new log (queue.forward).
 //
 // A crash or a log directory failure between steps 2 and 3 leaves two logs with the same name. Both
 // contain every acknowledged record, and if only one disk kept working, its log has more. OpenOne
@@ -48,6 +51,7 @@ func (c *Future) Swap(o LogOptions, max int64, taken func(*Log)) error {
 	return nil
 }
 
+// swap runs steps 1 to 3 on the writer of the source log, and returns the new log.
 func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 	l := c.src
 	f := c.f
@@ -60,6 +64,7 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 	if err := c.align(); err != nil {
 		return nil, err
 	}
+	// Producers are waiting, so give up if more than max bytes remain.
 	for left := max; c.log.EndOffset() < l.EndOffset(); {
 		n, err := c.step()
 		if err != nil {
@@ -72,6 +77,7 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 	if err := c.advanceStart(); err != nil {
 		return nil, err
 	}
+	// The destination must know that the copy's gaps come from compaction before the copy gets its final name.
 	if err := f.noteCleaned(l.tp, min(c.cleaned, l.EndOffset())); err != nil {
 		return nil, err
 	}
@@ -101,16 +107,17 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 	if err == nil {
 		err = l.disk.fs.SyncDir(l.logDir.path)
 	}
+	// The move itself has succeeded, so only the old log directory fails.
 	if err != nil {
 		_ = l.disk.fail(fmt.Errorf("%s moved to %s, but the old directory could not be renamed: %w", l.dir, n.dir, err))
 	}
 	return n, nil
 }
 
-// Successor returns the log that replaced this one, or nil.
+// Successor returns the Log that has replaced l after a move or a repair, or nil.
 func (l *Log) Successor() *Log { return l.next.Load() }
 
-// inherit copies the log's producer state, epochs, transactions and skips to the copy.
+// inherit gives the copy the log's producer state, epochs, transactions and list of accepted losses (skipped.go).
 func (c *Future) inherit() error {
 	l := c.src
 	return c.log.do(func(t *Log) error {
@@ -155,6 +162,8 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 	if err != nil {
 		return nil, c.log.fail(fmt.Errorf("renaming %s to %s: %w", c.log.dir, path, err))
 	}
+
+	// The copy was just closed cleanly, so it opens without a scan.
 	o.TopicID = l.id
 	o.Clean = true
 	o.RecoveryPoint = end
@@ -172,6 +181,7 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 		return nil, err
 	}
 	_ = n.do(func(n *Log) error { // the new log is not shared yet
+		// The files lack the state that exists only in memory, such as transaction verifications in progress.
 		n.producers = l.producers.Clone()
 		n.leader = l.leader
 		n.term = l.term
@@ -189,10 +199,10 @@ func (c *Future) promote(o LogOptions) (*Log, error) {
 	return n, nil
 }
 
-// OpenOne opens a partition that exists in more than one log directory, after a crash during a swap
-// or the return of a directory that was considered lost. It keeps the most up-to-date log, or the
-// one in preferred on a tie. Each other log is deleted if the kept log contains all its records,
-// and marked as a stray otherwise.
+// OpenOne opens a partition that exists in more than one log directory, after a crash during a swap or the return of a
+// directory that was considered lost. It keeps the most up-to-date log; on a tie, the log in preferred wins. Each other
+// log is deleted if the kept log contains all its records. Otherwise it is marked as a stray, which leaves its files
+// for an operator.
 func OpenOne(
 	logDirs []*LogDir, preferred *LogDir, tp model.TopicPartition, id model.UUID, o LogOptions,
 ) (_ *Log, err error) {

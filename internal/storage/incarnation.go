@@ -13,7 +13,8 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// incarnation describes the last broker process that used a log directory.
+// This file lets a broker show after a crash that it has lost no acknowledged record. An incarnation is one run of a
+// broker process.
 //
 // Apache Kafka assumes that a killed broker has lost acknowledged records, as it may have after a
 // power failure, and makes it ineligible to lead (KIP-966). If all replicas were killed, none is
@@ -27,6 +28,7 @@ import (
 // synced means that every record in every log was on disk before it was acknowledged. The file is
 // updated before the first acknowledgment that depends on it.
 
+// incarnation is the content of .ottla_life. It describes the broker process that last used a log directory.
 type incarnation struct {
 	Version     int               `json:"version"`
 	BrokerEpoch model.BrokerEpoch `json:"brokerEpoch"`
@@ -36,8 +38,9 @@ type incarnation struct {
 	// Extents means that this broker kept .ottla_durable up to date.
 	Extents bool `json:"extents,omitempty"`
 
-	// Journal means that every record was on disk before it was acknowledged, but possibly only in the
-	// journal. Synced is then false, because releases without a journal trust it (invariant J4).
+	// Journal means that every record was on disk before it was acknowledged, but possibly only in the write-ahead
+	// journal. Synced is then false: a release without a journal would trust Synced, and not replay the journal
+	// (invariant J4 in journal.go).
 	Journal bool `json:"journal,omitempty"`
 }
 
@@ -78,6 +81,7 @@ func (s *Syncer) noteJournal(inUse bool) error {
 	s.incarnationMu.Lock()
 	defer s.incarnationMu.Unlock()
 	s.journaling = inUse
+	// Either Start has yet to write the file, or both of its flags are false regardless of the journal.
 	if s.current == nil || s.acksUnsynced {
 		return nil
 	}
@@ -117,7 +121,9 @@ func (s *Syncer) noteFlushPolicy(c LogConfig) {
 	s.acksUnsynced = true
 	var err error
 	if !was && s.current != nil {
-		if err = s.writeIncarnation(); err != nil { // removing the file works even on a full disk
+		// The file must not keep claiming that all records are synced. If it cannot be rewritten, remove it, which
+		// works even on a full disk.
+		if err = s.writeIncarnation(); err != nil {
 			err = errors.Join(removeFile(s.fs, filepath.Join(s.path, format.IncarnationName)), s.fs.SyncDir(s.path))
 		}
 	}
@@ -135,6 +141,8 @@ func (f *LogDir) Complete() (whole bool, epoch model.BrokerEpoch) {
 		return true, f.epoch
 	}
 	l := f.last
+	// The records have survived if they were all synced, or if the machine has kept its page cache. Neither is certain
+	// if the disk has failed, or if a corrupt .ottla_durable leaves missing segments undetected.
 	if l == nil || f.unreadable || f.disk.Suspect() || !l.Synced && (l.Boot == "" || l.Boot != f.boot) {
 		return false, -1
 	}

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file reads and writes a segment's indexes. Without them, a fetch from the middle of a 1 GB segment would have to
+// read every batch header before that point. The indexes are sparse: they get an entry for about every
+// index.interval.bytes. A lookup returns the last entry at or before its target, and the caller scans the segment from
+// there (locate.go, times.go).
+
 // A table is an index file of fixed-size entries in ascending order. Its last entries may exist
 // only in memory. They are written in blocks, because an index write per append would double the
 // number of system calls.
@@ -29,7 +34,7 @@ import (
 // exactly as long as their entries, which Kafka can also read. After a crash, they are rebuilt for
 // every segment that may have unsynced data.
 type table struct {
-	slot atomic.Pointer[handle]
+	slot atomic.Pointer[handle] // the open file, if any
 
 	// count is the number of entries in the index file, or -1 if it has not been read yet.
 	count int32
@@ -69,7 +74,7 @@ func (t *table) searchTail(size int, key func([]byte) int64, target int64) ([]by
 // evenly, so the search interpolates, and falls back to binary search after a few misses.
 func searchFile(f io.ReaderAt, n, near int, key func([]byte) int64, target int64, entry, page []byte) (int, error) {
 	size := len(entry)
-	// keys before low are at most target, those from high on are larger
+	// Entries before low have keys of at most target. Entries from high on have larger keys.
 	low := 0
 	high := n
 	for guesses := 3; low < high; guesses-- {
@@ -86,6 +91,7 @@ func searchFile(f io.ReaderAt, n, near int, key func([]byte) int64, target int64
 		if i < count {
 			high = from + i
 		}
+		// Estimate the target's place from how fast the keys grow within this page, or else bisect.
 		near = low + (high-low)/2
 		if first, last := float64(key(page)), float64(key(page[(count-1)*size:])); guesses > 0 && first < last {
 			steps := (float64(target) - first) / (last - first) * float64(count-1)
@@ -110,6 +116,7 @@ func (l *Log) lookup(
 	l.mu.Unlock()
 	if n < 0 { // stat instead of opening: the index of a small segment is empty
 		info, err := l.disk.fs.Stat(l.name(s.base, suffix))
+		// Without an index, the caller scans from the start of the segment.
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, nil
 		}
@@ -135,6 +142,7 @@ func (l *Log) lookup(
 	if err != nil {
 		return false, l.disk.readError(fmt.Errorf("reading %s: %w", h.f.Name(), err))
 	}
+	// Readers mostly move forward, so the next search probably ends on the same page.
 	h.found.Store(int32(at))
 	return at >= 0, nil
 }
@@ -190,7 +198,7 @@ func (l *Log) spill(s *segment, t *table, suffix string, size int) error {
 // its segment. It pins the file to keep it open until then.
 func (l *Log) auxLocked(t *table, h *handle) {
 	if t != nil {
-		if t.stale {
+		if t.stale { // the file is already in l.aux
 			return
 		}
 		t.stale = true
@@ -212,8 +220,7 @@ func (s *segment) addIndexLocked(last model.Offset, pos, size, interval int64) {
 	s.since += size
 }
 
-// addTimeLocked adds a time index entry for the largest timestamp so far, if it exceeds that of the
-// last entry.
+// addTimeLocked adds a time index entry for the largest timestamp so far, unless the index already has that timestamp.
 func (s *segment) addTimeLocked() {
 	rel, ok := s.relative(s.maxOffset)
 	if s.maxTime <= s.lastTime || !ok {
