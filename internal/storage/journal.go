@@ -11,10 +11,16 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A log directory's write-ahead journal makes the cost of durability independent of the number of
-// partitions. A small write (journal_limit.go) goes to its segment as usual, and a copy goes to the
-// journal, where one sync covers the writes of all logs. The segments are synced in the background (a
-// checkpoint), after which the journal's space is reused. A node reads it only at startup (journal_replay.go).
+// A log directory's write-ahead journal makes the cost of durability independent of the number of partitions. Without
+// it, a request with 1 KB for each of 500 partitions needs 500 fdatasync calls before it can be acknowledged. With it,
+// a small write (journal_limit.go) goes to its segment as usual, and a copy, called an entry, goes to the journal. The
+// pending entries of all logs form a frame, which takes one write and one sync.
+//
+// A checkpoint later syncs the segments in the background, after which the journal's space is reused
+// (journal_checkpoint.go). A node reads the journal only at startup, to restore the writes that a power failure has
+// taken from the segments (journal_replay.go).
+//
+// The code cites the following invariants. Guards and marks are empty files in a partition's directory.
 //
 //	J1  A journal file is reused or removed only after the segment writes that it copies
 //	    have been synced. Once the disk has failed, it is neither reused nor removed.
@@ -41,15 +47,14 @@ type JournalConfig struct {
 }
 
 const (
-	// demandWindow is the number of small writes, per required partition, over which distinct logs
-	// are counted.
+	// demandWindow times MinPartitions is the number of small writes over which distinct logs are counted.
 	demandWindow = 64
 
-	// startAfter is the number of small writes, per required partition after the first, that must
-	// arrive between two sweeps before the journal's files are created.
+	// The journal's files are created only after more than startAfter times (MinPartitions - 1) small writes have
+	// arrived between two of the Syncer's periodic sweeps. A few scattered writes thus do not start the journal.
 	startAfter = 16
 
-	// eagerFrame is the size at which a frame is written even if more appends were announced.
+	// eagerFrame is the size at which a frame is written even if Append.More has announced further appends.
 	eagerFrame = 1 << 20
 )
 
@@ -62,8 +67,8 @@ const (
 	journalPaused // off until the next sweep, because its files could not be created or are being removed
 )
 
-// journal is the write-ahead journal of a log directory. One goroutine at a time, the flusher, owns
-// the files (journal_file.go). It exists only while there is work.
+// journal is the write-ahead journal of a log directory. One goroutine at a time, the flusher, owns the files
+// (journal_file.go). The flusher exists only while there is work.
 type journal struct {
 	JournalConfig
 	disk   *Syncer
@@ -85,8 +90,8 @@ type journal struct {
 	flushing      bool // the flusher is running
 	checkpointing bool // the file that is not being written awaits its checkpoint
 	blocked       bool // there is no space until the next checkpoint or sweep
-	aged          bool // the flusher must switch files, so that the current one is checkpointed
-	overdue       bool // it could not, and must do so when the running checkpoint ends
+	aged          bool // the flusher must switch files now, however small the current file is
+	overdue       bool // a running checkpoint prevented that switch; aged is set again when it ends
 	used          bool // an entry was added since the last sweep
 
 	pace checkpointPace // of the latest checkpoint
@@ -116,8 +121,8 @@ func (f *frame) reserve(size int) {
 type journaledWrite struct {
 	l        *Log
 	guard    uint64
-	from, to model.Offset
-	raised   bool // it advanced the flushed offset
+	from, to model.Offset // offsets
+	raised   bool         // the entry advanced the log's flushed offset
 }
 
 // demand estimates how many logs receive small writes, without a clock: it counts the distinct logs
@@ -129,8 +134,8 @@ type demand struct {
 	sinceSweep     int
 }
 
-// note counts a write of the log whose latest window is *seen, and reports whether at least want
-// logs are active.
+// note counts a write, and reports whether at least want logs are active. seen points to the writing log's own record
+// of the window in which it was last counted.
 func (d *demand) note(seen *uint32, want int) bool {
 	if d.writes >= demandWindow*want || d.window == 0 {
 		d.window = d.window + 1
@@ -143,6 +148,7 @@ func (d *demand) note(seen *uint32, want int) bool {
 	}
 	d.writes++
 	d.sinceSweep++
+	// The previous window counts too, or the journal would be switched off at the start of every window.
 	return max(d.logs, d.previous) >= want
 }
 
@@ -181,15 +187,18 @@ func (j *journal) random() uint64 {
 	return max(1, binary.BigEndian.Uint64(id[:])^binary.BigEndian.Uint64(id[8:]))
 }
 
-// offer counts a small write and, if the journal is in use and e is not nil, copies it to the
-// pending frame. With hold, the frame is not written until FlushJournal is called or another write needs
-// it. wanted reports whether the journal is in use.
+// offer counts a small write and, if the journal is in use, copies it to the pending frame. e is nil if the log cannot
+// use the journal yet. With hold, the frame is not written until FlushJournal is called or another write needs it. If
+// taken is false, the caller must sync its segment. wanted reports whether the journal is in use, so that the log can
+// prepare for its next write.
 func (j *journal) offer(w journaledWrite, e *format.JournalEntry, batches [][]byte, hold bool) (taken, wanted bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	// With few active logs, syncing each of them costs less than writing everything twice.
 	if !j.demand.note(&w.l.demandWindow, j.MinPartitions) || j.closed {
 		return false, false
 	}
+	// The flusher creates the files in the background. Until then, the logs sync their segments.
 	if j.state == journalOff && j.demand.sinceSweep > startAfter*(j.MinPartitions-1) {
 		j.state = journalStarting
 		j.wakeLocked()
@@ -205,6 +214,8 @@ func (j *journal) offer(w journaledWrite, e *format.JournalEntry, batches [][]by
 		j.overflows.Inc()
 		return false, true
 	}
+
+	// A new frame starts with space for its header, which is filled in when the frame is written.
 	f := j.pending
 	if f == nil {
 		f = j.frames.Get().(*frame)
@@ -245,10 +256,10 @@ func (j *journal) wakeLocked() {
 	}
 }
 
-// flush does one step of the flusher's work. It then passes the role to a new goroutine before it
-// notifies the logs' owners, so that the next sync overlaps with the callbacks.
+// flush does one step of the flusher's work, which is usually to write the pending frame.
 func (j *journal) flush() {
 	defer j.tasks.Done()
+	// Take the pending work. Entries that arrive during the I/O below collect in the next frame.
 	j.mu.Lock()
 	starting := j.state == journalStarting
 	aged := j.aged
@@ -264,6 +275,7 @@ func (j *journal) flush() {
 	if starting {
 		j.start()
 	}
+	// A file that has only its header block needs no checkpoint.
 	if aged && j.current().end > format.JournalBlock {
 		j.rotate(true)
 	}
@@ -271,6 +283,8 @@ func (j *journal) flush() {
 		j.commit(f)
 	}
 
+	// Hand the flusher's role to a new goroutine before notifying the logs' owners, so that the next sync overlaps with
+	// the callbacks.
 	j.mu.Lock()
 	j.flushing = false
 	if j.due || j.aged {
@@ -301,6 +315,7 @@ func (j *journal) commit(f *frame) {
 		return
 	}
 	j.appends.Add(float64(len(f.writes)))
+	// The file lists each of its logs once, so that its checkpoint knows which segments to sync.
 	file := j.current()
 	for i := range f.writes {
 		w := &f.writes[i]
@@ -311,8 +326,9 @@ func (j *journal) commit(f *frame) {
 	}
 }
 
-// sweep runs periodically. It checkpoints a journal that is in use, which bounds the age of unsynced
-// segment data, and removes an idle one. It reports whether it must be called again.
+// sweep is called by the Syncer every sweepEvery. If the journal is in use, it starts a checkpoint, which bounds the
+// age of unsynced segment data. If the journal is idle, it removes the files. It reports whether it must be called
+// again.
 func (j *journal) sweep() (again bool) {
 	j.mu.Lock()
 	used := j.used
@@ -323,10 +339,12 @@ func (j *journal) sweep() (again bool) {
 		j.current().end == format.JournalBlock && j.disk.Failed() == nil
 	switch {
 	case idle:
+		// The files are removed below, without the lock. This state keeps new entries out meanwhile.
 		j.state = journalPaused
 		j.tasks.Add(1)
 	case j.state == journalOn:
-		// an entry's caller may be stuck on another disk
+		// Also write a frame that is waiting for FlushJournal. The caller that should call it may be stuck on another
+		// disk.
 		j.aged = true
 		j.due = j.pending != nil
 		j.wakeLocked()

@@ -8,6 +8,14 @@ import (
 	"time"
 )
 
+// The write-ahead journal (journal.go) holds copies of writes whose segments have not been synced yet. To reuse its
+// space, it alternates between two files. While new writes go to one file, a checkpoint syncs the segments of all logs
+// that have entries in the other file, and then empties that file.
+//
+// Syncing 1,000 segments at once would saturate the disk and delay the journal's own writes, for which producers are
+// waiting. A checkpoint therefore spreads its syncs over time: if its file took 8 seconds to fill, it takes about 7
+// seconds. It speeds up if the other file fills faster than that.
+
 const (
 	// A file is checkpointed at checkpointPerLog bytes for each of its logs, so that enough data shares
 	// the cost of a segment's sync, but not before minCheckpoint bytes.
@@ -18,29 +26,31 @@ const (
 	// delay the syncs for which producers are waiting.
 	checkpointSyncs = 4
 
-	// A checkpoint takes checkpointShare of the time until the next is due, so segments are written back at little more
-	// than the producers' rate. In half of that time, a load of 41 MB/s would already saturate a volume of 125 MB/s.
+	// A checkpoint is spread over checkpointShare of the time that its file took to fill, so segments are written back
+	// at little more than the producers' rate. With a share of one half they would be written at twice that rate, on
+	// top of the journal's own writes, and a load of 41 MB/s would saturate a volume of 125 MB/s.
 	checkpointShare = 0.875
 
-	// A checkpoint need not be slower than gentleRate bytes per second, or than one segment per gentleStep, whichever
-	// takes longer. It ends within maxCheckpointSpan, because the checkpoint that a sweep requests waits for it.
+	// Writing gentleRate bytes per second, and at most one segment per gentleStep, is slow enough, so a checkpoint is
+	// not spread any further. It also ends within maxCheckpointSpan, because the periodic checkpoint (journal.sweep)
+	// cannot start while another checkpoint is running.
 	gentleRate        = 8 << 20
 	gentleStep        = 10 * time.Millisecond
 	maxCheckpointSpan = sweepEvery / 4
 )
 
-// checkpointSpan returns the time over which to spread the syncs for a file that has taken so many bytes of so many logs
-// during inUse.
+// checkpointSpan returns the time over which to spread the syncs of a checkpoint. Its file was written for the time
+// inUse, and has the given numbers of bytes and logs.
 func checkpointSpan(inUse time.Duration, bytes int64, logs int) time.Duration {
 	gentle := max(time.Duration(bytes)*time.Second/gentleRate, time.Duration(logs)*gentleStep)
 	return min(time.Duration(checkpointShare*float64(inUse)), gentle, maxCheckpointSpan)
 }
 
-// checkpointSize returns the size at which a file with entries of so many logs is checkpointed.
+// checkpointSize returns the size at which a file is checkpointed, given the number of logs with entries in it.
 func checkpointSize(logs int) int64 { return max(minCheckpoint, checkpointPerLog*int64(logs)) }
 
-// makeRoom switches files if the current one is due for a checkpoint, and reports whether n more bytes
-// then fit. While the other file is not reusable, the current one may grow to its capacity.
+// makeRoom switches files if the current file is due for a checkpoint, and reports whether n more bytes then fit. While
+// the other file is not reusable, the current file may grow to its capacity.
 func (j *journal) makeRoom(n int64) bool {
 	end := j.current().end + n
 	limit := min(j.checkpointAt(len(j.current().logs)), j.capacity)
@@ -49,16 +59,18 @@ func (j *journal) makeRoom(n int64) bool {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	// The load may have risen since the checkpoint chose its pace. It must be done before the current file is due.
+	// The load may have risen since the running checkpoint chose its pace. Start its syncs in proportion to how full
+	// the current file is, so that it ends before this file is due.
 	j.pace.advance(end, int64(checkpointShare*float64(limit)))
+	// Both files are full. The logs sync their own segments until the checkpoint ends.
 	if end > j.capacity {
 		j.blocked = j.checkpointing
 	}
 	return end <= j.capacity
 }
 
-// rotate switches to the other file and starts the checkpoint of the current one. It returns false if
-// the other file is not reusable yet; an aged file then has its turn as soon as that one is.
+// rotate switches to the other file and starts the checkpoint of the file that was current. It returns false if the
+// other file's checkpoint is still running. If aged is set, the switch is then made as soon as that checkpoint ends.
 func (j *journal) rotate(aged bool) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -84,7 +96,8 @@ func (j *journal) rotate(aged bool) bool {
 
 // checkpoint syncs the segments that a file covers, and then empties the file (invariant J1).
 func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpointPace) {
-	// Every checkpoint uses the same order. A log that moved from the first place to the last would have twice as much to sync.
+	// Every checkpoint syncs the logs in the same order. A log that came first in one checkpoint and last in the next
+	// would have twice as much data to sync.
 	slices.SortFunc(file.logs, func(a, b *Log) int {
 		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
 	})
@@ -114,6 +127,7 @@ func (j *journal) checkpoint(file *journalFile, sequence uint64, pace checkpoint
 		j.mu.Unlock()
 		return
 	}
+	// After a disk failure the file may hold the only copy of some records, so it is kept for the next start.
 	if j.disk.Failed() != nil {
 		return
 	}
@@ -135,7 +149,7 @@ type checkpointPace struct {
 	began    time.Time
 	step     time.Duration
 	starts   []chan struct{} // one for each sync, closed to release it
-	released int             // the number of closed starts
+	released int             // the number of closed channels
 }
 
 func newCheckpointPace(syncs int, span time.Duration) checkpointPace {
@@ -155,7 +169,7 @@ func (p *checkpointPace) await(i int) {
 	}
 }
 
-// advance releases the first part/whole of the syncs.
+// advance lets the first syncs start at once: the fraction part/whole of all syncs.
 func (p *checkpointPace) advance(part, whole int64) {
 	due := len(p.starts)
 	if part < whole {

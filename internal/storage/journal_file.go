@@ -11,36 +11,41 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file manages the journal's two files. The flusher writes frames to one while the segments
-// that the other covers are synced (journal_checkpoint.go).
+// This file creates, writes and removes the two files of the write-ahead journal (journal.go). One goroutine at a time,
+// the flusher, appends frames to the current file. A frame is a group of log writes that share one sync. Meanwhile a
+// checkpoint syncs the segments that the other file covers (journal_checkpoint.go).
+//
+// Producers wait for the sync of each frame, so it must be cheap. If every frame extended the file, each sync would
+// also have to commit the new size and blocks to the file system's own journal. The files are therefore filled with
+// zeros ahead of the frames, and are emptied for reuse by writing a new header instead of truncating them.
 
 const (
-	// journalGrowth is how far a file is extended with zeros beyond a frame. The syncs of the frames
-	// that overwrite the zeros, like those of a reused file, change no file system metadata.
+	// journalGrowth is how far a file is extended with zeros beyond a frame. Syncing a frame that overwrites these
+	// zeros changes no file system metadata.
 	journalGrowth = 512 << 10
 
-	// journalShare limits the journal to this fraction of its disk.
+	// The journal takes at most 1/journalShare of its disk.
 	journalShare = 16
 
 	// journalMarker is the content of format.MarkerName in a log directory that has used a journal.
 	journalMarker = "version=2\n"
 )
 
-// journalFiles is the state that the flusher owns. While journal.cleaning is set, the checkpoint
-// owns the file that is not current.
+// journalFiles is the state that the flusher owns. While journal.checkpointing is set, the checkpoint owns the file
+// that is not current.
 type journalFiles struct {
 	files    [format.JournalFiles]journalFile
 	active   int       // index of the current file
 	capacity int64     // maximum size of a file
 	switched time.Time // when the current file became current
 	sequence uint64    // the highest sequence number that has been assigned
-	zeros    []byte    // what grow writes; a buffer for each call would be most of a burst's garbage
+	zeros    []byte    // grow's buffer; allocating it for each call would cause most of a burst's garbage
 }
 
 type journalFile struct {
 	f       vfs.File
 	direct  bool // writes bypass the page cache, so their buffers must come from vfs.Aligned
-	through bool // vfs.WriteThrough can be used
+	through bool // vfs.WriteThrough can write and sync with one system call
 	header  format.JournalHeader
 	end     int64  // position of the next frame
 	size    int64  // size of the file
@@ -68,12 +73,14 @@ func (j *journal) start() {
 	j.disk.sweepLater()
 }
 
+// create durably creates both files, and then records in .ottla_life that the journal is in use.
 func (j *journal) create() error {
 	s := j.disk
 	bytes := j.Bytes
 	if total, _, err := s.fs.Space(s.path); err == nil && total > 0 {
 		bytes = min(bytes, total/journalShare)
 	}
+	// A file needs at least two blocks: its header and one frame.
 	j.capacity = max(bytes/format.JournalFiles/format.JournalBlock, 2) * format.JournalBlock
 	if !j.mayGrow(format.JournalFiles * format.JournalBlock) {
 		return syscall.ENOSPC
@@ -97,6 +104,7 @@ func (j *journal) create() error {
 		if err := j.renew(&j.files[i], j.sequence); err != nil {
 			return err
 		}
+		// The files are read only at startup, so caching them would just take memory from the segments.
 		j.files[i].direct = vfs.BypassCache(f)
 		j.files[i].through = j.files[i].direct && vfs.CanWriteThrough(f)
 	}
@@ -137,7 +145,9 @@ func (j *journal) write(f *frame) bool {
 	file := j.current()
 	f.data = file.header.SealFrame(f.data)
 	synced, err := j.put(file, f.data)
-	if err != nil { // the next frame overwrites whatever part of this one was written
+	// file.end does not advance, so the next frame overwrites any part of this frame that was written. Until a
+	// checkpoint has made space reusable, the logs sync their own segments.
+	if err != nil {
 		_ = j.disk.writeError(err)
 		j.mu.Lock()
 		j.blocked = true
@@ -161,7 +171,7 @@ func (j *journal) write(f *frame) bool {
 	return true
 }
 
-// put writes a sealed frame, and reports whether that has also synced it.
+// put writes a frame whose header and padding are complete, and reports whether the write has also synced it.
 func (j *journal) put(file *journalFile, frame []byte) (synced bool, err error) {
 	end := file.end + int64(len(frame))
 	switch {
@@ -201,7 +211,7 @@ func (j *journal) grow(file *journalFile, end int64) error {
 	return nil
 }
 
-// remove deletes the files, none of whose entries may be needed.
+// remove deletes the files. The caller must know that the segments of all their entries have been synced.
 func (j *journal) remove() error {
 	j.closeFiles()
 	return removeJournal(j.disk.fs, j.disk.path, removeFile, func() error { return j.disk.noteJournal(false) })
@@ -218,10 +228,10 @@ func (j *journal) closeFiles() {
 	j.size.Set(0)
 }
 
-// removeJournal durably removes a journal that is no longer needed. It first calls note to update
-// .ottla_life, because a missing journal that this file announces counts as data loss. On a full disk
-// it calls note again after it has freed the space.
+// removeJournal durably removes a journal that is no longer needed. remove disposes of one file, and note records in
+// .ottla_life that the journal is no longer in use.
 func removeJournal(fsys vfs.FS, path string, remove func(vfs.FS, string) error, note func() error) error {
+	// Update .ottla_life first, because a start reports data loss if that file lists a journal that is missing.
 	full := note()
 	if full != nil && !isNoSpace(full) {
 		return full
@@ -234,6 +244,7 @@ func removeJournal(fsys vfs.FS, path string, remove func(vfs.FS, string) error, 
 	if err := fsys.SyncDir(path); err != nil || full == nil {
 		return err
 	}
+	// The disk was full. Removing the files may have freed enough space for a second attempt.
 	if err := note(); !isNoSpace(err) {
 		return err
 	}

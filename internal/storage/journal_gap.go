@@ -12,13 +12,17 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// If a disk has lost the end of a segment, replay still restores the journaled batches in it. The
-// rest would then look like corruption in the middle of a log whose end is intact, although writes
-// that bypassed the journal may have followed. Replay therefore marks the gap before it writes. The
-// marker is a file, because the node may stop again before it opens the log.
+// This file keeps the replay of the write-ahead journal from hiding data loss. Say that a segment had the acknowledged
+// batches A, B and C. Only B is in the journal; A and C were synced directly. A faulty disk then loses the end of the
+// segment, from A on. Replay restores B, so recovery sees corruption at A in a log whose end looks intact. After A was
+// repaired, the replica would count as complete without C.
+//
+// Before replay writes an entry after missing bytes, it therefore marks the position as a gap, and recovery then treats
+// the end of the log as unknown. The marker is an empty file, because the node may stop again between the replay and
+// the recovery of the log.
 
-// markGap durably marks pos if the synced bytes before it are missing or zeros. An intact batch may
-// end with zeros too, so a marker counts only if recovery finds invalid bytes there.
+// markGap durably creates a gap marker for pos if the synced bytes before pos are missing or zeros. An intact batch may
+// end with zeros too, so a marker counts only if recovery finds invalid bytes there (reachesGap).
 func (s *segmentReplay) markGap(fsys vfs.FS, segment vfs.File, pos int64) error {
 	var before [batch.HeaderSize]byte
 	n, err := segment.ReadAt(before[:], max(0, pos-batch.HeaderSize))
@@ -35,7 +39,7 @@ func (s *segmentReplay) markGap(fsys vfs.FS, segment vfs.File, pos int64) error 
 	return fsys.SyncDir(s.dir)
 }
 
-// markedGaps returns the gaps that files in a partition's directory mark.
+// markedGaps returns the gaps that have a marker among the file names of a partition's directory.
 func markedGaps(names map[string]bool) (gaps []format.Gap) {
 	for name := range names {
 		if gap, ok := format.ParseGap(name); ok {

@@ -13,27 +13,32 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file is a log's side of the journal (journal.go).
+// This file is a log's side of the write-ahead journal (journal.go, which also has the invariants J1 to J6). It hands
+// small writes to the journal, advances the flushed offset when they are durable there, and revokes their entries.
 //
-// A log's entries name a guard: an empty file with a random name in the partition's directory.
-// Removing that file revokes them all, needs no disk space, and is also the first thing that Apache
-// Kafka or any release of Ottla does when it opens the log. Replay therefore cannot write to a log
-// that has since been truncated, compacted, repaired, deleted, moved, or opened by another program.
+// An entry is a copy of one write, with its position in the segment. Say that a follower journals a batch at byte 4096,
+// truncates it, and writes another batch there. Replaying the old entry after a crash would overwrite the new batch.
+//
+// Each entry therefore names a guard: an empty file with a random name in the partition's directory. An entry is
+// replayed only if its guard exists. Removing that file revokes all entries of the log, and needs no disk space. Its
+// name ends in .deleted, so Apache Kafka and every release of Ottla also remove it when they open the log. Replay thus
+// cannot write to a log that has since been truncated, compacted, repaired, deleted, moved, or opened by another
+// program.
 
 // journalUse is a log's journal state. It is guarded by Log.mu.
 type journalUse struct {
 	guard    uint64 // 0 = the log has no valid entries; changed only by the writer
-	sequence uint64 // the latest journal file that lists the log
+	sequence uint64 // sequence number of the latest journal file with an entry of the log
 
 	// end is the offset below which all records are in synced segments or in the journal.
 	end model.Offset
 
-	// The offsets [heldFrom, heldTo) are in the journal, but follow records that wait for a sync of the
-	// segment (invariant J3).
+	// The offsets [heldFrom, heldTo) are durable in the journal, but do not count as flushed yet, because earlier
+	// records are still waiting for a sync of the segment (invariant J3).
 	heldFrom, heldTo model.Offset
 
-	// taken is the end offset of the latest entry with this guard, and marked the offset of the log's mark
-	// (invariant J6). Each is 0 if there is none.
+	// taken is the end offset of the latest entry with this guard. marked is the offset up to which a mark file states
+	// that the segments are synced (journal_mark.go). Each is 0 if there is none.
 	taken, marked model.Offset
 	markedAt      int64 // in Unix milliseconds
 }
@@ -41,12 +46,13 @@ type journalUse struct {
 // durableLocked returns the offset below which all records survive a power failure.
 func (l *Log) durableLocked() model.Offset { return max(l.sync.synced, l.journal.end) }
 
-// typicalWrites is about the number of writes that writer.typical is the average of.
+// typicalWrites is roughly the number of recent writes over which writer.typical is averaged.
 const typicalWrites = 8
 
-// journalSize returns the size by which the journal judges the pending write, and adds it to the log's average. A
-// small write among medium ones counts as medium, because each change of the way costs a mark (invariant J6), and
-// an entry would have to wait for the sync of the write before it anyway (invariant J3).
+// journalSize adds the pending write to the log's average write size, and returns the size to compare with the
+// journal's limit. That is at least the average, so that one small write in a series of directly synced writes is
+// synced directly too. Each switch away from the journal costs a mark file (invariant J6), and the entry would have to
+// wait for the sync of the write before it anyway (invariant J3).
 func (w *writer) journalSize() int64 {
 	w.typical += (min(w.bytes, usualLimit) - w.typical) / typicalWrites
 	return max(w.bytes, w.typical)
@@ -61,6 +67,7 @@ func (l *Log) journalWrite(from model.Offset) bool {
 	if j == nil || l.logDir == nil {
 		return false
 	}
+	// With any other flush policy no producer waits for a sync, so the journal would gain nothing.
 	if l.cfg.FlushMessages != 1 {
 		l.disk.meter.noteAppend(w.bytes, 0)
 		return false
@@ -68,9 +75,14 @@ func (l *Log) journalWrite(from model.Offset) bool {
 	size := w.journalSize()
 	l.disk.meter.noteAppend(w.bytes, size)
 	tooLarge := size > l.disk.meter.limit.Load() || s.size > math.MaxInt32
+	// A journaled segment stays unsynced, and therefore open, until the next checkpoint. That is too long when
+	// descriptors are scarce.
 	if tooLarge || l.disk.files.scarce() {
 		return false
 	}
+
+	// An entry restores only bytes of a segment. If the write also depends on a new leader epoch, segment file or guard
+	// that is not durable yet, it needs a sync job (invariant J3).
 	l.mu.Lock()
 	y := &l.sync
 	guard := l.journal.guard
@@ -85,6 +97,7 @@ func (l *Log) journalWrite(from model.Offset) bool {
 			Segment: s.base, Pos: pos, Synced: min(synced, pos), Size: w.bytes,
 		}
 	}
+	// The journal may wait for FlushJournal only if every append of this write has promised that call.
 	hold := !slices.ContainsFunc(w.staged, func(a *Append) bool { return !a.More })
 	taken, wanted := j.offer(journaledWrite{l: l, guard: guard, from: from, to: w.next}, e, w.vecs, hold)
 	if taken {
@@ -92,6 +105,8 @@ func (l *Log) journalWrite(from model.Offset) bool {
 		l.journal.taken = w.next
 		l.mu.Unlock()
 	}
+	// Prepare for the next write. A future replica gets no guard, because replay looks for segments only under the
+	// partition's regular directory name.
 	if wanted && guard == 0 && !strings.HasSuffix(l.dir, format.FutureSuffix) {
 		l.createGuard(j.random())
 	}
@@ -118,20 +133,23 @@ func (l *Log) journaled(w *journaledWrite, sequence uint64) (raised, first bool)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	u := &l.journal
+	// The entry may have been revoked while it was being written, for example by a truncation.
 	if u.guard != w.guard || l.disk.failure.Load() != nil {
 		return false, false
 	}
 	first = u.sequence != sequence
 	u.sequence = sequence
-	if u.heldTo != w.from { // the sync that was requested for the writes in between also covers the held ones
+	// If writes that bypassed the journal came in between, start a new held range. The sync that they have requested
+	// also covers the old range.
+	if u.heldTo != w.from {
 		u.heldFrom = w.from
 	}
 	u.heldTo = w.to
 	return l.releaseHeldLocked(), first
 }
 
-// releaseHeldLocked counts the held offsets as durable if all earlier ones are, and reports whether
-// the flushed offset advanced.
+// releaseHeldLocked counts the held offsets as durable if all offsets before them are durable, and reports whether the
+// flushed offset advanced.
 func (l *Log) releaseHeldLocked() bool {
 	u := &l.journal
 	if u.heldFrom == u.heldTo || l.durableLocked() < u.heldFrom {
@@ -156,9 +174,9 @@ func (l *Log) hasGuard() bool {
 	return l.journal.guard != 0
 }
 
-// leaveJournal syncs the log's segments and revokes its journal entries (invariant J2). If the caller
-// will change bytes of a segment, it sets durably. leaveJournal runs on the writer, needs no disk
-// space, and returns an error only if the log directory has failed.
+// leaveJournal syncs the log's segments and revokes its journal entries (invariant J2). A caller that will change bytes
+// of a segment sets durably, so that a crash cannot bring the guard back. leaveJournal runs on the log's writer, needs
+// no disk space, and returns an error only if the log directory has failed.
 func (l *Log) leaveJournal(durably bool) error {
 	if !l.hasGuard() {
 		return nil
@@ -184,6 +202,8 @@ func (l *Log) revoke(durably bool) error {
 	if guard == 0 {
 		return nil
 	}
+
+	// Sync the segments first: until then, the entries are the only durable copy of acknowledged records.
 	err := l.disk.Failed()
 	for _, h := range dirty {
 		if err == nil {
@@ -197,7 +217,9 @@ func (l *Log) revoke(durably bool) error {
 	if err == nil {
 		err = l.removeMark(marked)
 	}
-	if err == nil && (durably || marked > 0) { // a mark that came back could outlast a truncation
+	// The removal of a mark is always synced. If a crash brought the mark back after a later truncation, recovery would
+	// report the truncated records as lost.
+	if err == nil && (durably || marked > 0) {
 		if err = l.disk.fs.SyncDir(l.dir); errors.Is(err, fs.ErrNotExist) { // the guard has vanished with its directory
 			err = nil
 		}
@@ -209,7 +231,8 @@ func (l *Log) revoke(durably bool) error {
 	l.journal = journalUse{end: l.journal.end}
 	l.mu.Unlock()
 	if durably {
-		l.wantSync(false) // for the entries in flight, which no longer advance the flushed offset
+		// Entries that are still being written no longer advance the flushed offset, so a sync job has to.
+		l.wantSync(false)
 	}
 	return nil
 }

@@ -10,21 +10,25 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A segment that lacks its journaled batches is normal after a power failure. But if a write that bypassed the
-// journal followed them, they were synced with it, and a segment without them has lost that write too. The two
-// cases leave the same segment and the same journal, so the sync job leaves a mark (format.SyncedName) before it
-// acknowledges the write (invariant J6). A log that ends below its mark has lost records.
+// This file keeps the replay of the write-ahead journal from hiding data loss. Say that a small batch A goes through
+// the journal, and a large batch B then syncs the segment directly and is acknowledged. If a faulty disk loses both,
+// replay restores A. The result looks exactly like a harmless power failure just after A, and the loss of B would go
+// unnoticed.
 //
-// The mark must follow the sync of the segment, or a power failure in between would look like a loss. One mark
-// after the last entry is enough: if the damage starts later, replay hides nothing from .ottla_durable.
+// Before it acknowledges B, the sync job therefore leaves a mark: an empty file whose name has the synced offset
+// (format.SyncedName, invariant J6 in journal.go). A log that ends below its mark has lost records.
+//
+// The mark must be created after the sync of the segment, or a power failure in between would look like a loss. One
+// mark after the last journal entry is enough. If the damage starts after that entry, replay restores none of it, and
+// the end offset in .ottla_durable reveals the loss as it does without a journal.
 
-// markInterval is the shortest time between two marks of a log. A mark for every switch would halve the throughput of
-// a log that gets small and large writes in turn. Damage that starts after a younger mark concerns only the newest
-// records, whose loss .ottla_durable cannot show in a log without a journal either.
+// markInterval is the shortest time between two marks of a log. A mark for every switch from the journal to a direct
+// sync would halve the throughput of a log that alternates between small and large writes. Skipping a mark can hide
+// only the loss of the newest records, which the periodically written .ottla_durable cannot show either.
 const markInterval = 500 * time.Millisecond
 
-// needsMark reports whether a sync of the segments up to end acknowledges records that follow journal entries,
-// and that no mark separates from them.
+// needsMark reports whether a sync of the segments up to end must leave a mark: it acknowledges records that are not in
+// the journal, and there is no mark above the log's latest journal entry yet.
 func (u *journalUse) needsMark(end model.Offset, now time.Time) bool {
 	unmarkedEntries := u.taken > 0 && u.marked <= u.taken
 	age := now.Sub(time.UnixMilli(u.markedAt))
@@ -44,13 +48,18 @@ func (l *Log) markSynced(end model.Offset) error {
 	}
 
 	err := createEmpty(l.disk.fs, l.markPath(end))
-	if isNoSpace(err) { // like .ottla_durable, the mark gives way to a full disk, where deletions need syncs
+	// On a full disk, do without the mark. Syncs must keep working there, because the deletions that free space need
+	// them.
+	if isNoSpace(err) {
 		return nil
 	}
 	if err == nil {
 		err = l.disk.fs.SyncDir(l.dir)
 	}
-	if l.vanished(err) { // a concurrent job cannot be postponed, and recovery will report the records as lost
+	// The partition's directory was removed. Report that for repair, which will list the records as lost. Return no
+	// error, because a job that runs concurrently with other jobs cannot be postponed, and its error would fail the
+	// whole log directory.
+	if l.vanished(err) {
 		_ = l.fail(err)
 		return nil
 	}
@@ -58,6 +67,7 @@ func (l *Log) markSynced(end model.Offset) error {
 		return err
 	}
 
+	// Concurrent jobs can finish in any order. Keep the higher mark and remove the lower mark.
 	l.mu.Lock()
 	other := l.journal.marked
 	l.journal.marked = max(other, end)
@@ -71,7 +81,7 @@ func (l *Log) markSynced(end model.Offset) error {
 
 func (l *Log) markPath(end model.Offset) string { return filepath.Join(l.dir, format.SyncedName(end)) }
 
-// removeMark removes the mark of an offset, unless that is 0. It does not sync the directory.
+// removeMark removes the mark for the offset end. It does nothing if end is 0, and does not sync the directory.
 func (l *Log) removeMark(end model.Offset) error {
 	if end == 0 {
 		return nil
@@ -98,14 +108,14 @@ func markedEnd(names map[string]bool) (end model.Offset) {
 	return end
 }
 
-// isMarker reports whether a file is evidence that the journal has left for recovery.
+// isMarker reports whether a file is a mark or a gap marker (journal_gap.go), both of which recovery needs.
 func isMarker(name string) bool {
 	_, gap := format.ParseGap(name)
 	_, synced := format.ParseSynced(name)
 	return gap || synced
 }
 
-// removeMarkers durably removes the markers, after recovery has recorded what they mean.
+// removeMarkers durably removes the marks and gap markers, after recovery has recorded any loss that they show.
 func removeMarkers(fsys vfs.FS, dir string, names map[string]bool) error {
 	removed := false
 	for name := range names {

@@ -7,9 +7,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// meter measures a log directory's disk for the tuner (journal_limit.go), and publishes the limit that it chooses.
-// It has a timer only while there are writes whose way the limit decides.
-// A nil meter ignores syncs, and saves no bandwidth.
+// Whether a 16 KB write is faster through the write-ahead journal or with a direct sync depends on the disk. The tuner
+// (journal_limit.go) finds out by comparing throughput, and this file supplies its measurements. Appends, journal
+// writes and sync jobs only add to atomic counters, so they take no lock for it. Once per second, endPeriod passes the
+// sums to the tuner and publishes its result: the limit, which is the size of the largest write to journal.
+
+// meter measures the disk of one log directory. Its timer runs only while there are writes between lowLimit and
+// highLimit, because the choice of the limit affects no other write. Without a journal the meter is nil, on which only
+// noteSync, noteSynced and savesBandwidth may be called.
 type meter struct {
 	disk  *Syncer
 	limit atomic.Int64 // size of the largest write that is journaled
@@ -20,7 +25,7 @@ type meter struct {
 	frames, frameBytes              atomic.Int64
 	frameTime, syncTime             atomic.Int64
 
-	// running means that a call of endPeriod is scheduled, which owns the fields below.
+	// running means that a call of endPeriod is scheduled. That call owns the fields below.
 	running  atomic.Bool
 	began    time.Time
 	tuner    tuner
@@ -43,7 +48,8 @@ func (m *meter) savesBandwidth(size int64) bool {
 	return m != nil && size <= usualLimit && size > m.limit.Load()
 }
 
-// noteAppend counts a write to a segment. size is what is compared with the limit, or 0 if no limit would journal it.
+// noteAppend counts a write of the given number of bytes to a segment. size is the result of writer.journalSize, or 0
+// if the log never uses the journal.
 func (m *meter) noteAppend(bytes, size int64) {
 	m.appended.Add(bytes)
 	switch {
@@ -55,7 +61,7 @@ func (m *meter) noteAppend(bytes, size int64) {
 		m.large.Add(bytes)
 	}
 	if m.running.CompareAndSwap(false, true) {
-		m.takePeriod() // the sums cover an unknown time
+		m.takePeriod() // discard the sums that have accumulated while the timer was off
 		m.scheduleEnd()
 	}
 }
@@ -106,9 +112,11 @@ func (m *meter) takePeriod() diskPeriod {
 	return p
 }
 
+// endPeriod gives the tuner the period that has just ended, and schedules the next call unless the disk is idle.
 func (m *meter) endPeriod() {
 	p := m.takePeriod()
-	// Producers may all be waiting while the first direct syncs write back what the journal had deferred.
+	// A period without appends is not idle if many syncs are running. After a switch to direct syncs, all producers may
+	// be waiting while the first syncs write back the data that the journal had left unsynced.
 	if idle := p.medium+p.large == 0 && !p.lacksSyncs(); idle {
 		m.tuner.reset(p.end)
 		m.setLimit(usualLimit)

@@ -18,7 +18,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Replay runs when a log directory is opened, before any log is recovered or checked for corruption:
+// After a power failure, an acknowledged batch may be in the write-ahead journal (journal.go) but not in its segment,
+// which had not been synced yet. Replay copies such batches back. Each journal entry holds the bytes of one write and
+// their position. It is valid only while its guard, an empty file in the partition's directory, exists: a log removes
+// its guard before it truncates or replaces segments.
+//
+// Replay runs when a log directory is opened, before recovery could mistake the missing bytes for a loss:
 //
 //  1. Each valid entry is written to its position in its segment, and the segments are synced.
 //  2. .ottla_life is updated: the segments alone now hold every acknowledged record.
@@ -35,15 +40,16 @@ type Replay struct {
 	// Corrupt maps each corrupt or missing journal file to its fault.
 	Corrupt map[string]*format.CorruptionError
 
-	// Unreplayed is the size of the entries beyond the ends of their segments that were revoked while
-	// another program used the directory.
+	// Unreplayed is the number of bytes that the segments lack, but that cannot be replayed because another program,
+	// such as Apache Kafka, has opened the logs in the meantime.
 	Unreplayed int64
 
-	// Quarantined has the new paths of the files, if they may hold the only copy of some records.
+	// Quarantined lists the journal files that were renamed instead of removed, because they may hold the only copy of
+	// some records.
 	Quarantined []string
 
 	foreign bool // another program may have used the directory since the journal was written
-	discard bool // it has certainly done so, and no entry is valid
+	discard bool // another program has certainly used it, so no entry is valid
 }
 
 // ReplayedSegment is a segment that lacked bytes which the journal had.
@@ -52,9 +58,9 @@ type ReplayedSegment struct {
 	Bytes int64 // total size of the writes that were missing or torn
 }
 
-// replayWindow is the amount of a journal that is indexed and applied at a time. It bounds the memory
-// of a replay, and the range in which it reads the journal out of order. A segment is synced once per
-// window, so a window is that large for every windowSegments segments.
+// replayWindow is the number of journal bytes that are indexed and applied at a time. It bounds the memory of a replay,
+// and the range in which the journal is read out of order. Each segment is synced once per window. To limit these
+// syncs, the window grows by replayWindow for every windowSegments segments.
 const (
 	replayWindow   = 64 << 20
 	windowSegments = 2048
@@ -65,7 +71,7 @@ type segmentReplay struct {
 	dir     string
 	guard   uint64
 	base    model.Offset
-	entries []replayEntry // those of the current window
+	entries []replayEntry // the entries of the current window
 
 	valid      int64 // the segment is known to be intact below this position
 	applied    int
@@ -73,6 +79,7 @@ type segmentReplay struct {
 	unreplayed int64
 }
 
+// replayEntry locates the batches of a journal entry. pos, synced and size are as in format.JournalEntry.
 type replayEntry struct {
 	file              vfs.File
 	at                int64 // position of the batches in file
@@ -94,10 +101,12 @@ func ReplayJournal(fsys vfs.FS, path string, preview bool) (*Replay, error) {
 	return replayJournal(fsys, path, last, clean, preview)
 }
 
-// replayJournal implements ReplayJournal, and updates last, which may be nil.
+// replayJournal implements ReplayJournal. last is the content of .ottla_life, which it updates, or nil. clean reports
+// whether the directory has a clean shutdown marker.
 func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview bool) (*Replay, error) {
 	announced := last != nil && last.Journal
-	// Ottla removes the journal before it marks a shutdown as clean, so a marker beside one is another program's.
+	// Ottla removes the journal before it writes the clean shutdown marker. If both exist, another program wrote the
+	// marker.
 	r := &Replay{Corrupt: make(map[string]*format.CorruptionError), foreign: clean || !announced, discard: clean}
 	files, found, err := r.open(fsys, path, announced && !clean)
 	defer func() { closeAll(files) }()
@@ -125,6 +134,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 			return nil
 		}
 		last.Journal = false
+		// After a complete replay, the segments alone have every acknowledged record.
 		last.Synced = len(r.Corrupt) == 0 && !clean
 		return writeIncarnation(fsys, path, last)
 	})
@@ -152,8 +162,9 @@ func (r *Replay) quarantine(fsys vfs.FS, name string) error {
 	}
 }
 
-// open returns the journal files that have a valid header, oldest first. found reports whether any
-// file exists. Unless both files are required, a crash may have interrupted their creation or removal.
+// open returns the journal files that have a valid header, oldest first. found reports whether any file exists. If
+// required is set, a missing or invalid file is corruption. Otherwise a crash may just have interrupted its creation or
+// removal.
 func (r *Replay) open(fsys vfs.FS, path string, required bool) (files []vfs.File, found bool, err error) {
 	sequence := make(map[vfs.File]uint64)
 	for i := range format.JournalFiles {
@@ -200,6 +211,8 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 	index := make(map[key]*segmentReplay)
 	var segments []*segmentReplay
 	var indexed int
+	// apply replays the entries that have been collected so far. Different segments are independent, so their writes
+	// and syncs can overlap.
 	apply := func() error {
 		errs := make([]error, len(segments))
 		each(defaultSyncs, len(segments), func(i int) {
@@ -212,6 +225,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 		return cmp.Or(errs...)
 	}
 
+	// Collect only the position of each entry. Its batches are read again when it is applied.
 	for _, f := range files {
 		err := format.ScanJournal(f, func(e format.JournalEntry, _ []byte, at int64) error {
 			s := index[key{e.Guard, e.Segment}]
@@ -226,6 +240,7 @@ func (r *Replay) run(fsys vfs.FS, path string, files []vfs.File, window int, pre
 			}
 			return nil
 		})
+		// The valid frames of a corrupt file have still been visited, and are replayed.
 		if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
 			r.Corrupt[f.Name()] = d
 		} else if err != nil {
@@ -285,11 +300,13 @@ func (s *segmentReplay) countUnreplayed(fsys vfs.FS, name string) {
 	}
 }
 
+// apply writes the current window's entries to the segment f, without syncing it.
 func (s *segmentReplay) apply(fsys vfs.FS, f vfs.File, preview bool) error {
 	var want, have []byte
 	for _, e := range s.entries {
 		pos := int64(e.pos)
-		// Bytes that the entry records as synced are not read, so a disk may have lost them (journal_gap.go).
+		// The bytes that were already synced when the entry was written are not verified here. If the entry directly
+		// follows such bytes, a faulty disk may have lost them (journal_gap.go).
 		followsUnverified := s.valid < pos && e.synced == e.pos
 		err := error(nil)
 		if s.valid, err = validUpTo(f, max(s.valid, int64(e.synced)), pos); err != nil {
@@ -321,7 +338,9 @@ func (s *segmentReplay) apply(fsys vfs.FS, f vfs.File, preview bool) error {
 				return err
 			}
 		}
-		if !same || !preview { // after a failed sync, bytes that read correctly may be only in the page cache
+		// Write the entry even if the segment seems to have it. After a failed sync, bytes that read correctly may be
+		// only in the page cache.
+		if !same || !preview {
 			if _, err := f.WriteAt(want, pos); err != nil {
 				return err
 			}
@@ -391,6 +410,7 @@ func (f *LogDir) replay(c LogDirConfig) error {
 	for _, s := range r.Segments {
 		restored += s.Bytes
 	}
+	// The corruption metric does not exist yet. OpenLogDir adds this count to it.
 	f.corruptJournal = len(r.Corrupt)
 	c.Log.Info(
 		"journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments),

@@ -9,9 +9,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A node that restarts on a cloud volume has a backlog to copy, so it saturates the disk at once. Trials would slow it
-// down just then. This file keeps the result of the trials (journal_limit.go) in .ottla_tuning. The file is only a
-// hint: without it, the tuner repeats the trials.
+// A log directory finds out by trials which writes are faster through its write-ahead journal: when the disk is
+// saturated, it tries another size limit for a few seconds (journal_limit.go). A node that restarts has a backlog to
+// replicate, which saturates a cloud volume at once, so repeating the trials would slow the node down just as it
+// catches up. This file therefore saves their result in .ottla_tuning. The saved result is only a hint: if it is
+// missing or invalid, the trials are repeated.
 
 // storedTuning is the JSON of .ottla_tuning; see docs/formats/ottla.md.
 type storedTuning struct {
@@ -23,7 +25,7 @@ type storedTuning struct {
 
 const tuningVersion = 1
 
-// readTuning returns what an earlier process has learned, or the zero value if the file is missing or invalid.
+// readTuning returns the trial results of an earlier process, or the zero value if the file is missing or invalid.
 func (s *Syncer) readTuning() learned {
 	var stored storedTuning
 	text, err := vfs.ReadFile(s.fs, filepath.Join(s.path, format.TuningFile), format.MaxMeta)

@@ -9,9 +9,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A leap is a range of offsets without batches that is wider than a segment can be, so it lies between two segments.
-// A restore leaves one, because covering its gap with placeholders would take a segment for every 2^31 offsets. It
-// puts a placeholder of one offset on each side instead.
+// This file lets a log skip offsets. A restore from a backup, for example, continues far above the last restored
+// offset, so that new records do not reuse offsets that consumers have already seen. Recovery would report such a gap
+// as lost records, so the gap is covered with placeholders: empty batches that only occupy offsets.
+//
+// A segment can span only 2^31 offsets, so covering a gap of 2^40 would take 512 segments. A gap that is too wide for a
+// segment is called a leap, and is left open between two segments. It gets a placeholder of one offset on each side, by
+// which recovery knows that nothing is missing there.
 
 // IsLeap reports whether the offsets in [from, to) are too many for a segment.
 func IsLeap(from, to model.Offset) bool { return to > from && to-from > math.MaxInt32 }
@@ -30,13 +34,14 @@ func AppendPlaceholders(dst []byte, from, to model.Offset, epoch model.Epoch) []
 	return dst
 }
 
-// Continues reports whether a batch may follow the offset end in a log that is not compacted.
+// Continues reports whether b may be the next batch of a log that ends at the offset end and is not compacted. b must
+// start at end, unless it is the empty batch after a leap.
 func Continues(end model.Offset, b batch.Batch) bool {
 	return b.BaseOffset() == end || b.Count() == 0 && IsLeap(end, b.BaseOffset())
 }
 
-// leapsAfter reports whether the i-th segment, whose batches end at the offset end, is followed by a leap that has
-// both its placeholders. Nothing is lost there, even if the log has shrunk.
+// leapsAfter reports whether the i-th segment, whose batches end at the offset end, is followed by a leap that has both
+// its placeholders. No records are missing at such a gap, even if the log is smaller than its recorded size.
 func (l *Log) leapsAfter(i int, end model.Offset) bool {
 	before := l.segments[i]
 	after := l.segments[i+1]
@@ -44,7 +49,7 @@ func (l *Log) leapsAfter(i int, end model.Offset) bool {
 		l.hasPlaceholder(before, before.size-batch.HeaderSize, end-1) && l.hasPlaceholder(after, 0, after.base)
 }
 
-// hasPlaceholder reports whether the placeholder of one offset can be read at a position of a segment.
+// hasPlaceholder reports whether a segment has a placeholder for exactly this offset at the position pos.
 func (l *Log) hasPlaceholder(s *segment, pos int64, offset model.Offset) bool {
 	if pos < 0 {
 		return false

@@ -13,6 +13,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// Compaction replaces several segments with one, in steps (cleanswap.go). If the node crashes in between, a log's
+// directory may contain 0.log, 100.log and also 0.log.swap, which covers the same offsets. Before recovery lists the
+// segments, this file brings the directory to the state before or after such an operation. The suffix decides which:
+// output named .cleaned may be incomplete and is removed, while output named .swap was synced and committed, and
+// replaces its source segments.
+
 // leftovers deals with the files that a crash has left in a log's directory. It runs before the log has any
 // state, on the goroutine that opens the log, and so needs no lock.
 type leftovers struct {
@@ -44,7 +50,7 @@ func (x *leftovers) cleanUp() error {
 	for name := range x.names {
 		base, _, isSegment := format.ParseName(name)
 		switch {
-		case isMarker(name):
+		case isMarker(name): // must come before the .deleted case, because some markers have that suffix
 		case strings.HasSuffix(name, format.CleanedSuffix):
 			if isSegment {
 				minCleaned = min(minCleaned, base)
@@ -106,6 +112,7 @@ func (x *leftovers) cleanUp() error {
 
 // swap replaces the source segments of a compaction with its output.
 func (x *leftovers) swap(swaps []string) error {
+	// No file lists the source segments. They are the segments whose base offsets lie within the output's offsets.
 	from := model.Offset(math.MaxInt64)
 	to := model.Offset(0)
 	for _, name := range swaps {
@@ -171,7 +178,9 @@ func (x *leftovers) endOfSwap(base model.Offset) (end model.Offset, valid bool, 
 		func(f vfs.File, size int64) error {
 			swap := scan.New(scan.File{Reader: f, Size: size, Base: base, Evidence: &scan.Evidence{}})
 			for r, err := range swap.Ranges() {
-				unconfirmed := r.Damage == nil && r.From > end && r.Pos+r.Size == size // no later batch confirms its offset
+				// No CRC covers a base offset, and no later batch can contradict the last batch of the file. If that
+				// batch follows a gap, compare it with the source segment.
+				unconfirmed := r.Damage == nil && r.From > end && r.Pos+r.Size == size
 				if err == nil && unconfirmed {
 					err = x.matchSource(base, r.Batch)
 				}
@@ -190,8 +199,8 @@ func (x *leftovers) endOfSwap(base model.Offset) (end model.Offset, valid bool, 
 	return end, valid, err
 }
 
-// matchSource returns format.ErrCorrupt if b's offsets fall in a segment after the one at base, and
-// compaction cannot have produced b from that segment's batch.
+// matchSource checks the offsets of b, a batch of the .swap file at base, against the old segment that has these
+// offsets. It returns format.ErrCorrupt if compaction cannot have produced b from that segment.
 func (x *leftovers) matchSource(base model.Offset, b batch.Batch) error {
 	source := base
 	for name := range x.names {
@@ -199,12 +208,13 @@ func (x *leftovers) matchSource(base model.Offset, b batch.Batch) error {
 			source = max(source, at)
 		}
 	}
+	// The first source segment is replaced in any case, so b's offsets cannot cause a wrong deletion.
 	if source == base {
 		return nil
 	}
 	path := format.SegmentPath(x.dir, source, format.LogSuffix)
 	return format.WithFile(x.fs, path, func(f vfs.File, size int64) error {
-		// Compaction never includes the active segment.
+		// Compaction never includes the active segment, so the source must have a later segment.
 		matches := false
 		for name := range x.names {
 			at, suffix, ok := format.ParseName(name)

@@ -8,6 +8,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file finds the byte position of an offset in a segment, for Log.Read. A consumer that continues where its last
+// fetch ended is served from a small cache of recent positions, called hints. Otherwise the sparse offset index gives a
+// position a little before the offset, and the batch headers are read from there.
+//
+// No checksum covers the index or a batch's base offset. If a flipped bit turned the base offset 100 into 612, a search
+// for offset 105 would stop at the wrong batch. The search therefore checks that the offsets which it reads ascend, and
+// reports corruption if they do not.
+
 // locate returns the position of the batch that contains offset, or of the first batch after it. If
 // there is none, it returns the segment's size.
 func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
@@ -28,6 +36,8 @@ func (l *Log) locate(v view, h *handle, offset model.Offset) (int64, error) {
 			return true
 		}
 		at = p
+		// The index promised a batch that ends at or before offset. If the very first batch starts after offset, the
+		// entry is wrong, and the reader would skip records.
 		skips = p == pos && pos > 0 && b.BaseOffset() > offset
 		return false
 	})
@@ -68,6 +78,7 @@ func (l *Log) hinted(v view, h *handle, offset model.Offset) (pos int64, ok bool
 	if !found || !near.last {
 		return near.pos, found && near.pos <= v.size
 	}
+	// This hint knows only the last offset of its batch, so read the header to see whether the batch contains offset.
 	err := l.scan(h, near.pos, v.size, func(b batch.Batch, _ int64) bool {
 		ok = b.BaseOffset() <= offset && offset <= b.LastOffset()
 		return false
@@ -75,8 +86,8 @@ func (l *Log) hinted(v view, h *handle, offset model.Offset) (pos int64, ok bool
 	return near.pos, ok && err == nil // ignore read errors: the hint may point outside the requested range
 }
 
-// indexed uses the offset index to return a position from which to scan for offset: that of a batch
-// that ends at or before offset.
+// indexed uses the offset index to return a position from which to scan for offset. It is the position of a batch that
+// ends at or before offset, or 0 if the index has no such batch.
 func (l *Log) indexed(v view, offset model.Offset) (int64, error) {
 	entry, err := l.lookupBatch(v.s, format.IndexOffset, int64(offset-v.s.base))
 	pos := entry.pos

@@ -15,6 +15,17 @@ import (
 	"ottla.dev/ottla/internal/sys/iolock"
 )
 
+// This file defines Log, its configuration, and the rules for accessing its state.
+//
+// Many goroutines use a log at once, and a fetch must not have to wait for the disk write of an append. So no lock that
+// readers need is held during an append's I/O. Instead, appends and other changes go through a queue, and only the
+// goroutine that is draining it, called the writer, changes the log (append.go, Log.do). That also orders the changes:
+// once SetFollowerEpoch(5) has returned, no append from epoch 4 can reach the log.
+//
+// The fields fall into three groups. The offsets are atomic, so any goroutine can read them. The fields in guarded are
+// shared with readers under Log.mu. The fields in owned belong to the writer alone. doc.go lists the invariants D1 to
+// D10.
+
 // Never is the value of flush.messages or flush.ms that leaves flushing to the operating system. It
 // is Kafka's default.
 const Never = math.MaxInt64
@@ -113,9 +124,9 @@ type LogOptions struct {
 	// summary, if not nil, is the log's state at the last clean shutdown (summary.go).
 	summary *logSummary
 
-	// partition is set for a partition's log, whose intact batches are salvaged after corruption
-	// (salvage.go). recorded is the log's offset range and size according to .ottla_durable.
-	// sameBoot is true if the machine has not rebooted since that file was written.
+	// partition is set for a partition's log, whose intact batches are salvaged after corruption (salvage.go). recorded
+	// is the log's offset range and size according to the log directory's .ottla_durable. sameBoot is true if the
+	// machine has not rebooted since that file was written.
 	partition, sameBoot bool
 	recorded            extent
 }
@@ -144,7 +155,8 @@ type Log struct {
 	// queue holds appends and operations until the writer takes them.
 	queue queue
 
-	// next is the log that has replaced this one (future.go), or nil while this log is current.
+	// next is the Log that has taken over after a move (futureswap.go) or a repair (reopen.go). It is nil while this
+	// Log is current.
 	next atomic.Pointer[Log]
 
 	// copying counts the future replicas being copied from this log. Compaction skips the log while
@@ -163,12 +175,12 @@ type Log struct {
 
 	// loss lists the log's missing records, at which reads stop.
 	loss      lossFile
-	undecided undecided
+	undecided undecided // finds the transactions whose markers may be among the missing records
 
 	repair Repair
 
-	// cold and warm are the log end offsets at the two most recent updates of .ottla_durable; cold
-	// is the older one.
+	// warm is the log end offset at the latest update of .ottla_durable, and cold is the end offset at the update
+	// before that. Records below cold count as old (Log.Cold).
 	cold, warm atomic.Int64
 
 	touched atomic.Bool // appended to since the last sweep
@@ -177,7 +189,7 @@ type Log struct {
 	// syncNext links the log in its Syncer's queue; guarded by Syncer.mu.
 	syncNext *Log
 
-	// demandWindow is the latest window in which the journal counted the log; guarded by journal.mu.
+	// demandWindow lets the journal count each active log once (demand.note); guarded by journal.mu.
 	demandWindow uint32
 
 	// inRound means that the log waits for the next round of syncs; guarded by rounds.mu.
@@ -202,7 +214,7 @@ type guarded struct {
 	segments []*segment // ascending, never empty; the last is the active one
 	epochs   epochs
 	done     []producer.CompletedTxn // sorted by first offset; kept until their markers are replicated
-	hints    *hints                  // nil until the log is read or written
+	hints    *hints                  // recently used file positions; nil until the log is read or written
 	gen      uint32                  // generation; changes when segments are removed or truncated
 	hasTxns  bool                    // some segment may have a transaction index
 	dropping int                     // deletions of old segments that are not yet durable, which a crash may undo
@@ -216,13 +228,15 @@ type guarded struct {
 // owned holds the fields that only the log's writer, or the goroutine that opens the log, may
 // access.
 type owned struct {
-	writer        *writer // nil while the log is idle
-	producers     producer.State
-	leader        model.Epoch  // epoch in which this node may append as leader; -1 = none
-	term          model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
-	snapshot      model.Offset // offset of the newest producer snapshot; -1 = none
-	onForwarded   func()       // set when the log is replaced; called once its queue is forwarded
-	needsBackfill bool         // the producer state may lack the earlier batches of each producer, which snapshots omit; see backfillProducers
+	writer      *writer // nil while the log is idle
+	producers   producer.State
+	leader      model.Epoch  // epoch in which this node may append as leader; -1 = none
+	term        model.Epoch  // epoch of the latest SetLeaderEpoch or SetFollowerEpoch
+	snapshot    model.Offset // offset of the newest producer snapshot; -1 = none
+	onForwarded func()       // set when the log is replaced; called once its queue is forwarded
+	// needsBackfill means that the producer state may have only the last batch of each producer, because it was loaded
+	// from a snapshot; see backfillProducers.
+	needsBackfill bool
 
 	noProducers bool // see LogOptions.NoProducers
 	justRolled  bool // a segment was started, and the sync for that has not been requested yet
@@ -252,9 +266,8 @@ func (l *Log) StartOffset() model.Offset { return model.Offset(l.start.Load()) }
 // EndOffset is the offset that the next record gets.
 func (l *Log) EndOffset() model.Offset { return model.Offset(l.end.Load()) }
 
-// FlushedOffset returns the offset below which records are as durable as the flush policy requires.
-// If FlushMessages is 1, those records are on disk (invariant D1). With any other setting,
-// FlushedOffset returns the log end offset.
+// FlushedOffset returns the offset below which records are as durable as the flush policy requires. If FlushMessages is
+// 1, the records below it are on disk (invariant D1). With any other setting, FlushedOffset returns the log end offset.
 func (l *Log) FlushedOffset() model.Offset { return model.Offset(l.flushed.Load()) }
 
 // RecoveryPoint is the offset below which no segment need be scanned after a
@@ -311,6 +324,8 @@ func (l *Log) setConfig(c LogConfig) {
 		l.gen++ // cancels any running or planned compaction
 	}
 	l.cfg = l.disk.shared(c)
+	// A new flush policy also applies to the records that are already written: they either count as flushed at once, or
+	// need a sync.
 	strict := l.cfg.FlushMessages == 1
 	raised := !strict && l.raiseLocked(end)
 	behind := strict && l.sync.synced < end
@@ -323,8 +338,8 @@ func (l *Log) setConfig(c LogConfig) {
 	}
 }
 
-// LatestEpoch returns the leader epoch of the last record, or a newer one set since. ok is false if
-// the log has no epoch.
+// LatestEpoch returns the leader epoch of the last record, or a newer epoch that SetLeaderEpoch has started since. ok
+// is false if the log has no epoch.
 func (l *Log) LatestEpoch() (e model.Epoch, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -441,6 +456,8 @@ func (l *Log) LastStable(high model.Offset) model.Offset {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// A transaction whose marker is not below the high watermark still holds consumers back, because a new leader may
+	// not have the marker.
 	if len(l.done) > 0 {
 		l.done = slices.DeleteFunc(l.done, func(t producer.CompletedTxn) bool { return t.Marker < high })
 		for _, t := range l.done {
@@ -499,7 +516,8 @@ func (l *Log) tryDo(f func() error) (done bool, err error) {
 		return false, nil
 	}
 	err = f()
-	if list := l.queue.take(); list != nil { // entries queued while f ran
+	// Other goroutines may have queued entries while f ran. They may need the disk, so a new goroutine serves them.
+	if list := l.queue.take(); list != nil {
 		go func() {
 			l.serve(list)
 			l.drain()

@@ -23,6 +23,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file opens and closes a log directory, and the partition logs in it. A node opens one LogDir for each entry of
+// log.dirs. That only lists the partitions; the broker then calls Open for each partition that it hosts.
+//
+// Whether a log must be scanned for interrupted writes depends on one file, .kafka_cleanshutdown. If that marker were
+// still present after a crash, the next start would trust half-written segments. It is therefore removed durably before
+// any log is opened, and Close writes it last, once all logs and checkpoints are on disk. doc.go lists the invariants
+// that the comments cite.
+
 // LogDirConfig configures OpenLogDir. FS, Path, ClusterID, NodeID and NewID must be set.
 type LogDirConfig struct {
 	FS        vfs.FS
@@ -76,10 +84,10 @@ type LogDir struct {
 
 	clean bool              // the previous shutdown was clean
 	epoch model.BrokerEpoch // epoch of the broker that closed it; -1 = unknown
-	last  *incarnation      // the previous incarnation; nil = unknown
+	last  *incarnation      // the broker process that used the directory before; nil = unknown
 	boot  string
 
-	summarizeFrom  int // number of logs from which Close writes a summary
+	summarizeFrom  int // Close writes a summary (summary.go) if there are at least this many logs
 	corruptJournal int // number of corrupt journal files at startup
 
 	// mu guards the following fields.
@@ -113,7 +121,7 @@ type PartitionDir struct {
 	Stray          bool // renamed because the metadata does not assign it here
 
 	summary *logSummary // nil if the log must be opened from its files
-	revived revival
+	revived revival     // set if an undelete has brought the log back (trash.go)
 }
 
 // Lock locks a log directory against other processes until the result is closed. It returns
@@ -157,6 +165,8 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	if err := f.open(c); err != nil {
 		return nil, errors.Join(fmt.Errorf("log directory %s: %w", c.Path, err), lock.Close())
 	}
+
+	// From here on, all I/O goes through the stall detector.
 	f.watch = f.newWatch(c)
 	c.FS = f.watch.Wrap(c.FS)
 	f.disk = NewSyncer(SyncerConfig{
@@ -165,14 +175,17 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	})
 	f.disk.journal = newJournal(c, f.disk)
 	f.disk.corruptions.Add(float64(f.corruptJournal))
+	// Finish the deletions that the previous process did not complete.
 	for _, name := range f.obsolete {
 		f.disk.unlinkDir(0, name, 0)
 	}
+	// When space runs short, the logs of deleted topics are erased before an append is rejected.
 	f.disk.reclaim = f.trash.reclaim
 	f.trash.watchSpace()
 	return f, nil
 }
 
+// open reads the log directory's own files and lists its partitions. It opens no log.
 func (f *LogDir) open(c LogDirConfig) error {
 	entries, err := c.FS.ReadDir(c.Path)
 	if err != nil {
@@ -181,6 +194,8 @@ func (f *LogDir) open(c LogDirConfig) error {
 	if f.meta, err = identify(c, entries); err != nil {
 		return err
 	}
+
+	// Find out how the previous process ended, and restore the records that are only in its write-ahead journal.
 	if f.clean, f.epoch, err = format.ReadClean(c.FS, c.Path); err != nil {
 		return err
 	}
@@ -205,6 +220,8 @@ func (f *LogDir) open(c LogDirConfig) error {
 			return err
 		}
 	}
+
+	// List the partitions. Reading their topic IDs takes I/O for each of them, so that runs in parallel.
 	f.dirs = make(map[model.TopicPartition]*PartitionDir, len(entries))
 	f.logs = make(map[model.TopicPartition]*Log, len(entries))
 	for _, e := range entries {
@@ -251,6 +268,7 @@ func (f *LogDir) note(fsys vfs.FS, name string) {
 		return
 	}
 	tp, ok := format.ParsePartition(stem)
+	// The metadata log is opened separately, with OpenLog.
 	if !ok || tp.Topic == model.MetadataTopic {
 		return
 	}
@@ -367,6 +385,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		}
 		return nil, fmt.Errorf("opening log %s: %w", tp, ErrClosed)
 	}
+	// The nil entry reserves the partition while its log is opened without the lock.
 	f.logs[tp] = nil
 	d := f.dirs[tp]
 	o = f.completeOptionsLocked(o, tp, id, d)
@@ -384,6 +403,8 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	if err != nil {
 		delete(f.logs, tp)
 		f.mu.Unlock()
+		// A faulty device, or a directory in which no partition can be created, takes the whole log directory offline.
+		// Other errors concern only this partition.
 		switch {
 		case isDeviceError(err), d == nil && isDirUnusable(err):
 			_ = f.disk.fail(err)
@@ -409,7 +430,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	return l, nil
 }
 
-// completeOptionsLocked adds what the log directory knows about a partition to its options. d is the
+// completeOptionsLocked adds the log directory's checkpoints and other state of a partition to its options. d is the
 // partition's existing directory, or nil; its summary is used only once.
 func (f *LogDir) completeOptionsLocked(
 	o LogOptions, tp model.TopicPartition, id model.UUID, d *PartitionDir,
@@ -424,11 +445,14 @@ func (f *LogDir) completeOptionsLocked(
 	if e := f.unopened[tp]; e.id == id {
 		o.recorded = e
 	}
+	// Nothing records how long the log was. Requiring it to reach offset 1 makes recovery report an empty log as
+	// incomplete.
 	if o.Incomplete && o.recorded == (extent{}) {
 		o.recorded.refill = 1
 	}
 	if d != nil {
 		o.found = d.TopicID
+		// An undeleted log was closed when its topic was deleted, regardless of how the last shutdown went.
 		if d.revived != notRevived {
 			o.Clean = d.revived == revivedClosed
 		}
@@ -441,9 +465,8 @@ func (f *LogDir) completeOptionsLocked(
 	return o
 }
 
-// Close closes all logs and writes the checkpoints. If that succeeds, it writes the clean shutdown
-// marker with this broker epoch. Without the marker, the next start recovers every log. The marker
-// is also omitted if this run followed an unclean shutdown and some log was never opened.
+// Close closes all logs and writes the checkpoints. If that succeeds and no log still needs recovery, it writes the
+// clean shutdown marker with this broker epoch. Without the marker, the next start recovers every log.
 func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	f.mu.Lock()
 	if f.closed {
@@ -457,6 +480,8 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 			logs = append(logs, l)
 		}
 	}
+	// If this run followed a crash, a log or future replica that was never opened still needs recovery. The marker
+	// would make the next start skip that.
 	allRecovered := true
 	for tp := range f.dirs {
 		allRecovered = allRecovered && (f.clean || f.logs[tp] != nil)
@@ -467,6 +492,8 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	allRecovered = allRecovered && (f.clean || len(f.found) == 0)
 	f.mu.Unlock()
 	f.watch.Close()
+
+	// Closing the logs syncs their segments, after which the journal is no longer needed.
 	err := errors.Join(f.closeLogs(logs), f.disk.journal.close())
 	if err == nil {
 		err = f.Failed()
@@ -486,6 +513,7 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	if err == nil && allRecovered {
 		err = f.writeSummary(logs, epoch)
 	}
+	// The marker comes last, because it vouches for everything that was written before it.
 	if err == nil && allRecovered {
 		err = vfs.WriteFileSync(
 			f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644,

@@ -15,7 +15,18 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file maintains a log directory's checkpoints. Each checkpoint file covers all of its logs.
+// This file maintains a log directory's offset checkpoints, in Kafka's format. There is one file for each kind of
+// offset, and each file covers all logs:
+//
+//   - the recovery point, from which a log is scanned after a crash;
+//   - the log start offset, below which records are deleted;
+//   - the first dirty offset, at which compaction resumes;
+//   - the high watermark.
+//
+// A recovery point that is too low only costs time, so it is saved periodically. A recovery point that is too high is
+// dangerous: if a log is truncated from 1000 to 500 and grows again, a checkpoint of 1000 would keep recovery from
+// checking the new records. A truncation therefore lowers the checkpoints before the next append (invariant D7 in
+// doc.go).
 
 // checkpoints holds the contents of the checkpoint files, for both open and unopened logs.
 type checkpoints struct {
@@ -23,8 +34,8 @@ type checkpoints struct {
 	cleaned         map[model.TopicPartition]model.Offset // first dirty offset, where compaction resumes
 }
 
-// readOffsets reads one checkpoint file of a log directory. A malformed file is treated as empty.
-// An I/O error is returned, because the log start offsets are stored nowhere else.
+// readOffsets reads one checkpoint file of a log directory. A malformed file is treated as empty. An I/O error is
+// returned instead: the file may be intact, and overwriting its log start offsets could bring deleted records back.
 func readOffsets(c LogDirConfig, name string) (map[model.TopicPartition]model.Offset, error) {
 	text, err := vfs.ReadFile(c.FS, filepath.Join(c.Path, name), format.MaxCheckpoint)
 	var offsets map[model.TopicPartition]model.Offset
@@ -84,6 +95,8 @@ func (f *LogDir) write(files ...string) error {
 	if err := f.saveExtentsLocked(stillOpen); err != nil { // write .ottla_durable first, because its log start offsets take precedence
 		return err
 	}
+
+	// Start from the previous entries, which stay valid for the logs that are not open, and update the open logs.
 	f.mu.Lock()
 	points := checkpoints{
 		recovery: maps.Clone(f.points.recovery),
@@ -105,6 +118,8 @@ func (f *LogDir) write(files ...string) error {
 		dropping := l.dropping
 		l.mu.Unlock()
 		points.recovery[tp] = recovery
+		// No entry is needed if the name of the first segment gives the start offset, unless a crash could still bring
+		// back segments that are being deleted (invariant D8).
 		if start > first || dropping > 0 {
 			points.start[tp] = start
 		} else {
@@ -128,6 +143,7 @@ func (f *LogDir) write(files ...string) error {
 		if x.to == nil {
 			continue
 		}
+		// Remember the offsets that the file now has. lower compares them with the log after a truncation.
 		f.mu.Lock()
 		for tp := range logs { // entries of other partitions may have been removed concurrently
 			if _, open := f.logs[tp]; open || f.copies[tp] != nil {
@@ -139,6 +155,7 @@ func (f *LogDir) write(files ...string) error {
 	return nil
 }
 
+// set makes the entry for tp in to equal to the entry in from, or removes it if from has none.
 func set(to, from map[model.TopicPartition]model.Offset, tp model.TopicPartition) {
 	if o, ok := from[tp]; ok {
 		to[tp] = o
@@ -171,6 +188,7 @@ func (f *LogDir) CheckpointHighWatermarks(highs iter.Seq2[model.TopicPartition, 
 	return f.writeOffsets(format.HighWatermarkName, offsets)
 }
 
+// writeOffsets durably replaces one checkpoint file. The caller holds f.writing.
 func (f *LogDir) writeOffsets(name string, offsets map[model.TopicPartition]model.Offset) error {
 	text := format.AppendOffsets(nil, offsets)
 	sum := sha256.Sum256(text)

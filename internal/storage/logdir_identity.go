@@ -12,6 +12,15 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file decides whether a node may use a directory as a log directory. A typo in log.dirs, or a volume that is
+// mounted on the wrong node, would otherwise let the node rename and delete files that are not its own. OpenLogDir
+// therefore accepts only three kinds of directory:
+//
+//   - An empty directory, which it formats by writing the marker file .ottla and meta.properties.
+//   - A directory with the marker, whose meta.properties has this node's cluster ID and node ID.
+//   - A directory with these IDs but without the marker. It was written by Apache Kafka, and is used only if
+//     LogDirConfig.Adopt agrees (adopt.go).
+
 // markerText is the content of the file format.MarkerName until the directory first uses a journal.
 const markerText = "version=1\n"
 
@@ -37,6 +46,8 @@ func makeDirs(fsys vfs.FS, path string) error {
 
 // identify verifies that the log directory belongs to this node, and formats it if it is empty.
 func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
+	// Collect the names that show that the directory has data. Entries such as lost+found do not count, nor do the
+	// node's own auxiliary files.
 	names := make(map[string]bool, len(entries))
 	for _, e := range entries {
 		if !format.IsClutter(e.Name()) {
@@ -60,7 +71,7 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 		delete(names, name)
 	}
 	switch {
-	case names[format.MetaName] && (ours || c.Adopt != nil):
+	case names[format.MetaName] && (ours || c.Adopt != nil): // the IDs are checked below
 	case names[format.MetaName]:
 		return format.Meta{}, fmt.Errorf("%w: it belongs to Apache Kafka; copy its data, or adopt it permanently",
 			format.ErrForeign)
@@ -90,14 +101,15 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 			return m, err
 		}
 	}
+	// An adopted directory needs the marker, and Kafka before 3.7 wrote no directory ID.
 	if !ours || m.DirectoryID == model.ZeroUUID {
 		return writeIdentity(c, m)
 	}
 	return m, nil
 }
 
-// writeIdentity writes Ottla's marker file and then meta.properties. A directory with only the
-// marker still counts as empty. A directory without an ID gets the reserved ID, or a new one.
+// writeIdentity writes Ottla's marker file and meta.properties. If m has no directory ID, it gets the ID from
+// ReserveID, or else a new ID.
 func writeIdentity(c LogDirConfig, m format.Meta) (format.Meta, error) {
 	// An earlier start may have created the directory and crashed before it was durable.
 	if err := c.FS.SyncDir(filepath.Dir(c.Path)); err != nil {
@@ -113,6 +125,8 @@ func writeIdentity(c LogDirConfig, m format.Meta) (format.Meta, error) {
 			m.DirectoryID = c.NewID()
 		}
 	}
+	// The marker comes first. After a crash, a directory with only the marker still counts as empty, while a directory
+	// with only meta.properties would be taken for Apache Kafka's.
 	if err := vfs.WriteFileSync(c.FS, filepath.Join(c.Path, format.MarkerName), []byte(markerText), 0o644); err != nil {
 		return m, err
 	}

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file has two checks that a node makes on a log directory without opening it. WasUsed helps a node without a
+// metadata log to tell a first start from the loss of that log, after which it must not found a new cluster. InUse
+// detects another process on the directory, whose half-written files would otherwise look corrupt.
+
 // WasUsed reports whether a log directory has partitions, or a broker has registered with it.
 // It changes nothing. A directory that cannot be read counts as unused.
 func WasUsed(fsys vfs.FS, path string) bool {
@@ -28,6 +32,7 @@ func InUse(fsys vfs.FS, path string) error {
 	if _, err := fsys.Stat(filepath.Join(path, format.LockName)); err != nil {
 		return nil // locking would create the file
 	}
+	// A crashed process leaves the lock file behind, so only an attempt to lock it shows whether it is in use.
 	lock, err := Lock(fsys, path)
 	if err != nil {
 		return err

@@ -13,19 +13,23 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A log that has lost records keeps every intact batch and its end offset. Empty batches
-// replace the lost ones (salvage.go), so the segments stay valid for any reader, and
-// format.LostName lists their offsets. Reading those offsets fails until the records are
-// restored from another replica (patch.go, Repair.Refill) or the loss is accepted.
+// This file keeps the list of offsets whose records a log has lost to corruption. Say that a bad sector destroys the
+// batch with the offsets 100 to 109 in a log that ends at 5000. Truncating at 100 would discard thousands of intact
+// records. The log instead keeps every intact batch and its end offset, and an empty batch takes the place of the
+// destroyed batch (salvage.go), so that the segments stay valid for any reader.
+//
+// Consumers would skip that empty batch without noticing. The range, called a hole, is therefore listed in the file
+// ottla-lost-offsets, and reading it fails until the records are restored from another replica (patch.go,
+// Repair.Refill) or an operator accepts the loss.
 
 // Hole is a range of offsets, [From, To), whose records a log has lost.
 type Hole struct {
 	From, To model.Offset
 
-	// Epoch is the leader epoch of the last lost record, or of a later record. A replica that has
-	// records of this epoch has an identical log up to that point (KIP-101). Epoch is NoEpoch if
-	// restoring these offsets would not make the log complete, because they are in its compacted
-	// part or at the end of a log that may have been longer.
+	// Epoch is the leader epoch of the last lost record, or of a later record. A replica that has records of this epoch
+	// has an identical log up to that point (KIP-101), so the hole can be filled from it. Epoch is NoEpoch if restoring
+	// these offsets would not make the log complete, because they are in its compacted part or at the end of a log that
+	// may have been longer.
 	Epoch model.Epoch
 }
 
@@ -33,8 +37,8 @@ type Hole struct {
 type Loss struct {
 	Holes []Hole // ascending and disjoint
 
-	// Refill is the end offset that the log must reach again after Repair.Refill has truncated it, or
-	// 0 if no refill is in progress.
+	// Refill is the end offset that the log must reach again after Repair.Refill has truncated it in order to fetch its
+	// records from the leader. It is 0 if no refill is in progress.
 	Refill model.Offset
 }
 
@@ -134,7 +138,8 @@ type lossFile struct {
 // offset.
 func (f *lossFile) Load() *Loss { return f.current.Load() }
 
-// open reads the file, which must exist. unknown is true if it is corrupt.
+// open reads the file, which must exist. If the file is corrupt, unknown is true, and the caller must assume that any
+// offset may be lost.
 func (f *lossFile) open(disk *Syncer, dir string) (unknown bool, err error) {
 	x, err := readLoss(disk.fs, dir)
 	if errors.Is(err, format.ErrCorrupt) {

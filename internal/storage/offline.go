@@ -12,8 +12,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file lets package check recover a log exactly as a node would, without opening its log
-// directory.
+// `ottla log check` tells an operator what the next start will do to the logs of a stopped node. A second
+// implementation of recovery could disagree with the real start, so this file lets package check run the real recovery
+// on a single log, on an in-memory overlay for a prediction or on the disk for a repair. It bypasses OpenLogDir, which
+// would remove the clean shutdown marker and needs the node's identity.
 
 // Extents holds the offset range and size of each log in a log directory, as recorded in
 // .ottla_durable. The zero value is empty.
@@ -37,11 +39,13 @@ func ReadExtents(fsys vfs.FS, path string) (Extents, error) {
 		return Extents{}, err
 	}
 	clean, epoch, err := format.ReadClean(fsys, path)
+	// A start ignores the file if another program has used the directory since it was written.
 	if err != nil || !file.current(fsys, path, last, clean, epoch) {
 		return Extents{}, err
 	}
 	x := Extents{logs: make(map[model.TopicPartition]extent), sameBoot: file.sameBoot(fsys, path, vfs.Boot(fsys))}
 	for tp, e := range file.logs {
+		// Leave out an entry that describes an earlier topic with the same name.
 		if id := format.ReadTopicID(fsys, filepath.Join(path, tp.String())); id == e.id || id == model.ZeroUUID {
 			x.logs[tp] = e.surviving(x.sameBoot)
 		}
@@ -80,6 +84,7 @@ func RecoverOffline(
 	}
 	err = l.await(ctx, l.wantSync(false)) // writes the leader epochs if they have changed
 	r := Recovered{l.StartOffset(), l.EndOffset(), l.Size(), l.Loss()}
+	// Close would write a producer snapshot and index entries, which are not part of recovery.
 	_ = l.abort()
 	l.retire()
 	return r, err

@@ -16,10 +16,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Patch restores lost records from another replica without discarding any intact batch, so replicas
-// that are corrupt in different places can repair each other. Fetched batches are staged in a file
-// while the log stays open, and then replace the empty placeholder batches that cover the lost
-// offsets.
+// Patch restores records that a log has lost to corruption, with batches from another replica. Say that replica A has
+// lost the offsets 100 to 109, and replica B the offsets 500 to 509. If A truncated at 100 to fetch the rest again, it
+// would destroy the only copy of 500 to 509. A Patch discards no intact batch, so the two replicas can repair each
+// other.
+//
+// The broker passes the fetched batches to Add, which stages them in a temporary file while the log stays open. Apply
+// then closes the log, and rewrites the affected segments with these batches in place of the empty placeholder batches
+// that cover the lost offsets.
 //
 // A Patch is not safe for concurrent use. Call Close when it is no longer needed.
 type Patch struct {
@@ -34,7 +38,7 @@ type Patch struct {
 type patchRange struct {
 	from, to  model.Offset
 	epoch     model.Epoch // leader epoch of the first batch
-	pos, size int64
+	pos, size int64       // location of the batches in the staging file
 	s         *segment
 }
 
@@ -45,7 +49,7 @@ const (
 	maxPatch = 512 << 20
 )
 
-// ErrMisfit is returned by Patch.Add for a batch that cannot be one of the log's lost batches.
+// ErrMisfit is returned by Patch.Add for a batch that does not fit into the lost offsets or into their segment.
 var ErrMisfit = errors.New("batch does not match the lost offsets")
 
 // NewPatch returns an empty Patch for the log.
@@ -96,6 +100,7 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 		return err
 	}
 
+	// Extend the last range if the batch continues it within the same segment.
 	if n == 0 || p.ranges[n-1].to != b.BaseOffset() || p.ranges[n-1].s != s {
 		p.ranges = append(p.ranges, patchRange{from: b.BaseOffset(), epoch: b.LeaderEpoch(), pos: p.size, s: s})
 	}
@@ -166,6 +171,8 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 		return err
 	}
 
+	// Recovery scans every segment that has no offset index, also after a crash. The later segments need the scan too,
+	// because a restored batch can change their aborted transactions.
 	for _, s := range l.segments[slices.Index(l.segments, first.s):] {
 		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
 			return err
@@ -182,9 +189,7 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	return l.writeEpochs(kept)
 }
 
-// mergeSegment rewrites one segment, replacing the batches that overlap the staged ones. Empty
-// placeholder batches that remain at the end of a segment without records move to a separate
-// segment, so that a long range of lost offsets is not restored into one huge segment.
+// mergeSegment rewrites one segment, with the staged ranges in place of the batches that they overlap.
 func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	var rest []batch.Batch
 	p.l.mu.Lock()
@@ -212,6 +217,9 @@ func (p *Patch) mergeSegment(s *segment, ranges []patchRange) error {
 	if err != nil || len(rest) == 0 {
 		return err
 	}
+
+	// The segment had only placeholders, and some remain after the restored batches. They get a segment of their own,
+	// so that several patches do not restore a long range of lost offsets into one huge segment.
 	return rewriteSegment(p.l.disk.fs, p.l.dir, rest[0].BaseOffset(), func(w io.Writer, _ vfs.File) error {
 		_, err := w.Write(slices.Concat(rest...))
 		return err
@@ -257,12 +265,14 @@ func (m *merger) take(b batch.Batch) error {
 			to = min(to, m.ranges[0].from)
 			epoch = min(epoch, m.ranges[0].epoch) // epochs must not descend from a placeholder to the staged batch
 		}
+		// If staged batches replace only some of b's offsets, a smaller placeholder covers the others.
 		part := b
 		if from != b.BaseOffset() || to != b.NextOffset() || IsPlaceholder(b) {
 			part = Placeholder(from, to, epoch)
 		}
 		m.end = to
 		m.rest = append(m.rest, part)
+		// Hold trailing placeholders back for mergeSegment. They are copied because the scanner reuses b's memory.
 		if m.onlyEmpty && len(m.ranges) == 0 {
 			m.rest[len(m.rest)-1] = slices.Clone(part)
 			continue

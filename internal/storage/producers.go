@@ -7,6 +7,15 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// This file gives the broker access to a log's producer state (package producer). That state has no lock: only the
+// log's writer, the goroutine that currently drains the append queue, may touch it. Each method therefore queues an
+// operation behind the pending appends. Fetches cannot afford that wait, so the oldest open transaction is also
+// published in atomic fields.
+//
+// Verify, AdmitTxn and AdmitMarker serve the coordinators. For example, the group coordinator checks with AdmitTxn that
+// a transactional offset commit may be written before it appends the records. A commit that arrived after its
+// transaction's marker would otherwise open a transaction that never ends.
+
 // Producers returns the state of the log's producers, ordered by producer ID.
 func (l *Log) Producers() []producer.Info {
 	var states []producer.Info
@@ -26,14 +35,16 @@ func (l *Log) ExpireProducers(now time.Time) {
 	})
 }
 
-// Verify starts a transaction verification (KIP-890) for records that a coordinator will append. If
-// open is true, the transaction is already open on this log and needs no verification.
+// Verify starts a transaction verification (KIP-890) for records that a coordinator will append. The caller has the
+// transaction coordinator confirm the transaction, and then passes g to AdmitTxn. If open is true, the transaction is
+// already open on this log and needs no verification. bumps means that the producer uses transaction.version 2.
 func (l *Log) Verify(by model.Producer, bumps bool) (g producer.Guard, open bool, err error) {
 	err = l.do(func(l *Log) error {
 		if err := l.usable(); err != nil {
 			return err
 		}
 		if open = l.producers.IsOpen(by); !open {
+			// A coordinator's records have the sequence number -1.
 			g = l.producers.Verify(by, -1, bumps, l.disk.now().UnixMilli())
 		}
 		return nil
@@ -41,9 +52,9 @@ func (l *Log) Verify(by model.Producer, bumps bool) (g producer.Guard, open bool
 	return g, open, err
 }
 
-// Unverify invalidates a verification that the transaction coordinator rejected. It does not block.
-// The lowest sequence number is kept, because the retry of the rejected batch may arrive after the
-// producer's later batches.
+// Unverify invalidates a verification that the transaction coordinator rejected. It does not wait for the result. The
+// log still remembers the sequence number of the rejected batch, so that the producer's later batches cannot be
+// appended before its retry.
 func (l *Log) Unverify(id int64, g producer.Guard) {
 	a := &Append{op: func(l *Log) { l.producers.Unverify(id, g) }}
 	l.push(a, a)

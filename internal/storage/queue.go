@@ -2,8 +2,10 @@ package storage
 
 import "sync"
 
-// queue holds the appends that are waiting for a log's writer. A goroutine that pushes to an idle
-// queue becomes the writer and must drain it.
+// queue holds the appends and operations that are waiting for a log, and decides which goroutine runs them. A goroutine
+// for each of 50,000 mostly idle logs would be wasteful, so there is none. Instead, a goroutine that pushes to an idle
+// queue becomes the log's writer, and must call take until the queue is empty. Goroutines that push in the meantime
+// return at once, and the writer handles their entries together. This technique is called flat combining.
 type queue struct {
 	mu         sync.Mutex
 	head, tail *Append
@@ -42,7 +44,8 @@ func (q *queue) claim() bool {
 	return free
 }
 
-// forward redirects appends to another log: first list, then the queued appends, then all future ones.
+// forward redirects appends to the Log that has replaced this queue's log after a move or a repair: first list, then
+// the queued appends, then all later appends.
 func (q *queue) forward(list *Append, to *Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock() // holding the lock orders concurrent pushes after the queued appends
@@ -55,6 +58,7 @@ func (q *queue) forward(list *Append, to *Log) {
 		for last.next != nil {
 			last = last.next
 		}
+		// Draining does I/O and runs callbacks, which must not happen under q.mu.
 		if drain, _ := to.queue.push(list, last); drain {
 			go to.drain()
 		}
@@ -71,6 +75,8 @@ func (q *queue) take() *Append {
 	list := q.head
 	q.head = nil
 	q.tail = nil
+	// The writer resigns under the same lock under which it found the queue empty, so no entry is left without a
+	// writer.
 	if list == nil {
 		q.busy = false
 	}

@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file serves fetches. Read copies no records: it finds a byte range of whole batches in one segment, and returns
+// it with the open file, so that the broker can send it with sendfile.
+//
+// A read holds no lock during its I/O, so the log can change under it. For example, it may find byte 8192 in the index
+// just before a truncation puts other batches there. Log.gen, the log's generation, changes whenever segments are
+// truncated, removed or replaced. A read notes it at the start, and starts over if it has changed by the end.
+
 // Chunk is a byte range of a segment file that contains only complete batches. The file stays open
 // until Close. The zero Chunk is empty.
 //
@@ -28,7 +35,7 @@ type Chunk struct {
 	gen  uint32       // the log's generation at the time of the read
 	more bool         // a larger maxBytes would have returned more data; see More
 
-	competes bool
+	competes bool // see Competes
 }
 
 // Source holds the bytes of a chunk that does not come from a Log.
@@ -149,7 +156,7 @@ func (l *Log) findHintLocked(s *segment, offset model.Offset) (near hint, ok boo
 	return near, ok
 }
 
-// errMoved means that a concurrent truncation invalidated a read.
+// errMoved means that segments were truncated, removed or replaced during an operation, so its result is invalid.
 var errMoved = errors.New("log was truncated during the read")
 
 // Read returns up to maxBytes of complete batches, starting with the batch that contains from and
@@ -167,6 +174,7 @@ var errMoved = errors.New("log was truncated during the read")
 func (l *Log) Read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk, error) {
 	for range maxRetries {
 		c, err := l.read(from, limit, maxBytes, minOne)
+		// After a move to another log directory or a repair, a new Log has the records.
 		if next := l.next.Load(); next != nil && err != nil {
 			return next.Read(from, limit, maxBytes, minOne)
 		}
@@ -184,8 +192,9 @@ func (l *Log) OffsetAfter(c *Chunk, from model.Offset) model.Offset {
 	if !c.more {
 		return c.next
 	}
-	// The chunk may end at an index entry, whose offset can be that of a much later batch: the followers of
-	// older versions of Apache Kafka wrote one entry for a whole fetch response (KAFKA-806).
+	// c.next is not exact here. The chunk may end at an index entry, whose offset can belong to a much later batch: the
+	// followers of older versions of Apache Kafka wrote one entry for a whole fetch response (KAFKA-806). So take the
+	// offset from the chunk's own headers.
 	_ = l.scan(c.h, c.off, c.off+c.n, func(b batch.Batch, _ int64) bool {
 		from = b.NextOffset()
 		return true
@@ -196,6 +205,7 @@ func (l *Log) OffsetAfter(c *Chunk, from model.Offset) model.Offset {
 // maxRetries limits the attempts of a read that races with truncations.
 const maxRetries = 8
 
+// read makes one attempt of Read.
 func (l *Log) read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk, error) {
 	if !l.alive.Load() {
 		return Chunk{}, ErrClosed
@@ -215,12 +225,15 @@ func (l *Log) read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk
 	if loss == nil {
 		return l.readFrom(gen, i, from, limit, maxBytes, minOne)
 	}
+
+	// The log has lost records to corruption (lost.go). Stop before the empty batches that stand in for them.
 	intact, err := loss.readable(from, limit)
 	if err != nil {
 		return Chunk{}, err
 	}
 	c, err := l.readFrom(gen, i, from, intact, maxBytes, minOne)
-	// If only a gap lies before the lost records, an empty chunk would keep the reader there for ever.
+	// There may be no batch between from and the lost records. An empty chunk would make the reader ask for the same
+	// offset for ever, so report the loss.
 	if foundNothing := err == nil && c.n == 0 && !c.more; foundNothing && intact < limit {
 		c.Close()
 		_, err = loss.readable(intact, limit)
@@ -229,8 +242,11 @@ func (l *Log) read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk
 	return c, err
 }
 
-// readFrom reads from the i-th segment of generation gen, or from the first later one that has a batch.
+// readFrom reads from the i-th segment of generation gen. If that segment has no batch at or after from, it continues
+// with the next segments.
 func (l *Log) readFrom(gen uint32, i int, from, limit model.Offset, maxBytes int64, minOne bool) (Chunk, error) {
+	// Each chunk keeps a file open until it is sent. When descriptors run low, a fetch of many partitions gets data
+	// only for the first of them, so that writers can still open their files.
 	if !minOne && (maxBytes <= 0 || l.disk.files.few()) {
 		return Chunk{more: from < limit}, nil
 	}
@@ -259,6 +275,7 @@ func (l *Log) readFrom(gen uint32, i int, from, limit model.Offset, maxBytes int
 	return Chunk{}, nil
 }
 
+// changedSince reports whether the log's generation is no longer gen.
 func (l *Log) changedSince(gen uint32) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -294,6 +311,7 @@ func (l *Log) readSegment(v view, from, limit model.Offset, maxBytes int64, minO
 	if err != nil {
 		return Chunk{}, err
 	}
+	// A chunk that is returned takes over the pin, and releases it in Close.
 	defer func() {
 		if c.h == nil {
 			h.unpin()
@@ -303,6 +321,8 @@ func (l *Log) readSegment(v view, from, limit model.Offset, maxBytes int64, minO
 	if err != nil {
 		return Chunk{}, err
 	}
+
+	// The chunk ends at the end of the segment, at limit or after maxBytes, whichever comes first.
 	end := hint{offset: min(limit, v.next), pos: v.size, s: v.s}
 	if limit < v.next {
 		if end.pos, err = l.locate(v, h, limit); err != nil {
@@ -341,6 +361,7 @@ func (l *Log) chunkEnd(s *segment, h *handle, pos, size, most int64, minOne bool
 	if err != nil || end.pos-pos >= max(longChunk, most/2) {
 		return end, err
 	}
+	// The index entry alone would give a short chunk, so read the headers from there to find the exact end.
 	err = l.scan(h, max(pos, end.pos), size, func(b batch.Batch, at int64) bool {
 		after := at + batch.LengthEnd + int64(b.Length())
 		fits := after-pos <= most
@@ -379,7 +400,8 @@ func (l *Log) scan(h *handle, pos, size int64, f func(b batch.Batch, pos int64) 
 // scan implements Log.scan and keeps its buffer for the next call. It reads ahead only after a
 // small batch, because copying the records of large batches costs more than another system call.
 func (r *sequential) scan(pos, size int64, f func(b batch.Batch, pos int64) (more bool)) error {
-	// bytes
+	// glance is the number of bytes to read for one header. After a batch of less than small bytes, a whole buffer is
+	// read, because it probably holds several more headers.
 	const (
 		glance = 256
 		small  = 4 << 10

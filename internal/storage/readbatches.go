@@ -10,10 +10,15 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file is the read path of share groups (KIP-932), and of other readers that need to know which batches they get.
+// An ordinary fetch asks for a number of bytes, and the consumer filters out aborted records. A share group instead
+// hands out, say, the offsets 100 to 149, and the broker must know which of them are markers or aborted. ReadBatches
+// gets that from the batch headers and the transaction index, so the records can still be sent without being copied.
+
 // BatchRead selects the batches for ReadBatches.
 type BatchRead struct {
-	From, Through model.Offset // the read ends with the batch that contains Through, or the first after it
-	Limit         model.Offset // no batch reaches it
+	From, Through model.Offset // the read ends with the first batch whose last offset is at least Through
+	Limit         model.Offset // every returned batch ends below Limit
 	MaxBytes      int64
 	MinOne        bool // return the first batch even if it is larger than MaxBytes
 	Committed     bool // set BatchSummary.Aborted
@@ -28,13 +33,15 @@ type BatchSummary struct {
 	producer int64 // -1 unless the batch is transactional
 }
 
-// ReadBatches is like Read for a reader that counts offsets instead of bytes and must know the
-// batches that it passes on. It reads only their headers.
+// ReadBatches is like Read, but also stops at the offset r.Through, and returns a summary of each batch in the chunk.
+// It reads only the batches' headers.
 func (l *Log) ReadBatches(r BatchRead) (Chunk, []BatchSummary, error) {
 	for range maxRetries {
+		// After a move to another log directory or a repair, a new Log has the records.
 		if next := l.next.Load(); next != nil {
 			return next.ReadBatches(r)
 		}
+		// Read only locates a range of the file, so it needs no size limit. narrow applies r.MaxBytes.
 		c, err := l.Read(r.From, r.Limit, math.MaxInt64, r.MinOne)
 		if err != nil || c.n == 0 {
 			return c, nil, err
@@ -72,9 +79,10 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 		if b.Transactional() {
 			s.producer = b.Producer().ID
 		}
+		// No CRC covers a base offset, so check that the offsets ascend within the requested range.
 		if s.Last < max(s.First, r.From, end.offset) || s.Last >= r.Limit {
-			batches = nil // the offsets are not covered by the CRC
-			end.s = nil
+			batches = nil // the whole read fails
+			end.s = nil   // reports the corruption to the code after the scan
 			return false
 		}
 		batches = append(batches, s)
@@ -87,6 +95,7 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 		err = fmt.Errorf("%w: the offsets of a batch in segment %d are out of order", format.ErrCorrupt, c.s.base)
 	}
 	if err != nil {
+		// The error is corruption only if no concurrent truncation explains it.
 		l.waitTruncation()
 		if l.changedSince(c.gen) {
 			return nil, errMoved
@@ -95,6 +104,8 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 	}
 	c.n = end.pos - c.off
 	c.next = end.offset
+
+	// Cache the position for the next read. If Through is inside the last batch, that read starts with the same batch.
 	l.mu.Lock()
 	if l.gen == c.gen && c.n > 0 {
 		l.hintLocked(end)
