@@ -108,7 +108,7 @@ type Config struct {
 	// Quotas enforces client quotas. If it is nil, no client is throttled.
 	Quotas *quota.Meters
 
-	// OnController selects the APIs of a controller listener instead of those of a broker listener.
+	// OnController selects the APIs of a controller listener. Otherwise the Server is for a broker listener.
 	OnController bool
 
 	// Authorizer checks requests against the ACLs. It is nil on a node without an authorizer, which

@@ -307,7 +307,8 @@ func (f *fetch) read() (bytes int64, urgent bool) {
 		}
 		it.got = it.slice.Chunk.Len()
 		bytes += it.got
-		if it.slice.Chunk.More() { // as in Kafka, min.bytes counts the available bytes, not only those that fit
+		// As in Kafka, MinBytes is compared with the available bytes, including the part of a batch that does not fit.
+		if it.slice.Chunk.More() {
 			bytes += max(0, it.want.MaxBytes-it.got)
 		}
 		if it.got > 0 {

@@ -12,8 +12,8 @@ import (
 //
 // Say the follower replicates 10,000 partitions, and a producer appends to one. That partition adds itself to
 // pipeline.changed and wakes the sender. The sender reads only the changed partitions, each from where its previous
-// response ended, and responds to the oldest request. A change that is not urgent, as a new high watermark usually is
-// not, waits for the next response or for the end of the request's maximum wait.
+// response ended, and responds to the oldest request. A new high watermark alone is usually not urgent: it waits for
+// the next response, or for the end of the request's maximum wait.
 type pipelineSender struct {
 	*pipeline
 

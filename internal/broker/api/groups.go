@@ -133,7 +133,7 @@ func uncommitted(topics []kmsg.OffsetCommitRequestTopic, code int16) *kmsg.Offse
 	return r
 }
 
-// filter splits items into those that satisfy keep and the rest.
+// filter returns the items that satisfy keep, and the remaining items. An empty result is nil.
 func filter[T any](items []T, keep func(*T) bool) (kept, rest []T) {
 	for i := range items {
 		if keep(&items[i]) {

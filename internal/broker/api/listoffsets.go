@@ -162,7 +162,7 @@ func (q *offsetQuery) lookUp(ctx context.Context) error {
 	return q.locate()
 }
 
-// locate looks up a special value that is not a search by time. The results are those of Kafka's
+// locate looks up a special value that is not a search by time. Its results match Kafka's
 // UnifiedLog.fetchOffsetByTimestamp.
 func (q *offsetQuery) locate() error {
 	p := q.partition

@@ -368,6 +368,7 @@ func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
 			{"unclean.leader.election.enable", "false"},
 		}
 	case model.ShareStateTopic:
+		// The share coordinator prunes its own log, so the topic has neither compaction nor a retention time.
 		t.NumPartitions = c.Int(config.ShareCoordinatorStateTopicNumPartitions)
 		t.ReplicationFactor = int16(c.Int(config.ShareCoordinatorStateTopicReplicationFactor))
 		configs = [][2]string{

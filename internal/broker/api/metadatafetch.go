@@ -180,6 +180,8 @@ func (c call) fetchSnapshot() {
 		c.reply(resp)
 		return
 	}
+
+	// Even a partition with an error names the current leader, so that the observer can continue there.
 	t := &req.Topics[0]
 	p := &req.Topics[0].Partitions[0]
 	rt := kmsg.NewFetchSnapshotResponseTopic()

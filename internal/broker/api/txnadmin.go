@@ -118,8 +118,8 @@ func (c call) listTransactions() {
 	})
 }
 
-// maxListWork limits the pattern matching for one ListTransactions request to a few seconds of CPU
-// time. Its unit is that of coord.Pattern.Work.
+// maxListWork limits coord.Pattern.Work, the cost of the pattern matching for one ListTransactions request, to a few
+// seconds of CPU time.
 const maxListWork = 500_000_000
 
 // matchTransactions filters a ListTransactions response to the transactional IDs that match a

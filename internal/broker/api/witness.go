@@ -123,7 +123,7 @@ func (h *WitnessServer) parse(r *wire.Request) (kmsg.Request, error) {
 		return nil, errors.New("peer is not authorized: its principal is not in super.users and lacks CLUSTER_ACTION")
 	}
 	req.SetVersion(r.Version)
-	return req, req.ReadFrom(bytes.Clone(r.Body)) // the decoded request refers to these bytes
+	return req, req.ReadFrom(bytes.Clone(r.Body))
 }
 
 func (h *WitnessServer) respond(req kmsg.Request) (kmsg.Response, error) {
@@ -159,7 +159,7 @@ func (h *WitnessServer) describeCluster(req *kmsg.DescribeClusterRequest) (kmsg.
 	return resp, nil
 }
 
-// check returns an error unless a request is for the one partition of this cluster's quorum.
+// check returns an error unless a request is for this cluster, and names exactly one partition.
 func (h *WitnessServer) check(cluster *string, topics int, partitions func() int) error {
 	if cluster != nil && *cluster != h.ClusterID.String() {
 		return fmt.Errorf("request for cluster %q, but this is cluster %s", *cluster, h.ClusterID)

@@ -66,7 +66,7 @@ func (t *Writer) leader() (addr string, partition int32, err error) {
 	if !ok || topic.NumPartitions() == 0 {
 		return "", 0, fmt.Errorf("topic %s does not exist; create it", t.cfg.Topic)
 	}
-	// A node always writes to the same partition, which keeps its lines in order.
+	// A node writes all its lines to one partition, which keeps them in order.
 	partition = int32(int(t.cfg.Node) % topic.NumPartitions())
 	p, ok := topic.Partition(partition)
 	if !ok || p.Leader < 0 {

@@ -7,7 +7,7 @@
 //
 // So one broker, the coordinator, has each of the [Brokers] start a [Freeze] of the partitions that it leads, which
 // stops their acknowledgements and high watermarks. Once all brokers have done so, the coordinator has them thaw. At
-// some instant in between, all partitions were frozen. Every record that had been acknowledged or consumed by then is
+// some instant in between, all partitions were frozen. Every record that had been committed by then is
 // inside the cut, and no record inside the cut depends on a record outside it.
 //
 // That holds only if no other leader has accepted writes meanwhile, which [Check] verifies. A freeze ends by itself

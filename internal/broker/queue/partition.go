@@ -223,7 +223,7 @@ func (p *partition) load() {
 	p.progressLocked()
 }
 
-// errUnsettled means that a new leader's high watermark may still be below that of its predecessor.
+// errUnsettled means that a new leader's high watermark may still be lower than its predecessor's.
 var errUnsettled = kerr.OffsetNotAvailable
 
 // isTemporary reports whether an error of the method initial is likely to pass: the leader is new, or the object store

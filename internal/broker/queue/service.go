@@ -16,7 +16,7 @@
 // and no timer.
 //
 // Concurrency: all exported methods of Service are safe for concurrent use. The lock order is session,
-// Service, partition. None of those locks is held during I/O.
+// Service, partition. None of these locks is held during I/O.
 package queue
 
 import (
