@@ -16,11 +16,16 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file turns CreateAcls and DeleteAcls into metadata records; package acl enforces the result on each node.
+// Clients identify an ACL by its content, such as "User:alice may read orders", but the metadata log identifies it by a
+// random ID. The handlers therefore search the existing ACLs by content, so that a repeated creation stores no second
+// copy and a deletion finds the IDs to remove.
+
 // cidrLevel is the first metadata.version in which an ACL host may be a CIDR range.
 const cidrLevel = 32
 
-// MaxACLs limits the ACLs that one request creates or deletes, as in Kafka. A request that exceeds
-// it changes nothing.
+// MaxACLs limits the ACLs that a single request creates or deletes, as in Kafka. A request that exceeds the limit
+// changes nothing.
 const MaxACLs = 10_000
 
 // createACLs handles CreateAcls v1-3. Each ACL succeeds or fails individually. Creating an existing
@@ -41,6 +46,7 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 		}
 		have[acl.FromRecord(&entries[i])] = false
 	}
+	// The image has no index by content, so look for all requested ACLs in one pass.
 	for a := range env.Image.ACLs() {
 		b := acl.FromRecord(a)
 		if _, wanted := have[b]; wanted {
@@ -57,6 +63,7 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 			rr.ErrorCode = e.code
 			rr.ErrorMessage = text(e.text)
 		} else if !have[b] {
+			// The request may list the same ACL again.
 			have[b] = true
 			r.ID = model.RandomUUID(env.Rand.Uint64)
 			recs = append(recs, r)
@@ -168,6 +175,7 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 			m.Operation = kmsg.ACLOperation(a.Operation)
 			m.PermissionType = kmsg.ACLPermissionType(a.PermissionType)
 			rr.MatchingACLs = append(rr.MatchingACLs, m)
+			// Several filters can match one ACL. A second removal record for it would fail to apply.
 			if !gone[a.ID] {
 				gone[a.ID] = true
 				r := record.NewRemoveAccessControlEntryRecord()
@@ -175,6 +183,7 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 				recs = append(recs, r)
 			}
 		}
+		// The image yields ACLs in the order of their random IDs.
 		slices.SortStableFunc(rr.MatchingACLs, func(a, b kmsg.DeleteACLsResponseResultMatchingACL) int {
 			return cmp.Or(
 				cmp.Compare(a.ResourceType, b.ResourceType),

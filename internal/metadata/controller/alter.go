@@ -14,6 +14,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file handles the two requests that change a partition's ISR or leader directly: AlterPartition from a leader,
+// and ElectLeaders from an administrator. A leader's view may be outdated. Say it asks to add broker 3 to the ISR, and
+// while the request is in flight, broker 3 restarts with an empty disk. Accepting the request would allow an empty
+// replica to be elected. The controller therefore checks the leader epoch, the partition epoch and each member's broker
+// epoch. partition.go computes the resulting record.
+
 // alterPartition handles AlterPartition v2-3, with which a leader changes the ISR or reports that
 // it has recovered.
 func (c *Controller) alterPartition(env Env, req *kmsg.AlterPartitionRequest) Result {
@@ -38,6 +44,7 @@ func (c *Controller) alterPartition(env Env, req *kmsg.AlterPartitionRequest) Re
 			case !known:
 				rp.ErrorCode = kerr.UnknownTopicID.Code
 			case done[tp]:
+				// A second change of the partition would be checked against an image that lacks the first change.
 				rp.ErrorCode = kerr.InvalidRequest.Code
 			default:
 				done[tp] = true
@@ -79,6 +86,8 @@ func (c *Controller) alterOne(
 		resp.ErrorCode = e.Code
 		return nil
 	}
+	// A replica on a full or stalled disk, or behind a broken link, would be removed again at its broker's next
+	// heartbeat (impaired.go).
 	if c.addsDispensable(img, t, p, isr) {
 		resp.ErrorCode = kerr.IneligibleReplica.Code
 		return nil
@@ -99,6 +108,7 @@ func (c *Controller) alterOne(
 	if r == nil {
 		return nil
 	}
+	// The response has the epochs that the partition will have once the record is applied.
 	resp.PartitionEpoch++
 	if r.Leader != noChange {
 		resp.LeaderEpoch++
@@ -114,12 +124,15 @@ func (c *Controller) alterOne(
 	return r
 }
 
+// checkAlter validates the ISR that broker b proposes. epochs has the broker epoch at which the leader saw each member,
+// and is empty before version 3.
 func checkAlter(img *image.Image, b *image.Broker, p *image.Partition, want *kmsg.AlterPartitionRequestTopicPartition,
 	isr []model.NodeID, epochs map[model.NodeID]int64,
 ) *kerr.Error {
 	switch {
 	case want.LeaderEpoch > int32(p.LeaderEpoch), want.PartitionEpoch > p.PartitionEpoch:
-		return kerr.NotController // this controller's image is stale, so another controller must have become active
+		// The sender knows a newer state than this controller, so another controller must have become active.
+		return kerr.NotController
 	case want.LeaderEpoch < int32(p.LeaderEpoch):
 		return kerr.FencedLeaderEpoch
 	case b.ID != p.Leader:
@@ -131,8 +144,10 @@ func checkAlter(img *image.Image, b *image.Broker, p *image.Partition, want *kms
 	case want.LeaderRecoveryState != recovered && want.LeaderRecoveryState != recovering:
 		return kerr.InvalidRequest
 	case want.LeaderRecoveryState == recovering && (len(isr) > 1 || p.RecoveryState == recovered):
+		// Only an unclean election starts a recovery, and the leader stays alone in the ISR until it has recovered.
 		return kerr.InvalidRequest
 	}
+	// A member with another broker epoch has restarted since it caught up, and may have lost records (KIP-903).
 	for _, r := range isr {
 		m, ok := img.Broker(r)
 		epoch, given := epochs[r]
@@ -219,7 +234,8 @@ func (c *Controller) electLeaders(env Env, req *kmsg.ElectLeadersRequest) Result
 	return Result{Records: recs, Response: resp}
 }
 
-// candidates returns the replica that a request wants an unclean election to try first, if any.
+// candidates returns the replica that an unclean election should try first, if the request names one. `ottla topic
+// accept-loss` uses this tagged field to choose the replica.
 func candidates(req *kmsg.ElectLeadersRequest) (ids []model.NodeID) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		if id, err := strconv.ParseInt(string(value), 10, 32); tag == feature.CandidateTag && err == nil {
@@ -280,6 +296,8 @@ func (c *Controller) electOne(
 			listed(p.Replicas),
 		)
 	}
+	// The partition had no usable leader, and another replica has won. Keep that election, but report that the request
+	// did not get its way.
 	if kind == preferred && g.leader != p.Replicas[0] {
 		return r, reject(
 			kerr.PreferredLeaderNotAvailable,

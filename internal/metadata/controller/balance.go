@@ -13,18 +13,19 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// The balancer moves replicas when a cluster grows or shrinks. Its tasks are stored in the metadata
-// as broker configs, so administrators can view, set and cancel them, and they survive a controller
-// failover:
+// In Apache Kafka, a fourth broker that joins a cluster of three gets none of the existing partitions until an operator
+// reassigns them. The balancer, which runs from Controller.Tick, makes such moves by itself when a cluster grows or
+// shrinks. Its tasks are stored in the metadata as broker configs, so administrators can view, set and cancel them, and
+// they survive a controller failover:
 //
 //	ottla.rebalance.task=fill    the broker receives its share of replicas; set when a new
 //	                             broker first registers, deleted once it has its share
 //	ottla.rebalance.task=drain   the broker gives up all replicas and receives none, until
 //	                             the config is changed
 //
-// While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces
-// one that was permanently lost. When the tasks leave nothing to do, the balancer repairs the
-// placement (balance_repair.go).
+// While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces a permanently lost
+// broker. When the tasks leave nothing to do, the balancer moves replicas off full disks and into missing racks
+// (balance_repair.go).
 //
 // balance.Plan chooses the moves. The balancer starts a few at a time as ordinary reassignments, so the new
 // replica is in sync before the old one is removed. It starts none while a user's reassignment is
@@ -95,6 +96,8 @@ func (b *balancer) replay(d *image.Delta) {
 			b.at = time.Unix(0, 0)
 		}
 	}
+
+	// A move that has completed, was cancelled or has lost its topic makes room for the next move.
 	for tp := range b.moving {
 		t := d.Topics[tp.ID]
 		if t == nil {
@@ -169,6 +172,7 @@ func (c *Controller) balance(env Env) []Result {
 	brokers := PlanBrokers(env.Image)
 	parts, external := c.placements(env.Image)
 	b.repairs.observe(env, external || len(b.moving) > 0)
+	// Obsolete bookkeeping (balance_notes.go) is removed even if the balancer may not move anything.
 	recs := append(c.sweepNotes(env, brokers, external), sweepPins(env.Image)...)
 	if allOttla(env.Image) {
 		recs = append(recs, c.nextMoves(env, brokers, parts, external)...)
@@ -192,6 +196,7 @@ func (c *Controller) nextMoves(
 	if enabled {
 		recs = c.cancelStalled(env.Image)
 	}
+	// Every stage works from the same image, so a stage that produces records ends the run.
 	if len(recs) > 0 || external {
 		return recs
 	}
@@ -221,11 +226,13 @@ func (c *Controller) serveTasks(
 		}
 		recs = append(recs, r)
 		t, _ := img.Topic(m.Topic)
-		// An operator chose three racks, and a drain leaves two. The pin would now protect the placement of the drain,
-		// and keep the partition from getting its third rack back.
+		// A pin keeps the balancer from changing replicas that an operator chose. Say the operator chose three racks,
+		// and this drain leaves two. The pin would then keep the partition from getting its third rack back, so remove
+		// it.
 		if racks.Narrows(m) && balance.PinsOf(img, t).Of(m.Partition) == balance.Pinned {
 			recs = append(recs, balance.PinRecord(t.ID, m.Partition, false))
 		}
+		// A move that only reorders the replicas is complete at once.
 		if m.Copies() > 0 {
 			b.moving[model.TopicIDPartition{ID: t.ID, Partition: m.Partition}] = true
 		}
@@ -233,12 +240,14 @@ func (c *Controller) serveTasks(
 	if len(recs) > 0 {
 		return recs
 	}
+	// No move can start. Give the filling brokers their leaderships before their tasks end.
 	if recs = c.electFillingBrokers(img); len(recs) == 0 && len(b.moving) == 0 {
 		recs = finished(brokers, parts)
 	}
 	return recs
 }
 
+// results wraps records for Tick. It returns nil if there are none.
 func results(recs []record.Metadata) []Result {
 	if len(recs) == 0 {
 		return nil
@@ -278,8 +287,8 @@ func PlanBrokers(img *image.Image) []balance.Broker {
 	return out
 }
 
-// survey returns the partitions as input for balance.Plan, using the target replicas of those being
-// reassigned. external is true if a reassignment is running that the balancer did not start.
+// placements returns the partitions as input for balance.Plan. A partition that is being reassigned counts with its
+// target replicas. external is true if a reassignment is running that the balancer did not start.
 func (c *Controller) placements(img *image.Image) (parts []balance.Placement, external bool) {
 	count := 0
 	for t := range img.Topics() {
@@ -294,6 +303,8 @@ func (c *Controller) placements(img *image.Image) (parts []balance.Placement, ex
 				Replicas:       p.Replicas,
 				Pin:            pins.Of(id),
 			}
+			// An under-replicated partition must not move. A replica on an unregistered broker is the exception,
+			// because it can never catch up.
 			placed.Fixed = p.Leader == noLeader || slices.ContainsFunc(p.Replicas, func(r model.NodeID) bool {
 				return !slices.Contains(p.ISR, r) && registered(img, r)
 			})
@@ -328,8 +339,8 @@ func Balances(img *image.Image, tp model.TopicIDPartition, p *image.Partition) b
 		})
 }
 
-// cancelStalled cancels replica moves to brokers that are no longer active. Other brokers take
-// those replicas, and the inactive brokers receive their share when they return.
+// cancelStalled cancels replica moves to brokers that are no longer active. The next plan can choose other targets, and
+// the inactive brokers receive their share when they return.
 func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 	for _, tp := range slices.SortedFunc(maps.Keys(c.balancer.moving), compareIDs) {
 		t, ok := img.TopicByID(tp.ID)
@@ -349,8 +360,8 @@ func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 	return recs
 }
 
-// takeOver runs a preferred leader election for partitions whose preferred leader is a broker that
-// is being filled with replicas (ottla.rebalance.task=fill).
+// electFillingBrokers runs a preferred leader election for partitions whose preferred leader is a broker that is being
+// filled with replicas (ottla.rebalance.task=fill).
 func (c *Controller) electFillingBrokers(img *image.Image) (recs []record.Metadata) {
 	for b := range img.Brokers() {
 		if Task(img, b.ID) != balance.TaskFill {

@@ -12,7 +12,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// This file writes and removes the pins and notes of package balance.
+// This file keeps the two kinds of bookkeeping that the balancer (balance.go) stores in the metadata.
+//
+// A pin marks a partition whose replicas an operator has chosen. Without it, an operator could put orders-0 on brokers
+// 1 and 2 on purpose, and the balancer would move it away again because both are in one rack.
+//
+// A note is a temporary fact about moves in progress that must survive a controller failover. For example, a client
+// sets a replication throttle for its reassignment and exits. A note makes whichever controller is active remove the
+// throttle when the moves have ended. Package balance defines how both are stored.
 
 // pinRecords returns the records that pin count new partitions, starting at first.
 func pinRecords(topic model.UUID, first, count int) (recs []record.Metadata) {
@@ -45,6 +52,7 @@ func (c *Controller) reassignForClient(
 	if change != nil {
 		recs = append(recs, change)
 	}
+	// If a program has computed the brokers, there is no operator's choice to protect.
 	if !intent.Computed && pin != balance.Pinned {
 		recs = append(recs, balance.PinRecord(t.ID, tp.Partition, true))
 	}
@@ -60,17 +68,19 @@ func (c *Controller) noteThrottles(env Env, throttles []balance.Throttle) (recs 
 			recs = append(recs, balance.ThrottleNote(t).Set("true"))
 		}
 	}
+	// Disk reports from before this request cannot show that its moves between log directories have ended.
 	c.balancer.repairs.sawMove(env)
 	return recs
 }
 
+// isSet reports whether t names a throttle config that currently has a value.
 func isSet(img *image.Image, t balance.Throttle) bool {
 	res, valid := t.ConfigResource()
 	return valid && img.Config(res)[t.Key] != ""
 }
 
-// sweepNotes removes the notes that have served their purpose, and the throttles that they name. external
-// is set while a client's reassignment is running. The rates are shared, so all throttles stay until then.
+// sweepNotes removes the notes that have served their purpose, and the throttles that they name. external is set while
+// a client's reassignment is running.
 func (c *Controller) sweepNotes(env Env, brokers []balance.Broker, external bool) (recs []record.Metadata) {
 	needed := map[balance.Note]bool{}
 	copying := map[string]bool{}
@@ -85,6 +95,8 @@ func (c *Controller) sweepNotes(env Env, brokers []balance.Broker, external bool
 	slices.Sort(notes)
 	for _, note := range notes {
 		if t, ok := note.Throttle(); ok && isSet(env.Image, t) {
+			// All reassignments share a broker's throttle rates, so the throttles stay until the last reassignment has
+			// ended. Moves within a broker show only in its disk reports.
 			if external || t.Key == balance.DirRateKey && copying[t.Resource] {
 				continue
 			}

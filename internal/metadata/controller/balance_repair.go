@@ -14,11 +14,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Say the brokers get racks after the topics were created, or one disk fills because its partitions are
-// the large ones. No broker has a task then, so the balancer repairs the placement by itself, in rounds:
-// it starts the moves of balance.PlanRepairs, waits until they have ended, and plans again when every
-// broker has measured its disks anew. Brokers of earlier releases send no such report, so nothing is
-// repaired during an upgrade.
+// Say the brokers get racks after the topics were created, or one disk fills because it holds the largest partitions.
+// No broker has a fill or drain task then (balance.go), so the balancer repairs the placement by itself. It works in
+// rounds: it starts the moves of balance.PlanRepairs, waits until they have ended, and plans again only when every
+// broker has sent a fresh report of its disks. With an old report, it would keep moving replicas off a disk that is no
+// longer full. Brokers of earlier releases send no reports, so nothing is repaired during an upgrade.
 
 const (
 	// ReportInterval is the time between a broker's reports.
@@ -30,7 +30,8 @@ const (
 	// brokers share is known to be filling for all of them before any replica moves.
 	reportLifetime = 25 * time.Second
 
-	// settleTime is how long the brokers must be unchanged, and a disk filling, before a repair starts.
+	// settleTime is how long the broker registrations must be unchanged, and how long a disk must have been filling,
+	// before a repair starts.
 	settleTime = 30 * time.Second
 
 	// outageTime replaces settleTime while a broker is down. It is long enough for a restart, and keeps
@@ -38,13 +39,13 @@ const (
 	outageTime = 15 * time.Minute
 )
 
-// repairs is the soft state of the repairs.
+// repairs is the in-memory state of the repairs. A new active controller starts without it.
 type repairs struct {
 	reports map[model.NodeID]diskReport
-	// filling holds since when each log directory has been filling.
+	// filling holds, for each log directory that is too full (balance.Disk.Filling), when that was first reported.
 	filling map[model.UUID]time.Time
-	// relieving holds the log directories that give up replicas. They stay in it below the usage at which
-	// that started, until no move is left, so that the disks even out.
+	// relieving holds the log directories that replicas are being moved off. A directory stays in the set after its
+	// usage has fallen below the threshold, until no useful move is left, so that the disks even out.
 	relieving map[model.UUID]bool
 	// orders holds the moves between log directories that each broker gets with its next report.
 	orders map[model.NodeID][]balance.DirMove
@@ -73,7 +74,8 @@ func newRepairs(now time.Time) repairs {
 	}
 }
 
-// reportDisks handles a request with balance.ReportTag.
+// reportDisks stores a broker's periodic disk report, which arrives in the tagged field balance.ReportTag. The response
+// tells the broker which replicas to move between its own log directories.
 func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result {
 	report := diskReport{at: env.Now}
 	if err := json.Unmarshal(value, &report.Report); err != nil {
@@ -97,12 +99,14 @@ func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result 
 		orders.Sizes = r.busy || slices.ContainsFunc(report.Disks, func(d balance.Disk) bool {
 			return d.Filling() || r.relieving[d.Dir]
 		})
+		// A topic may have been deleted, or an operator may have placed the partition, since the move was planned.
 		orders.Moves = slices.DeleteFunc(r.orders[id], func(m balance.DirMove) bool {
 			t, exists := env.Image.Topic(m.Topic)
 			return !exists || balance.PinsOf(env.Image, t).Of(m.Partition) != balance.Unpinned
 		})
 	}
 	delete(r.orders, id)
+	// The broker is about to start these moves, so this report must not allow the next round.
 	report.Copying = report.Copying || len(orders.Moves) > 0
 	r.reports[id] = report
 	return Result{Response: taggedResponse(balance.ReportTag, orders)}
@@ -122,7 +126,7 @@ func (r *repairs) observe(env Env, moving bool) {
 	r.moveEnded = false
 }
 
-// sawMove makes the reports so far outdated.
+// sawMove records that replicas are moving or have just moved, which makes all earlier disk reports outdated.
 func (r *repairs) sawMove(env Env) {
 	r.movedAt = env.Now
 	r.movedOffset = env.Image.Offset()
@@ -170,6 +174,8 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 	if !ok || c.cfg.Migrating != nil && c.cfg.Migrating() {
 		return nil
 	}
+	// All running brokers report, so an upgrade is complete. Before the first repair, mark the existing partitions as
+	// exempt, because an operator may have placed them without a record of it.
 	if !balance.Tracked(env.Image) {
 		return balance.Track(env.Image)
 	}
@@ -183,7 +189,8 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 	if !r.busy && !slices.ContainsFunc(disks, func(d balance.Disk) bool { return d.Relieve && d.Freeing > 0 }) {
 		clear(r.relieving)
 	}
-	// A plan without sizes only shows that there is work. Being busy makes the brokers report them.
+	// Brokers report the sizes of replicas only on request. A plan without sizes only shows that there is work. r.busy
+	// requests the sizes, and a later run plans again.
 	if slices.ContainsFunc(disks, func(d balance.Disk) bool { return !r.reports[d.Broker].Sized }) {
 		return nil
 	}
@@ -192,6 +199,7 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 			recs = append(recs, c.startRepair(env.Image, m)...)
 			continue
 		}
+		// A move within one broker is no reassignment. The broker gets it in the response to its next report.
 		order := balance.DirMove{Topic: m.Topic, Partition: m.Partition, Dir: m.Dir}
 		r.orders[m.Broker] = append(r.orders[m.Broker], order)
 	}

@@ -20,16 +20,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// registerBroker handles BrokerRegistration v0-4. A new incarnation of a broker is fenced until it
-// sends a heartbeat. Its epoch is the offset of its registration record.
-//
-// A registration is rejected while the previous incarnation with that ID has a session, so that two
-// processes with the same ID cannot keep replacing each other. The exception is a request from this
-// process that lists the same log directories. They are locked, so the previous incarnation must be
-// dead, and a killed single node restarts immediately instead of after a session timeout as in
-// Apache Kafka. If all nodes were killed, the registration waits until the controller knows which
-// other brokers are alive. The dead ones then leave the ISRs together, and every replica that has
-// all records stays eligible.
+// This file handles the requests with which brokers and controllers join the cluster, report their state and leave
+// (KIP-631). A broker that has just restarted still has outdated metadata, and must not lead anything yet. It therefore
+// registers as fenced, and a heartbeat unfences it once it has read the metadata log up to its own registration. To
+// stop, it asks for a controlled shutdown, and may exit once its leaderships have moved. Each handler returns the
+// broker's new state together with the resulting leader and ISR changes (broker_changes.go), so that both commit at
+// once. session.go handles brokers that fall silent.
+
+// registerBroker handles BrokerRegistration v0-4. A new incarnation of a broker is fenced until it sends a heartbeat.
+// Its epoch is the offset of its registration record.
 func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest, requester Requester) Result {
 	resp := kmsg.NewPtrBrokerRegistrationResponse()
 	if e := c.checkRegistration(env, req, requester); e != nil {
@@ -74,6 +73,8 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 	if !known {
 		recs = append(recs, c.fillTaskRecords(env.Image, id)...)
 	}
+	// The broker has restarted, so its previous incarnation leaves all ISRs. Unless the broker confirms that it lost
+	// nothing since that epoch, its replicas may also lose their eligibility to lead (restart.go).
 	if known && !same {
 		m := c.newBrokerChanges(env.Image)
 		m.remove(id)
@@ -102,6 +103,14 @@ func (c *Controller) checkRegistration(env Env, req *kmsg.BrokerRegistrationRequ
 	if req.IsMigratingZkBroker {
 		return kerr.BrokerIDNotRegistered
 	}
+	// Reject the registration while the previous incarnation has a session, so that two processes with the same ID
+	// cannot keep replacing each other.
+	//
+	// The exception is a request from this process that lists the same log directories. They are locked, so the
+	// previous incarnation must be dead, and a killed single node restarts immediately instead of after a session
+	// timeout as in Apache Kafka. If all nodes were killed, the registration still waits until the controller knows
+	// which other brokers are alive. The dead brokers then leave the ISRs together, and every replica that has all
+	// records stays eligible.
 	if old, ok := env.Image.Broker(id); ok && old.Incarnation != model.UUID(req.IncarnationID) &&
 		!old.InControlledShutdown && c.alive(old, env.Now) &&
 		!(requester.Local && sharesDir(old, req.LogDirs) && !c.uncertain(env.Image, id)) {
@@ -125,6 +134,7 @@ func sharesDir(b *image.Broker, dirs [][16]byte) bool {
 	return slices.ContainsFunc(dirs, func(d [16]byte) bool { return slices.Contains(b.Dirs, model.UUID(d)) })
 }
 
+// checkDirs verifies that a broker has log directories, and that their IDs are unique in the cluster and not reserved.
 func checkDirs(img *image.Image, id model.NodeID, dirs [][16]byte) *kerr.Error {
 	if len(dirs) == 0 {
 		return kerr.InvalidRegistration
@@ -234,6 +244,7 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 			m.add(b.ID)
 		}
 	}
+	// If only some log directories have failed, the broker stays, and only the replicas in them go offline.
 	if len(failed) > 0 && len(failed) < len(b.Dirs) {
 		m.fail(b.ID, failed)
 		change.LogDirs = slices.DeleteFunc(slices.Clone(b.Dirs), func(d model.UUID) bool {
@@ -249,12 +260,15 @@ func (c *Controller) heartbeat(env Env, req *kmsg.BrokerHeartbeatRequest) Result
 			change.CordonedLogDirs = dirs
 		}
 	}
+	// Most heartbeats change nothing, and write no record.
 	var recs []record.Metadata
 	if !reflect.DeepEqual(*change, same) {
 		recs = append(recs, change)
 	}
 	recs = m.appendTo(recs)
-	if len(recs) == 0 && (len(s.impaired) > 0 || s.cutOff) { // otherwise the image is outdated, and the next heartbeat does it
+	// Move partitions off impaired disks or a broker with broken links. If this heartbeat has already produced records,
+	// the image does not reflect them, so leave that to the next heartbeat.
+	if len(recs) == 0 && (len(s.impaired) > 0 || s.cutOff) {
 		recs = c.handOver(env.Image, b.ID)
 	}
 	return Result{Records: recs, Response: resp}
@@ -413,8 +427,8 @@ func (c *Controller) registerSelf(img *image.Image) record.Metadata {
 	return r
 }
 
-// registerController handles ControllerRegistration v0, with which another controller registers
-// with the active one.
+// registerController handles ControllerRegistration v0, with which another controller registers with the active
+// controller.
 func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistrationRequest) Result {
 	resp := kmsg.NewPtrControllerRegistrationResponse()
 	resp.ErrorMessage = new(string)
@@ -427,6 +441,7 @@ func (c *Controller) registerController(env Env, req *kmsg.ControllerRegistratio
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return Result{Response: resp}
 	}
+	// A controller that may become active must support every finalized level. An unlisted feature has the range 0 to 0.
 	for name, level := range env.Image.Features() {
 		var lo, hi int16
 		for _, f := range req.Features {
@@ -472,6 +487,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 		resp.ErrorCode = e.Code
 		return Result{Response: resp}
 	}
+
+	// Ottla's own requests from a broker to the controller travel in tagged fields of this request. Only brokers may
+	// send it, and without replicas it has no effect on a controller that skips the tag.
 	if endsRehearsal(req) {
 		return endRehearsal(env)
 	}
@@ -487,6 +505,8 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	if change := tagged(req, mirror.ChangeTag); change != nil {
 		return c.changeMirror(env, change)
 	}
+
+	// Without such a tag, this is Kafka's ordinary request.
 	var recs []record.Metadata
 	done := map[model.TopicIDPartition]bool{}
 	for _, d := range req.Directories {
@@ -554,12 +574,15 @@ func (c *Controller) assignDir(
 		return nil, kerr.NotLeaderForPartition
 	}
 	g := c.newChange(img, t, tp.Partition, p)
+	// The replica could lead, but the broker has started without its directory (restart.go).
 	if eligibleInMissingDir(p, b) {
-		if !dirOnline(b, dir) { // the replica is offline already, and only the ID lets its directory be recognized
+		// The replica is offline already. Keep the old directory ID, by which the disk is recognized if it returns.
+		if !dirOnline(b, dir) {
 			return nil, nil
 		}
-		g.lost = b.ID            // this is another log than the eligible one
-		if len(p.Replicas) > 1 { // otherwise no other can lead
+		// The broker has a different log in another directory, which must not inherit the eligibility.
+		g.lost = b.ID
+		if len(p.Replicas) > 1 { // a sole replica stays electable, because no other replica could lead
 			g.lastKnown = without(g.lastKnown, b.ID)
 		}
 	}

@@ -9,9 +9,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// moves collects broker state changes and then emits the resulting leader and ISR changes in one
-// pass over the affected partitions. A single pass keeps leadership from moving from one dead
-// broker to the next.
+// When a broker is fenced, unfenced or loses a log directory, its partitions need new leaders and ISRs. Say brokers 1
+// and 2 fail together, and a partition has the ISR [1 2 3]. Handling one broker after the other would first elect the
+// dead broker 2. The handlers in broker.go and session.go therefore collect all changes of brokers first, and then
+// compute one record for each partition.
+
+// brokerChanges collects changes of broker states that are not in the image yet. appendTo emits the resulting leader
+// and ISR changes.
 type brokerChanges struct {
 	c   *Controller
 	img *image.Image
@@ -32,6 +36,7 @@ func (c *Controller) newBrokerChanges(img *image.Image) *brokerChanges {
 	return &brokerChanges{c: c, img: img, gone: map[model.NodeID]bool{}}
 }
 
+// remove takes a broker out of all ISRs and leaderships.
 func (m *brokerChanges) remove(id model.NodeID) { m.gone[id] = true }
 
 // lost returns the replica of a partition that may have lost acknowledged records, or NoNode.
@@ -42,17 +47,20 @@ func (m *brokerChanges) lost(p *image.Partition) model.NodeID {
 	return model.NoNode
 }
 
+// add lets a broker that is being unfenced lead. It replaces any earlier call.
 func (m *brokerChanges) add(id model.NodeID) { m.joined = map[model.NodeID]bool{id: true} }
 
+// fail takes a broker's replicas in the given log directories offline. It replaces any earlier call.
 func (m *brokerChanges) fail(id model.NodeID, dirs []model.UUID) {
 	m.offline = map[model.NodeID][]model.UUID{id: dirs}
 }
 
-// appendTo appends the partition changes, ordered by topic ID and partition. Only partitions on the
-// affected brokers can change.
+// appendTo appends the partition changes, ordered by broker, topic ID and partition. Only partitions on the affected
+// brokers can change.
 func (m *brokerChanges) appendTo(recs []record.Metadata) []record.Metadata {
 	brokers := m.concerned()
 	for i, id := range brokers {
+		// A partition on several affected brokers is handled once, with the first of them.
 		done := func(r model.NodeID) bool { return slices.Contains(brokers[:i], r) }
 		for tp, p := range m.img.PartitionsOn(id) {
 			if slices.ContainsFunc(p.Replicas, done) || !m.touches(p) {
@@ -80,6 +88,8 @@ func (m *brokerChanges) concerned() []model.NodeID {
 
 // touches is a cheap check of whether a partition can be affected.
 func (m *brokerChanges) touches(p *image.Partition) bool {
+	// A returning broker matters only to partitions without a leader. Elsewhere the leader adds it to the ISR once it
+	// has caught up.
 	if len(m.joined) > 0 && p.Leader == noLeader {
 		return true
 	}
@@ -104,6 +114,7 @@ func (m *brokerChanges) change(t *image.Topic, id int32, p *image.Partition) *re
 	return g.record()
 }
 
+// accepts reports whether a replica may lead or stay in the ISR once the collected changes have taken effect.
 func (m *brokerChanges) accepts(p *image.Partition, r model.NodeID) bool {
 	if m.gone[r] || m.inOffline(p, r) {
 		return false

@@ -19,6 +19,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file handles AlterConfigs and IncrementalAlterConfigs. Some configs are valid only in combination: a new
+// min.compaction.lag.ms, for example, must not exceed the topic's existing max.compaction.lag.ms. Both handlers
+// therefore first compute all configs that the resource would have afterwards. configChanges validates that result, and
+// returns either all records for the resource or none. The rules for individual keys come from the callbacks in
+// Configs.
+
 // These config keys affect the controller's own behaviour.
 const (
 	minInsyncKey = "min.insync.replicas"
@@ -58,6 +64,7 @@ func (c *Controller) incrementalAlterConfigs(env Env, req *kmsg.IncrementalAlter
 		rr.ResourceType = want.ResourceType
 		rr.ResourceName = want.ResourceName
 		if e == nil {
+			// Only the keys in the request can change. They are sorted to give the records a fixed order.
 			named := make([]string, 0, len(want.Configs))
 			for _, k := range want.Configs {
 				named = append(named, k.Name)
@@ -98,6 +105,7 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 		rr.ResourceType = want.ResourceType
 		rr.ResourceName = want.ResourceName
 		if e == nil {
+			// This request also deletes every existing key that it does not list.
 			named := slices.Sorted(maps.Keys(next))
 			for _, k := range slices.Sorted(maps.Keys(env.Image.Config(res))) {
 				if _, kept := next[k]; !kept {
@@ -118,6 +126,8 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 	return Result{Records: clearELR(env.Image, recs), Response: resp}
 }
 
+// checkResource verifies that a resource can have configs. Topics and brokers must exist, but groups and client metrics
+// subscriptions need not.
 func (c *Controller) checkResource(img *image.Image, res image.ConfigResource) *apiError {
 	switch res.Type {
 	case image.TopicConfig:
@@ -139,6 +149,7 @@ func (c *Controller) checkResource(img *image.Image, res image.ConfigResource) *
 			return reject(kerr.InvalidRequest, "Invalid broker name %q: a node id or the empty string is expected.",
 				res.Name)
 		}
+		// Configs are stored by the resource's name, so broker 1 would never see configs under "01".
 		if strconv.FormatInt(id, 10) != res.Name {
 			return reject(kerr.InvalidRequest, "The resource name of broker %d must be %d, not %q.", id, id, res.Name)
 		}
@@ -268,6 +279,7 @@ func (c Configs) alterKey(
 	if !list {
 		return reject(kerr.InvalidConfig, "Can't %s to key %s because its type is not LIST.", k.Op, k.Name)
 	}
+	// Without an override, the operation starts from the key's default list.
 	old, ok := next[k.Name]
 	if !ok {
 		old = def
@@ -326,6 +338,8 @@ func (c *Controller) configChanges(
 			}
 			return recs, reject(kerr.InvalidConfig, "%s", reply(err))
 		}
+		// The controller and all leaders must agree on min.insync.replicas for eligible leader replicas (ELR, KIP-966)
+		// to be safe, so it cannot depend on the broker.
 		switch {
 		case k != minInsyncKey || res.Type != image.BrokerConfig || !elr:
 		case res.Name != "":
@@ -336,10 +350,13 @@ func (c *Controller) configChanges(
 				minInsyncKey)
 		}
 		out = append(out, r)
+		// Record that an operator chose this 1, so that the controller never raises it by itself (mininsync.go).
 		if setsMinInsyncToOne(r) {
 			out = append(out, configRecord(originResource(), originKey, originOperator))
 		}
 	}
+
+	// Each key is valid by itself. Check the rules that involve several keys.
 	if res.Type == image.TopicConfig {
 		if e := c.checkTopicChange(img, res.Name, isMirror(img, res.Name), old, next); e != nil {
 			return recs, e
@@ -362,7 +379,8 @@ func (c *Controller) configChanges(
 func (c *Controller) checkTopicChange(
 	img *image.Image, topic string, mirrored bool, old, next map[string]string,
 ) *apiError {
-	// A mirror takes the lags that its source has. Without its minimum, it would compact records too early.
+	// A mirror topic, which copies a topic of another cluster, takes its source's compaction lags even if they conflict
+	// here. Without the source's minimum lag, it would compact records too early.
 	if check := c.cfg.Configs.CheckCompactionLags; check != nil && !mirrored {
 		if err := check(img, old, next); err != nil {
 			return reject(kerr.InvalidConfig, "%s", reply(err))
@@ -376,7 +394,7 @@ func isMirror(img *image.Image, topic string) bool {
 	return exists && mirror.OfTopic(img, t.ID).State == mirror.Mirroring
 }
 
-// tooLong rejects a value that does not fit in a record. Appending to a list can produce one.
+// tooLong rejects a value that does not fit in a record. Appending to a list can produce such a value.
 func tooLong(value string) *apiError {
 	if len(value) <= record.MaxString {
 		return nil
@@ -413,10 +431,9 @@ func clearELR(img *image.Image, recs []record.Metadata) []record.Metadata {
 	return recs
 }
 
-// keepELR restores the eligible leader replicas (ELR) of leaderless partitions. Nothing is
-// committed without a leader, so those replicas still have every committed record. If the ELR
-// stayed empty, as it does in Kafka, only an unclean election could bring the partition back
-// online.
+// keepELR restores the eligible leader replicas (ELR) of leaderless partitions. Nothing is committed without a leader,
+// so the ELR still has every committed record. If the ELR stayed empty, as it does in Kafka, only an unclean election
+// could bring the partition back online.
 func keepELR(t *image.Topic, recs []record.Metadata) []record.Metadata {
 	for id, p := range t.Partitions() {
 		if len(p.ISR) > 0 || len(p.ELR)+len(p.LastKnownELR) == 0 {

@@ -1,6 +1,8 @@
-// Package controller implements the logic of Kafka's active controller: cluster membership, replica
-// placement and leader election. It has no log, network, clock or random source of its own. It
-// takes an image, a request and the time, and returns metadata records and a response.
+// Package controller implements the logic of Kafka's active controller: cluster membership, replica placement and
+// leader election. It has no log, network, clock or random source of its own. It takes an image (an immutable view of
+// the cluster's metadata), a request and the time, and returns metadata records and a response. For CreateTopics, for
+// example, it returns a TopicRecord and the PartitionRecords, but stores no topic. If package quorum then fails to
+// commit the records, there is nothing to undo.
 //
 //	request ──▶ Handle(env) ──▶ Result{Records, Response}
 //	                ▲                 │ the quorum appends the records and applies
@@ -78,13 +80,14 @@ type Config struct {
 	Balance         bool
 	BalanceParallel int
 
-	// SessionTimeout is broker.session.timeout.ms; 0 means 9 s. FastSessionTimeout applies instead
-	// to brokers that send a heartbeat every FastHeartbeatInterval: those that registered
-	// ottla.liveness, if there is more than one broker. 0 means SessionTimeout.
+	// SessionTimeout is broker.session.timeout.ms; 0 means 9 s. In a cluster of several brokers, FastSessionTimeout
+	// applies instead to the brokers that registered ottla.liveness, which send a heartbeat every
+	// FastHeartbeatInterval. 0 means SessionTimeout.
 	SessionTimeout     time.Duration
 	FastSessionTimeout time.Duration
 
-	// Lease is how long a broker accepts writes after it was cut off. With 0, a new topic never waits for that.
+	// Lease is how long a broker accepts writes after it has lost contact with the controllers. The name of a deleted
+	// topic may be unusable for that long (recreate.go). 0 disables the wait.
 	Lease time.Duration
 
 	// Tokens configures delegation tokens.
@@ -127,8 +130,8 @@ type Configs struct {
 // Env holds every input of a handler other than the request.
 type Env struct {
 	Now time.Time
-	// Expiry decides which stored state is deleted as expired. It is earlier than Now after the wall
-	// clock has jumped ahead. If it is zero, Now takes its place.
+	// Expiry is the time against which tokens and deleted topics are checked before they are removed for good. It is
+	// earlier than Now after the wall clock has jumped ahead. If it is zero, Now takes its place.
 	Expiry time.Time
 	// Image includes every result of this term so far, committed or not.
 	Image *image.Image
@@ -167,7 +170,7 @@ type Result struct {
 	// batches and must become visible together. It is never set for records that contain their own
 	// offset, which the wrapping would shift.
 	Txn bool
-	// Resign requests that another controller become the active one.
+	// Resign requests that this controller transfer the leadership to another voter.
 	Resign bool
 }
 
@@ -192,7 +195,7 @@ type Controller struct {
 	// gone holds the times, within the last SessionTimeout, at which brokers were fenced because
 	// their addresses refused connections.
 	gone []time.Time
-	// silent holds the times, within the last SessionTimeout, at which the sessions of brokers expired
+	// silent holds the times, within the last SessionTimeout, at which broker sessions expired. It counts only brokers
 	// that had been in contact with this controller.
 	silent []time.Time
 	// rebalanceAt is the time of the next preferred leader election.
@@ -239,6 +242,7 @@ func New(cfg Config) *Controller {
 // cluster by writing the feature levels in a metadata transaction. It then registers this
 // controller, unless the image already has its registration.
 func (c *Controller) Activate(env Env) Result {
+	// Soft state from an earlier term of this controller is outdated, so rebuild it from the image.
 	c.sessions = make(map[model.NodeID]*session)
 	c.gone = nil
 	c.silent = nil
@@ -248,6 +252,8 @@ func (c *Controller) Activate(env Env) Result {
 	c.balancer.activate(env)
 	c.watchTrash(env)
 	c.inheritDeletions(env)
+	// Heartbeats went to the previous controller. Give each unfenced broker a session, so that it is fenced if it never
+	// makes contact.
 	for b := range env.Image.Brokers() {
 		if !b.Fenced {
 			c.inherit(env, b)
@@ -358,6 +364,7 @@ func (c *Controller) Handle(env Env, req kmsg.Request, requester Requester) (Res
 		return Result{}, &UnsupportedError{req.Key()}
 	}
 	r.Txn = len(r.Records) > maxRecords
+	// A BeginTransactionRecord would shift a registration away from the offset that is its broker epoch.
 	if r.Txn && holdsOffset(r.Records) {
 		r.Txn = false // the quorum still appends the records in one Raft entry
 	}

@@ -8,6 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
+// This file has the error type that the request handlers share, and two parsers for config values. Kafka reports errors
+// for each topic or partition inside an otherwise successful response, so the handlers' helpers return an *apiError,
+// whose code and text go into that response.
+
 // apiError is the error for one item of a request: a Kafka error code and a human-readable message.
 type apiError struct {
 	code int16
@@ -20,6 +24,7 @@ func (r *apiError) Error() string { return r.text }
 // Unwrap returns the kerr error for the code.
 func (r *apiError) Unwrap() error { return kerr.ErrorForCode(r.code) }
 
+// reject returns an apiError with the code of e and a formatted message.
 func reject(e *kerr.Error, format string, args ...any) *apiError {
 	return &apiError{e.Code, fmt.Sprintf(format, args...)}
 }

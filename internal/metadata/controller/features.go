@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// A feature level, such as metadata.version, switches on behaviour and record formats for the whole cluster. If an
+// operator raised it halfway through a rolling upgrade, the nodes with the old release could no longer read the
+// metadata log. Every node therefore registers the levels that it supports, and this file accepts a change only if all
+// registered nodes support the new level.
+
 // Upgrade types of UpdateFeatures v1+.
 const (
 	upgradeOnly     = 1
@@ -36,6 +41,7 @@ func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Re
 			kind = upgradeOnly
 		}
 		now := env.Image.Feature(u.Feature)
+		// kraft.version is stored in the log's control records, so the image does not have it.
 		if u.Feature == feature.KRaftVersion {
 			now = env.KRaft
 		}
@@ -89,6 +95,7 @@ func (c *Controller) checkLevel(
 	if next > now && kind != upgradeOnly {
 		return invalid("Can't upgrade the version of this feature with the upgrade type of a downgrade.")
 	}
+	// During a migration, Apache Kafka must be able to take the cluster back, and may not support a higher level.
 	if next > now && c.migrating() {
 		return invalid("%s", finishMigrationFirst)
 	}
@@ -96,6 +103,8 @@ func (c *Controller) checkLevel(
 		return invalid("%s could not be set to %d because it depends on %s level %d",
 			name, next, feature.MetadataVersion, need)
 	}
+	// Two features have further rules. kraft.version cannot change, and metadata.version can be lowered only if no
+	// metadata would be lost.
 	switch {
 	case name == feature.KRaftVersion && next < now:
 		return invalid("Can't downgrade the version of this feature.")
@@ -122,6 +131,7 @@ func (c *Controller) checkLevel(
 
 const finishMigrationFirst = "The cluster could no longer return to Apache Kafka; run `ottla migrate finish` first."
 
+// migrating reports whether the cluster is in a migration from Apache Kafka that can still be reversed.
 func (c *Controller) migrating() bool { return c.cfg.Migrating != nil && c.cfg.Migrating() }
 
 // unsupportedBy returns a message that names a node (this controller, a broker or another
@@ -130,6 +140,7 @@ func (c *Controller) unsupportedBy(img *image.Image, name string, level int16) s
 	if why := checkSupport(fmt.Sprintf("Local controller %d", c.cfg.NodeID), name, level, c.cfg.Supported); why != "" {
 		return why
 	}
+	// Fenced brokers count too, because they could not register again at a level that they lack.
 	for b := range img.Brokers() {
 		if why := checkSupport(fmt.Sprintf("Broker %d", b.ID), name, level, b.Features); why != "" {
 			return why

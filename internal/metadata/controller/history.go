@@ -8,12 +8,19 @@ import (
 	"ottla.dev/ottla/internal/metadata/history"
 )
 
-// startHistory appends the history ID to the first records of a new cluster, which also stores pins from the start.
+// Nodes that have lost their disks can form an empty cluster with the same cluster ID, whose backups must not be
+// confused with the lost cluster's. The first controller therefore writes a random history ID (package history). This
+// file creates that record. It also ends a rehearsal, the mode in which a cluster that was restored as a test writes no
+// backups and runs no connectors.
+
+// startHistory appends the history ID to the first records of a new cluster.
 func (c *Controller) startHistory(env Env, recs []record.Metadata) []record.Metadata {
 	if !c.cfg.RecordHistory {
 		return recs
 	}
 	recs = append(recs, history.New(c.cfg.Incarnation, env.Now).Record())
+	// A new cluster records every manual replica assignment from the start, so the balancer may move all other
+	// partitions.
 	return append(recs, balance.Track(env.Image)...)
 }
 
@@ -23,6 +30,8 @@ func endsRehearsal(req *kmsg.AssignReplicasToDirsRequest) (found bool) {
 	return found
 }
 
+// endRehearsal makes a rehearsal an ordinary cluster. On an ordinary cluster it succeeds without a record, so the
+// request can be repeated.
 func endRehearsal(env Env) Result {
 	result := Result{Response: kmsg.NewPtrAssignReplicasToDirsResponse()}
 	if history.IsRehearsal(env.Image) {

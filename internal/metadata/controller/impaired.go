@@ -12,10 +12,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// A log directory is impaired while it cannot be written but is expected to recover: its disk is
-// stalled or full. Brokers list such directories in every heartbeat, and the controller keeps the
-// list as soft state. For each partition, it then removes the impaired replicas from the ISR and
-// from leadership if the other replicas can do without them, and keeps them from rejoining.
+// Say a disk of broker 2 hangs. The broker still sends heartbeats, so it would remain the leader of partitions that it
+// cannot write, and as a follower it would hold up acks=all until replica.lag.time.max.ms has passed.
+//
+// A log directory is impaired while it cannot be written but is expected to recover: its disk is stalled or full.
+// Brokers list such directories in every heartbeat, and the controller keeps the list in memory. For each partition, it
+// then removes the impaired replicas from the ISR and from leadership if the other replicas can do without them, and
+// keeps them from rejoining.
 
 // An Impairment is the degree to which a log directory is impaired. The values are sent in
 // heartbeats.
@@ -70,6 +73,7 @@ func readImpairments(req *kmsg.BrokerHeartbeatRequest) (dirs Impairments, wholeB
 		case feature.ImpairedDirsTag:
 			dirs = make(Impairments)
 			for ; len(value) >= impairmentSize; value = value[impairmentSize:] {
+				// An unknown, higher value counts as the most severe impairment.
 				dirs[model.UUID(value)] = min(Impairment(value[impairmentSize-1]), Stalled)
 			}
 		}
@@ -80,8 +84,8 @@ func readImpairments(req *kmsg.BrokerHeartbeatRequest) (dirs Impairments, wholeB
 	return dirs, dirs[model.ZeroUUID] != Unimpaired
 }
 
-// impairment returns the impairment of a replica's log directory or of its broker's links, as last
-// reported.
+// impairment returns the impairment of a replica as last reported. It is the worse of the state of its log directory
+// and the state of its broker's links to other brokers (unreachable.go).
 func (c *Controller) impairment(p *image.Partition, id model.NodeID) Impairment {
 	s := c.sessions[id]
 	if s == nil || len(s.impaired) == 0 && !s.cutOff {
@@ -95,8 +99,8 @@ func (c *Controller) impairment(p *image.Partition, id model.NodeID) Impairment 
 	if i < 0 || i >= len(p.Dirs) {
 		return least
 	}
-	// A broker reports a new replica's directory once it has created the log there, which an impaired
-	// directory may prevent.
+	// The replica's directory is unknown. A broker reports it only after creating the log there, which an impaired
+	// directory may prevent, so assume the broker's worst directory.
 	if p.Dirs[i] == model.DirUnassigned {
 		for _, impairment := range s.impaired {
 			least = max(least, impairment)
@@ -105,8 +109,8 @@ func (c *Controller) impairment(p *image.Partition, id model.NodeID) Impairment 
 	return max(least, s.impaired[p.Dirs[i]])
 }
 
-// dispensable returns the impairment from which a partition can do without a replica, given the
-// current members of its ISR. ok is false if it needs even its stalled replicas.
+// dispensable returns the lowest impairment at which a replica should leave a partition's ISR, given the current
+// members. ok is false if all usable members are stalled, so that none may leave.
 func (c *Controller) dispensable(img *image.Image, t *image.Topic, p *image.Partition) (from Impairment, ok bool) {
 	var members [Stalled + 1]int
 	for _, r := range p.ISR {
@@ -168,6 +172,7 @@ func (c *Controller) addsDispensable(img *image.Image, t *image.Topic, p *image.
 func (c *Controller) replaceable(img *image.Image, id model.NodeID) bool {
 	for tp, p := range img.PartitionsOn(id) {
 		mayLead := slices.Contains(p.ISR, id) || slices.Contains(p.ELR, id) || slices.Contains(p.LastKnownELR, id)
+		// An unreliable replica keeps fetching, and may be needed to bring the ISR back to its minimum size.
 		mayJoin := c.impairment(p, id) == Unreliable
 		if !mayLead && !mayJoin {
 			continue

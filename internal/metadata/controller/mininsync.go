@@ -10,9 +10,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// With eligible leader replicas, the first controller copies its min.insync.replicas into the cluster-wide config,
-// which then hides the property. A cluster that started with one broker would keep the value 1 however it grows. So
-// the controller notes where a 1 came from, and replaces a copied one when the property is raised.
+// With eligible leader replicas (KIP-966), the first controller copies min.insync.replicas from its properties file
+// into the cluster-wide dynamic config, which takes precedence from then on. Say a cluster starts as one broker with
+// the value 1, and later grows to three brokers whose files say 2. It would silently keep acknowledging writes that
+// only one replica has.
+//
+// The controller therefore records whether a cluster-wide 1 was copied from the property or set by an operator. A
+// controller that becomes active with a higher property replaces a copied 1, and leaves an operator's 1 alone.
 
 // The origins of a cluster-wide min.insync.replicas of 1.
 const (
@@ -31,8 +35,8 @@ func isOne(value string) bool {
 	return ok && n == 1
 }
 
-// followMinInsync returns the records with which a new active controller notes or replaces a copied value of 1.
-// bootstrap has the records of a new cluster, which are not in the image yet.
+// followMinInsync returns the records with which a new active controller marks a cluster-wide value of 1 as copied, or
+// replaces a copied 1. bootstrap has the records of a new cluster, which are not in the image yet.
 func (c *Controller) followMinInsync(img *image.Image, bootstrap []record.Metadata) []record.Metadata {
 	migrating := c.cfg.Migrating != nil && c.cfg.Migrating()
 	if !c.cfg.MinInsyncSet || migrating {
@@ -45,7 +49,8 @@ func (c *Controller) followMinInsync(img *image.Image, bootstrap []record.Metada
 	}
 
 	origin := img.Config(originResource())[originKey]
-	// Earlier releases noted no origin. With one broker the value has no effect, so there was no reason to choose it.
+	// A cluster from an earlier release has no recorded origin. If it has a single broker, the value has no effect, so
+	// assume that no operator chose it.
 	copied := origin == originProperty || (origin == "" && len(slices.Collect(img.Brokers())) == 1)
 	switch {
 	case c.cfg.MinInsync == 1 && origin == "":
@@ -56,6 +61,7 @@ func (c *Controller) followMinInsync(img *image.Image, bootstrap []record.Metada
 	return nil
 }
 
+// setsMinInsyncToOne reports whether r sets the cluster-wide min.insync.replicas to 1.
 func setsMinInsyncToOne(r record.Metadata) bool {
 	set, ok := r.(*record.ConfigRecord)
 	if !ok || set.ResourceType != image.BrokerConfig || set.ResourceName != "" {
@@ -66,7 +72,8 @@ func setsMinInsyncToOne(r record.Metadata) bool {
 
 // raiseMinInsync returns the records that replace a cluster-wide value of 1 with the property.
 func (c *Controller) raiseMinInsync(img *image.Image) (recs []record.Metadata) {
-	// A topic that would need all its replicas could no longer be written during a restart.
+	// With the new value, a topic with few replicas would need all of them, and could not be written while a broker
+	// restarts. Give such a topic an override that tolerates one missing replica.
 	for t := range img.Topics() {
 		res := image.ConfigResource{Type: image.TopicConfig, Name: t.Name}
 		_, hasOwn := img.Config(res)[minInsyncKey]
@@ -80,8 +87,8 @@ func (c *Controller) raiseMinInsync(img *image.Image) (recs []record.Metadata) {
 	return append(recs, clearELR(img, []record.Metadata{raised, noOrigin})...)
 }
 
-// fewestReplicasAboveOne returns the lowest replication factor of a topic's replicated partitions, or 0 if it has
-// none. Those with one replica are unaffected, because min.insync.replicas is capped at the replication factor.
+// fewestReplicasAboveOne returns the lowest replication factor of a topic's replicated partitions, or 0 if it has none.
+// Partitions with one replica are unaffected, because min.insync.replicas is capped at the replication factor.
 func fewestReplicasAboveOne(t *image.Topic) (fewest int) {
 	for _, p := range t.Partitions() {
 		factor := len(p.Replicas) - len(p.Removing) // after a running reassignment

@@ -15,20 +15,31 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// mirrorChange is the state of one mirror.Change. It runs in steps, one for each field, and each step sees the image
-// that the earlier ones have left.
+// A standby copies topics from a source cluster into mirror topics, which clients cannot write until they are promoted
+// (package mirror). One action on a standby can need many metadata changes. A failover, for example, makes every mirror
+// writable, records where each partition's copy ends, and raises the producer IDs. If it stopped halfway, some topics
+// would accept writes while others were still mirrors.
+//
+// A broker therefore sends the whole action as one mirror.Change, and this file turns it into one Result, or rejects
+// all of it. It also has the steps that define and remove a standby. The other steps are in mirror_topic.go,
+// mirror_partition.go and mirror_hold.go.
+
+// mirrorChange is the working state for one mirror.Change. The change runs in steps, one for each field. Each step sees
+// a private image that includes the records of the earlier steps.
 type mirrorChange struct {
 	mirror.Change
 	c *Controller
 	// env has the image and the next offset after recs.
 	env  Env
 	recs []record.Metadata
-	// before is the image in which the sender has chosen its leader epochs.
+	// before is the image from before the first step. The request's leader epochs are checked against it, because a
+	// step may raise them.
 	before *image.Image
 	// dropped has the topics that recs delete.
 	dropped []*image.Topic
 
-	// What the current step has changed so far.
+	// The pending changes of the current step: mirror states, gaps (offset ranges that a failover or restore has
+	// skipped), and all other records.
 	edit  *mirror.Edit
 	gaps  map[model.UUID]gap.Topic
 	added []record.Metadata
@@ -44,6 +55,7 @@ func (c *Controller) changeMirror(env Env, value []byte) Result {
 	if m.ValidateOnly {
 		return result
 	}
+	// The controller's in-memory state changes only here, once the whole request is accepted.
 	for _, t := range m.dropped {
 		c.noteDeletion(t, m.env.Next-1)
 	}
@@ -51,6 +63,7 @@ func (c *Controller) changeMirror(env Env, value []byte) Result {
 	return result
 }
 
+// run decodes the request and runs all steps. A step whose field is empty does nothing.
 func (m *mirrorChange) run(value []byte) *apiError {
 	if err := json.Unmarshal(value, &m.Change); err != nil {
 		return reject(kerr.InvalidRequest, "malformed request for a standby: %v", err)
@@ -59,7 +72,7 @@ func (m *mirrorChange) run(value []byte) *apiError {
 		m.Standby = m.Define.Name
 	}
 	steps := []func() *apiError{
-		m.define, m.drop, m.adopt, m.discard, m.create, // a topic that is adopted may need more partitions
+		m.define, m.drop, m.adopt, m.discard, m.create, // create follows adopt: an adopted topic may need more partitions
 		m.policies, m.replaceGaps, m.rewind, m.stop, m.clearRewinds, m.promote, m.inexact, m.lost,
 		m.remove, m.readOnly, m.writable,
 	}
@@ -108,7 +121,8 @@ func (m *mirrorChange) gapsOf(id model.UUID) gap.Topic {
 	return m.gaps[id]
 }
 
-// checkSupport returns an error unless all brokers would obey a new state, now and later.
+// checkSupport returns an error if some broker would ignore that a topic is a mirror or read-only, or if the cluster
+// may still return to Apache Kafka, which would ignore it too.
 func (m *mirrorChange) checkSupport() *apiError {
 	if m.c.migrating() {
 		return reject(kerr.InvalidRequest, "Standbys cannot be used yet. %s", finishMigrationFirst)
@@ -140,6 +154,7 @@ func (m *mirrorChange) activeStandby() (mirror.Standby, *apiError) {
 	return s, m.checkSupport()
 }
 
+// define creates a standby, or replaces its definition.
 func (m *mirrorChange) define() *apiError {
 	if m.Define == nil {
 		return nil
@@ -187,6 +202,7 @@ func (m *mirrorChange) checkDefinition(s mirror.Standby) *apiError {
 	return m.checkSupport()
 }
 
+// remove deletes the standby's definition. It fails while the standby has mirror topics.
 func (m *mirrorChange) remove() *apiError {
 	if !m.Remove {
 		return nil
@@ -195,8 +211,9 @@ func (m *mirrorChange) remove() *apiError {
 	return m.release("be deleted")
 }
 
-// release separates the standby from its promoted topics, so that another one of its name does not take them for its
-// own. They keep their orders and handovers, because their logs may not be sealed yet.
+// release removes the standby's name from its promoted topics, so that a later standby with that name does not take
+// them for its own. The partitions keep their mirror.Rewind and mirror.Handover, because their replicas may not have
+// carried them out yet. release fails if mirror topics remain; action completes the error message.
 func (m *mirrorChange) release(action string) *apiError {
 	for t := range m.env.Image.Topics() {
 		if state := mirror.OfTopic(m.env.Image, t.ID); state.State != "" && state.Standby == m.Standby {
@@ -207,7 +224,8 @@ func (m *mirrorChange) release(action string) *apiError {
 	return m.checkNoMirrors(action)
 }
 
-// checkNoMirrors returns an error if the standby has mirror topics other than those that the step has promoted.
+// checkNoMirrors returns an error if the standby still has mirror topics. Topics that the current step has promoted do
+// not count.
 func (m *mirrorChange) checkNoMirrors(action string) *apiError {
 	const shown = 5
 	var names []string

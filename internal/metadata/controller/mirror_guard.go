@@ -14,7 +14,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// This file has what Kafka's requests must observe in a cluster with standbys (package mirror).
+// A standby copies topics of a source cluster into mirror topics, offset for offset, until they are promoted to
+// ordinary topics (package mirror). Kafka's ordinary requests could break such a copy. CreatePartitions could give the
+// mirror more partitions than its source, DeleteTopics could remove it, and an Apache Kafka broker that registered
+// would accept writes to it. The handlers of these requests call the checks in this file.
 
 // checkMirrorDeletion returns an error if a standby needs a topic.
 func checkMirrorDeletion(img *image.Image, t *image.Topic) *apiError {
@@ -51,13 +54,18 @@ func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
 	return nil
 }
 
-// inRehearsal rejects a change that the end of a rehearsal could not undo.
+// inRehearsal rejects a change to a topic during a rehearsal, which is a trial failover. The topic must become a mirror
+// again afterwards, and the change could not be undone.
 func inRehearsal(t *image.Topic, state mirror.Topic) *apiError {
 	return reject(kerr.PolicyViolation, "Topic '%s' must stay as it is: %s.", t.Name, mirror.InRehearsal(state.Standby))
 }
 
-// startBeyondGap makes the new partitions of a promoted topic start after its last gap, as if a failover had found
-// them empty. The lost source may have had them, too late for the standby to know. It returns all records.
+// startBeyondGap adjusts the records of new partitions of a topic that has failed over, and returns them with the
+// further records that they need.
+//
+// A failover skips a large range of offsets, called a gap, so that no offset of the lost source is used again. The
+// source may have added these partitions too, just before it was lost. They therefore also start after the topic's last
+// gap, as if the failover had found them empty.
 func startBeyondGap(img *image.Image, t *image.Topic, partitions []record.Metadata) []record.Metadata {
 	gaps := gap.OfTopic(img, t.ID)
 	if len(gaps[0]) == 0 || mirror.OfTopic(img, t.ID).State != mirror.Promoted {
@@ -67,7 +75,8 @@ func startBeyondGap(img *image.Image, t *image.Topic, partitions []record.Metada
 	edit := mirror.NewEdit(img)
 	for _, r := range partitions {
 		if p, ok := r.(*record.PartitionRecord); ok {
-			p.LeaderEpoch = 1 // a leader carries out no handover in epoch 0
+			// The Handover makes the leader move its log end past the gap, but a leader ignores it in epoch 0.
+			p.LeaderEpoch = 1
 			p.PartitionEpoch = 1
 			gaps[p.PartitionID] = gap.List{{End: next}}
 			id := model.TopicIDPartition{ID: t.ID, Partition: p.PartitionID}
@@ -78,12 +87,15 @@ func startBeyondGap(img *image.Image, t *image.Topic, partitions []record.Metada
 	return slices.Concat(edit.Records(), gaps.Replace(img, t.ID), partitions)
 }
 
-// forgetMirror removes the state of a topic that is being deleted. keepDeleted keeps what can come back.
+// forgetMirror removes the mirror state of a topic that is being deleted. keepDeleted saves the part that an undelete
+// restores.
 func forgetMirror(img *image.Image, edit *mirror.Edit, t *image.Topic) {
 	if mirror.OfTopic(img, t.ID).State == "" && len(mirror.Names(img)) == 0 {
 		return
 	}
 	edit.RemoveTopic(t.ID)
+	// A mirror has its source's topic ID, so this ID can return. Later mirrors start above this topic's epochs, which
+	// lets replicas recognize its old logs (outdateOldLogs).
 	var highest model.Epoch
 	for _, p := range t.Partitions() {
 		highest = max(highest, p.LeaderEpoch, model.Epoch(p.PartitionEpoch))
@@ -91,7 +103,8 @@ func forgetMirror(img *image.Image, edit *mirror.Edit, t *image.Topic) {
 	edit.RaiseFirstEpoch(highest + 1)
 }
 
-// restoreRole returns the records that give an undeleted topic the state that it had as a promoted or read-only one.
+// restoreRole returns the records that make an undeleted topic promoted or read-only again, if it was so at its
+// deletion.
 func restoreRole(img *image.Image, entry trash.Entry, name string, partitions int) ([]record.Metadata, *apiError) {
 	edit := mirror.NewEdit(img)
 	edit.RestoreRole(entry.ID, entry.Role(), name != entry.Name)
@@ -112,7 +125,8 @@ func restoreRole(img *image.Image, entry trash.Entry, name string, partitions in
 	return edit.Records(), nil
 }
 
-// checkMirrorSupport keeps Apache Kafka and earlier releases out while they would ignore a state or an order.
+// checkMirrorSupport rejects the registration of a broker that runs Apache Kafka or an earlier release, if it would
+// ignore that a topic rejects writes or that a log must be truncated.
 func checkMirrorSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
 	isMirror := func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == mirror.Feature }
 	if slices.ContainsFunc(have, isMirror) {
@@ -127,6 +141,7 @@ func checkMirrorSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestF
 	return nil
 }
 
+// hasRewind reports whether the replicas of any of a topic's partitions still have to truncate their logs.
 func hasRewind(img *image.Image, t *image.Topic) bool {
 	for index := range t.Partitions() {
 		if mirror.OfPartition(img, model.TopicIDPartition{ID: t.ID, Partition: index}).Rewind != nil {

@@ -10,8 +10,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// This file has the steps of a mirror.Change that make topics read-only and writable. See mirror.Hold.
+// Before clients switch over to a standby cluster, the topics in the source cluster become read-only, so that the copy
+// can catch up and the two clusters never both accept writes. This file has the steps of a mirror.Change (mirror.go)
+// that set and clear that state.
+//
+// Say two operators start the switch-over, and the first cancels. That must not make the topic writable while the
+// second command goes on. Each command therefore adds its own mirror.Hold to the topic, and the topic stays read-only
+// until the last hold is removed.
 
+// readOnly adds the request's hold to each topic in m.ReadOnly, and makes the topic read-only.
 func (m *mirrorChange) readOnly() *apiError {
 	if len(m.ReadOnly) == 0 {
 		return nil
@@ -27,10 +34,12 @@ func (m *mirrorChange) readOnly() *apiError {
 		state := m.edit.Topic(id)
 		switch {
 		case state.State == mirror.Mirroring:
+			// A mirror topic rejects writes already.
 			continue
 		case state.Rehearsal:
 			return inRehearsal(t, state)
 		case m.IfHeld && !state.IsHeldBy(m.Hold.ID):
+			// The command's hold is missing, so the topic may have taken writes that the command does not know of.
 			return reject(kerr.InvalidRequest, "topic %s has been released or created again since this command made "+
 				"it read-only; run the command again", t.Name)
 		}
@@ -45,6 +54,8 @@ func (m *mirrorChange) readOnly() *apiError {
 	return m.checkSupport()
 }
 
+// writable removes the request's hold from each topic in m.Writable. A request without a hold ID, as from `ottla
+// standby release`, removes all holds.
 func (m *mirrorChange) writable() *apiError {
 	for _, id := range m.Writable {
 		t, e := m.topic(id)
@@ -74,6 +85,7 @@ func (m *mirrorChange) writable() *apiError {
 // beforeReadOnly returns the state that a topic had before it became read-only.
 func (m *mirrorChange) beforeReadOnly(id model.UUID, state mirror.Topic) mirror.Topic {
 	state.State = ""
+	// A promotion leaves a Handover on every partition, so partition 0 shows whether the topic was once a mirror.
 	if m.edit.Partition(model.TopicIDPartition{ID: id}).Handover != nil {
 		state.State = mirror.Promoted
 	}
@@ -82,12 +94,14 @@ func (m *mirrorChange) beforeReadOnly(id model.UUID, state mirror.Topic) mirror.
 	return state
 }
 
-// promotionTime returns when a read-only topic was promoted. If an earlier release has dropped that, it returns a time
-// before the promotion, because one after it could make a stale cluster count as the current one.
+// promotionTime returns when a read-only topic was promoted. Of two clusters that have promoted a topic, the cluster
+// with the later time counts as current.
 func promotionTime(img *image.Image, state mirror.Topic) time.Time {
 	if !state.PromotedAt.IsZero() {
 		return state.PromotedAt
 	}
+	// An earlier release has not kept the time. Use the standby's creation, which precedes the promotion, because too
+	// late a time could make a stale cluster count as current.
 	s, _ := mirror.Find(img, state.Standby)
 	return s.Created
 }

@@ -12,7 +12,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// This file has the steps of a mirror.Change that concern the logs of partitions.
+// This file has the steps of a mirror.Change (mirror.go) that concern the logs of mirror partitions, which are copies
+// of partitions in another cluster.
+//
+// Say a failover ends the copy of a partition at offset 100, but one replica has already copied up to 120 and is down.
+// It must drop the extra records whenever it returns. The controller therefore stores the instruction in the metadata,
+// as a mirror.Rewind, and raises the leader epoch. Every replica truncates before it leads or follows in that epoch. A
+// promotion, which makes the mirror writable, also stores a mirror.Handover with the offsets where the copy ends and
+// new records begin. The unused offsets in between are a gap (package gap).
+//
+// A broker repeats a request whose response was lost, so the steps accept work that is already done.
 
 // mirrorPartition is a partition that a change names.
 type mirrorPartition struct {
@@ -21,13 +30,14 @@ type mirrorPartition struct {
 	name model.TopicPartition
 }
 
-// promotedAlready reports whether the request promotes a topic, and repeats one that has done so.
+// promotedAlready reports whether the request promotes a topic that is already promoted, as a repeated request does.
 func (m *mirrorChange) promotedAlready(id model.UUID) bool {
 	return m.Promote != nil && m.is(id, mirror.Promoted) &&
 		slices.ContainsFunc(m.Promote.Topics, func(t mirror.PromotedTopic) bool { return t.ID == id })
 }
 
-// withPartition calls change with a partition of one of the standby's mirror topics, unless promotedAlready.
+// withPartition calls change with a partition of one of the standby's mirror topics. It skips the call if the request
+// only repeats the topic's promotion.
 func (m *mirrorChange) withPartition(id model.TopicIDPartition, change func(mirrorPartition) *apiError) *apiError {
 	t, e := m.topic(id.ID)
 	switch {
@@ -57,7 +67,8 @@ func (m *mirrorChange) partition(id model.TopicIDPartition) (none mirrorPartitio
 	return mirrorPartition{p, id, model.TopicPartition{Topic: t.Name, Partition: id.Partition}}, nil
 }
 
-// checkLeaderEpoch returns an error unless a partition had an epoch when the request arrived.
+// checkLeaderEpoch returns an error unless epoch was the partition's leader epoch when the request arrived. In any
+// other epoch, the sender has judged a log that may have changed since. model.NoEpoch skips the check.
 func (m *mirrorChange) checkLeaderEpoch(p mirrorPartition, epoch model.Epoch) *apiError {
 	current := p.LeaderEpoch
 	if t, ok := m.before.TopicByID(p.id.ID); ok {
@@ -74,6 +85,7 @@ func (m *mirrorChange) checkLeaderEpoch(p mirrorPartition, epoch model.Epoch) *a
 	return reject(kerr.FencedLeaderEpoch, "the leader epoch of %s has changed from %d to %d", p.name, epoch, current)
 }
 
+// replaceGaps gives mirror partitions the gaps that their source partitions have.
 func (m *mirrorChange) replaceGaps() *apiError {
 	for _, want := range m.Gaps {
 		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError { return m.copyGaps(p, want) })
@@ -85,7 +97,7 @@ func (m *mirrorChange) replaceGaps() *apiError {
 }
 
 func (m *mirrorChange) copyGaps(p mirrorPartition, want mirror.PartitionGaps) *apiError {
-	// A deposed leader may lack a gap that its successor has stored, or have one that a rewind has removed.
+	// A former leader's list may lack a gap that its successor has stored, or contain a gap that a rewind has removed.
 	if want.LeaderEpoch != nil {
 		if e := m.checkLeaderEpoch(p, *want.LeaderEpoch); e != nil {
 			return e
@@ -107,6 +119,7 @@ func (m *mirrorChange) setGaps(p mirrorPartition, list gap.List) *apiError {
 	return nil
 }
 
+// rewind stores a truncation for each partition in m.Rewinds.
 func (m *mirrorChange) rewind() *apiError {
 	partition := func(r *mirror.PartitionRewind) model.TopicIDPartition { return r.TopicIDPartition }
 	for want, n := range distinct(m.Rewinds, partition) {
@@ -123,15 +136,20 @@ func (m *mirrorChange) rewind() *apiError {
 
 func (m *mirrorChange) rewindTo(p mirrorPartition, want *mirror.PartitionRewind) *apiError {
 	state := m.edit.Partition(p.id)
+	// Check for a repetition first. The original request has raised the leader epoch, so its repetition would be
+	// fenced.
 	if repeatsRewind(want, state) {
 		return nil
 	}
 	if e := m.checkLeaderEpoch(p, want.LeaderEpoch); e != nil {
 		return e
 	}
+	// Missed is the range that the source deleted before it was copied. A rewind to below its end makes it obsolete.
 	if want.Missed != nil || state.Missed != nil && want.Offset < state.Missed.End {
 		state.Missed = want.Missed
 	}
+	// This request has turned a read-only topic into a mirror. Record the epoch that separates the topic's own records
+	// from copied records.
 	if isAdoption := mirror.OfTopic(m.before, p.id.ID).State == mirror.ReadOnly; isAdoption {
 		state.AdoptionEpoch = p.LeaderEpoch + 1
 	}
@@ -139,7 +157,7 @@ func (m *mirrorChange) rewindTo(p mirrorPartition, want *mirror.PartitionRewind)
 	return nil
 }
 
-// repeatsRewind reports whether a partition's pending order is the result of a request.
+// repeatsRewind reports whether the partition's pending rewind is the result of an earlier attempt of want.
 func repeatsRewind(want *mirror.PartitionRewind, state mirror.Partition) bool {
 	pending := state.Rewind
 	if pending == nil || pending.Offset != want.Offset || pending.Restart != want.Restart {
@@ -151,9 +169,11 @@ func repeatsRewind(want *mirror.PartitionRewind, state mirror.Partition) bool {
 	return want.LeaderEpoch+1 == pending.Epoch
 }
 
-// order stores the state of a partition with a new order, and starts the order's leader epoch.
+// addRewind stores the state of a partition with a new rewind, and starts the leader epoch in which the replicas carry
+// it out. The rewind also resumes a stopped copy, and removes the gaps above its offset.
 func (m *mirrorChange) addRewind(p mirrorPartition, state mirror.Partition, order mirror.Rewind) {
 	order.Epoch = p.LeaderEpoch + 1
+	// A pending rewind that removes more must stay, because some replica may not have carried it out yet.
 	state.Rewind = order.After(state.Rewind)
 	state.Stop = nil
 	m.edit.SetPartition(p.id, state)
@@ -163,10 +183,13 @@ func (m *mirrorChange) addRewind(p mirrorPartition, state mirror.Partition, orde
 	r := record.NewPartitionChangeRecord()
 	r.TopicID = p.id.ID
 	r.PartitionID = p.id.Partition
-	r.Leader = int32(p.Leader) // a record with a leader raises the epoch, even if that is the same one or none
+	// A record that sets the leader raises the leader epoch, even if the leader is unchanged or -1.
+	r.Leader = int32(p.Leader)
 	m.added = append(m.added, r)
 }
 
+// stop records why the partitions in m.Stops are no longer copied, for example because the source has lost records that
+// the mirror has.
 func (m *mirrorChange) stop() *apiError {
 	for _, want := range m.Stops {
 		e := m.withPartition(want.TopicIDPartition, func(p mirrorPartition) *apiError { return m.stopWith(p, want) })
@@ -180,7 +203,8 @@ func (m *mirrorChange) stop() *apiError {
 func (m *mirrorChange) stopWith(p mirrorPartition, want mirror.PartitionStop) *apiError {
 	state := m.edit.Partition(p.id)
 	stop := want.Stop
-	// The first cause stays, except that the end of the source's topic changes what a resync must do.
+	// Keep the first cause, unless the source's topic has since been deleted or recreated, which `ottla standby resync`
+	// must handle differently.
 	topicEnded := stop.Cause == mirror.Deleted || stop.Cause == mirror.Recreated
 	switch {
 	case stop.Cause == "":
@@ -192,9 +216,11 @@ func (m *mirrorChange) stopWith(p mirrorPartition, want mirror.PartitionStop) *a
 	}
 	state.Stop = &stop
 	m.edit.SetPartition(p.id, state)
+	// An error discards the whole request, including the edit above.
 	return m.checkLeaderEpoch(p, want.LeaderEpoch)
 }
 
+// clearRewinds removes the rewinds that, according to their leaders, all replicas have carried out.
 func (m *mirrorChange) clearRewinds() *apiError {
 	for _, done := range m.Obeyed {
 		state := m.edit.Partition(done.TopicIDPartition)
@@ -211,13 +237,14 @@ func (m *mirrorChange) clearRewinds() *apiError {
 	return nil
 }
 
+// promote turns mirror topics into ordinary, writable topics, and ends the standby if the request says so.
 func (m *mirrorChange) promote() *apiError {
 	if m.Promote == nil {
 		return nil
 	}
 	s, e := m.standby()
 	if e != nil && m.Remove {
-		return nil // a repetition
+		return nil // an earlier attempt of this request has removed the standby
 	}
 	if e != nil {
 		return e
@@ -231,6 +258,7 @@ func (m *mirrorChange) promote() *apiError {
 			return e
 		}
 	}
+	// Skip the producer IDs and schema IDs that the source may have handed out. The counters never decrease.
 	if next := m.Promote.NextProducerID; next > m.env.Image.NextProducerID() {
 		if next == mirror.CopiedProducerID(next) {
 			return reject(kerr.InvalidRequest, "the producer ID %d is in the range of copied batches", next)
@@ -243,7 +271,9 @@ func (m *mirrorChange) promote() *apiError {
 	if !m.Promote.End {
 		return nil
 	}
-	if !s.Ended { // the topics have the mode of the first request, if two operators have sent one each
+	// If two operators have each sent a promotion, the first request has decided whether the topics are in a rehearsal.
+	// The standby must agree with its topics.
+	if !s.Ended {
 		s.Rehearsal = m.Promote.Rehearsal
 	}
 	s.Ended = true
@@ -281,6 +311,8 @@ func (m *mirrorChange) promoteTopic(s mirror.Standby, want mirror.PromotedTopic)
 	return nil
 }
 
+// endCopy stores a partition's Handover, and has all replicas truncate to its end. If new records start at a later
+// offset, endCopy also records the gap.
 func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
 	if h.End < 0 || h.Stable > h.End || h.Next < h.End {
 		return reject(kerr.InvalidRequest, "the offsets of the promotion of %s are out of order: "+
@@ -297,6 +329,8 @@ func (m *mirrorChange) endCopy(p mirrorPartition, h mirror.Handover) *apiError {
 	return m.setGaps(p, append(earlier, gap.Range{First: int64(h.End), End: int64(h.Next)}))
 }
 
+// inexact records that no replica of a promoted partition could return exactly to its state at the end of the copy, so
+// keys may be missing.
 func (m *mirrorChange) inexact() *apiError {
 	for _, id := range m.Inexact {
 		state := m.edit.Partition(id)
@@ -310,6 +344,8 @@ func (m *mirrorChange) inexact() *apiError {
 	return nil
 }
 
+// lost records that the leader of a promoted partition lacks the last copied offsets, as after an unclean election.
+// Only the largest loss is kept.
 func (m *mirrorChange) lost() *apiError {
 	for _, loss := range m.Lost {
 		state := m.edit.Partition(loss.TopicIDPartition)
@@ -320,7 +356,8 @@ func (m *mirrorChange) lost() *apiError {
 		if e != nil {
 			return e
 		}
-		// A deposed leader fills nothing, and its report may be about an earlier handover.
+		// Only the current leader fills the missing offsets with placeholders. A former leader's report may also be
+		// about an earlier promotion.
 		if e := m.checkLeaderEpoch(p, loss.LeaderEpoch); e != nil {
 			return e
 		}

@@ -16,9 +16,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// This file has the steps of a mirror.Change that create and delete topics, or change only their states.
+// This file has the steps of a mirror.Change (mirror.go) that create and delete mirror topics, or turn existing topics
+// into mirrors. A mirror topic is a standby's copy of a topic in another cluster, the source.
+//
+// A mirror gets the source's topic ID as well as its name, so an ID can return after a deletion, which never happens in
+// Kafka. Say a broker is down while the mirror of "orders" is deleted and created again. It comes back with an old log
+// under the right ID, and would take that log for the new copy. checkIdentity and outdateOldLogs handle such reuse.
 
-// is reports whether a topic belongs to the standby and was in a state before the step.
+// is reports whether a topic belongs to the request's standby, and was in the state want before the current step.
 func (m *mirrorChange) is(id model.UUID, want mirror.State) bool {
 	state := mirror.OfTopic(m.env.Image, id)
 	return state.State == want && state.Standby == m.Standby
@@ -36,9 +41,12 @@ func (m *mirrorChange) topic(id model.UUID) (*image.Topic, *apiError) {
 	return t, nil
 }
 
+// drop deletes the mirror topics in m.Drop. They can be undeleted unless m.Erase is set.
 func (m *mirrorChange) drop() *apiError {
 	var keep time.Duration
-	if m.Promote != nil { // the operator has asked for a switch-over, and may overlook that it deletes the only copy
+	// The operator has asked for a switch-over, and may overlook that it deletes the only copy of a topic. Allow a long
+	// time to undelete it.
+	if m.Promote != nil {
 		keep = mirror.KeepReplaced
 	}
 	for id := range distinct(m.Drop, func(id *model.UUID) model.UUID { return *id }) {
@@ -67,6 +75,7 @@ func (m *mirrorChange) drop() *apiError {
 	return nil
 }
 
+// create creates the mirror topics in m.Create, and adds partitions to mirrors whose source has grown.
 func (m *mirrorChange) create() *apiError {
 	if len(m.Create) == 0 {
 		return nil
@@ -101,6 +110,7 @@ func (m *mirrorChange) create() *apiError {
 	return nil
 }
 
+// newPartitions returns how many partitions the request would create.
 func (m *mirrorChange) newPartitions() (total int64) {
 	for _, want := range m.Create {
 		missing := int64(want.Partitions)
@@ -143,6 +153,7 @@ func (m *mirrorChange) createTopic(topics *creation, s mirror.Standby, want *mir
 	if s.ReplicationFactor > 0 {
 		req.ReplicationFactor = s.ReplicationFactor
 	}
+	// The standby's own topic configs take precedence over the source's.
 	configs := map[string]string{}
 	maps.Copy(configs, want.Configs)
 	maps.Copy(configs, s.TopicConfigs)
@@ -153,7 +164,7 @@ func (m *mirrorChange) createTopic(topics *creation, s mirror.Standby, want *mir
 	if e != nil {
 		return e
 	}
-	m.gaps[created.TopicID] = gap.Topic{} // a deleted topic with this ID may have left some
+	m.gaps[created.TopicID] = gap.Topic{} // a deleted topic with this ID may have left its skipped offsets
 	m.edit.SetTopic(created.TopicID, mirror.Topic{
 		State:     mirror.Mirroring,
 		Standby:   s.Name,
@@ -193,6 +204,7 @@ func checkNotInternal(name string) *apiError {
 // outdateOldLogs makes the replicas of the step's new partitions discard the logs of a deleted topic with the same ID.
 // A broker that has missed the deletion cannot tell the two topics apart.
 func (m *mirrorChange) outdateOldLogs() {
+	// first is above every epoch of the deleted topics. A Rewind with Restart removes all records of earlier epochs.
 	first := mirror.FirstEpoch(m.env.Image)
 	for _, r := range m.added {
 		if p, ok := r.(*record.PartitionRecord); ok && first > 0 {
@@ -204,6 +216,8 @@ func (m *mirrorChange) outdateOldLogs() {
 	}
 }
 
+// adopt turns read-only topics into mirrors, keeping their records. After a switch-over, the former source can thus
+// follow the other cluster without copying everything again.
 func (m *mirrorChange) adopt() *apiError {
 	if len(m.Adopt) == 0 {
 		return nil
@@ -226,6 +240,8 @@ func (m *mirrorChange) adopt() *apiError {
 	return nil
 }
 
+// discard undoes a failover by making its promoted topics mirrors again. The request's rewinds remove the records that
+// were written since.
 func (m *mirrorChange) discard() *apiError {
 	for _, id := range m.Discard {
 		t, e := m.topic(id)
@@ -246,18 +262,21 @@ func (m *mirrorChange) discard() *apiError {
 	return nil
 }
 
-// follow makes a topic that has records a mirror of the standby.
+// follow makes an existing topic a mirror of the standby.
 func (m *mirrorChange) follow(t *image.Topic, state mirror.Topic) {
 	state.State = mirror.Mirroring
 	state.Standby = m.Standby
 	state.Since = m.env.Now.UTC()
 	m.edit.SetTopic(t.ID, state)
-	for index := range t.Partitions() { // a mirror must not be sealed
+	// Keep only the pending rewinds. The Handover of an earlier promotion would make the leader skip offsets and end
+	// open transactions, and the mirror would then differ from its source.
+	for index := range t.Partitions() {
 		partition := model.TopicIDPartition{ID: t.ID, Partition: index}
 		m.edit.SetPartition(partition, mirror.Partition{Rewind: m.edit.Partition(partition).Rewind})
 	}
 }
 
+// policies records whether the source may compact a topic regardless of the mirror's cleanup.policy.
 func (m *mirrorChange) policies() *apiError {
 	for _, want := range m.Policies {
 		if m.is(want.ID, mirror.Mirroring) {

@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file elects partition leaders. Fencing, AlterPartition, ElectLeaders and reassignments all go through the type
+// change, so they share one rule for which replica may lead without losing committed records.
+//
+// That is a member of the ISR or, if the ISR is empty, an eligible leader replica (ELR, KIP-966). Say
+// min.insync.replicas is 2 and the ISR shrinks from [1 2] to [1]. The high watermark stops, so broker 2 still has every
+// committed record, and it enters the ELR. If broker 1 then fails too, broker 2 can be elected safely when it returns.
+
 // election is the type of a leader election.
 type election int8
 
@@ -99,10 +106,13 @@ func (g *change) record() *record.PartitionChangeRecord {
 		empty = false
 	}
 
+	// Each step needs the result of the step before: the final replicas, the live ISR, the leader, and then the ELR.
 	g.completeReassignment()
 	g.shrink()
 	g.elect()
 	g.eligible()
+
+	// The record contains only the fields that change.
 	if g.leader != g.p.Leader {
 		set(func() { r.Leader = int32(g.leader) })
 	} else if !subset(g.p.Replicas, g.replicas) {
@@ -183,6 +193,7 @@ func (g *change) shrink() {
 	switch {
 	case len(live) > 0 || g.elr:
 		g.isr = live
+	// The old ISR cannot be restored if it has a broker that is no longer a replica.
 	case !subset(g.p.ISR, g.replicas):
 	default:
 		g.isr = g.p.ISR
@@ -207,6 +218,8 @@ func (g *change) elect() {
 			return
 		}
 	}
+	// No replica is known to be complete. The last leader had the longest log, but may have lost its end in a crash, so
+	// its election counts as unclean.
 	if g.elr && len(g.isr) == 0 && len(g.eligibleNow()) == 0 && len(g.lastKnown) == 1 &&
 		slices.Contains(g.replicas, g.lastKnown[0]) && g.accept(g.lastKnown[0]) {
 		g.takeUnclean(g.lastKnown[0])
@@ -235,6 +248,7 @@ func (g *change) valid(r model.NodeID) bool {
 	return g.elr && len(g.isr) == 0 && slices.Contains(g.eligibleNow(), r)
 }
 
+// take elects a replica that has all committed records.
 func (g *change) take(r model.NodeID) {
 	g.leader = r
 	if !slices.Contains(g.isr, r) { // the new leader comes from the ELR
@@ -242,6 +256,8 @@ func (g *change) take(r model.NodeID) {
 	}
 }
 
+// takeUnclean elects a replica that may lack committed records. Its log defines the partition from here on, so it is
+// the only member of the ISR.
 func (g *change) takeUnclean(r model.NodeID) {
 	g.leader = r
 	g.uncleanly = true
@@ -268,6 +284,8 @@ func (g *change) eligible() {
 	if !g.elr {
 		return
 	}
+	// With a large enough ISR, the high watermark advances again, so replicas outside the ISR no longer have every
+	// committed record. After an unclean election, their logs may diverge from the leader's.
 	if g.uncleanly || len(g.isr) >= min(g.minISR, len(g.replicas)) {
 		g.elrNew = nil
 		g.lastKnown = nil

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// CreateTopics and CreatePartitions use this file when the client names no replicas. Three brokers chosen at random
+// could all be in one rack, and the loss of that rack would take the partition offline. The placer takes one broker
+// from each rack in turn. It does not consider how many replicas the brokers already have.
+
 // A placer assigns brokers to new partitions. Like Kafka, it stripes replicas across racks and
 // across the brokers of each rack, prefers unfenced brokers, and places leaders only on unfenced
 // brokers.
@@ -72,6 +76,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 		}
 		p.total++
 	}
+	// A placer lives for one request. Without the shuffle, every topic with one partition would get the same leader.
 	for _, k := range p.racks {
 		shuffle(r, k.leaders)
 		shuffle(r, k.fenced)
@@ -83,6 +88,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 	return p
 }
 
+// allCordoned reports whether an operator has closed all of a broker's log directories to new replicas (KIP-1066).
 func allCordoned(b *image.Broker) bool {
 	if len(b.Dirs) == 0 {
 		return false
@@ -148,6 +154,8 @@ func (p *placer) place(rf int) []model.NodeID {
 		at = start + i + 1
 		break
 	}
+	// Take the followers from the next racks in turn. A rack with only fenced brokers left still gets its replica, so
+	// that an outage does not narrow the placement for good.
 	for len(out) < rf {
 		k := p.order[at%len(p.order)]
 		at++

@@ -16,8 +16,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// quotaKeys lists the client quota keys. ip marks those for IP entities rather than users and
-// clients; whole marks those that must be integers.
+// This file has two jobs. alterQuotas validates client quotas and stores them in the metadata, from where the brokers
+// enforce most of them. The exception is controller_mutation_rate, which the controller enforces itself with the type
+// mutations. It keeps a client that creates or deletes thousands of partitions from monopolizing the controller.
+
+// quotaKeys lists the client quota keys. ip is set if a key applies to IP addresses instead of users and clients. whole
+// is set if its value must be an integer.
 var quotaKeys = map[string]struct{ ip, whole bool }{
 	"producer_byte_rate":       {whole: true},
 	"consumer_byte_rate":       {whole: true},
@@ -42,6 +46,7 @@ func (c *Controller) alterQuotas(env Env, req *kmsg.AlterClientQuotasRequest) Re
 			re.Entity = append(re.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			entity = append(entity, record.EntityData{EntityType: part.Type, EntityName: part.Name})
 		}
+		// (user, client-id) and (client-id, user) are the same entity.
 		slices.SortStableFunc(entity, func(a, b record.EntityData) int {
 			return cmp.Compare(a.EntityType, b.EntityType)
 		})
@@ -79,6 +84,8 @@ func quotaName(entity []record.EntityData) string {
 	return b.String()
 }
 
+// quotaRecords validates the operations on one entity, and returns a record for each quota that changes. name is the
+// entity's quotaName, and have holds the current values by that name and the key.
 func quotaRecords(
 	entity []record.EntityData, ops []kmsg.AlterClientQuotasRequestEntryOp, have map[string]float64, name string,
 ) ([]record.Metadata, *apiError) {
@@ -184,6 +191,7 @@ type requestQuota struct {
 // forRequest returns the requestQuota of a requester. strict is true if the request's version
 // supports THROTTLING_QUOTA_EXCEEDED.
 func (m *mutations) forRequest(env Env, requester Requester, strict bool) requestQuota {
+	// Rebuild the limits only if a quota has changed since the last request.
 	if !env.Image.SameQuotas(m.img) {
 		m.meters.Set(quota.NewLimits(env.Image.Quotas()))
 	}

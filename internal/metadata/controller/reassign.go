@@ -13,7 +13,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// A reassignment moves a partition to other brokers while it stays available:
+// This file has partition reassignments and, at its end, the periodic leader elections.
+//
+// Replacing a partition's replicas in one step would drop the old copies before the new brokers have the records. A
+// reassignment therefore keeps both sets until the new replicas are in sync, and the partition stays available:
 //
 //	replicas  1 2 3            target: 3 4
 //	started   replicas 3 4 1 2   adding 4   removing 1 2
@@ -29,6 +32,8 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 	if len(req.Topics) == 0 {
 		resp.ErrorMessage = new(string) // Kafka sends "" for an empty request, and null otherwise
 	}
+	// Ottla's tools add instructions for the balancer in a tagged field. Echoing the field shows them that this
+	// controller has understood it.
 	intent, hasIntent := balance.ReadIntent(&req.UnknownTags)
 	if hasIntent {
 		intent.AddTo(&resp.UnknownTags)
@@ -62,7 +67,8 @@ func (c *Controller) alterReassignments(env Env, req *kmsg.AlterPartitionAssignm
 	return Result{Records: recs, Response: resp}
 }
 
-// reassign starts the reassignment of one partition, or cancels it if target is nil.
+// reassign starts the reassignment of one partition, or cancels it if target is nil. sameFactor rejects a change of the
+// replication factor. The record is nil if nothing changes.
 func (c *Controller) reassign(
 	img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool,
 ) (record.Metadata, *apiError) {
@@ -83,6 +89,7 @@ func (c *Controller) reassign(
 		if len(p.Adding) == 0 && len(p.Removing) == 0 {
 			return nil, reject(kerr.NoReassignmentInProgress, "No partition reassignment is in progress.")
 		}
+		// If only new replicas are in sync, cancelling would drop every complete copy.
 		if len(without(p.ISR, p.Adding...)) == 0 && len(p.ISR) > 0 && g.election != unclean {
 			return nil, reject(
 				kerr.InvalidReplicaAssignment,
@@ -102,6 +109,8 @@ func (c *Controller) reassign(
 			return nil, reject(kerr.InvalidReplicationFactor, "The replication factor is changed from %d to %d",
 				len(before), len(assignment))
 		}
+		// The target may replace a reassignment in progress. A replica that the earlier reassignment was adding either
+		// remains an adding replica or is removed.
 		g.adding = without(assignment, before...)
 		g.removing = without(p.Replicas, assignment...)
 		assignment = append(assignment, g.removing...)
@@ -199,7 +208,8 @@ func (g *change) setReplicas(img *image.Image, replicas []model.NodeID) {
 // maxRebalance limits the leader elections in one periodic run.
 const maxRebalance = 1000
 
-// rebalance runs the periodic preferred leader election.
+// rebalance runs the periodic preferred leader election, which gives a restarted broker its leaderships back. It moves
+// no replicas.
 func (c *Controller) rebalance(env Env) []Result {
 	if c.cfg.Rebalance == 0 || env.Now.Before(c.rebalanceAt) {
 		return nil

@@ -11,8 +11,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// Producers address a topic by name, and a broker that has not seen its deletion accepts their writes until its
-// lease expires (link.Lease). So the name is not used again while a replica of the deleted topic may still do that.
+// Say broker 3 leads "orders" and loses contact with the controllers. An operator deletes the topic and creates it
+// again. Producers address a topic by name, so broker 3 would go on acknowledging their writes into the deleted topic,
+// and the records would be lost. A broker without contact stops accepting writes only when its lease expires
+// (link.Lease).
+//
+// The controller therefore holds the name back until every replica of the deleted topic has applied the deletion, has
+// stopped, or can no longer have a lease. That normally takes one heartbeat.
 
 // LeaseFeature is registered by the brokers that have a lease, and that repeat the creation of a topic while its name
 // is held back. It is never finalized, because Apache Kafka does not have it.
@@ -21,15 +26,15 @@ const LeaseFeature = "ottla.lease"
 const (
 	// leaseMargin covers a former active controller that accepts heartbeats until it notices its successor.
 	leaseMargin = time.Second
-	// inheritedDeletions is the age up to which a new active controller considers earlier deletions. It is far
-	// above a lease, because the age depends on two clocks.
+	// inheritedDeletions is the age up to which a new active controller considers earlier deletions. It is much longer
+	// than a lease, because the time of a deletion comes from another controller's clock.
 	inheritedDeletions = 10 * time.Minute
 )
 
 // staleReplicas is the soft state that shows which brokers may still serve a deleted topic.
 type staleReplicas struct {
 	deleted map[string][]deletedTopic // by name
-	// leaseEnds holds, for brokers that were fenced without their knowledge, when their leases have expired.
+	// leaseEnds holds, for each broker that may not know that it was fenced, the latest time at which its lease ends.
 	leaseEnds map[model.NodeID]time.Time
 }
 
@@ -45,6 +50,8 @@ func (c *Controller) inheritDeletions(env Env) {
 	for b := range env.Image.Brokers() {
 		c.lostContact(env, b.ID)
 	}
+	// The entries that allow an undelete are the only trace of earlier deletions in the image. They lack the deletion's
+	// offset, so require the current offset.
 	for e := range trash.All(env.Image) {
 		if env.Now.Sub(e.Deleted) > inheritedDeletions {
 			continue
@@ -108,12 +115,13 @@ func (c *Controller) stillServing(env Env, topic deletedTopic) []model.NodeID {
 	})
 }
 
-// checkRecreation returns a retriable error while a topic must wait for its name. Brokers retry it for their clients.
-// undeleted is the ID of a topic that comes back, or zero. Its own deletion is no obstacle: as in a clean election,
-// its new leader is from the old ISR.
+// checkRecreation returns a retriable error while a topic must wait for its name. Brokers retry the request for their
+// clients. undeleted is the ID of the topic if it is being undeleted, and otherwise zero.
 func (c *Controller) checkRecreation(env Env, name string, undeleted model.UUID) *apiError {
 	var serving []model.NodeID
 	for _, topic := range c.stale.deleted[name] {
+		// An undeleted topic need not wait for its own deletion. As in a clean election, its new leader is from the old
+		// ISR and stops following the old leader.
 		if topic.id != undeleted {
 			serving = append(serving, without(c.stillServing(env, topic), serving...)...)
 		}

@@ -11,16 +11,20 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Eligibility for leadership belongs to a log in a directory, not to its broker. A broker that starts without the
-// directory reveals nothing about that log, because the disk may only be unmounted. So the replica stays eligible, and
-// the metadata keeps naming the missing directory, which prevents its election. That ends in one of these ways:
+// This file decides which replicas of a restarted broker remain eligible leader replicas (KIP-966). Say broker 1 has
+// the only complete copy of a partition, and restarts while that disk is not mounted. If the restart cost the replica
+// its eligibility, the partition could later continue from an incomplete log, although the records still exist.
+//
+// Eligibility therefore belongs to a log in a directory, not to its broker. The replica stays eligible, and the
+// metadata keeps naming the missing directory, which prevents its election. That ends in one of these ways:
 //
 //   - The directory returns. The replica can lead, unless a crash has lost writes to it.
 //   - The broker reports a usable log in another directory. That log is not eligible.
 //   - The ISR reaches min.insync.replicas, or an unclean election happens.
 
-// CompleteDirs holds the log directories that have every record that was acknowledged in them, each with the epoch
-// of the broker incarnation that used it last. It refines PreviousBrokerEpoch, which is -1 unless all agree.
+// CompleteDirs holds the log directories that have every record that was acknowledged in them, each with the epoch of
+// the broker incarnation that used it last. Kafka's PreviousBrokerEpoch makes the same claim for the whole broker, so
+// it is -1 unless it holds for every directory.
 type CompleteDirs map[model.UUID]model.BrokerEpoch
 
 const (
@@ -44,6 +48,8 @@ func (dirs CompleteDirs) AddTo(req *kmsg.BrokerRegistrationRequest) {
 	req.UnknownTags.Set(completeDirsTag, value)
 }
 
+// readCompleteDirs returns the complete directories of a registration. A directory that the tagged field does not list
+// gets the request's PreviousBrokerEpoch.
 func readCompleteDirs(req *kmsg.BrokerRegistrationRequest) CompleteDirs {
 	dirs := CompleteDirs{}
 	for _, id := range req.LogDirs {
@@ -61,7 +67,8 @@ func readCompleteDirs(req *kmsg.BrokerRegistrationRequest) CompleteDirs {
 	return dirs
 }
 
-// uncleanRestart is the registration of a broker that does not continue where its previous incarnation stopped.
+// uncleanRestart describes the registration of a broker that cannot confirm that all its logs are as its previous
+// incarnation left them.
 type uncleanRestart struct {
 	previous *image.Broker
 	dirs     [][16]byte // the log directories of the new incarnation
@@ -71,12 +78,15 @@ type uncleanRestart struct {
 // mayHaveLost reports whether the broker's replica of a partition may have lost acknowledged records.
 func (u *uncleanRestart) mayHaveLost(p *image.Partition) bool {
 	dir := replicaDir(p, u.previous.ID)
+	// The metadata does not say which directory has the log, so no directory can vouch for it.
 	if reservedDir(dir) {
 		return true
 	}
-	if !slices.Contains(u.dirs, [16]byte(dir)) { // it is judged when it returns
+	if !slices.Contains(u.dirs, [16]byte(dir)) { // the directory is missing, and is checked when it returns
 		return false
 	}
+	// A complete directory must carry the previous incarnation's epoch, or it could be an old copy. An older epoch is
+	// expected only if that incarnation did not use the directory.
 	epoch, complete := u.complete[dir]
 	returns := !dirOnline(u.previous, dir)
 	return !complete || (epoch != u.previous.Epoch && !returns)

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
+// This file stores and deletes the credentials with which users authenticate through SASL/SCRAM (KIP-554). They are
+// kept in the metadata log, so a new password reaches every broker without a restart. Every node has a copy of that
+// log, which is why it gets only keys that can verify a login, and not the salted password, with which a reader could
+// log in.
+
 // A credential identifies a SCRAM credential by user and mechanism.
 type credential struct {
 	user      string
@@ -23,6 +28,8 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 	errs := map[string]*apiError{}
 	recs := map[string][]record.Metadata{}
 	seen := map[string]bool{}
+	// The response has one result per user, so collect the changes by user, in request order, and keep each user's
+	// first error.
 	add := func(k credential, r record.Metadata, e *apiError) {
 		if _, known := recs[k.user]; !known {
 			users = append(users, k.user)
@@ -55,6 +62,8 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 		r, e := newCredential(k, u)
 		add(k, r, e)
 	}
+
+	// Write a user's records only if none of that user's changes has failed. Other users are unaffected.
 	var out []record.Metadata
 	for _, user := range users {
 		rr := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
@@ -80,6 +89,7 @@ func checkCredential(k credential) *apiError {
 	return nil
 }
 
+// newCredential validates a new credential, and returns the record with its derived keys.
 func newCredential(k credential, u *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) (record.Metadata, *apiError) {
 	if e := checkCredential(k); e != nil {
 		return nil, e

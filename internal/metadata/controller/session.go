@@ -14,6 +14,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file detects failed brokers, and schedules the controller's other timed work (Next and Tick). A broker whose
+// machine loses power would remain the leader of its partitions forever. Each broker therefore has a session that its
+// heartbeats renew. When the session expires, the controller fences the broker and elects other leaders.
+//
+// Silence can also be the controller's own fault, and fencing healthy brokers would then cause an outage. So a
+// controller that was paused extends the sessions, and a controller that loses most brokers at once first tries to hand
+// over to another voter. Sessions are soft state: they exist only in the active controller's memory.
+
 // A session is the active controller's soft state for one incarnation of a broker.
 type session struct {
 	// epoch is the broker epoch of the session. Contact with another epoch starts a new session.
@@ -40,7 +48,7 @@ type session struct {
 	// contacts the current controller. While inherited is set, the controller does not know whether
 	// the broker is alive.
 	inherited bool
-	// impaired holds the impaired log directories of the last heartbeat.
+	// impaired holds the log directories that were stalled or full according to the last heartbeat.
 	impaired Impairments
 
 	links
@@ -92,6 +100,7 @@ func (c *Controller) inherit(env Env, b *image.Broker) {
 	s.inherited = true
 	_, both := env.Image.Controller(b.ID)
 	if both && fastHeartbeats(b) && s.timeout > failoverGrace && c.cfg.FastSessionTimeout > 0 {
+		// Backdate the contact, so that the session expires after failoverGrace.
 		s.lastContact = env.Now.Add(failoverGrace - s.timeout)
 	}
 }
@@ -111,7 +120,8 @@ func (c *Controller) touch(env Env, id model.NodeID, epoch model.BrokerEpoch, fa
 	return s
 }
 
-// report stores what a heartbeat reports about its broker. wholeBroker is as in readImpairments.
+// report stores the broker's metadata offset, unreachable peers and impaired log directories from a heartbeat.
+// wholeBroker is true if the broker asks to be fenced because of its disks, provided that others can replace it.
 func (s *session) report(req *kmsg.BrokerHeartbeatRequest) (wholeBroker bool) {
 	s.offset = model.Offset(req.CurrentMetadataOffset)
 	s.unreachable = readUnreachable(req)
@@ -215,10 +225,13 @@ func (c *Controller) expire(env Env) []Result {
 		if b, ok := env.Image.Broker(id); ok && b.Epoch == s.epoch && !b.Fenced {
 			dead = append(dead, b)
 			c.lostContact(env, id)
+			// Count each expiry once, and only for a broker that has reached this controller before. Otherwise each new
+			// controller would resign over the same dead brokers.
 			if !s.inherited && s.retryAt.IsZero() {
 				c.silent = append(c.silent, env.Now)
 				newlySilent = true
 			}
+			// Keep the session until the image shows the broker as fenced, because Raft may drop the result.
 			s.retryAt = env.Now.Add(fenceRetry)
 		} else {
 			delete(c.sessions, id)
@@ -273,7 +286,8 @@ func (c *Controller) brokerGone(env Env, req *BrokerGone, requester Requester) R
 		return Result{Response: resp}
 	}
 	if !fastHeartbeats(b) {
-		return Result{Response: resp} // Apache Kafka brokers are unfenced before they listen
+		// An Apache Kafka broker is unfenced before it listens, so a refused connection proves nothing.
+		return Result{Response: resp}
 	}
 	serving := 0
 	for o := range env.Image.Brokers() {
@@ -286,6 +300,7 @@ func (c *Controller) brokerGone(env Env, req *BrokerGone, requester Requester) R
 		return Result{Response: resp}
 	}
 	c.gone = append(c.gone, env.Now)
+	// A stopped process accepts no writes, so a recreated topic need not wait for it (recreate.go).
 	delete(c.stale.leaseEnds, b.ID)
 	delete(c.sessions, b.ID) // let the next incarnation register immediately
 	resp.IsFenced = true
@@ -320,6 +335,8 @@ func (c *Controller) Replay(d *image.Delta) {
 			continue
 		}
 		b, ok := d.To.Broker(id)
+		// A session can be ahead of the committed image, because it starts when the registration is proposed. So only a
+		// higher epoch ends it.
 		if !ok || b.Epoch > s.epoch {
 			delete(c.sessions, id)
 		}

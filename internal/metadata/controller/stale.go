@@ -9,7 +9,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/stale"
 )
 
-// changeStaleMarks handles the value of stale.ChangeTag. The broker has checked the rights and the limits.
+// When a change capture connector suspends a database table, the table's topic stops growing, and SQL queries would
+// silently return old rows. The connector therefore marks the topic as stale (package stale). A broker passes the marks
+// on in a tagged field of AssignReplicasToDirs, and this file writes them to the metadata log.
+
+// changeStaleMarks sets and removes the marks in value, the JSON of stale.ChangeTag. The broker has already checked the
+// client's ACLs and the size limits.
 func changeStaleMarks(env Env, value []byte) Result {
 	var changes stale.Marks
 	if json.Unmarshal(value, &changes) != nil {
@@ -17,5 +22,6 @@ func changeStaleMarks(env Env, value []byte) Result {
 		resp.ErrorCode = kerr.InvalidRequest.Code
 		return Result{Response: resp}
 	}
+	// The tag in the response distinguishes success from a controller that has skipped the unknown field.
 	return Result{Records: stale.Records(env.Image, changes), Response: taggedResponse(stale.ChangeTag, struct{}{})}
 }

@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
+// A tiered topic keeps its older segments only in an object store, and the internal topic model.TierTopic lists them.
+// Several ordinary requests could make these records unreachable: pointing ottla.tier.url at another bucket, deleting
+// the internal topic or giving it a retention, or adding a broker that cannot read the store. The handlers for configs,
+// topics and registrations call the checks in this file to reject such requests.
+
 const remoteStorageKey = "remote.storage.enable"
 
 // checkTiering validates the change of a topic's configs from old to next.
@@ -28,6 +33,7 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 		return reject(kerr.InvalidConfig,
 			"%s must have cleanup.policy=compact, or tiered topics would lose their remote records.", topic)
 	}
+	// The remaining checks apply only when tiering is being switched on.
 	if !IsTrue(next[remoteStorageKey]) || IsTrue(old[remoteStorageKey]) {
 		return nil
 	}
@@ -37,6 +43,8 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 	if c.migrating() {
 		return reject(kerr.InvalidConfig, "Tiered storage cannot be enabled. %s", finishMigrationFirst)
 	}
+	// Any broker may get a replica, so every broker needs a store, from its own properties or from the cluster-wide
+	// config.
 	enabling := []string{feature.Tiering}
 	if ClusterStore(img).URL != "" {
 		enabling = append(enabling, feature.ClusterTiering)
@@ -82,6 +90,7 @@ func CheckStoreChange(img *image.Image, next config.Store) error {
 		return fmt.Errorf("brokers %v would ignore a cluster-wide ottla.tier.url: they have one in their properties, "+
 			"or run Apache Kafka or an earlier release of Ottla", others)
 	}
+	// A change is harmless if no broker uses the cluster-wide store, or if the objects stay in the same place.
 	inUse := ClusterStore(img).URL != "" && len(others) < len(slices.Collect(img.Brokers()))
 	if !inUse || next.SamePlace(ClusterStore(img)) {
 		return nil
@@ -107,8 +116,8 @@ func keepsDeletedTieredTopic(img *image.Image) bool {
 	return false
 }
 
-// checkCatalogUnused returns an error if a topic that is to be deleted lists the remote segments of
-// topics that exist or can be undeleted.
+// checkCatalogUnused rejects the deletion of model.TierTopic while it lists the remote segments of topics that exist or
+// can be undeleted. It accepts any other topic.
 func checkCatalogUnused(img *image.Image, t *image.Topic) *apiError {
 	if t.Name != model.TierTopic {
 		return nil

@@ -15,6 +15,12 @@ import (
 	"ottla.dev/ottla/internal/security/token"
 )
 
+// A delegation token is a short-lived password with which, for example, the workers of a batch job authenticate as the
+// user who started the job. This file creates, renews and removes tokens. The password is an HMAC of the token's ID
+// under a secret that all nodes share, and is never written to the metadata log. Requests to renew or expire a token
+// name it only by that HMAC, so the controller keeps a tokenIndex to avoid computing the HMAC of every token for each
+// request.
+
 // TokenConfig configures delegation tokens (KIP-48).
 type TokenConfig struct {
 	Secret      token.Secret  // delegation.token.secret.key; "" disables tokens
@@ -93,6 +99,9 @@ func (c *Controller) createToken(env Env, req *kmsg.CreateDelegationTokenRequest
 		}
 		r.Renewers = append(r.Renewers, model.Principal{Type: p.PrincipalType, Name: p.PrincipalName}.String())
 	}
+
+	// A token has two deadlines. A renewal moves the expiry time, but never past the maximum lifetime, which the client
+	// can only shorten.
 	most := c.cfg.Tokens.MaxLifetime.Milliseconds()
 	now := env.Now.UnixMilli()
 	if req.MaxLifetimeMillis > 0 {
@@ -182,6 +191,7 @@ func (c *Controller) expireToken(env Env, req *kmsg.ExpireDelegationTokenRequest
 		return Result{Records: []record.Metadata{r}, Response: resp}
 	}
 	now := env.Now.UnixMilli()
+	// Limit the period before adding it, so that a huge value cannot overflow.
 	r := expiring(t, now+min(req.ExpiryPeriodMillis, t.MaxTimestamp-now))
 	resp.ExpiryTimestamp = r.ExpirationTimestamp
 	return Result{Records: []record.Metadata{r}, Response: resp}
@@ -199,6 +209,7 @@ func (c *Controller) sweepTokens(env Env) []Result {
 			c.sweepAt = env.Now
 			break
 		}
+		// A removal is final, so use env.Expiry, which does not follow a wall clock that has jumped ahead.
 		if token.Expired(t, cmp.Or(env.Expiry, env.Now)) {
 			r := record.NewRemoveDelegationTokenRecord()
 			r.TokenID = t.TokenID

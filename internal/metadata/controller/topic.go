@@ -16,12 +16,19 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file handles CreateTopics, DeleteTopics and CreatePartitions. Each topic in a request succeeds or fails by
+// itself, so a topic's records are added only after all of its checks have passed.
+//
+// The image does not change while a request is handled. If one request creates both "a.b" and "a_b", whose metric names
+// would collide, or deletes a topic once by name and once by ID, the image cannot reveal the conflict. The handlers
+// therefore also check the items of a request against each other.
+
 // creation is the state of one CreateTopics request. Each topic succeeds or fails individually, and
 // is checked against the names of the topics before it.
 type creation struct {
 	c   *Controller
 	env Env
-	// ofMirrors is set if the topics are those of a standby.
+	// ofMirrors is set if the topics are a standby's copies of topics in another cluster (mirror_topic.go).
 	ofMirrors bool
 	// taken maps the collision keys of this request's new topics to their names.
 	taken map[string]string
@@ -83,7 +90,8 @@ func (c *Controller) tooManyPartitions(req *kmsg.CreateTopicsRequest) bool {
 	return total > MaxPartitions
 }
 
-// topic validates one topic and appends its topic, config and partition records. A zero id means a random one.
+// topic validates one topic and appends its topic, config and partition records. If id is zero, the topic gets a random
+// ID.
 func (t *creation) topic(
 	want *kmsg.CreateTopicsRequestTopic, id model.UUID,
 ) (kmsg.CreateTopicsResponseTopic, *apiError) {
@@ -106,6 +114,7 @@ func (t *creation) topic(
 	if e := t.c.checkRecreation(t.env, want.Topic, model.ZeroUUID); e != nil {
 		return resp, e
 	}
+	// Charge the quota last, so that a rejected topic costs the client nothing.
 	if e := t.limit.charge(len(assigned)); e != nil {
 		return resp, e
 	}
@@ -120,6 +129,7 @@ func (t *creation) topic(
 	for p, replicas := range assigned {
 		t.recs = append(t.recs, newPartition(t.env.Image, id, int32(p), replicas))
 	}
+	// Pin manually assigned partitions, so that the balancer leaves them where the client put them.
 	t.recs = append(t.recs, pinRecords(id, 0, len(want.ReplicaAssignment))...)
 	t.taken[model.CollisionKey(want.Topic)] = want.Topic
 
@@ -195,6 +205,7 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 	return out, nil
 }
 
+// manual validates the replica assignment in a request, and returns it in partition order.
 func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID, *apiError) {
 	if want.ReplicationFactor != -1 {
 		return nil, reject(
@@ -207,6 +218,7 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 			kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.",
 		)
 	}
+	// The partitions may be listed in any order. Sorting exposes duplicates and missing numbers.
 	list := slices.Clone(want.ReplicaAssignment)
 	slices.SortStableFunc(list, func(a, b kmsg.CreateTopicsRequestTopicReplicaAssignment) int {
 		return cmp.Compare(a.Partition, b.Partition)
@@ -265,6 +277,7 @@ func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int
 			rf,
 		)
 	}
+	// Fenced brokers may get replicas, but the new partition needs one active broker as its leader.
 	if !anyActive {
 		return reject(
 			kerr.InvalidReplicaAssignment,
@@ -311,6 +324,7 @@ func (c *Controller) newTopicConfigs(
 		if e := tooLong(*k.Value); e != nil {
 			return nil, nil, e
 		}
+		// These keys are not stored as topic configs; see requestedGaps.
 		if gap.IsKey(k.Name) {
 			continue
 		}
@@ -335,10 +349,12 @@ func (c *Controller) newTopicConfigs(
 	return configs, clearELR(img, recs), nil
 }
 
-// maxGapEnd limits a requested gap, because a later restore continues every partition beyond the highest offset.
+// maxGapEnd limits the end of a requested gap. A later restore continues every partition beyond the cluster's highest
+// offset, so one huge gap would use up the offsets of all topics.
 const maxGapEnd int64 = 1 << 53
 
-// requestedGaps returns the gaps of a topic that a restore creates. newTopicConfigs has rejected null values.
+// requestedGaps returns the gaps of a topic that a restore creates. A gap is a range of offsets that the restore skips
+// (package gap), and the request carries it as a config. newTopicConfigs has already rejected null values.
 func requestedGaps(want *kmsg.CreateTopicsRequestTopic) (gap.Topic, *apiError) {
 	gaps := gap.Topic{}
 	for _, k := range want.Configs {
@@ -400,7 +416,9 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 		default:
 			r := record.NewRemoveTopicRecord()
 			r.TopicID = t.ID
-			recs = append(recs, c.keepDeleted(env, t, 0)...) // first, so that no node sees the deletion without it
+			// The entry that allows an undelete goes first. A broker that saw the deletion without it would erase the
+			// logs.
+			recs = append(recs, c.keepDeleted(env, t, 0)...)
 			c.noteDeletion(t, env.Next+model.Offset(len(recs)))
 			recs = append(recs, r)
 			forgetMirror(env.Image, mirrors, t)
@@ -450,6 +468,7 @@ func countDeletions(img *image.Image, list []kmsg.DeleteTopicsRequestTopic) map[
 	return count
 }
 
+// deletable returns the topic that a DeleteTopics entry names, or the reason why it cannot be deleted.
 func (c *Controller) deletable(
 	img *image.Image, version int16, want kmsg.DeleteTopicsRequestTopic,
 ) (*image.Topic, *apiError) {
@@ -481,6 +500,7 @@ func (c *Controller) deletable(
 func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest, requester Requester) Result {
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	limit := c.mutations.forRequest(env, requester, req.Version >= 3)
+	// Count is a topic's new total, and the limit applies only to the added partitions.
 	var total int64
 	for _, t := range req.Topics {
 		if old, ok := env.Image.Topic(t.Topic); ok {
@@ -515,6 +535,7 @@ func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest
 	return Result{Records: recs, Response: resp}
 }
 
+// morePartitions returns all records for one topic of a CreatePartitions request, and charges the client's quota.
 func (c *Controller) morePartitions(
 	env Env, want *kmsg.CreatePartitionsRequestTopic, limit *requestQuota,
 ) ([]record.Metadata, *apiError) {
@@ -560,6 +581,8 @@ func addPartitions(env Env, t *image.Topic, want *kmsg.CreatePartitionsRequestTo
 			len(want.Assignment),
 		)
 	}
+	// A topic stores no replication factor, so take it from partition 0, without the replicas that a running
+	// reassignment is adding.
 	first, ok := t.Partition(0)
 	if !ok {
 		return nil, reject(kerr.UnknownServerError, "topic %s has no partition 0", want.Topic)

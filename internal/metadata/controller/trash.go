@@ -16,24 +16,29 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// This file keeps the entries of deleted topics (package trash), and brings those topics back.
+// An operator deletes "orders" by mistake, and wants it back an hour later. To allow that, the controller writes a
+// trash entry (package trash) with each deletion, which has the topic's configs, replicas and epochs. Brokers keep the
+// logs for as long as the entry exists. This file writes the entries, removes them after ottla.topic.undelete.ms, and
+// creates a topic again from its entry and the logs that the brokers still have.
 
 const (
 	// trashSweepMin is the shortest time between two checks for expired entries, each of which reads
 	// them all.
 	trashSweepMin = time.Second
-	// trashSweepMax is the longest such time while there are entries, whose deadlines are times of a
-	// clock that may be corrected.
+	// trashSweepMax is the longest time between two checks while there are entries. Deadlines are wall-clock times, so
+	// a longer sleep could miss a correction of the clock.
 	trashSweepMax = time.Minute
 )
 
-// keepDeleted returns the records that let a topic that is being deleted come back, if it can.
+// keepDeleted returns the records that add the trash entry of a topic that is being deleted, unless the topic cannot be
+// undeleted. The entry lasts for ottla.topic.undelete.ms or atLeast, whichever is longer.
 func (c *Controller) keepDeleted(env Env, t *image.Topic, atLeast time.Duration) []record.Metadata {
 	var period time.Duration
 	if c.cfg.Undelete != nil {
 		period = c.cfg.Undelete(env.Image)
 	}
 	period = max(period, atLeast)
+	// A standby may delete its copy of a topic without an operator's request, and then asks for a longer period.
 	for _, p := range mirror.OfPartitions(env.Image, t.ID) {
 		if p.Stop != nil {
 			period = max(period, time.Duration(p.Stop.KeepMs)*time.Millisecond)
@@ -94,7 +99,8 @@ func (c *Controller) sweepTrash(env Env) []Result {
 	return []Result{{Records: recs, Txn: len(recs) > maxRecords}}
 }
 
-// changeTrash handles a trash.Change.
+// changeTrash handles a broker's request to undelete a topic, to erase it early, or to record a transaction's outcome.
+// value is a trash.Change as JSON.
 func (c *Controller) changeTrash(env Env, value []byte) Result {
 	var result trash.ChangeResult
 	recs, e := c.trashRecords(env, value, &result)
@@ -135,6 +141,7 @@ func recordOutcome(entry trash.Entry, ended *trash.Ended) ([]record.Metadata, *a
 	if _, recorded := entry.Outcome(ended.Producer); recorded {
 		return nil, nil
 	}
+	// The topic was undeleted in the meantime, so the transaction coordinator must write the marker as usual.
 	return nil, reject(kerr.LeaderNotAvailable, "topic %q is back, so its leaders need the marker", entry.Name)
 }
 
@@ -153,7 +160,8 @@ func (c *Controller) undelete(
 	if err != nil {
 		return nil, reject(kerr.UnknownServerError, "%v", err)
 	}
-	// A broker that has restarted since its report no longer protects its logs from being erased.
+	// Holders are the brokers' reports of the logs that they keep. Drop the reports of brokers that cannot lead, or
+	// that have restarted since and so no longer protect these logs from being erased.
 	holders := slices.DeleteFunc(slices.Clone(req.Holders), func(h trash.Holder) bool {
 		b, ok := img.Broker(h.Broker)
 		return !ok || b.Epoch != h.Epoch || !active(img, h.Broker)
@@ -162,7 +170,8 @@ func (c *Controller) undelete(
 	if err != nil {
 		return nil, reject(kerr.ReplicaNotAvailable, "%v", err)
 	}
-	recs, e := restoreRole(img, entry, req.Name, len(partitions)) // first, so that no broker sees the topic without it
+	// A read-only or promoted state goes first, so that no broker sees the topic without it.
+	recs, e := restoreRole(img, entry, req.Name, len(partitions))
 	if e != nil {
 		return nil, e
 	}
@@ -184,6 +193,7 @@ func (c *Controller) undelete(
 }
 
 func (c *Controller) checkUndelete(env Env, entry trash.Entry, req *trash.Undelete) *apiError {
+	// With another deletion time, the topic was undeleted and deleted again, and the request describes outdated logs.
 	if entry.RestoredAs != "" || !entry.Deleted.Equal(req.Deleted) {
 		return reject(kerr.UnknownTopicID, "someone else has undeleted the topic meanwhile")
 	}

@@ -52,13 +52,11 @@ type links struct {
 	cutOff      bool
 }
 
-// linkSettleTime is how long the controller waits for further reports before it chooses an end of a
-// broken link. If a broker has lost several links, those reports identify it.
+// linkSettleTime is how long the controller waits for further reports before it chooses an end of a broken link. If
+// broker 1 reaches neither 2 nor 3, the first report shows only one link, and the controller might blame the wrong end.
 const linkSettleTime = 3 * time.Second
 
-// judgeLinks decides whether a broker that has just sent a heartbeat is cut off, and tells it in
-// resp. A broker stays cut off while it has a broken link to one that is not, so the choice does not
-// alternate.
+// updateCutOff decides whether a broker that has just sent a heartbeat is cut off, and tells the broker in resp.
 func (c *Controller) updateCutOff(env Env, id model.NodeID, resp *kmsg.BrokerHeartbeatResponse) {
 	s := c.sessions[id]
 	peers := c.brokenLinks(env, id)
@@ -68,6 +66,8 @@ func (c *Controller) updateCutOff(env Env, id model.NodeID, resp *kmsg.BrokerHea
 		s.brokenSince = env.Now
 	}
 	settled := env.Now.Sub(s.brokenSince) >= linkSettleTime
+	// One end of each broken link is enough, so ignore peers that are cut off themselves. A broker that is cut off
+	// stays so without a new comparison, which keeps the choice from alternating.
 	s.cutOff = slices.ContainsFunc(peers, func(peer model.NodeID) bool {
 		return !c.sessions[peer].cutOff && (s.cutOff || settled && c.isEndToCutOff(env, id, peer))
 	})
@@ -82,8 +82,8 @@ func IsCutOff(resp *kmsg.BrokerHeartbeatResponse) (cutOff bool) {
 	return cutOff
 }
 
-// brokenLinks returns the working brokers that cannot reach the given one, or that it cannot reach.
-// A broker that is silent towards the controller too is left to its session timeout.
+// brokenLinks returns the working brokers that cannot reach broker id, or that it cannot reach. A broker that is silent
+// towards the controller too is left to its session timeout.
 func (c *Controller) brokenLinks(env Env, id model.NodeID) (peers []model.NodeID) {
 	own := c.sessions[id].unreachable
 	for peer, s := range c.sessions {
@@ -98,8 +98,9 @@ func (c *Controller) brokenLinks(env Env, id model.NodeID) (peers []model.NodeID
 	return peers
 }
 
-// yields reports whether a broker is the end of its broken link to peer that is cut off: the one
-// with more broken links, or else the one that leads fewer partitions.
+// isEndToCutOff reports whether broker id, and not peer, should be cut off for their broken link. It chooses the broker
+// with more broken links, which is the likelier cause. On a tie it chooses the broker that leads fewer partitions, and
+// then the higher ID.
 func (c *Controller) isEndToCutOff(env Env, id, peer model.NodeID) bool {
 	return cmp.Or(
 		cmp.Compare(len(c.brokenLinks(env, id)), len(c.brokenLinks(env, peer))),
@@ -117,8 +118,8 @@ func partitionsLedBy(img *image.Image, id model.NodeID) (n int) {
 	return n
 }
 
-// linkImpairment returns the impairment of a replica on a broker that is cut off. A leader that a
-// member of its ISR cannot fetch from completes no write, as if it were stalled.
+// linkImpairment returns the impairment of a replica on a broker that is cut off. If the replica leads and a member of
+// the ISR cannot fetch from it, no write completes, so it counts as stalled.
 func (c *Controller) linkImpairment(p *image.Partition, id model.NodeID) Impairment {
 	cannotFetch := func(follower model.NodeID) bool {
 		s := c.sessions[follower]
@@ -130,10 +131,10 @@ func (c *Controller) linkImpairment(p *image.Partition, id model.NodeID) Impairm
 	return Unreliable
 }
 
-// lostMostBrokers reports whether most brokers have gone silent at about the same time, counting the
-// given number that are about to be fenced. The fault is then more likely in this controller's
-// links, and another controller may still reach the brokers. If they are really down, that
-// controller has had no contact with them, so it does not resign in turn.
+// lostMostBrokers reports whether most brokers have gone silent at about the same time. fencing is the number of
+// brokers whose sessions have just expired, but that the image still shows as unfenced. If most are silent, the fault
+// is more likely in this controller's links, and another controller may still reach the brokers. If they are really
+// down, the next controller has had no contact with them, so it does not resign in turn.
 func (c *Controller) lostMostBrokers(env Env, fencing int) bool {
 	c.silent = slices.DeleteFunc(c.silent, func(at time.Time) bool { return env.Now.Sub(at) >= c.cfg.SessionTimeout })
 	serving := -fencing
