@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file replays metadata records: Apply derives the next immutable Image from the current image. It works on a
+// private builder, so an invalid record leaves no half-applied state, and readers of the old image are never disturbed.
+//
+// A change can also span several calls. The records of a topic with 10,000 partitions may arrive in several batches,
+// and no broker should see the topic with half of its partitions. The controller wraps such records in a metadata
+// transaction (KIP-868). The image carries them along unapplied until the transaction ends.
+
 // ErrInvalid is returned when a record is inconsistent with the image that it is applied to.
 var ErrInvalid = errors.New("image: invalid metadata record")
 
@@ -46,13 +53,14 @@ func (i *Image) Apply(base model.Offset, epoch model.Epoch, recs []record.Metada
 	}
 	b.offset = base + model.Offset(len(recs)) - 1
 	b.epoch = epoch
+	// Copy the Image out of the builder, so that it does not keep the builder, the delta and the old image alive.
 	next := b.Image
 	b.delta.To = &next
 	b.delta.settle()
 	return &next, b.delta, nil
 }
 
-// applyAll applies records, buffering those inside a metadata transaction until it ends.
+// applyAll applies records. Records inside a metadata transaction are buffered until the transaction ends.
 func (b *builder) applyAll(base model.Offset, recs []record.Metadata) error {
 	from := 0 // index of the first record in recs that belongs to the open transaction
 	for n, r := range recs {
@@ -81,6 +89,7 @@ func (b *builder) applyAll(base model.Offset, recs []record.Metadata) error {
 				err = errors.New("no transaction is open")
 				break
 			}
+			// None of the buffered records has been applied, so there is nothing to undo.
 			b.txn = nil
 		default:
 			if b.txn == nil {
@@ -100,6 +109,7 @@ func (b *builder) applyAll(base model.Offset, recs []record.Metadata) error {
 // hold adds recs[from:] to the open transaction.
 func (b *builder) hold(base model.Offset, from int, recs []record.Metadata) {
 	if from < len(recs) {
+		// The slice is cloned because a caller such as Load reuses it.
 		b.txn = &txn{before: b.txn, base: base + model.Offset(from), recs: slices.Clone(recs[from:])}
 	}
 }
@@ -186,6 +196,7 @@ func (b *builder) applySetting(r record.Metadata) error {
 		b.delta.Tokens = true
 	case *record.NoOpRecord, *record.ZkMigrationStateRecord:
 	default:
+		// Skipping an unknown record would silently give this node different metadata from the others.
 		return fmt.Errorf("unsupported record type %d", r.Type())
 	}
 	return nil

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file applies the records for brokers, configs, features, producer IDs, ACLs, credentials and quotas to the next
+// image; apply.go dispatches them. Each method changes the builder's trees and notes the change in the Delta. The
+// controller has validated every record, so a contradiction, such as the removal of an unknown ACL, means that this
+// node's image differs from the controller's. It is reported as an error instead of being ignored.
+
 func (b *builder) setBroker(next *Broker) {
 	b.brokers = b.brokers.put(b.edit, next.ID, next)
 	b.delta.broker(next.ID)
@@ -67,14 +72,15 @@ func (b *builder) unregisterController(id model.NodeID) error {
 	return nil
 }
 
-// setConfig sets or deletes one key. A builder copies a resource's map only once: when the resource
-// is not yet in delta.Configs.
+// setConfig sets one key, or deletes it if the value is nil.
 func (b *builder) setConfig(r *record.ConfigRecord) {
 	res := ConfigResource{r.ResourceType, r.ResourceName}
 	m := b.Config(res)
 	if r.Value == nil && m == nil {
 		return
 	}
+	// Older images share the map, so copy it before the first change. If the resource is already in the delta, the map
+	// is this builder's own copy.
 	if !b.delta.config(res) || m == nil {
 		m = maps.Clone(m)
 	}
@@ -109,6 +115,7 @@ func (b *builder) setFeature(r *record.FeatureLevelRecord) error {
 }
 
 func (b *builder) setProducerIDs(r *record.ProducerIdsRecord) error {
+	// A lower value would hand out the same producer IDs twice.
 	if r.NextProducerID < b.nextPID {
 		return fmt.Errorf("next producer ID decreases from %d to %d", b.nextPID, r.NextProducerID)
 	}

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file applies topic and partition records to the next image; apply.go dispatches them. Older images share their
+// Topic values with the builder, so a topic is copied before its first change. When a broker fails and 500 partitions
+// of one topic get new leaders, the topic is still copied only once. The methods also keep three indexes in step with
+// the topics: by name, by colliding name, and by the brokers that have replicas.
+
 // topic returns a topic that the builder may modify in place, copying it if necessary.
 func (b *builder) topic(id model.UUID) (*Topic, error) {
 	if t := b.owned[id]; t != nil {
@@ -74,6 +79,8 @@ func (b *builder) removeTopic(r *record.RemoveTopicRecord) error {
 		b.colliders = b.colliders.del(b.edit, key)
 	}
 	delete(b.owned, t.ID)
+	// Configs are stored by topic name, and the log has no records for their removal. A later topic with this name must
+	// not inherit them.
 	if res := (ConfigResource{TopicConfig, t.Name}); b.Config(res) != nil {
 		b.configs = b.configs.del(b.edit, res)
 		b.delta.config(res)
@@ -122,8 +129,7 @@ func (b *builder) put(t *Topic, number int32, p *Partition) {
 	b.delta.topic(t.ID).touch(number)
 }
 
-// index updates the per-broker index when a partition's replicas change from before to after
-// (INV-IMAGE-3).
+// index updates the per-broker index behind PartitionsOn when a partition's replicas change from before to after.
 func (b *builder) index(tp model.TopicIDPartition, before, after []model.NodeID) {
 	for _, id := range before {
 		if slices.Contains(after, id) {
@@ -170,8 +176,11 @@ func (b *builder) clearELR(r *record.ClearElrRecord) error {
 	return nil
 }
 
+// clearTopicELR clears the eligible leader replicas of a topic's partitions, as ordinary changes that raise the
+// partition epoch.
 func (b *builder) clearTopicELR(id model.UUID) error {
 	t, _ := b.topics.get(id)
+	// Collect the partitions first, because a change may modify the tree in place during the iteration.
 	var have []int32
 	for n, p := range t.Partitions() {
 		if len(p.ELR) > 0 || len(p.LastKnownELR) > 0 {

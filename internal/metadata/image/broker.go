@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file has the registrations of brokers and controllers as an Image holds them, and their conversion from and to
+// metadata records. Many images share one registration, so a change such as fencing returns a modified copy. A snapshot
+// has a single record for each node, with all changes folded in.
+
 // A Broker is a broker's registration. It is immutable.
 type Broker struct {
 	ID          model.NodeID
@@ -96,6 +100,7 @@ func newBroker(r *record.RegisterBrokerRecord) *Broker {
 // change returns the broker after a BrokerRegistrationChangeRecord.
 func (b *Broker) change(r *record.BrokerRegistrationChangeRecord) (*Broker, error) {
 	next := *b
+	// In both of the record's state fields, 0 means no change.
 	switch r.Fenced {
 	case 0:
 	case 1, -1:
@@ -103,6 +108,7 @@ func (b *Broker) change(r *record.BrokerRegistrationChangeRecord) (*Broker, erro
 	default:
 		return nil, fmt.Errorf("fenced is %d, want -1, 0 or 1", r.Fenced)
 	}
+	// No value ends a controlled shutdown. Only a new registration does.
 	switch r.InControlledShutdown {
 	case 0:
 	case 1:
@@ -110,6 +116,7 @@ func (b *Broker) change(r *record.BrokerRegistrationChangeRecord) (*Broker, erro
 	default:
 		return nil, fmt.Errorf("inControlledShutdown is %d, want 0 or 1", r.InControlledShutdown)
 	}
+	// An empty LogDirs means no change, whereas an empty CordonedLogDirs that is not null uncordons all directories.
 	if len(r.LogDirs) > 0 {
 		next.Dirs = r.LogDirs
 	}

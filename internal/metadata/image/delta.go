@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// When one of 100,000 partitions gets a new leader, a broker should not have to compare two whole images to find it.
+// Apply therefore returns a Delta with the keys that changed, and the broker looks up their values in From and To.
+// While records are applied, every key that they touch is noted. settle then drops the keys whose values ended up
+// unchanged, such as a topic that was created and deleted again.
+
 // A Delta describes the differences between two images of one log. Topics, Brokers and Configs are
 // exact. A flag means that a record of that kind was written, even if it changed nothing. The maps
 // may be nil.
@@ -160,6 +165,7 @@ func (t *Topic) partition(n int32) (*Partition, bool) {
 // and a snapshot that it received. It costs O(size).
 func Diff(from, to *Image) *Delta {
 	d := &Delta{From: from, To: to}
+	// Mark every key of either image as touched, and let settle drop the unchanged keys.
 	for id := range union(from.brokers, to.brokers) {
 		d.broker(id)
 	}
@@ -169,6 +175,7 @@ func Diff(from, to *Image) *Delta {
 	for id := range union(from.topics, to.topics) {
 		was, _ := from.TopicByID(id)
 		is, _ := to.TopicByID(id)
+		// Topics are immutable, so a shared pointer means that no partition differs.
 		if was == is {
 			continue
 		}

@@ -1,5 +1,6 @@
-// Package image represents the cluster's metadata at one offset of the metadata log, as an
-// immutable value that any goroutine may hold and read without locks.
+// Package image represents the cluster's metadata at one offset of the metadata log, as an immutable value that any
+// goroutine may hold and read without locks. A handler that builds a large Metadata response, for example, sees one
+// consistent state throughout, and does not delay the leader changes that are applied meanwhile.
 //
 // An Image is a pure function of the log. Apply takes an image and the records that follow it, and
 // returns the next image and a Delta of the changes. The old image is unchanged. All maps are
@@ -64,7 +65,7 @@ type Image struct {
 	txn *txn // the open metadata transaction, nil if none
 }
 
-// replicas are the partitions that one broker holds.
+// replicas is the set of partitions that have a replica on a broker.
 type replicas = tree[model.TopicIDPartition, struct{}]
 
 // A nameKey orders topic names so that colliding names are adjacent.
@@ -105,8 +106,8 @@ func Empty() *Image {
 	}
 }
 
-// Offset returns the offset of the last applied record, including those in an open transaction, or
-// -1 for the empty image.
+// Offset returns the offset of the last record passed to Apply, even if an open transaction still hides that record. It
+// returns -1 for the empty image.
 func (i *Image) Offset() model.Offset { return i.offset }
 
 // Epoch returns the epoch of the last applied record, or -1 for the empty image.
@@ -216,7 +217,7 @@ func (i *Image) Config(r ConfigResource) map[string]string {
 	return m
 }
 
-// BrokerConfigs returns the cluster-wide broker configs and those of one broker.
+// BrokerConfigs returns the cluster-wide broker configs, and the configs set for broker id alone.
 func (i *Image) BrokerConfigs(id model.NodeID) (all, own map[string]string) {
 	return i.Config(ConfigResource{Type: BrokerConfig}), i.Config(ConfigResource{
 		Type: BrokerConfig,

@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file converts between an Image and the records of a snapshot, which lets the metadata log before it be deleted.
+// A snapshot needs no format of its own: it is a list of ordinary records that rebuilds the image from nothing. A
+// partition that has had a thousand leader changes becomes one PartitionRecord. Package quorum reads and writes the
+// files.
+
 // Records yields the image as snapshot records, in a fixed order: metadata.version, the other
 // features, brokers, controllers, each topic with its partitions, configs, quotas, producer IDs,
 // ACLs, SCRAM credentials and tokens. Applying them to Empty produces an equal image. The records
@@ -117,6 +122,7 @@ func (i *Image) configRecords() iter.Seq[record.Metadata] {
 func (i *Image) producerRecords() iter.Seq[record.Metadata] {
 	return func(yield func(record.Metadata) bool) {
 		if i.nextPID > 0 {
+			// The image keeps only the counter, not the broker that got the last block.
 			yield(&record.ProducerIdsRecord{BrokerID: -1, BrokerEpoch: -1, NextProducerID: i.nextPID})
 		}
 	}
@@ -125,15 +131,16 @@ func (i *Image) producerRecords() iter.Seq[record.Metadata] {
 // loadBatch is how many records of a snapshot are applied at a time.
 const loadBatch = 1024
 
-// Load builds an image from a snapshot's records. offset and epoch are those of the last log record
-// that the snapshot covers. Errors wrap ErrInvalid, and the offsets in them are positions within
-// the snapshot.
+// Load builds an image from a snapshot's records. offset and epoch identify the last log record that the snapshot
+// covers. Errors wrap ErrInvalid, and the offsets in them are positions within the snapshot.
 func Load(offset model.Offset, epoch model.Epoch, recs iter.Seq[record.Metadata]) (*Image, error) {
+	// No reader sees the intermediate states, so one builder modifies its trees in place for the whole snapshot.
 	b := &builder{Image: *Empty(), edit: new(edit)}
 	part := make([]record.Metadata, 0, loadBatch)
 	base := model.Offset(0)
 	flush := func() error {
-		// the delta is unused; reset both to bound their size
+		// Load returns no delta. Reset the builder's bookkeeping for each part, so that it does not grow with the
+		// snapshot.
 		b.delta = &Delta{}
 		b.owned = nil
 		err := b.applyAll(base, part)

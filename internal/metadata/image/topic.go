@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
+// This file has topics and partitions as an Image holds them, and their conversion from and to metadata records. A
+// PartitionChangeRecord carries only the fields that change, and no epochs: when the ISR shrinks, it has just the new
+// ISR. Every node counts the epochs itself, so the rules here must be exactly Apache Kafka's, or the nodes of a mixed
+// cluster would disagree about them.
+
 // A Topic is one topic of an image. It is immutable.
 type Topic struct {
 	Name string
@@ -106,6 +111,8 @@ const (
 
 // change returns the partition after a PartitionChangeRecord.
 func (p *Partition) change(r *record.PartitionChangeRecord) (*Partition, error) {
+	// Older images share p, so change a copy. A nil list in the record means no change, and an empty list clears the
+	// field.
 	next := *p
 	if r.Replicas != nil {
 		next.Replicas = nodes(r.Replicas, p.Replicas)
@@ -128,6 +135,8 @@ func (p *Partition) change(r *record.PartitionChangeRecord) (*Partition, error) 
 	if r.LastKnownELR != nil {
 		next.LastKnownELR = nodes(r.LastKnownELR, nil)
 	}
+	// The leader epoch rises whenever the record names a leader, even the current leader. The controller uses that to
+	// start a new epoch without an election.
 	if r.Leader != leaderNoChange {
 		next.Leader = model.NodeID(r.Leader)
 		next.LeaderEpoch++

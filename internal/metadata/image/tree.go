@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// Every metadata change produces a new immutable Image. With Go maps, one leader change among 100,000 partitions would
+// have to copy a whole map. With the tree in this file it copies a few nodes of up to 32 entries, and shares the rest
+// with the previous image.
+
 // A tree is a persistent ordered map: a B+ tree whose nodes are shared between versions. put and
 // del return a new tree and leave the old one unchanged, so any number of goroutines may read any
 // version while another builds the next.
@@ -75,6 +79,7 @@ func (n *node[K, V]) child(cmp func(a, b K) int, k K) int {
 	return i
 }
 
+// put returns a tree in which k has the value v.
 func (t tree[K, V]) put(e *edit, k K, v V) tree[K, V] {
 	if t.root == nil {
 		t.root = &node[K, V]{edit: e, keys: []K{k}, vals: []V{v}}
@@ -106,6 +111,7 @@ func (n *node[K, V]) put(e *edit, cmp func(a, b K) int, k K, v V) (self, right *
 		return n, n.split(e, i), true
 	}
 	i := n.child(cmp, k)
+	// k is the new minimum, and keys[0] must remain a lower bound of the first child.
 	if i == 0 && cmp(k, n.keys[0]) < 0 {
 		n.keys[0] = k
 	}
@@ -162,7 +168,9 @@ func (n *node[K, V]) own(e *edit) *node[K, V] {
 	return c
 }
 
+// del returns a tree without k.
 func (t tree[K, V]) del(e *edit, k K) tree[K, V] {
+	// Look first, so that deleting a missing key copies nothing and keeps the root's identity.
 	if _, ok := t.get(k); !ok {
 		return t
 	}
@@ -262,6 +270,9 @@ func (t tree[K, V]) since(from tree[K, V], equal func(a, b V) bool) (added, remo
 		old[n] = true
 		return true
 	})
+
+	// A node that both versions have is unchanged, and so is its whole subtree. Find the additions in the other nodes
+	// of t, and then the removals in the other nodes of from.
 	shared := make(map[*node[K, V]]bool)
 	t.root.nodes(func(n *node[K, V]) bool {
 		if old[n] {

@@ -18,6 +18,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A node with both roles must send its broker's heartbeats and requests to whichever controller is active. Say that is
+// node 1, which freezes while a heartbeat is in flight, and node 2 is elected. If the broker waited for node 1's
+// response, node 2 would fence it. The local controller takes part in Raft and learns of the election at once, so
+// Active uses it to find the leader, cancels the attempt and resends the request.
+
 // Local is the controller in this process.
 type Local interface {
 	Do(ctx context.Context, req kmsg.Request, requester controller.Requester) (kmsg.Response, error)
@@ -129,8 +134,7 @@ func (a *Active) Committed(ctx context.Context) (model.Offset, error) {
 	return committed(ctx, a.Do, a.cfg.Timeouts)
 }
 
-// retry repeats the attempt function once until it gets a response or a permanent error, or ctx is
-// done.
+// retry calls once repeatedly, until it returns a response or a permanent error, or ctx is done.
 func (a *Active) retry(
 	ctx context.Context, req kmsg.Request, once func(context.Context, kmsg.Request) (kmsg.Response, error),
 ) (kmsg.Response, error) {
@@ -151,6 +155,7 @@ func (a *Active) retry(
 	}
 }
 
+// once makes one attempt to send one of this node's own requests.
 func (a *Active) once(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	// If another controller is known to be active, skip the local one, which its disk may block.
 	if a.cfg.Find() == "" {

@@ -15,8 +15,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Assume returns a dialer whose connections have the rights of a principal at an address, instead of
-// those of this node; see feature.AssumeTag.
+// The web console runs inside a node, and connects to brokers with the node's credentials, which belong to a super
+// user. When Alice uses the console, her ACLs must apply instead. Each of her connections therefore starts with an
+// ApiVersions request whose tagged field, feature.AssumeTag, tells the broker to treat the connection as hers.
+
+// Assume returns a dialer whose connections are authorized as the principal who, connecting from host, instead of as
+// this node.
 func Assume(dial Dial, who model.Principal, host netip.Addr) Dial {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, secureTimeout)
@@ -25,6 +29,8 @@ func Assume(dial Dial, who model.Principal, host netip.Addr) Dial {
 		if err != nil {
 			return nil, err
 		}
+		// The exchange takes no context, so a deadline in the past interrupts it. If that deadline was set, the
+		// connection is unusable even if the exchange has succeeded.
 		stop := context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })
 		if err = assume(nc, feature.FormatAssume(who, host)); !stop() && err == nil {
 			err = ctx.Err()
@@ -37,9 +43,10 @@ func Assume(dial Dial, who model.Principal, host netip.Addr) Dial {
 	}
 }
 
+// assume sends the tagged request on a new connection, and returns nil only if the broker confirms the change.
 func assume(nc net.Conn, value []byte) error {
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.Version = 3
+	req.Version = 3 // the first version with tagged fields
 	req.ClientSoftwareName = "ottla-console"
 	req.ClientSoftwareVersion = "1"
 	req.UnknownTags.Set(feature.AssumeTag, value)
@@ -51,6 +58,8 @@ func assume(nc net.Conn, value []byte) error {
 	if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
 		return errors.New("this node's principal is not in the broker's super.users")
 	}
+	// A broker that does not know the tag skips it and reports success. The connection would then keep the node's
+	// rights, so require the tag in the response.
 	err = errors.New("the broker does not support it; upgrade all nodes")
 	resp.UnknownTags.Each(func(tag uint32, _ []byte) {
 		if tag == feature.AssumeTag {

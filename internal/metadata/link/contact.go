@@ -2,8 +2,12 @@ package link
 
 import "time"
 
-// WithoutController returns the time since the controller last accepted a heartbeat, beyond the
-// heartbeat interval. It is 0 before the first heartbeat and after a controlled shutdown.
+// WithoutController returns how long a successful heartbeat is overdue. With an interval of 2 s and the last accepted
+// heartbeat 7 s ago, that is 5 s. A broker that has lost the controllers still responds to clients, so package node
+// uses this time to report the condition.
+//
+// The result is 0 before the first heartbeat and after a controlled shutdown, so that a starting or stopping broker
+// does not look disconnected.
 func (l *Link) WithoutController() time.Duration {
 	select {
 	case <-l.left:

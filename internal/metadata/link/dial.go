@@ -17,6 +17,10 @@ import (
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
+// Nodes connect to each other as ordinary Kafka clients. If the controller listener uses SASL_SSL, for example, a
+// broker must complete a TLS handshake and a SASL exchange before its first heartbeat. This file does both inside the
+// dial function, so the code that sends requests is the same for every security protocol.
+
 // Dial connects to an address.
 type Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -28,7 +32,7 @@ type Secure struct {
 	TLS func(host string) *tls.Config
 	// Login returns the current SASL credentials. It is nil if the listener does not use SASL.
 	Login func() (mechanism, user, password string)
-	// GSSAPI starts the exchange with a host if Login returns that mechanism.
+	// GSSAPI starts a Kerberos exchange with a host. It is used if Login returns the mechanism GSSAPI.
 	GSSAPI func(ctx context.Context, host string) (sasl.Conversation, error)
 	// Timeout lengthens the time limit of the handshakes.
 	Timeout time.Duration
@@ -58,6 +62,7 @@ func (s *Secure) Connect(ctx context.Context, network, addr string) (net.Conn, e
 	return out, nil
 }
 
+// secure performs the TLS and SASL handshakes on nc. The caller closes nc after an error.
 func (s *Secure) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -73,6 +78,8 @@ func (s *Secure) secure(ctx context.Context, nc net.Conn, addr string) (net.Conn
 	if s.Login == nil {
 		return nc, nil
 	}
+	// Reads and writes take no context, so a deadline in the past interrupts them. If that deadline was set, the
+	// connection is unusable even if the exchange has succeeded.
 	stop := context.AfterFunc(ctx, func() { nc.SetDeadline(time.Unix(1, 0)) })
 	lc := &saslConn{Conn: nc, secure: s, host: host}
 	x := &handshake{conn: nc}
@@ -125,6 +132,7 @@ func renewal(began time.Time, lifetime time.Duration) time.Time {
 func (c *saslConn) authenticate(
 	ctx context.Context, do func(kmsg.Request) (kmsg.Response, error),
 ) (lifetime time.Duration, err error) {
+	// Get the credentials for each exchange, because they can change while the node runs.
 	mechanism, user, password := c.secure.Login()
 	var client sasl.Conversation
 	if mechanism == config.GSSAPI {
@@ -135,6 +143,7 @@ func (c *saslConn) authenticate(
 	if err != nil {
 		return 0, err
 	}
+	// Agree on the mechanism. With version 1, the tokens that follow travel in SaslAuthenticate requests.
 	hello := kmsg.NewPtrSASLHandshakeRequest()
 	hello.SetVersion(1)
 	hello.Mechanism = mechanism
@@ -147,6 +156,9 @@ func (c *saslConn) authenticate(
 		return 0, fmt.Errorf("%w: mechanism %s, but the node supports %v: %w",
 			ErrAuthentication, mechanism, h.SupportedMechanisms, err)
 	}
+
+	// Exchange tokens until the mechanism is done. The server's last token also goes to the client, because SCRAM
+	// verifies the server with it.
 	var challenge []byte
 	for {
 		msg, done, err := client.Next(challenge)
@@ -180,8 +192,8 @@ func reasonText(text *string) string {
 	return *text
 }
 
-// handshake sends the requests of the initial SASL exchange directly on a connection. It must not
-// read past the end of a response.
+// handshake sends the requests of the initial SASL exchange directly on a connection. It must not read past the end of
+// a response, because another reader takes over the connection afterwards.
 type handshake struct {
 	conn        net.Conn
 	correlation int32

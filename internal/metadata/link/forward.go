@@ -14,9 +14,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 )
 
-// A request forwarded on behalf of a client is wrapped in an Envelope (KIP-590), which holds the
-// complete request with its header, the client's principal and its address. The controller first
-// checks that this broker may forward requests, and then authorizes the client.
+// A client sends CreateTopics to a broker, but only the active controller can handle it. If the broker passed it on as
+// its own request, the controller would apply the broker's ACLs instead of the client's. The request is therefore
+// wrapped in an Envelope (KIP-590), which holds the complete request with its header, the client's principal and its
+// address. The controller first checks that this broker may forward requests, and then authorizes the client.
 //
 //	principal  │ version int16 = 0 │ type │ name │ by token bool │ tags │  compact strings
 //	address    │ 4 or 16 bytes │
@@ -55,6 +56,7 @@ func isMismatch(err error) bool {
 	return errors.As(err, &mismatch)
 }
 
+// principalBytes encodes the client's principal in the layout above, which Apache Kafka's controllers also read.
 func principalBytes(requester controller.Requester) []byte {
 	b := binary.BigEndian.AppendUint16(nil, 0)
 	for _, s := range []string{requester.Principal.Type, requester.Principal.Name} {
@@ -78,6 +80,7 @@ func unwrapEnvelope(req kmsg.Request, e *kmsg.EnvelopeResponse) (kmsg.Response, 
 	if err := kerr.TypedErrorForCode(e.ErrorCode); err != nil {
 		return nil, fmt.Errorf("%w (%s)", errEnvelope, err.Message)
 	}
+	// Skip the inner response's header: the correlation ID and, in flexible versions, the number of tagged fields.
 	b := e.ResponseData
 	head := 4
 	if wire.Flexible(req.Key(), req.GetVersion()) {

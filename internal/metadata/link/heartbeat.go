@@ -14,10 +14,17 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A broker's heartbeats show the controller that it is alive, and also drive its life cycle. A broker that is still
+// opening its logs must not be made a leader, so its heartbeats ask to stay fenced until Link.Serve is called. After
+// Link.Leave they ask for a controlled shutdown, until the controller has moved the leaderships and allows it. Each
+// heartbeat also reports the applied metadata offset, and any trouble with disks or with links to other brokers.
+
 // sendHeartbeats sends BrokerHeartbeat requests: frequently while the broker waits to be unfenced
 // or to shut down, and at the regular interval otherwise.
 func (l *Link) sendHeartbeats(ctx context.Context) error {
 	var running, leaving bool
+	// A closed channel is always ready, so each copy is set to nil once it has fired. serve == nil thus means that the
+	// broker is ready for clients.
 	serve := l.serve
 	leave := l.leave
 	for {
@@ -50,6 +57,8 @@ func (l *Link) sendHeartbeats(ctx context.Context) error {
 		case <-timer.C:
 		case <-serve:
 			serve = nil // the next heartbeat asks to be unfenced
+			// The controller unfences only a broker that has applied its own registration, whose offset is the broker
+			// epoch.
 			if err := l.waitApplied(ctx, model.Offset(l.registered())); err != nil {
 				timer.Stop()
 				return nil
@@ -77,6 +86,7 @@ func (l *Link) interval() time.Duration {
 	return l.cfg.Heartbeat
 }
 
+// heartbeat sends one heartbeat with the broker's current state, and records its success.
 func (l *Link) heartbeat(ctx context.Context, unfence, leave bool) (*kmsg.BrokerHeartbeatResponse, error) {
 	l.mu.Lock()
 	epoch := l.epoch
@@ -96,6 +106,8 @@ func (l *Link) heartbeat(ctx context.Context, unfence, leave bool) (*kmsg.Broker
 	failed := l.cfg.LogDirs.FailedLogDirs()
 	req.OfflineLogDirs = asBytes(failed)
 	req.CordonedLogDirs = asBytes(l.cfg.LogDirs.CordonedLogDirs())
+	// The lease, within which the broker may accept writes, counts from before the request. A delayed response must not
+	// extend it beyond the time that the controller assumes.
 	sent := time.Now()
 	r, err := l.cfg.Controller.Do(ctx, req)
 	if err != nil {
@@ -138,6 +150,7 @@ func (l *Link) LogDirFailed() {
 // LogDirsChanged triggers an immediate heartbeat that reports the state of the log directories.
 func (l *Link) LogDirsChanged() { wake(l.heartbeatNow) }
 
+// wake signals a channel of capacity 1 without blocking.
 func wake(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

@@ -6,9 +6,12 @@ import (
 	"time"
 )
 
-// A Lease is the time until which a broker may trust its metadata enough to accept writes. A broker that is cut off
-// from the controllers together with its followers would otherwise acknowledge records for ever, although its
-// topics may have been recreated or have other leaders. See docs/internals/replication.md.
+// A Lease is the time until which a broker may trust its metadata enough to accept writes.
+//
+// Say a network partition separates a leader and all its followers from the controllers. They can still replicate, so
+// the leader would acknowledge records forever. Meanwhile the controller may recreate the topic or elect another leader
+// uncleanly, and the acknowledged records are lost. The broker therefore checks Expired for each write. Heartbeats
+// renew the lease, as does evidence that no controller is active (renew.go). See docs/internals/replication.md.
 //
 // A Lease is safe for concurrent use.
 type Lease struct {
@@ -20,7 +23,7 @@ type Lease struct {
 // unlimited is the end of a lease that has not started, or that the broker does not need.
 const unlimited = math.MaxInt64
 
-// NewLease returns a lease that lasts for term from each renewal. It is unlimited until the first one.
+// NewLease returns a lease that lasts for term from each renewal. It is unlimited until the first renewal.
 func NewLease(term time.Duration) *Lease {
 	l := &Lease{term: term, origin: time.Now()}
 	l.end.Store(unlimited)
@@ -40,6 +43,7 @@ func (l *Lease) left() time.Duration { return time.Duration(l.end.Load()) - time
 // renew makes the lease last for a term from asOf, when the broker's metadata was known to be current.
 func (l *Lease) renew(asOf time.Time) {
 	next := int64(asOf.Sub(l.origin) + l.term)
+	// Several goroutines renew the lease, and older evidence must not shorten it.
 	for {
 		end := l.end.Load()
 		if end != unlimited && end >= next || l.end.CompareAndSwap(end, next) {
@@ -48,13 +52,14 @@ func (l *Lease) renew(asOf time.Time) {
 	}
 }
 
-// extend is renew for evidence that says nothing about the changes that the broker may have missed, and therefore
-// does not revive an expired lease.
+// extend is like renew, but leaves an expired lease expired. It is for evidence that does not show whether the broker
+// has missed metadata changes, such as a successful heartbeat.
 func (l *Lease) extend(asOf time.Time) {
 	if !l.Expired() {
 		l.renew(asOf)
 	}
 }
 
-// waive makes the lease unlimited until its next renewal.
+// waive makes the lease unlimited until its next renewal. It is for a node that is the only voter, and so cannot lose
+// contact with the controller.
 func (l *Lease) waive() { l.end.Store(unlimited) }

@@ -2,10 +2,12 @@
 // (registration, heartbeats and controlled shutdown; KIP-631), turns the committed metadata log
 // into images for the broker, and sends requests to the active controller.
 //
-// The metadata log is the broker's only source of cluster state: the broker acts on a change when
-// its records arrive, not when the controller responds. In a combined process the source is the
-// local controller's committed log, and requests are function calls. Otherwise both use Kafka's
-// protocol over the network (remote.go). Link works the same way in both cases.
+// The metadata log is the broker's only source of cluster state: the broker acts on a change when its records arrive,
+// not when the controller responds. After a CreateTopics, for example, the broker that forwarded the request opens the
+// new partitions only when it reads their records, as every other broker does. All brokers thus see the same changes in
+// the same order. In a combined process the source is the local controller's committed log, and requests to that
+// controller are function calls (active.go). Otherwise both use Kafka's protocol over the network (remote.go). Link
+// works the same way in both cases.
 //
 // Concurrency: Run owns three goroutines. The first reads the log, builds the images and is the
 // only caller of the Follower. The second sends heartbeats. The third sleeps until a log directory
@@ -50,8 +52,8 @@ type Source interface {
 	HighWatermark() model.Offset
 	// Wait blocks until the record at from is committed.
 	Wait(ctx context.Context, from model.Offset) error
-	// Next applies about max bytes of the committed records after img. If those records have been
-	// trimmed, it returns a newer image and a nil delta.
+	// Next applies about max bytes of the committed records after img. If the records have been trimmed, it returns a
+	// newer image and a nil delta.
 	Next(img *image.Image, max int64) (next *image.Image, delta *image.Delta, err error)
 }
 
@@ -85,7 +87,8 @@ type LogDirs interface {
 type Peers interface {
 	// UnreachableBrokers returns the brokers that do not respond. It is called once for each heartbeat.
 	UnreachableBrokers() controller.Unreachable
-	// HeartbeatAnswered is called for each heartbeat response, with controller.IsCutOff of it.
+	// HeartbeatAnswered is called for each heartbeat response. cutOff is set if the controller is moving partitions off
+	// this broker because of its broken links to other brokers.
 	HeartbeatAnswered(cutOff bool)
 }
 
@@ -100,7 +103,7 @@ type Config struct {
 	Source     Source
 	Follower   Follower
 
-	// Lease, if not nil, is kept for as long as the broker's metadata can be trusted. That needs Cluster.
+	// Lease, if not nil, is renewed for as long as the broker's metadata can be trusted. Cluster must then be set too.
 	Lease   *Lease
 	Cluster Cluster
 
@@ -266,6 +269,7 @@ func (l *Link) waitApplied(ctx context.Context, offset model.Offset) error {
 	}
 }
 
+// updateAndNotify runs f under the lock, and wakes the goroutines in waitApplied.
 func (l *Link) updateAndNotify(f func()) {
 	l.mu.Lock()
 	f()
@@ -290,6 +294,7 @@ func (l *Link) tail(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("reading the metadata log after offset %d: %w", img.Offset(), err)
 		}
+		// The source has skipped ahead, for example to a snapshot, so find the changes by comparing the images.
 		if delta == nil {
 			delta = image.Diff(img, next)
 		}
@@ -306,10 +311,14 @@ func (l *Link) tail(ctx context.Context) error {
 			}
 			loaded = true
 		default:
+			// The image predates this broker's registration, whose offset is the broker epoch. It may name leaderships
+			// and replicas that the broker no longer has.
 			continue
 		}
 		l.markApplied(img)
-		if deletesTopic(delta) { // the controller reuses the name only after this broker has confirmed
+		// The controller allows a new topic with the same name only after this broker has confirmed the deletion, so
+		// report the new offset at once.
+		if deletesTopic(delta) {
 			wake(l.heartbeatNow)
 		}
 	}
@@ -349,6 +358,7 @@ func (l *Link) load(img *image.Image) error {
 	return nil
 }
 
+// registered returns the broker epoch, or 0 before the first registration.
 func (l *Link) registered() model.BrokerEpoch {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -391,6 +401,7 @@ func (l *Link) register(ctx context.Context) error {
 			}
 			rejection = err
 		} else if reqCtx.Err() != nil && rejection != nil {
+			// The controller's last rejection explains the failure better than the timeout does.
 			err = rejection
 		}
 		if ctx.Err() != nil {

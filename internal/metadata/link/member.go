@@ -16,6 +16,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A voter is identified by its node ID and its directory ID. If controller 3 gets a new disk, it returns as a
+// non-voting learner, while the quorum still counts the lost directory as a voter and so tolerates one failure fewer.
+// With a Member, the controller corrects that by itself, without an operator running kafka-metadata-quorum.sh.
+
 // Membership reports this node's view of the quorum.
 type Membership interface {
 	Status() quorum.Status
@@ -35,9 +39,9 @@ type MemberConfig struct {
 	Log      *slog.Logger
 }
 
-// Member keeps this controller's entry in the voter set up to date, using the same requests as
-// Kafka's controllers and tools. It sends UpdateRaftVoter if its address differs from the one in
-// the log. With AutoJoin, it sends RemoveRaftVoter for its predecessor and then AddRaftVoter.
+// Member keeps this controller's entry in the voter set up to date, using the same requests as Kafka's controllers and
+// tools. It sends UpdateRaftVoter if the log has an outdated address for this voter. With AutoJoin, it sends
+// RemoveRaftVoter for its predecessor and then AddRaftVoter.
 type Member struct {
 	cfg        MemberConfig
 	lastLogged string // the last error logged
@@ -83,9 +87,11 @@ func (m *Member) reconcile(ctx context.Context) error {
 		}
 		return m.update(ctx, int32(s.Epoch))
 	}
+	// Only a learner can be promoted. Quorum.StayJoined makes this node a learner first.
 	if !m.cfg.AutoJoin || !slices.ContainsFunc(s.Learners, same) {
 		return nil
 	}
+	// Two voters cannot share a node ID. Remove the old voter now, and add this node in a later round.
 	if i := slices.IndexFunc(s.Voters, func(v quorum.Voter) bool { return v.ID == self.ID }); i >= 0 {
 		return m.replace(ctx, s.Voters[i])
 	}
@@ -114,6 +120,7 @@ func (m *Member) update(ctx context.Context, epoch int32) error {
 
 // replace removes the old voter with this node's ID, unless it is still alive.
 func (m *Member) replace(ctx context.Context, old quorum.Voter) error {
+	// Two running controllers with the same node.id would otherwise keep removing each other.
 	if alive, err := m.alive(ctx, old); err != nil || alive {
 		if err == nil {
 			err = fmt.Errorf("duplicate node.id %d: a voter with that ID and directory %s is still running",
@@ -162,6 +169,7 @@ func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 	}
 	var heard, now int64 // both times are from the leader's clock
 	for _, s := range r.Topics[0].Partitions[0].CurrentVoters {
+		// The leader reports the current time as its own last fetch.
 		now = max(now, s.LastFetchTimestamp)
 		if s.ReplicaDirectoryID == v.DirectoryID {
 			heard = s.LastFetchTimestamp

@@ -16,46 +16,52 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
+// A broker's heartbeats fail both when the controllers are stopped and when a network partition hides them. In the
+// first case it may go on accepting writes. In the second, the controller may already have given its partitions to
+// other brokers. This file collects the evidence that tells the cases apart: it asks each voter whether it has a
+// leader, and each other broker whether it has seen this broker fenced. renew.go draws the conclusion.
+
 // Cluster lets a broker whose heartbeats fail find out whether it is cut off or the controllers are down.
 type Cluster struct {
 	ID model.ClusterID
 	// OnlyVoter reports whether this node is the whole quorum, so that it cannot be cut off from it.
 	OnlyVoter func() bool
-	// Voters returns the addresses of the voters, and Brokers those of the other unfenced brokers.
+	// Voters returns the addresses of the voters. Brokers returns the addresses of the other unfenced brokers.
 	Voters, Brokers       func() []string
 	DialVoter, DialBroker Dial
 }
 
-// A survey holds what the other nodes have reported.
+// A probeResult holds the responses of the other nodes.
 type probeResult struct {
 	voters  []voterState
 	brokers []brokerView
 }
 
-// voterState is zero for a voter that is silent or follows a leader.
+// voterState is the result of probing one voter. It is zero for a voter that is silent or follows a leader, since
+// either may be part of a working quorum.
 type voterState struct {
 	outOfQuorum bool // it is stopped, or knows no leader that can commit
 	active      bool
 	committed   model.Offset // the high watermark, if active
 }
 
-// A brokerView is the state of this broker in the metadata of another.
+// A brokerView is the state of this broker in another broker's metadata.
 type brokerView int8
 
 const (
-	noView brokerView = iota
+	noView brokerView = iota // the other broker gave no usable response
 	seesUnfenced
 	seesFenced
 )
 
 // IsStopped reports whether the error of a connection attempt shows that a node is not running: its port refuses
-// connections, or its name does not exist, like that of a stopped Kubernetes pod.
+// connections, or its DNS name does not exist, as for a stopped Kubernetes pod. A timeout shows nothing.
 func IsStopped(err error) bool {
 	lookup, isLookup := errors.AsType[*net.DNSError](err)
 	return errors.Is(err, syscall.ECONNREFUSED) || isLookup && lookup.IsNotFound
 }
 
-// survey queries all nodes at once, on new connections, with requests that Apache Kafka also serves.
+// probe queries all nodes at once, on new connections, with requests that Apache Kafka also serves.
 func (c Cluster) probe(ctx context.Context, self model.NodeID) probeResult {
 	voters := c.Voters()
 	brokers := c.Brokers()
@@ -71,13 +77,15 @@ func (c Cluster) probe(ctx context.Context, self model.NodeID) probeResult {
 	return s
 }
 
-// askVoter uses Fetch, which a controller serves even while its disk blocks all other requests.
+// askVoter returns the state of one voter. It uses Fetch, which a controller serves even while its disk blocks all
+// other requests.
 func (c Cluster) askVoter(ctx context.Context, addr string) voterState {
 	conn, err := wire.Dial(ctx, c.DialVoter, addr, clientConfig(nil))
 	if err != nil {
 		return voterState{outOfQuorum: IsStopped(err)}
 	}
 	defer conn.Close()
+	// A Fetch must have the current epoch. The rejection of epoch 0 supplies it for a second attempt.
 	p, ok := c.fetchNothing(ctx, conn, 0)
 	if ok && p.ErrorCode == kerr.FencedLeaderEpoch.Code {
 		p, ok = c.fetchNothing(ctx, conn, p.CurrentLeader.LeaderEpoch)
@@ -93,11 +101,11 @@ func (c Cluster) askVoter(ctx context.Context, addr string) voterState {
 	return voterState{active: true, committed: model.Offset(p.HighWatermark)}
 }
 
-// surveyOffset is beyond the end of any metadata log.
+// probeOffset is beyond the end of any metadata log.
 const probeOffset = math.MaxInt64
 
-// IsSurvey reports whether a Fetch only queries a voter's state. Its sender takes a closed connection for a voter
-// that may belong to a working quorum.
+// IsSurvey reports whether a Fetch is such a probe of a voter's state. A controller should respond to it even if it
+// serves no metadata, because the sender takes a closed connection for a voter that may belong to a working quorum.
 func IsSurvey(req *kmsg.FetchRequest) bool {
 	return len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		req.Topics[0].Partitions[0].FetchOffset == probeOffset
@@ -127,6 +135,7 @@ func (c Cluster) fetchNothing(
 	return topics[0].Partitions[0], true
 }
 
+// askBroker returns whether the broker at addr lists the broker self as unfenced.
 func (c Cluster) askBroker(ctx context.Context, addr string, self model.NodeID) brokerView {
 	conn, err := wire.Dial(ctx, c.DialBroker, addr, clientConfig(nil))
 	if err != nil {

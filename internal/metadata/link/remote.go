@@ -23,6 +23,12 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A node that is only a broker knows some controller addresses from its configuration, but not which controller is
+// active. Say it sends its first Fetch to controller 1, a follower. The error response names controller 2 as the
+// leader, so the next Fetch goes there, and so do the heartbeats and requests that were waiting for a leader. If
+// controller 2 falls silent, the fetches go round the configured addresses until one names a successor. Do and Forward
+// therefore work only while a quorum.Replica keeps calling Fetch.
+
 // Remote connects a broker to controllers in other processes. As in Kafka, it discovers the leader
 // by fetching the metadata log, because every Fetch response identifies the leader. Other requests
 // use separate connections, so that they do not wait behind a long poll. While no leader is known,
@@ -81,8 +87,8 @@ type RemoteConfig struct {
 	DirectoryID model.UUID // directory ID of metadata.log.dir
 	Timeouts    quorum.Timeouts
 	Log         *slog.Logger
-	// Voter is set if the node is a voter in Apache Kafka's quorum, so that its fetches count towards
-	// commits. It keeps the epoch of the requests, which must never decrease.
+	// Voter is set during a migration if the node is a voter in Apache Kafka's quorum, so that its fetches count
+	// towards commits. The requests then use the Voter's durable epoch, which never decreases.
 	Voter *quorum.Witness
 }
 
@@ -108,8 +114,8 @@ func clientConfig(log *slog.Logger) wire.ClientConfig {
 	return wire.ClientConfig{ClientID: "ottla-broker", Negotiator: wire.NewNegotiator(log)}
 }
 
-// Versions returns the API versions of the latest leader, or nil. Those of the other controllers do not
-// count: during a migration from Apache Kafka they may run the other program.
+// Versions returns the API versions of the latest leader, or nil. The other controllers' versions do not count, because
+// during a migration some controllers run Apache Kafka and others Ottla.
 func (r *Remote) Versions() wire.Versions {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -286,6 +292,7 @@ func (r *Remote) hangUp(lc *leaderConn, c *wire.Client) {
 func (r *Remote) setLeader(l leader) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// A lagging controller may still name the leader of an earlier epoch.
 	if l == r.leader || l.epoch < r.leader.epoch {
 		return
 	}
@@ -305,6 +312,7 @@ func (r *Remote) setLeader(l leader) {
 // IsNotController reports whether a response has the error NOT_CONTROLLER, at the top level or in
 // its first item.
 func IsNotController(resp kmsg.Response) bool {
+	// kmsg's response types share no interface for their error codes, so find the fields by name.
 	v := reflect.ValueOf(resp).Elem()
 	is := func(v reflect.Value) bool {
 		f := v.FieldByName("ErrorCode")
@@ -333,6 +341,8 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 	resp, err := c.Do(reqCtx, r.fetchRequest(from, epoch))
 	if err != nil {
 		r.dropFetches()
+		// The other connections may be dead too, but closing them would resend requests that may still succeed. Mark
+		// them, so that setLeader closes them if a new epoch follows.
 		r.mu.Lock()
 		for _, lc := range r.conns() {
 			lc.suspect = lc.client
@@ -360,6 +370,7 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		return got, fmt.Errorf("fetching the metadata log from %s: invalid response with %d topics",
 			r.addr, len(f.Topics))
 	}
+	// Learn the leader before checking the partition's error, because a follower's rejection names the leader too.
 	p := &f.Topics[0].Partitions[0]
 	if v := r.cfg.Voter; v != nil {
 		if err := v.Learn(
@@ -378,7 +389,9 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		}
 	}
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-		if !errors.Is(err, kerr.FencedLeaderEpoch) { // with this error the node is the leader, and its epoch is now known
+		// FENCED_LEADER_EPOCH means that the request's epoch was outdated. The response has supplied the current epoch,
+		// so the connection can stay.
+		if !errors.Is(err, kerr.FencedLeaderEpoch) {
 			r.dropFetches()
 		}
 		return got, fmt.Errorf("fetching the metadata log from %s: %w", r.addr, err)
@@ -465,7 +478,7 @@ func (r *Remote) fetcher(ctx context.Context) (*wire.Client, error) {
 	return c, nil
 }
 
-// next returns the next bootstrap server, skipping the one that was tried last.
+// next returns the next bootstrap server, skipping the address that was tried last.
 func (r *Remote) next() string {
 	for range 2 {
 		addr := r.cfg.Servers[r.nextServer%len(r.cfg.Servers)]
@@ -503,6 +516,7 @@ func (r *Remote) Snapshot(ctx context.Context, id quorum.SnapshotID) (io.ReadClo
 	return &snapshotReader{ctx: ctx, r: r, c: c, id: id, size: -1}, nil
 }
 
+// A snapshotReader downloads a snapshot with FetchSnapshot requests on the fetch connection.
 type snapshotReader struct {
 	ctx  context.Context // context of the download
 	r    *Remote
@@ -527,6 +541,7 @@ func (s *snapshotReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
+// next fetches the chunk at s.at into s.left.
 func (s *snapshotReader) next() error {
 	epoch := s.r.currentEpoch()
 	req := kmsg.NewPtrFetchSnapshotRequest()
@@ -563,6 +578,7 @@ func (s *snapshotReader) next() error {
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 		return err
 	}
+	// Read ends when s.at equals the size, so an empty or oversized chunk would keep it from ending.
 	if got.Position != s.at || len(got.Bytes) == 0 || s.at+int64(len(got.Bytes)) > got.Size {
 		return fmt.Errorf("received %d bytes at position %d of %d, expected position %d",
 			len(got.Bytes), got.Position, got.Size, s.at)

@@ -9,14 +9,18 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// Heartbeats normally keep the broker's Lease. This file keeps it while they fail for a harmless reason, and gets
-// it back after it has expired.
+// A broker accepts writes only while it has a Lease (lease.go), which successful heartbeats renew. If heartbeats were
+// the only way, stopping the controllers for maintenance would stop all producers a few seconds later, although the
+// metadata cannot change without a controller. When heartbeats fail, the broker therefore probes the voters and the
+// other brokers (probe.go). It keeps the lease if no quorum can be working, or if it has all metadata that the active
+// controller has committed. If most voters are merely silent, they may be working behind a network partition, and the
+// lease expires.
 
 const (
-	// A survey starts when a term/surveyFraction has passed since the last renewal, and takes at most as long.
-	// Two of them therefore fit into the rest of the term.
+	// A probe starts when 1/probeFraction of the lease's term has passed since the last renewal, and takes at most as
+	// long. Two probes therefore fit into the rest of the term.
 	probeFraction = 4
-	// surveyPause is the shortest time between two surveys.
+	// probePause is the shortest time between two probes.
 	probePause = 500 * time.Millisecond
 )
 
@@ -35,8 +39,8 @@ func (l *Link) heartbeatAccepted(sent time.Time) {
 	}
 }
 
-// regainLease renews an expired lease when heartbeats succeed again. The controller unfences a broker at once, so
-// the broker must first apply what it has missed.
+// regainLease renews an expired lease when heartbeats succeed again. The controller unfences a returning broker even if
+// its metadata is outdated, so the broker must first apply the records that it has missed.
 func (l *Link) regainLease(ctx context.Context) error {
 	for {
 		select {
@@ -61,7 +65,8 @@ func (l *Link) renewAt(ctx context.Context, end model.Offset, asOf time.Time) {
 	}
 }
 
-// keepLease surveys the cluster whenever heartbeats have not renewed the lease for a while.
+// keepLease probes the cluster whenever heartbeats have not renewed the lease for a while. It also logs when the lease
+// expires and returns.
 func (l *Link) keepLease(ctx context.Context) error {
 	lease := l.cfg.Lease
 	interval := lease.term / probeFraction
@@ -85,6 +90,7 @@ func (l *Link) keepLease(ctx context.Context) error {
 	}
 }
 
+// renewByProbe probes the cluster once, and renews the lease as far as the result allows.
 func (l *Link) renewByProbe(ctx context.Context, timeout time.Duration) {
 	asked := time.Now()
 	limited, cancel := context.WithTimeout(ctx, timeout)
@@ -96,19 +102,21 @@ func (l *Link) renewByProbe(ctx context.Context, timeout time.Duration) {
 	case nothingMissed:
 		l.cfg.Lease.renew(asked)
 	case quorumDown:
+		// The metadata cannot change now, but it may have changed while the lease was expired. So only a running lease
+		// continues.
 		l.cfg.Lease.extend(asked)
 	case maybeCutOff:
 	}
 }
 
-// A conclusion is what a survey shows about the broker's metadata.
+// A conclusion summarizes a probe: whether the cluster's metadata can have changed without this broker's knowledge.
 type conclusion int8
 
 const (
-	maybeCutOff      conclusion = iota // a controller may be changing it
+	maybeCutOff      conclusion = iota // a controller may be changing the metadata
 	controllerActive                   // the active controller has reported its high watermark
-	quorumDown                         // no controller can change it now
-	nothingMissed                      // as quorumDown, and all other brokers confirm that this one was not fenced
+	quorumDown                         // no controller can change the metadata now
+	nothingMissed                      // as quorumDown, and all other brokers see this broker as unfenced
 )
 
 func (s probeResult) conclusion() conclusion {
@@ -124,6 +132,7 @@ func (s probeResult) conclusion() conclusion {
 	case len(s.voters) == 0, possible > len(s.voters)/2:
 		return maybeCutOff
 	case slices.Contains(s.brokers, seesFenced): // as when a firewall makes the controllers look stopped
+		// The controllers look stopped, but one of them has fenced this broker.
 		return maybeCutOff
 	case slices.Contains(s.brokers, noView):
 		return quorumDown

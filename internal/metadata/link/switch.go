@@ -11,10 +11,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// A Switch is a Controller and a Source that delegates to a pair of them, which can be replaced at
-// any time. A node replaces its own pair while the disk of its metadata log cannot be written. All
-// Sources must be copies of the same committed log. Calls in progress move to the new pair, so a
-// request may be handled twice, as after a controller failover.
+// Say the disk with a node's metadata log is full. The controller moves the node's leaderships to other brokers, but
+// the node cannot store these records, so it would never learn of the change or send its clients to the new leaders.
+// Package node then points the broker's Link at a copy of the log in memory, and back again when the disk has
+// recovered. A Switch makes that possible without restarting the Link.
+
+// A Switch implements Controller and Source by delegating to a pair of them, which can be replaced at any time. All
+// Sources must be copies of the same committed log. Calls in progress move to the new pair, so a request may be handled
+// twice, as after a controller failover.
 type Switch struct {
 	current atomic.Pointer[route]
 }
@@ -34,7 +38,7 @@ func NewSwitch(c Controller, source Source) *Switch {
 	return s
 }
 
-// Use replaces the pair. If the new Source is behind the old one, readers wait for it to catch up.
+// Use replaces the pair. If the new Source is behind the old Source, readers wait for it to catch up.
 func (s *Switch) Use(c Controller, source Source) {
 	next := &route{controller: c, source: source}
 	next.inUse, next.replace = context.WithCancel(context.Background())
@@ -48,6 +52,7 @@ func routed[T any](ctx context.Context, s *Switch, call func(context.Context, *r
 	for {
 		r := s.current.Load()
 		attempt, cancel := context.WithCancel(ctx)
+		// A call on the old route may wait indefinitely, so replacing the route cancels it.
 		stop := context.AfterFunc(r.inUse, cancel)
 		result, err := call(attempt, r)
 		stop()
