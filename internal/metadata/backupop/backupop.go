@@ -1,6 +1,9 @@
-// Package backupop is the client side of backups: the operations (package operation) with which tools
-// start a backup, follow it, and list restore points. Any broker with an object store answers them, and
-// passes them on to the broker that coordinates backups where necessary.
+// Package backupop is the client side of backups: the operations (package operation) with which tools start a backup,
+// follow it, and list restore points. A restore point, or point, is one completed backup. Any broker with an object
+// store serves the operations, and passes them on to the broker that coordinates backups where necessary.
+//
+// A backup can take hours, far longer than a request may wait. Start therefore returns a Ticket at once, and Run polls
+// with it until the point is stored. If another broker becomes the coordinator meanwhile, Run starts the backup again.
 package backupop
 
 import (
@@ -38,7 +41,8 @@ type Ticket struct {
 
 // Progress is the state of a requested backup. It has ended if Point or Error is set.
 type Progress struct {
-	// Queued means that the backup waits for an earlier one, whose cut may precede the request.
+	// Queued means that the backup waits for a running backup to end. The running backup cannot serve the request,
+	// because it may have chosen its end offsets before the request arrived.
 	Queued     bool  `json:"queued,omitempty"`
 	Partitions int   `json:"partitions"`
 	Copied     int   `json:"copied"` // partitions
@@ -50,7 +54,7 @@ type Progress struct {
 	Error string `json:"error,omitempty"`
 }
 
-// What has become of the secrets of a cluster in a point.
+// The values of Point.Secrets, which says how a restore point stores the cluster's secrets.
 const (
 	SecretsNone      = "none"
 	SecretsEncrypted = "encrypted"
@@ -63,10 +67,10 @@ type Point struct {
 	Cluster     string    `json:"cluster"`
 	Time        time.Time `json:"time"`
 	Topics      int       `json:"topics"`
-	Excluded    int       `json:"excluded_topics"` // of Topics, those without records
+	Excluded    int       `json:"excluded_topics"` // how many of Topics are stored without records
 	Partitions  int       `json:"partitions"`
-	Bytes       int64     `json:"bytes"`        // of copied records, including those shared with earlier points
-	NewBytes    int64     `json:"new_bytes"`    // of Bytes, those written for this point
+	Bytes       int64     `json:"bytes"`        // of copied records, even if shared with earlier points
+	NewBytes    int64     `json:"new_bytes"`    // the part of Bytes that was written for this point
 	TieredBytes int64     `json:"tiered_bytes"` // of the remote segments that the point names
 	Secrets     string    `json:"secrets"`
 	SecretCount int       `json:"secret_count"`
@@ -86,7 +90,8 @@ func (p Point) Loss() string {
 		p.ID, human.Count(p.LostSegments, "remote segment", "remote segments"), p.FirstLost)
 }
 
-// ListRequest asks for the points before the one with the given ID, or for the newest.
+// ListRequest asks for the points that precede the point with the ID Before. If Before is empty, it asks for the newest
+// points.
 type ListRequest struct {
 	Before string `json:"before,omitempty"`
 }
@@ -128,7 +133,8 @@ const Deposed = "another broker has become the coordinator of backups; run the b
 // Run writes a restore point with everything that was committed before the call, and waits until it is
 // stored. progress may be nil. If ctx ends first, the backup goes on.
 func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
-	// In a rolling restart, the broker with the lowest ID takes the role back when it returns.
+	// The coordinator can change several times in a rolling restart, because the broker with the lowest ID takes the
+	// role back when it returns.
 	const maxAttempts = 4
 	for attempt := 1; ; attempt++ {
 		p, err := runOnce(ctx, to, progress)
@@ -139,6 +145,7 @@ func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point
 	}
 }
 
+// runOnce starts one backup and polls it until it ends.
 func runOnce(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
 	ticket, err := call[Ticket](ctx, to, Start, struct{}{})
 	if err != nil {

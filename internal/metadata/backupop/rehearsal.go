@@ -11,10 +11,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-// The operations of rehearsals, which a broker also has without a store. Both take an empty request, and return
-// whether the cluster was a rehearsal.
+// An operator tests a backup by restoring it while the original cluster still runs. The copy has the same connectors,
+// which would write to the same production databases. A cluster that is restored with --rehearsal is therefore marked,
+// and services call CheckNoRehearsal before they touch other systems.
+
+// The operations of rehearsals, which a broker serves even without an object store. Both take an empty request, and
+// return whether the cluster was a rehearsal.
 const (
-	// DescribeRehearsal requires no right, because every Connect worker must obey it.
+	// DescribeRehearsal requires no ACL, because every Connect worker must be able to check it.
 	DescribeRehearsal = "rehearsal.status"
 	// EndRehearsal requires the right Alter on the cluster.
 	EndRehearsal = "rehearsal.end"
@@ -31,12 +35,15 @@ func CheckNoRehearsal(ctx context.Context, to kmsg.Requestor) error {
 	case isRehearsal:
 		return ErrRehearsal
 	case err == nil || errors.Is(err, operation.ErrUnsupported) || lacksCarrier(ctx, to):
+		// A broker without the operation, such as Apache Kafka, cannot be a rehearsal. Any other failure leaves the
+		// question open, and the caller must not proceed.
 		return nil
 	}
 	return fmt.Errorf("cannot describe the cluster: %w", err)
 }
 
-// lacksCarrier reports whether a broker is known not to have DescribeCluster, so that it is not Ottla.
+// lacksCarrier reports whether a broker is known to lack DescribeCluster, the request that carries operations. Such a
+// broker is not Ottla.
 func lacksCarrier(ctx context.Context, to kmsg.Requestor) bool {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName = "ottla"

@@ -6,6 +6,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// Two brokers can have equally many replicas while one disk is 90% full and the other 40%. Kafka's metadata has no
+// sizes, so each broker periodically sends the active controller a Report of its disks. This file defines that
+// exchange, and the thresholds by which PlanRepairs (repair.go) moves replicas off a full disk.
+
 // ReportTag is a tagged field of AssignReplicasToDirs, which only brokers may send. It holds a Report in
 // the request and Orders in the response, both as JSON.
 const ReportTag = 10_100
@@ -20,7 +24,7 @@ const (
 	// targetUsage is the usage up to which replicas move onto a disk. It is below fillingUsage, so that
 	// a move does not cause the next one.
 	targetUsage = 0.80
-	// criticalUsage is the usage that not even a move to another rack may cause.
+	// criticalUsage is the highest usage that a move may cause, even if it gives a partition a missing rack.
 	criticalUsage = 0.95
 	// minGain is how much emptier a replica's new disk must be afterwards than its old disk was. The
 	// reverse move would need the opposite, so replicas do not move back and forth.
@@ -32,7 +36,7 @@ const (
 	sameUsage = 0.02
 )
 
-// A Report is what a broker periodically tells the active controller about its disks.
+// A Report is a broker's periodic description of its disks, for the active controller.
 type Report struct {
 	Offset model.Offset `json:"offset"` // of the metadata that the broker had applied before it measured
 	// Copying is set while a replica moves between the broker's log directories.
@@ -46,7 +50,8 @@ type Report struct {
 type Orders struct {
 	// Soon asks for the next report early, because further moves wait for it.
 	Soon bool `json:"soon,omitempty"`
-	// Sizes asks for the replicas' sizes in the next report. Only that costs a broker time for each replica.
+	// Sizes asks for the replicas' sizes in the next report. They are sent only on request, because collecting them
+	// costs the broker time for each replica.
 	Sizes bool      `json:"sizes,omitempty"`
 	Moves []DirMove `json:"moves,omitempty"`
 }
@@ -68,7 +73,7 @@ type Disk struct {
 	Freeing int64 `json:"freeing,omitempty"`
 	// Closed is set if the directory takes no new replicas.
 	Closed bool `json:"closed,omitempty"`
-	// Sizes has the bytes of the largest unpinned replicas, by topic and partition.
+	// Sizes has the bytes of the largest replicas that the balancer may move, by topic and partition.
 	Sizes map[string]map[int32]int64 `json:"sizes,omitempty"`
 
 	// Relieve is set by the controller if replicas should move off the disk.
@@ -78,7 +83,7 @@ type Disk struct {
 // Filling reports whether the disk is so full that replicas should move off it.
 func (d *Disk) Filling() bool { return d.usageWithout(0) >= fillingUsage }
 
-// usageWithout returns the usage that remains when a replica, and those removed earlier, are deleted.
+// usageWithout returns the usage that remains once a replica of the given size and all removed replicas are deleted.
 func (d *Disk) usageWithout(bytes int64) float64 { return d.fraction(d.Used - d.Freeing - bytes) }
 
 // usageWith returns the usage with another replica, which may arrive before any space is freed.

@@ -1,7 +1,10 @@
-// Package balance plans replica moves. Plan fills a new broker or drains one that is to leave. The
-// controller's balancer and the rebalance command both call it, so the command can show what the
-// controller will do. PlanRepairs corrects a placement that spans too few racks or fills a disk. A Pin
-// protects an operator's assignment. The package is pure.
+// Package balance plans replica moves. Say three brokers have 12 replicas each, and a fourth joins. Plan fills the new
+// broker by moving three replicas from each of the others, and leaves the remaining 27 where they are. It likewise
+// drains a broker that is to leave. The controller's balancer and the rebalance command both call Plan, so the command
+// can show what the controller will do.
+//
+// PlanRepairs corrects partitions that are narrow, which means in fewer racks than they could be, and disks that are
+// too full. A Pin protects an assignment that an operator has chosen. The package is pure.
 package balance
 
 import (
@@ -27,7 +30,7 @@ const (
 // that partitions lack, the sum of squares of the brokers' replica counts, and the sum of squares of
 // their preferred leader counts. So planning terminates, and a balanced cluster stays unchanged.
 //
-//	drain   from a draining or unregistered broker to the one with the fewest replicas
+//	drain   from a draining or unregistered broker to the broker with the fewest replicas
 //	widen   from a rack with several replicas of a partition to a rack with none
 //	fill    directly from a broker with at least two more replicas; no replica moves twice
 //	lead    reorder a partition's replicas; no data moves
@@ -36,6 +39,8 @@ const (
 // it. Load is the number of replicas; only PlanRepairs considers their sizes.
 func Plan(brokers []Broker, parts []Placement, most int) []Move {
 	p := newPlan(brokers, parts)
+	// Each iteration takes the most urgent step that is possible. The loop runs until a partition beyond the limit is
+	// changed, so that consecutive steps for the last partition are all included.
 	for len(p.moved) <= most && (p.drain() || p.widen() || p.fill() || p.lead()) {
 	}
 	if len(p.moved) > most { // the last step exceeded the limit
@@ -181,6 +186,7 @@ func (p *plan) drain() bool {
 				p.move(i, from.ID, to)
 				return true
 			}
+			// Remember the failure, so that later steps do not search for a target again.
 			if p.stuck[i] == nil {
 				p.stuck[i] = make(map[model.NodeID]bool)
 			}
@@ -213,9 +219,9 @@ func (p *plan) target(i int, from model.NodeID) model.NodeID {
 	return best
 }
 
-// awaitsRack reports whether a drain should wait instead of moving a replica. Say the only other broker
-// of the replica's rack is restarting: the move would cost the partition that rack, which the plan that
-// the operator saw did not.
+// awaitsRack reports whether a drain should wait instead of moving a replica. Say the only other broker in the
+// replica's rack is restarting. Moving the replica now would cost the partition that rack, although the plan that the
+// operator saw, with all brokers running, kept it.
 func (p *plan) awaitsRack(i int, from, to model.NodeID) bool {
 	after := p.spread(i, from, to)
 	return after < p.spread(i, from, from) && slices.ContainsFunc(p.brokers, func(b Broker) bool {
@@ -246,9 +252,11 @@ func (p *plan) fill() bool {
 	donors := p.byLoad(func(s Broker) bool { return !s.Drain })
 	for _, to := range takers {
 		for _, from := range slices.Backward(donors) {
+			// With a difference of one, a move would only swap the two loads.
 			if p.load(from.ID)-p.load(to.ID) < 2 {
 				break
 			}
+			// Pinned partitions move only as a last resort, and only if an operator has asked for the fill.
 			i := p.choose(from.ID, to.ID, false)
 			if i < 0 && !to.Joining {
 				i = p.choose(from.ID, to.ID, true)
@@ -269,9 +277,9 @@ func (p *plan) byLoad(want func(Broker) bool) []Broker {
 	return list
 }
 
-// choose returns the partition whose replica should move from one broker to another, or -1. It
-// prefers to move a preferred leadership if the brokers' leader counts are uneven, and then the
-// topic that is spread most unevenly between them. It considers either the pinned partitions or the others.
+// choose returns the partition whose replica should move from one broker to another, or -1. It prefers to move a
+// preferred leadership if the brokers' leader counts are uneven, and then the topic that is spread most unevenly
+// between them. If pinned is set, it considers only pinned partitions, and otherwise only the rest.
 func (p *plan) choose(from, to model.NodeID, pinned bool) int {
 	best := -1
 	bestFit := false
@@ -281,6 +289,7 @@ func (p *plan) choose(from, to model.NodeID, pinned bool) int {
 		if p.parts[i].Fixed || (p.parts[i].Pin == Pinned) != pinned {
 			continue
 		}
+		// The target must not have the partition already, and the move must not cost the partition a rack.
 		if slices.Contains(p.replicas[i], to) || p.spread(i, from, to) < p.spread(i, from, from) {
 			continue
 		}
@@ -302,6 +311,7 @@ func (p *plan) lead() bool {
 		if !to.Fill || !to.Open || to.Drain {
 			continue
 		}
+		// Take the leadership from the broker that has the most.
 		best := -1
 		for _, i := range p.on[to.ID] {
 			first := p.replicas[i][0]

@@ -7,7 +7,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Racks is the rule for the spread of replicas, which health checks, the balancer and drains share.
+// A partition with three replicas in the racks a, a and b loses two of them if rack a fails. If the cluster also has a
+// rack c, the partition is narrow: it is in fewer racks than it could be. This file defines that rule once for health
+// checks, the balancer and drains, so that they agree on which partitions need a move.
+
+// Racks holds the racks of a cluster's brokers, and judges how well replicas are spread over them.
 type Racks struct {
 	of     map[model.NodeID]string
 	usable int // racks with a broker that takes replicas, now or when it is back
@@ -17,8 +21,8 @@ type Racks struct {
 	Missing []model.NodeID
 }
 
-// NewRacks returns the rule for a set of brokers. A broker that is down counts, so that an outage does
-// not change the result. A draining or cordoned broker does not.
+// NewRacks returns the Racks of a set of brokers. The rack of a broker that is down counts as usable, so that an outage
+// does not change the result. A draining or cordoned broker does not make its rack usable.
 func NewRacks(brokers []Broker) Racks {
 	r := Racks{of: make(map[model.NodeID]string, len(brokers))}
 	usable := map[string]bool{}
@@ -33,6 +37,7 @@ func NewRacks(brokers []Broker) Racks {
 		}
 	}
 	r.usable = len(usable)
+	// A cluster without any racks lacks none.
 	if r.usable == 0 {
 		r.Missing = nil
 	}
@@ -82,8 +87,8 @@ func (r Racks) keeps(replicas []model.NodeID, from, to model.NodeID) bool {
 	return r.of[from] == r.of[to] || r.count(replicas, r.of[to]) < r.count(replicas, r.of[from])
 }
 
-// surplus returns the replica of a narrow partition that should leave its rack: one in the rack with
-// the most replicas, on the broker with the highest load. The preferred leader stays.
+// surplus returns the replica of a narrow partition that should leave its rack. It chooses the rack with the most
+// replicas, and there the broker with the highest load. The preferred leader stays.
 func (r Racks) surplus(replicas []model.NodeID, load func(model.NodeID) int) model.NodeID {
 	return slices.MaxFunc(replicas[1:], func(a, b model.NodeID) int {
 		return cmp.Or(
@@ -93,7 +98,7 @@ func (r Racks) surplus(replicas []model.NodeID, load func(model.NodeID) int) mod
 	})
 }
 
-// newcomer returns the accepted broker with the lowest load in a rack that has none of the replicas, or
+// brokerInNewRack returns the least loaded broker that passes accept and whose rack has none of the replicas, or
 // model.NoNode.
 func (r Racks) brokerInNewRack(
 	replicas []model.NodeID, brokers []Broker, load func(model.NodeID) int, accept func(Broker) bool,

@@ -7,6 +7,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// Plan (plan.go) acts only when a broker is filled or drained, and counts replicas without their sizes. This file plans
+// the moves that a cluster needs at other times. If one disk is 90% full and another 40%, it relieves the full disk by
+// moving a few large replicas. If a partition is narrow, with two replicas in one rack and none in another, it widens
+// the partition by moving one of the two. The controller calls PlanRepairs with the brokers' latest disk reports.
+// Partitions that an operator has placed are pinned, and are left alone.
+
 // Reason is why the balancer moves a replica although no broker has a task.
 type Reason string
 
@@ -43,6 +49,7 @@ func PlanRepairs(brokers []Broker, parts []Placement, disks []Disk, most int) []
 		movable := !part.Fixed && part.Pin == Unpinned
 		for _, id := range part.Replicas {
 			p.loads[id]++
+			// The controller rejects a new assignment that still includes an unregistered broker.
 			_, registered := p.racks.of[id]
 			movable = movable && registered
 		}
@@ -84,6 +91,7 @@ type transfer struct {
 
 // relieve moves one replica off the fullest marked disk that is fuller than the average.
 func (p *repairPlan) relieve() bool {
+	// all sums up the disks that can give or take replicas, for their average usage.
 	var all Disk
 	var sources, targets []int
 	for i, d := range p.disks {
@@ -107,6 +115,7 @@ func (p *repairPlan) relieve() bool {
 	slices.SortStableFunc(sources, byUsage)
 	slices.SortStableFunc(targets, byUsage)
 	for _, from := range slices.Backward(sources) {
+		// The remaining sources are emptier still, so none of them needs a move either.
 		if d := &p.disks[from]; !d.Filling() && d.usageWithout(0) <= all.usageWith(0) {
 			break
 		}
@@ -118,10 +127,11 @@ func (p *repairPlan) relieve() bool {
 	return false
 }
 
-// bestTransfer returns the move off a disk after which the fuller of its two disks is emptiest. So a
-// few large replicas move instead of many small ones. targets has the emptiest disk first.
+// bestTransfer returns the move off a disk that minimizes the usage of the fuller of the source and the target. That
+// moves a few large replicas instead of many small replicas. targets has the emptiest disk first.
 func (p *repairPlan) bestTransfer(from int, targets []int) (best transfer, ok bool) {
 	source := &p.disks[from]
+	// The target must end up clearly emptier than the source is now, or a later round could move the replica back.
 	limit := min(targetUsage, source.usageWithout(0)-minGain)
 	lowestPeak := source.usageWithout(0)
 	var movable int64
@@ -145,6 +155,8 @@ func (p *repairPlan) bestTransfer(from int, targets []int) (best transfer, ok bo
 	return best, best.part != nil && source.fraction(movable) >= minMovable
 }
 
+// mayMove reports whether a replica may move between two brokers without a worse spread over racks. A move between the
+// disks of one broker is always allowed.
 func (p *repairPlan) mayMove(part *Placement, from, to model.NodeID) bool {
 	return from == to || !slices.Contains(part.Replicas, to) && p.racks.keeps(part.Replicas, from, to)
 }
@@ -153,7 +165,8 @@ func (p *repairPlan) mayMove(part *Placement, from, to model.NodeID) bool {
 func (p *repairPlan) widen(part *Placement) {
 	load := func(id model.NodeID) int { return p.loads[id] }
 	t := transfer{part: part, leaves: p.racks.surplus(part.Replicas, load), from: noDisk}
-	// If all disks are above targetUsage, a replica may still move to one that is as full as its own.
+	// Even if all disks are above targetUsage, the partition should get its rack. So the target may become about as
+	// full as the broker that the replica leaves.
 	limit := targetUsage
 	for i := range p.disks {
 		d := &p.disks[i]
@@ -188,10 +201,11 @@ func (p *repairPlan) emptiest(id model.NodeID, bytes int64) int {
 	return best
 }
 
-// add plans a move. Say two brokers share a file system with space for one replica: each would be given
-// one. So the bytes count for every disk that resembles the source or the target. If those disks are
-// separate after all, the next measurement shows it.
+// add plans a move, and updates the expected usage of the disks.
 func (p *repairPlan) add(t transfer, reason Reason) {
+	// Say two brokers share a file system that has space for one more replica. Counted separately, each broker would be
+	// given a replica. So the bytes count for every disk that resembles the source or the target. If the disks are
+	// separate after all, the next measurement shows it.
 	for i := range p.disks {
 		if p.measured[i].resembles(&p.measured[t.to]) {
 			p.disks[i].Used += t.bytes

@@ -6,13 +6,19 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// This file defines the messages between Ottla's tools and the controller's balancer. Kafka's
+// AlterPartitionReassignments says only where replicas should go. The controller assumes that an operator has chosen
+// these brokers, and pins the partition, so that the balancer does not undo the choice. A tool that has merely picked
+// some broker for a third replica must be able to say so, which it does with an Intent.
+
 // intentTag is a tagged field of AlterPartitionReassignments that holds an Intent as JSON. A controller
 // that knows the field returns it. Other controllers ignore it.
 const intentTag = 10_101
 
-// An Intent refines a reassignment. Without one, as from Kafka's tools, the partitions are pinned.
+// An Intent adds instructions to a reassignment request. Kafka's tools send no Intent, so their partitions are pinned.
 type Intent struct {
-	// Computed is set if a program has chosen the brokers, as for a new replication factor. No pin changes.
+	// Computed is set if a program has chosen the brokers, as for a new replication factor. The partitions are then
+	// neither pinned nor unpinned.
 	Computed bool `json:"computed,omitempty"`
 	// Unpin releases the partitions to the balancer, instead of reassigning them.
 	Unpin bool `json:"unpin,omitempty"`
@@ -32,7 +38,7 @@ func (i Intent) AddTo(tags Tags) {
 	tags.Set(intentTag, value)
 }
 
-// ReadIntent returns the intent in tagged fields. It ignores other values, because another client might
+// ReadIntent returns the intent in tagged fields. It ignores a value that does not decode, because another client might
 // use the tag number for its own purpose.
 func ReadIntent(tags Tags) (intent Intent, found bool) {
 	tags.Each(func(tag uint32, value []byte) {
@@ -55,13 +61,14 @@ const (
 	DirRateKey          = "replica.alter.log.dirs.io.max.bytes.per.second"
 )
 
-// A Throttle names one of those configs on a topic or a broker.
+// A Throttle names a throttle config on a topic or a broker.
 type Throttle struct {
 	Resource string `json:"resource"` // a topic's name or a broker's ID
 	Key      string `json:"key"`
 }
 
-// ConfigResource returns the topic or broker. ok is false if the key is not that of a throttle.
+// ConfigResource returns the topic or broker. ok is false unless t names a throttle config of a topic or a single
+// broker, so that an Intent cannot make the controller remove any other config.
 func (t Throttle) ConfigResource() (res image.ConfigResource, ok bool) {
 	switch t.Key {
 	case LeaderReplicasKey, FollowerReplicasKey:
@@ -75,7 +82,7 @@ func (t Throttle) ConfigResource() (res image.ConfigResource, ok bool) {
 // DescribeOperation is the operation (package operation) that returns a View. Its request is empty.
 const DescribeOperation = "placement.describe"
 
-// A View is what the balancer knows beyond Kafka's metadata, so that a client can predict its moves.
+// A View holds the balancer's state that Kafka's requests do not show, so that a client can predict its moves.
 type View struct {
 	Enabled bool     `json:"enabled"` // ottla.rebalance.enable
 	Tracked bool     `json:"tracked"`

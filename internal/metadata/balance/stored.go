@@ -10,8 +10,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// What the balancer must know after a controller failover is stored as configs of topics whose names are
-// invalid (docs/formats/ottla.md). Apache Kafka and earlier releases keep such records, and ignore them.
+// Kafka's metadata records where a partition's replicas are, but not who put them there. If an operator has placed
+// orders-0 on two particular brokers, the balancer must leave it there, also after a controller failover. This file
+// stores that knowledge as a Pin for each partition, and temporary facts about running moves as Notes.
+
+// Pins and notes are stored as configs of topics whose names are invalid (docs/formats/ottla.md). Apache Kafka and
+// earlier releases keep such records and ignore them, whereas they could not read a new type of record.
 const (
 	resourcePrefix = "placement:"
 
@@ -19,7 +23,7 @@ const (
 	pinnedPrefix = "ottla.pinned."
 	inheritedKey = "ottla.inherited"
 
-	// The cluster's resource has trackedKey for good. Each of its other keys is a Note.
+	// In the cluster's resource, trackedKey is permanent. Each of the other keys is a Note.
 	clusterResource = resourcePrefix + "cluster"
 	trackedKey      = "ottla.tracked"
 	joiningPrefix   = "ottla.joining."
@@ -27,16 +31,16 @@ const (
 	throttlePrefix  = "ottla.throttle."
 )
 
-// A Pin tells who chose a partition's replicas, and so which moves it is exempt from.
+// A Pin records who chose a partition's replicas, and so which moves it is exempt from.
 type Pin int8
 
 const (
 	// Unpinned replicas were chosen by the cluster, or were released by an operator.
 	Unpinned Pin = iota
-	// Inherited replicas were assigned under Apache Kafka or a release that stored no pins, so an operator
-	// may have chosen them. Only the tasks of brokers move them, as in those releases.
+	// Inherited replicas were assigned under Apache Kafka or a release that stored no pins, so an operator may have
+	// chosen them. They move when a broker is filled or drained, but PlanRepairs leaves them alone.
 	Inherited
-	// Pinned replicas were chosen by an operator. Only a task that an operator has set moves them.
+	// Pinned replicas were chosen by an operator. They move only in a fill or drain that an operator has requested.
 	Pinned
 )
 
@@ -74,6 +78,7 @@ func (p Pins) Of(partition int32) Pin {
 
 // PinRecord returns the record that pins or unpins a partition.
 func PinRecord(topic model.UUID, partition int32, pinned bool) record.Metadata {
+	// Unpinning stores "false" instead of removing the key, because it must also override Inherited.
 	return configRecord(resourcePrefix+topic.String(), pinnedKey(partition), new(strconv.FormatBool(pinned)))
 }
 
@@ -92,7 +97,7 @@ func PinnedTopic(res image.ConfigResource) (topic model.UUID, ok bool) {
 // Tracked reports whether the cluster has started to store pins. Until then, partitions are Inherited.
 func Tracked(img *image.Image) bool { return configsOf(img, clusterResource)[trackedKey] != "" }
 
-// IsTracking reports whether a record is the one that makes Tracked true.
+// IsTracking reports whether r is the record that makes Tracked true.
 func IsTracking(r *record.ConfigRecord) bool {
 	return r.ResourceName == clusterResource && r.Name == trackedKey
 }

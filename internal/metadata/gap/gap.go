@@ -1,13 +1,14 @@
 // Package gap describes the offsets and schema IDs that restores and failovers have skipped. It is pure.
 //
-// A lost cluster has used offsets after its last restore point, and other systems remember them. So a restored
-// partition continues far beyond its end at the point. The offsets in between are a gap: they have no records, and
-// never will. Code that counts records by subtracting offsets uses [List.Count], and code that steps over a number
-// of records uses [List.Move].
+// Say a partition is restored from a backup that ends at offset 100, but the lost cluster had reached 150, and a
+// consumer has stored 150 in its own database. If new records started at 100, that consumer would skip 50 of them. So a
+// restored partition continues far beyond its end at the restore point. The offsets in between are a gap: they have no
+// records, and never will. Code that counts records by subtracting offsets uses [List.Count], and code that steps over
+// a number of records uses [List.Move].
 //
-// A restored topic has its gaps from its first moment in a cluster. Only those of a mirror topic (package mirror)
-// change: it gets the gaps of its source, loses those that a rewind passes, and gets one more in a failover. Gaps are
-// stored in the metadata, because compaction and retention remove their traces from the log. Clients get them with
+// A restored topic is created with its gaps, and they never change. A mirror topic (package mirror) is the exception:
+// it gets the gaps of its source, loses gaps when it is truncated, and gets another gap in a failover. Gaps are stored
+// in the metadata, because compaction and retention remove their traces from the log. Clients get them with
 // [Operation].
 package gap
 
@@ -40,7 +41,8 @@ func (l List) Valid() bool {
 	return true
 }
 
-// Below returns the gaps that remain if the log is truncated to an offset. Less than MinSize of one is no gap.
+// Below returns the gaps that remain if the log is truncated to an offset. A gap that is shortened to less than MinSize
+// is dropped.
 func (l List) Below(offset int64) (below List) {
 	for _, r := range l {
 		r.End = min(r.End, offset)
@@ -60,7 +62,7 @@ func (l List) Count(from, to int64) int64 {
 	return n
 }
 
-// Skip returns the first offset from the given one on that is outside the gaps.
+// Skip returns offset, or the first offset after the gaps if offset is inside a gap.
 func (l List) Skip(offset int64) int64 { return l.Move(offset, 0) }
 
 // Move returns the offset that is n offsets after the given one, or before it for a negative n, without counting the
@@ -70,6 +72,7 @@ func (l List) Move(offset, n int64) int64 {
 		return l.moveBack(offset, n)
 	}
 	for _, r := range l {
+		// Spend n on the offsets before the gap. If n reaches the gap, jump over it at no cost.
 		before := max(0, r.First-offset)
 		if r.End > offset && n >= before {
 			n -= before
@@ -90,8 +93,9 @@ func (l List) moveBack(offset, n int64) int64 {
 	return offset + n
 }
 
-// Lost returns the gap that hides records which a reader has seen, given the offset after the last of them. The last
-// offset of a gap is left out, because the log starts there once the restored records have expired.
+// Lost returns the gap that a reader's position lies inside. position is the offset after the last record that the
+// reader has seen, so the reader has then seen records that were lost with the old cluster. The last offset of a gap
+// does not count, because the log starts there once the restored records have expired.
 func (l List) Lost(position int64) (Range, bool) {
 	for _, r := range l {
 		if r.First < position && position < r.End-1 {
@@ -118,7 +122,7 @@ type Request struct {
 	Topics []string `json:"topics"`
 }
 
-// Response leaves out the topics that have no gaps, and those that the client may not describe.
+// Response has the gaps of the requested topics. It omits a topic that has no gaps or that the client may not describe.
 type Response struct {
 	Topics Topics `json:"topics,omitempty"`
 	// FirstSchemaID is the lowest ID that a schema registry may assign. It is 0 before a restore or a failover.

@@ -12,11 +12,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// A gap is a range of billions of offsets that a restore or failover has skipped. Every broker must know the gaps, or a
+// consumer just before one would seem to lag by billions of records. This file stores them in the metadata log, with
+// one config for each partition, such as ottla.gaps.0=100-5000000000. A restore passes the same configs in CreateTopics
+// to give a new topic its gaps.
+
 // KeyPrefix, followed by a partition, is the key of that partition's gaps.
 const KeyPrefix = "ottla.gaps."
 
-// Gaps are stored as the configs of a topic whose name is invalid (docs/formats/ottla.md). So no tool shows, copies or
-// alters them, and a topic that is undeleted under any name still has them.
+// Gaps are stored as the configs of a topic whose name is invalid (docs/formats/ottla.md), so no tool shows, copies or
+// alters them. That name contains the real topic's ID, so a topic that is undeleted under another name keeps its gaps.
 const (
 	resourcePrefix = "gaps:" // followed by a topic ID, or by schemasName
 
@@ -86,6 +91,7 @@ func (t Topic) Configs() map[string]string {
 			continue
 		}
 		var ranges []string
+		// If the gaps do not all fit, keep the newest.
 		for _, r := range list[max(0, len(list)-maxStored):] {
 			ranges = append(ranges, fmt.Sprintf("%d-%d", r.First, r.End))
 		}
@@ -148,7 +154,8 @@ func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metada
 	return records
 }
 
-// FirstSchemaID returns Response.FirstSchemaID.
+// FirstSchemaID returns the lowest ID that a schema registry may assign, or 0 if the cluster has had no restore or
+// failover.
 func FirstSchemaID(img *image.Image) int {
 	id, _ := strconv.Atoi(img.Config(resource(schemasName))[schemaIDKey])
 	return id

@@ -1,9 +1,10 @@
-// Package history identifies a cluster's history: all that has happened since it was formatted or restored. It is pure.
+// Package history identifies a cluster's history: its life since it was formatted or restored. It is pure.
 //
-// The cluster ID cannot do that, because a container may fix it, and nodes that have lost their disks then form an
-// empty cluster with the same ID. So the first controller of a cluster writes a history ID into the metadata. A restore
-// writes one too, with the history and the point from which it branches. A cluster that Apache Kafka or an earlier
-// release has formed has no such record, and its history ID is its cluster ID.
+// Say a container's configuration fixes the cluster ID, and all nodes lose their disks. They form an empty cluster with
+// the same ID, whose backups must not be taken for newer backups of the lost data. So the first controller of a cluster
+// writes a random history ID into the metadata. A restore also writes a new ID, together with the history and the
+// restore point that it started from. A cluster that Apache Kafka or an earlier release has formed has no such record,
+// and its history ID is its cluster ID.
 //
 // The record is a config of a topic whose name is invalid (docs/formats/backup.md). Apache Kafka and earlier releases
 // replay and snapshot such records, and otherwise ignore them. No client can alter them.
@@ -43,7 +44,8 @@ type History struct {
 	Branch string `json:"branch,omitempty"`
 }
 
-// New returns the history of a cluster that the controller with the given random incarnation ID forms.
+// New returns the history of a new cluster. Its ID is derived from the time and the first controller's incarnation ID,
+// which is random.
 func New(incarnation model.UUID, now time.Time) History {
 	seed := sha256.Sum256(fmt.Appendf(nil, "%s/%d", incarnation, now.UnixNano()))
 	id := model.RandomUUID(rand.NewChaCha8(seed).Uint64)
@@ -53,7 +55,7 @@ func New(incarnation model.UUID, now time.Time) History {
 // Unrecorded returns the history of a cluster whose metadata names none.
 func Unrecorded(cluster model.ClusterID) History { return History{ID: ID(cluster)} }
 
-// Of returns the history of the cluster that has an image.
+// Of returns the history that an image records, or else the history that is derived from the cluster ID.
 func Of(img *image.Image, cluster model.ClusterID) History {
 	var h History
 	if json.Unmarshal([]byte(value(img, historyKey)), &h) != nil {
@@ -71,7 +73,8 @@ func (h History) Record() record.Metadata {
 	return configRecord(historyKey, new(string(text)))
 }
 
-// IsRehearsal reports whether the cluster is the rehearsal of a restore, which must leave other systems alone.
+// IsRehearsal reports whether the cluster was restored only as a test. The original may still be running, so a
+// rehearsal must not write to other systems.
 func IsRehearsal(img *image.Image) bool { return value(img, rehearsalKey) != "" }
 
 // StartRehearsal returns the record that makes a cluster a rehearsal.

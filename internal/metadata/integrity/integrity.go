@@ -1,6 +1,10 @@
-// Package integrity defines the report in which a replica describes which offsets it has, and compares
-// the reports of a partition's replicas. Brokers write the reports, and tools read them to choose the
-// replica that a partition continues with after a loss. The package is pure.
+// Package integrity defines the report in which a replica describes which offsets it has, and compares the reports of a
+// partition's replicas. The package is pure.
+//
+// When no replica is complete, an operator must choose the replica with which the partition continues, and the longest
+// log is not always the best. A log that ends at 100 but has lost offsets 10 to 60 has fewer records than an intact log
+// that ends at 80. A former leader's log may also end in records that a later leader has overwritten. Brokers write the
+// reports, and `ottla topic accept-loss` compares them.
 package integrity
 
 import (
@@ -30,14 +34,15 @@ type Report struct {
 	DirMissing bool `json:"dir_missing,omitempty"`
 }
 
-// OfMissingDir returns the report of a replica whose log directory is missing. Its end is unknown, so
-// offset 0 stands for all that it had.
+// OfMissingDir returns the report of a replica whose log directory is missing. The log's end is unknown, so the report
+// lists offset 0 as lost, in place of all its records.
 func OfMissingDir() Report { return Report{Lost: [][2]model.Offset{{0, 1}}, DirMissing: true} }
 
-// Without returns the report of a replica that also lacks the offsets in [from, to). Applied to all replicas, it keeps
-// offsets that never had records out of a comparison.
+// Without returns a copy of the report in which the offsets in [from, to) are lost too. A caller applies it to all
+// replicas to keep offsets that never had records, such as the range that a restore has skipped, out of a comparison.
 func (in Report) Without(from, to model.Offset) Report {
 	lost := [][2]model.Offset{{from, to}}
+	// Keep only the parts outside the new range. Overlapping ranges would be subtracted twice.
 	for _, r := range in.Lost {
 		if r[0] < from {
 			lost = append(lost, [2]model.Offset{r[0], min(r[1], from)})
@@ -78,7 +83,8 @@ func latestOf(replicas []Report) Report {
 	return slices.MaxFunc(replicas, func(a, b Report) int { return int(a.lastEpoch() - b.lastEpoch()) })
 }
 
-// commonEnd returns the offset up to which this replica's log matches that of latest.
+// commonEnd returns the offset up to which this replica's log matches the log of latest. The logs diverge where latest
+// starts an epoch that this replica has not seen.
 func (in Report) commonEnd(latest Report) model.Offset {
 	// A replica reports only its recent leader epochs, so the first reported epoch cannot show
 	// where an older epoch ends.
@@ -102,14 +108,15 @@ func (in Report) intactWithin(from, to model.Offset) model.Offset {
 	return n
 }
 
-// Surplus returns, for each replica, how many offsets of the partition's latest history it has that
-// the replica with the index chosen lacks.
+// Surplus returns, for each replica, the number of offsets that it has and replicas[chosen] lacks. Continuing with the
+// chosen replica would discard them. Records that a later leader has overwritten do not count.
 func Surplus(replicas []Report, chosen int) []model.Offset {
 	latest := latestOf(replicas)
 	chosenEnd := replicas[chosen].commonEnd(latest)
 	surplus := make([]model.Offset, len(replicas))
 	for i, r := range replicas {
 		end := r.commonEnd(latest)
+		// Count the offsets after the chosen log's end, and then the offsets in its holes.
 		surplus[i] = r.intactWithin(max(chosenEnd, r.Start), end)
 		for _, lost := range replicas[chosen].Lost {
 			surplus[i] += r.intactWithin(max(lost[0], r.Start), min(lost[1], chosenEnd, end))

@@ -34,10 +34,12 @@ func (p Partition) From() int64 {
 	return p.Start
 }
 
-// Records returns the lag. If it is unknown, the caller must not present a sum without it as complete.
+// Records returns the lag. If known is false, the caller must not present a sum that omits this partition as complete.
 func (p Partition) Records() (n int64, known bool) {
 	if p.End < 0 || p.From() < 0 {
+		// A partition that has never had a record has no lag, whichever other offsets are unknown.
 		return 0, p.End == 0
 	}
+	// A restore or failover skips billions of offsets (package gap), which a plain subtraction would count as lag.
 	return p.Gaps.Count(p.From(), p.End), true
 }

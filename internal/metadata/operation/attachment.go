@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 )
 
+// An operation's request is JSON inside a tagged field of a DescribeCluster request, the carrier. A restore sends
+// megabytes of record batches this way, which JSON would have to encode as base64 and parse again. Such data travels as
+// an attachment instead: the field holds the JSON, a zero byte, and then the raw bytes.
+
 // An Attacher is a request that takes bulk data, for which JSON is too slow. The data is valid until the handler
 // returns. Earlier releases reject an attachment, and so does Table.Request.
 type Attacher interface{ Attach(data []byte) }
@@ -68,7 +72,8 @@ func (c *bulkCarrier) AppendTo(dst []byte) []byte {
 	return dst
 }
 
-// forget returns the parts to the caller. A client may still encode a request that was canceled.
+// forget drops the references to the parts, so that the caller may reuse its buffers. The Kafka client may still encode
+// a canceled request after send has returned, which is why the parts have a lock.
 func (c *bulkCarrier) forget() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

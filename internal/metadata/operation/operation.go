@@ -1,5 +1,6 @@
-// Package operation carries the requests that Kafka's protocol lacks, such as those for backups, between
-// clients and brokers and among brokers.
+// Package operation carries the requests that Kafka's protocol lacks, between clients and brokers and among brokers. A
+// tool that starts a backup, for example, has no Kafka request for it, and a separate HTTP port would need its own TLS,
+// authentication and ACLs. This file is the calling side, and table.go the serving side.
 //
 // An operation has a name, and JSON as its request and response. Both travel in feature.OperationTag of a
 // DescribeCluster request, so they pass through any Kafka client, its TLS and its SASL, and the broker's
@@ -56,7 +57,7 @@ func (e *Error) Unwrap() error {
 	return kerr.ErrorForCode(e.Code)
 }
 
-// carrierVersion is the first version of DescribeCluster, which every broker has.
+// carrierVersion is the version of the DescribeCluster request that carries an operation. Every broker has version 0.
 const carrierVersion = 0
 
 // Call runs an operation on a broker. to is a franz-go client (any broker), one of its brokers, or a
@@ -84,6 +85,7 @@ func call(ctx context.Context, to kmsg.Requestor, name string, req any, attachme
 		return err
 	}
 	value, ok := Tagged(&reply.UnknownTags)
+	// The broker has skipped the unknown tag, and has responded to a plain DescribeCluster.
 	if !ok {
 		return fmt.Errorf("%w: it is Apache Kafka or an earlier release of Ottla", ErrUnsupported)
 	}

@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// This file is the serving side of operations, Ottla's own JSON requests inside Kafka's DescribeCluster. A component
+// registers a name such as "backup.start" with Handle, together with the ACL operation that callers need. The broker
+// passes each such request to Table.Serve, which checks that right before it decodes the body and runs the handler. The
+// broker's API layer thus needs no knowledge of individual operations.
+
 // Caller is the client that has sent a request.
 type Caller interface {
 	// May reports whether the ACLs allow the caller an operation on a resource, and audits the decision.
@@ -25,15 +30,15 @@ type Caller interface {
 	Identity() Identity
 }
 
-// An Identity is what a broker has established about a client.
+// An Identity describes an authenticated client.
 type Identity struct {
 	Principal model.Principal
 	Address   netip.Addr
 	ByToken   bool // it has authenticated with a delegation token
 }
 
-// CheckedByHandler, as the right of a handler, means that it needs no right on the cluster, because it
-// checks the rights on the resources that a request names.
+// CheckedByHandler can be passed to Handle in place of a right on the cluster. The table then checks nothing, and the
+// handler must check the caller's rights on the resources that a request names.
 const CheckedByHandler acl.Operation = -1
 
 // Table holds the handlers of a broker. The zero value is empty. Handlers may be added while it serves requests.
@@ -154,6 +159,7 @@ func (t *Table) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 		return nil, ErrUnsupported
 	}
 	value, _ := Tagged(&carrier.UnknownTags)
+	// The buffer lets the handler's goroutine finish after this call has returned.
 	served := make(chan []byte, 1)
 	go func() { served <- t.Serve(ctx, self{}, value) }()
 	select {

@@ -3,7 +3,7 @@
 // go.etcd.io/raft.
 //
 // There are two logs. A leader may write a new topic to its Raft log and fail before any other voter has the entry. The
-// next leader then overwrites the entry, so no broker may have acted on it. The Raft log is therefore private to the
+// next leader then overwrites the entry, so brokers must never act on it. The Raft log is therefore private to the
 // controllers. It may be truncated, and is synced before any response is sent. Only its committed entries are appended
 // to the metadata log, __cluster_metadata-0, as Kafka record batches. Brokers, observers and Kafka's tools see only the
 // metadata log. It is never truncated and needs no sync of its own, because it can be rebuilt from the newest snapshot
@@ -51,7 +51,7 @@
 //	    logs trimmed and older snapshots removed.
 //	Q8  An epoch is written to Kafka's quorum-state before the Raft log, and to
 //	    the Raft log before the metadata log. So an epoch that Apache Kafka leads
-//	    is above those in Ottla's files, and is detected (adopt.go).
+//	    is above all epochs in Ottla's files, and is detected (adopt.go).
 //	Q9  A voter that has lost durable data does not stand for election, and votes
 //	    only as it would have with its log, until it has caught up (refill.go).
 //

@@ -17,9 +17,9 @@ import (
 )
 
 // A voter that grants its vote in term 7, crashes and forgets the vote could vote again, and term 7 could get two
-// leaders. This file stores the term and vote, together with the commit index, the current snapshot and the members.
-// The commit index changes with almost every entry, so the file is overwritten in place and mostly without a sync. It
-// holds two copies, called slots, so that a torn write never destroys the only copy of a vote.
+// leaders. The state file therefore stores the term and vote, together with the commit index, the current snapshot and
+// the members. The commit index changes with almost every entry, so the state file is overwritten in place and mostly
+// without a sync. It holds two copies, called slots, so that a torn write never destroys the only copy of a vote.
 
 // stateName is the file that holds Raft's persistent state. Kafka's quorum-state, in the same
 // directory, is not enough because it has no commit index.

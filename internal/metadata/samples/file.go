@@ -10,6 +10,10 @@ import (
 	"slices"
 )
 
+// The console's charts show a broker's last 24 hours, which a restart would erase just when an operator wants to see
+// what led up to it. The broker therefore saves its Day of samples in the file .ottla_samples, and this file encodes
+// it: a header, each series with its key and one value per minute, and a checksum.
+
 // The layout of the file, which docs/formats/ottla.md describes.
 const (
 	fileVersion = 1
@@ -38,7 +42,8 @@ func (d *Day) Encode(clusterID string) []byte {
 	return binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data))
 }
 
-// Decode is the inverse of Encode. The file of another cluster gives an empty Day: `rm -r DIR/*` leaves it behind.
+// Decode is the inverse of Encode. For the file of another cluster it returns an empty Day and no error. That case is
+// ordinary, because clearing a directory with `rm -r DIR/*` leaves the hidden file behind.
 func Decode(data []byte, clusterID string) (Day, error) {
 	end := len(data) - crc32.Size
 	switch {

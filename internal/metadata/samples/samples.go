@@ -1,8 +1,9 @@
-// Package samples holds the last day of the figures that the console draws as charts. It is pure.
+// Package samples holds the last day of the figures that the console draws as charts, so that an operator can see last
+// night's traffic or lag without a monitoring system. It is pure.
 //
-// Each broker adds a value per minute to each series of its Day. Minutes are those of Unix time, so the console can
-// combine the series that it gets from all brokers through Operation. A minute in which a broker did not run, or did not
-// know a figure, is Missing, and never 0.
+// Each broker adds a value per minute to each series of its Day. All brokers count minutes in Unix time, so the console
+// can combine the series that it gets from them through Operation. A minute in which a broker did not run, or did not
+// know a figure, is Missing and never 0, so that an outage does not look like an idle period.
 //
 // A Day takes less than 1 MB, in memory and encoded, because it limits the number of its series.
 package samples
@@ -36,7 +37,8 @@ func (m Minute) Time() time.Time { return time.Unix(int64(m)*60, 0) }
 // slot returns the index of m in a ring.
 func (m Minute) slot() int { return int((m%PerDay + PerDay) % PerDay) }
 
-// Kind is what a series measures. The numbers are stored, and sent between releases.
+// Kind identifies the quantity that a series measures. The numbers are stored and sent between nodes, so they must not
+// change.
 type Kind uint8
 
 // The kinds of series. Rates are per second, and latencies in seconds.
@@ -124,11 +126,11 @@ func (d *Day) Add(at Minute, values map[Key]float64) {
 	}
 }
 
-// isValid is false for NaN too.
+// isValid reports whether a value can be stored as a sample. NaN fails both comparisons.
 func isValid(value float64) bool { return value >= 0 && value <= math.MaxFloat32 }
 
-// moveTo makes a minute the latest one, and clears the slots in between. They hold the values of a day ago or, if the
-// clock was set back, values that would now be in the future.
+// moveTo makes at the latest minute, and clears the slots between it and the previous latest minute. They hold the
+// values of a day ago or, if the clock was set back, values that would now be in the future.
 func (d *Day) moveTo(at Minute) {
 	first := min(d.last+1, at)
 	last := min(max(d.last, at), first+PerDay)
@@ -163,6 +165,7 @@ func (d *Day) selectSeries(values map[Key]float64) {
 	kept := make(map[Key]*ring, len(d.series))
 	counts := make(map[Kind]int)
 	for _, key := range keys {
+		// A series without a sample for a whole day, such as a deleted group's, is dropped too.
 		if peaks[key] == Missing || counts[key.Kind] == key.Kind.maxSeries() {
 			continue
 		}
@@ -177,7 +180,7 @@ func (d *Day) selectSeries(values map[Key]float64) {
 
 func missing(count int) []float32 { return slices.Repeat([]float32{Missing}, count) }
 
-// Read returns count values of a series, of which the final one is for the minute last.
+// Read returns the values of a series for the count minutes up to and including last, oldest first.
 func (d *Day) Read(key Key, last Minute, count int) []float32 {
 	values := missing(count)
 	r := d.series[key]

@@ -51,10 +51,10 @@ type Mark struct {
 	Cause     string `json:"cause"`
 }
 
-// Marks are by topic.
+// Marks maps topic names to their marks.
 type Marks map[string]Mark
 
-// Describe returns the cause and the way on.
+// Describe returns a message for users, with the cause and the command that helps.
 func (m Mark) Describe(topic string) string {
 	text := fmt.Sprintf("topic %s is out of date: connector %q ", topic, m.Connector)
 	table := fmt.Sprintf("the table %q", m.Namespace+"."+m.Table)
@@ -67,7 +67,7 @@ func (m Mark) Describe(topic string) string {
 	return text + "has not yet repaired " + table + "; `ottla connect status` shows the state of the repair"
 }
 
-// Stored returns the mark as the metadata log has it.
+// Stored returns the mark's encoding in the metadata log.
 func (m Mark) Stored() string {
 	text, _ := json.Marshal(m) // strings always encode
 	return string(text)
@@ -102,6 +102,8 @@ func Records(img *image.Image, changes Marks) (records []record.Metadata) {
 		records = append(records, r)
 	}
 	stored := storedMarks(img)
+	// Deleting a topic leaves its mark, which applies again after an undelete. Obsolete marks are therefore removed
+	// here, a limited number with each change.
 	for _, key := range slices.Sorted(maps.Keys(stored)) {
 		if trash.Gone(img, topicID(key)) && len(records) < MaxChanges {
 			set(key, nil)

@@ -1,5 +1,6 @@
-// Package status defines the requests and responses with which tools inspect tiered storage. They
-// are operations (package operation) that each broker answers for the partitions that it leads, so a
+// Package status defines the requests and responses with which tools inspect tiered storage, for example to find out
+// why a partition's uploads have stopped and its disk is filling. Only a partition's leader uploads, and knows that
+// state. Each broker therefore serves these operations (package operation) for the partitions that it leads, and a
 // caller sends them to all brokers and merges the responses. The package has only types.
 package status
 
@@ -42,7 +43,7 @@ type Partition struct {
 	// including the active one. PendingAgeMs is the age of the oldest such record, or 0.
 	PendingBytes int64 `json:"pending_bytes"`
 	PendingAgeMs int64 `json:"pending_age_ms"`
-	// NewReplicaBytes is what a new replica would copy from the leader.
+	// NewReplicaBytes is the number of bytes that a new replica would copy from the leader.
 	NewReplicaBytes int64 `json:"new_replica_bytes"`
 
 	CopyDisabled bool `json:"copy_disabled,omitempty"` // remote.log.copy.disable
@@ -59,8 +60,8 @@ type CheckResponse struct {
 	// DeleteError is set if the credentials may not delete, and UploadsError if unfinished uploads cannot be listed.
 	DeleteError  string `json:"delete_error,omitempty"`
 	UploadsError string `json:"uploads_error,omitempty"`
-	// Checked is the number of partitions whose objects were all looked for. Unchecked counts the
-	// others, and Error is the reason for the first of them.
+	// Checked is the number of partitions for which every object was looked up. Unchecked counts the remaining
+	// partitions, and Error is the reason why the first of them was not checked.
 	Checked   int    `json:"checked"`
 	Unchecked int    `json:"unchecked"`
 	Error     string `json:"error,omitempty"`

@@ -7,6 +7,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// When a deleted topic is undeleted, its partitions need leaders again, and not every log that a broker has kept will
+// do. Say a partition had the replicas 1, 2 and 3, and 3 was lagging at the deletion. If only broker 3 is running now,
+// electing it would silently drop acknowledged records. NewPlan compares the ISR at the deletion with the logs that the
+// brokers report, and fails instead, naming a broker to start. The controller turns the plan into metadata records.
+
 // Holder is a broker's report of the logs that it keeps of one deleted topic.
 type Holder struct {
 	Broker model.NodeID      `json:"broker"`
@@ -14,7 +19,7 @@ type Holder struct {
 	Copies []Copy            `json:"copies"`
 }
 
-// Copy is a kept log.
+// Copy describes the log of one partition that a broker has kept.
 type Copy struct {
 	Partition int32        `json:"partition"`
 	Dir       model.UUID   `json:"dir"`
@@ -33,7 +38,7 @@ type Start struct {
 	Dirs      map[model.NodeID]model.UUID // of the replicas that have a copy
 }
 
-// Plan is the way in which a topic comes back.
+// Plan has the leaders and ISRs with which a deleted topic is restored.
 type Plan struct {
 	Starts []Start // by partition number
 	// Warnings name the records that may be missing, as they could be after a broker's failure.
@@ -64,6 +69,9 @@ func NewPlan(partitions []Partition, holders []Holder) (Plan, error) {
 		}
 		plan.Starts = append(plan.Starts, start)
 	}
+
+	// A topic is restored whole or not at all. Losses that an ordinary broker failure could also have caused are only
+	// warnings.
 	if len(lacking) > 0 {
 		return Plan{}, lackingError(lacking, partitions[lacking[0]], holders)
 	}
@@ -96,7 +104,8 @@ func startOf(p Partition, number int32, copies map[replica]Copy) Start {
 			continue
 		}
 		start.Dirs[id] = c.Dir
-		// A sole replica would have led with the same doubt if the topic had not been deleted.
+		// A log that may have lost records does not qualify, unless it is the partition's only replica, which would
+		// also have gone on leading if the topic had not been deleted.
 		if !slices.Contains(p.InSync, id) || c.Suspect && len(p.Replicas) > 1 {
 			continue
 		}

@@ -13,7 +13,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// This file builds the metadata records that change an entry.
+// This file builds the metadata records with which the controller creates, changes and removes an Entry, the
+// description of a deleted topic that can still be undeleted. Deleting "orders" removes its configs, replicas and
+// epochs from the metadata, so Keep first copies them into the entry. An entry is stored as the configs of the resource
+// "deleted:TOPIC-ID", so every change is a list of ConfigRecords.
 
 // restoredPeriod is how long an entry stays after its topic has come back. Each partition needs a leader
 // once within that time to end its open transactions.
@@ -30,14 +33,16 @@ func Keep(img *image.Image, t *image.Topic, now time.Time, period time.Duration)
 		values[configPrefix+key] = value
 	}
 	text, _ := json.Marshal(layoutOf(t)) // numbers cannot fail to encode
+	// The partitions of a large topic do not fit in one config value.
 	for i, piece := range slices.Collect(slices.Chunk(text, record.MaxString)) {
 		values[partitionsPrefix+strconv.Itoa(i)] = string(piece)
 	}
+	// A topic that was undeleted before may still have an entry, whose keys must not survive.
 	return replace(t.ID, img.Config(resource(t.ID)), values)
 }
 
-// KeepRole returns the records that add a topic's relation to another cluster (package mirror) to a new entry. As part
-// of the entry it ends with that, whichever release removes it.
+// KeepRole returns the records that add a topic's mirror state, such as read-only (package mirror), to a new entry. The
+// state is stored inside the entry, so that even a release that does not know it removes it with the entry.
 func KeepRole(id model.UUID, role map[string]string) []record.Metadata {
 	values := make(map[string]string, len(role))
 	for key, value := range role {
@@ -50,6 +55,7 @@ func layoutOf(t *image.Topic) layout {
 	l := layout{Version: layoutVersion}
 	for _, p := range t.Partitions() {
 		inSync := p.ISR
+		// With an empty ISR, the eligible leader replicas have all committed records (KIP-966).
 		if len(inSync) == 0 {
 			inSync = p.ELR
 		}
@@ -73,6 +79,7 @@ func (e Entry) Remove() []record.Metadata { return replace(e.ID, e.values, nil) 
 // Restore returns the records that mark the entry as restored under a name.
 func (e Entry) Restore(name string, now time.Time) []record.Metadata {
 	values := maps.Clone(e.values)
+	// The topic has its configs and mirror state again. The outcomes of transactions stay for its leaders.
 	maps.DeleteFunc(values, func(key, _ string) bool {
 		return strings.HasPrefix(key, configPrefix) || strings.HasPrefix(key, rolePrefix)
 	})
@@ -87,7 +94,7 @@ func (e Entry) AddOutcome(producer int64, o Outcome) []record.Metadata {
 	return replace(e.ID, nil, map[string]string{outcomeKey(producer): string(text)})
 }
 
-// replace returns the records that turn the old values of an entry into the new ones.
+// replace returns the records that change an entry's keys from old to values.
 func replace(id model.UUID, old, values map[string]string) []record.Metadata {
 	res := resource(id)
 	var recs []record.Metadata

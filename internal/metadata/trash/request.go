@@ -6,6 +6,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file defines the messages for deleted topics that can still be restored. They travel in two hops. For `ottla
+// topic undelete orders`, the client sends an UndeleteRequest to any broker. Only the brokers know which logs still
+// exist, so that broker collects their reports, and sends them to the controller in a Change. The controller then
+// creates the topic again.
+
 // The operations that clients call on any broker (package operation).
 const (
 	ListOperation     = "topic.deleted"  // ListRequest, ListResponse
@@ -16,11 +21,11 @@ const (
 // ListRequest asks for the deleted topics that the caller may describe.
 type ListRequest struct {
 	Names []string `json:"names,omitempty"` // none means all
-	// Brief skips the question to all brokers, so that Bytes and Problem stay empty.
+	// Brief skips querying all brokers for their logs, so Bytes and Problem stay empty.
 	Brief bool `json:"brief,omitempty"`
 }
 
-// ListResponse lists deleted topics by name, and those of the same name by the time of their deletion.
+// ListResponse lists deleted topics, sorted by name and then by the time of their deletion.
 type ListResponse struct {
 	Topics []Deleted `json:"topics"`
 }
@@ -52,7 +57,7 @@ type UndeleteResponse struct {
 	Warnings   []string `json:"warnings,omitempty"`
 }
 
-// EraseRequest asks to end the undelete period of the deleted topics that have a name.
+// EraseRequest asks to delete for good, before their deadline, the deleted topics with the given name.
 type EraseRequest struct {
 	Name string `json:"name"`
 	ID   string `json:"id,omitempty"` // selects one of them
@@ -78,7 +83,8 @@ type Undelete struct {
 	Holders []Holder  `json:"holders"`
 }
 
-// Ended is the action that records the outcome of a transaction.
+// Ended is the action that records the outcome of a transaction whose marker cannot be written to the deleted topic.
+// After an undelete, the leaders use it to end the transaction.
 type Ended struct {
 	Producer int64   `json:"producer"`
 	Outcome  Outcome `json:"outcome"`

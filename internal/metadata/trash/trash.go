@@ -1,5 +1,6 @@
-// Package trash describes the deleted topics that can still be brought back, and decides from which
-// replicas they come back. It is pure.
+// Package trash describes the deleted topics that can still be brought back, and decides from which replicas they come
+// back. It is pure. In Apache Kafka, deleting the wrong topic destroys its records. In Ottla the topic disappears for
+// clients in the same way, but `ottla topic undelete` can restore it within ottla.topic.undelete.ms.
 //
 // When the controller deletes a topic, it writes an entry with the topic's configs, replicas and epochs in
 // the same batch of metadata records. While the entry exists, brokers keep the topic's logs and
@@ -164,7 +165,7 @@ func Changed(d *image.Delta) bool {
 // Configs returns the topic's config overrides at the deletion. A restored entry has none.
 func (e Entry) Configs() map[string]string { return e.valuesUnder(configPrefix) }
 
-// Role returns what KeepRole has stored. A restored entry has nothing.
+// Role returns the topic's mirror state at the deletion, as stored by KeepRole. It is empty for a restored entry.
 func (e Entry) Role() map[string]string { return e.valuesUnder(rolePrefix) }
 
 func (e Entry) valuesUnder(prefix string) map[string]string {
@@ -197,7 +198,8 @@ func (e Entry) Partitions() ([]Partition, error) {
 	return l.Partitions, nil
 }
 
-// Outcome returns how the first transaction of a producer ended after the deletion.
+// Outcome returns the first outcome that was recorded for a producer after the deletion. Only that transaction can be
+// open in the topic's logs.
 func (e Entry) Outcome(producer int64) (o Outcome, ok bool) {
 	text, ok := e.values[outcomeKey(producer)]
 	if !ok {
