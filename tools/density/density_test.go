@@ -103,7 +103,7 @@ func TestWrappingFitsLinesAndKeepsTheirMeaning(t *testing.T) {
 
 func TestOnlyGeneratedFilesAreSkipped(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := run([]string{dir}, false); err == nil {
+	if _, err := run([]string{dir}, nil); err == nil {
 		t.Error("a directory without Go files passed")
 	}
 	const packed = "package a\n\nvar a, b = 1, 2\n"
@@ -115,7 +115,7 @@ func TestOnlyGeneratedFilesAreSkipped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	findings, err := run([]string{dir}, false)
+	findings, err := run([]string{dir}, nil)
 	if err != nil || len(findings) != 1 || filepath.Base(findings[0].path) != "a_test.go" {
 		t.Errorf("got %v, %v", findings, err)
 	}

@@ -60,7 +60,12 @@ func argumentList(call *ast.CallExpr, inHeader bool) list {
 	if !inHeader && message >= 0 && l.items[message].to-l.items[message].from > wideItem {
 		l.message = message + 1
 	}
-	// Arguments that alternate between a name and a value, as those of slog do, stay in pairs.
+	if logged := logMessage(call); logged >= 0 {
+		l.items = logItems(call, l.items, logged)
+		l.message = min(l.message, logged+1)
+		return l
+	}
+	// Arguments that alternate between a name and a value stay in pairs.
 	first := len(call.Args)
 	for first-2 >= l.message && isName(call.Args[first-2]) {
 		first -= 2
@@ -75,10 +80,23 @@ func argumentList(call *ast.CallExpr, inHeader bool) list {
 	return l
 }
 
+// logItems joins each key after the message of a slog call with its value. A slog.Attr between the pairs has no key.
+func logItems(call *ast.CallExpr, arguments []span, message int) (items []span) {
+	for i := 0; i < len(arguments); i++ {
+		item := arguments[i]
+		if i > message && i+1 < len(arguments) && isName(call.Args[i]) {
+			i++
+			item.to = arguments[i].to
+		}
+		items = append(items, item)
+	}
+	return items
+}
+
 // isName reports whether expr is a short string literal of one word.
 func isName(expr ast.Expr) bool {
 	literal, ok := expr.(*ast.BasicLit)
-	return ok && isString(literal) && len(literal.Value) <= maxName && !strings.ContainsAny(literal.Value, " =")
+	return ok && isString(literal) && len(literal.Value) <= maxName && !strings.ContainsAny(literal.Value, " =\n")
 }
 
 func isString(expr ast.Expr) bool { return leadingString(expr) != nil }
@@ -134,7 +152,11 @@ func (l list) fitsOneLine(s *source, line int) bool {
 	return s.line(l.close) == line && s.indent(line)+tabColumns+s.width(l.open, l.close) <= maxColumns
 }
 
+// isWide reports whether the items get a line each. Arguments never do: refill would take them for a deliberate list.
 func (l list) isWide() bool {
+	if _, isCall := l.node.(*ast.CallExpr); isCall {
+		return false
+	}
 	total := 0
 	for _, item := range l.items {
 		total += int(item.to - item.from)

@@ -1,7 +1,7 @@
 // Command density reports Go code that packs too much into one line. It checks every hand-written
 // Go file below the given paths, whatever its module or build tags.
 //
-//	density [-fix] PATH...
+//	density [-fix | -refill] PATH...
 //
 // The rules are:
 //
@@ -14,6 +14,10 @@
 //
 // There is no way to exempt a line or a file. With -fix, density first wraps long lines. It does not
 // split statements, because that can change the order of evaluation.
+//
+// Wrapping fills the lines of a call: the arguments start on its first line, and the closing parenthesis follows the
+// last argument. Calls that are spread over more lines are refilled too, unless they contain a comment or list items of
+// one kind, such as options. With -refill, density does only that, which changes no token but trailing commas.
 package main
 
 import (
@@ -27,10 +31,21 @@ import (
 	"strings"
 )
 
+// A fixer returns a file with other line breaks. A nil fixer leaves files as they are.
+type fixer func(*source) (*source, error)
+
 func main() {
-	fix := flag.Bool("fix", false, "wrap long lines before checking")
+	wraps := flag.Bool("fix", false, "wrap long lines and refill calls before checking")
+	refills := flag.Bool("refill", false, "only refill calls before checking")
 	flag.Parse()
-	findings, err := run(flag.Args(), *fix)
+	var fix fixer
+	switch {
+	case *wraps:
+		fix = wrap
+	case *refills:
+		fix = refill
+	}
+	findings, err := run(flag.Args(), fix)
 	for _, f := range findings {
 		fmt.Fprintln(os.Stdout, f)
 	}
@@ -43,7 +58,7 @@ func main() {
 	}
 }
 
-func run(roots []string, fix bool) ([]finding, error) {
+func run(roots []string, fix fixer) ([]finding, error) {
 	paths, err := goFiles(roots)
 	if err != nil {
 		return nil, err
@@ -83,7 +98,7 @@ func goFiles(roots []string) ([]string, error) {
 	return paths, nil
 }
 
-func checkFile(path string, fix bool) ([]finding, error) {
+func checkFile(path string, fix fixer) ([]finding, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
@@ -95,8 +110,8 @@ func checkFile(path string, fix bool) ([]finding, error) {
 	if ast.IsGenerated(src.file) {
 		return nil, nil
 	}
-	if fix {
-		if src, err = wrap(src); err != nil {
+	if fix != nil {
+		if src, err = fix(src); err != nil {
 			return nil, err
 		}
 	}

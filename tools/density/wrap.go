@@ -28,10 +28,20 @@ type split struct {
 	edits    []edit
 }
 
-// wrap breaks the long lines and packed blocks of a file, and formats the result.
+// wrap breaks the long lines and packed blocks of a file, and formats the result. It first opens each long call into a
+// stair, which gives nested calls the most room, and then refills the stairs.
 func wrap(s *source) (*source, error) {
+	s, err := rewrite(s, wrapOnce)
+	if err != nil {
+		return nil, err
+	}
+	return refill(s)
+}
+
+// rewrite applies the edits of a pass and formats the file, until the pass changes nothing.
+func rewrite(s *source, pass func(*source) []edit) (*source, error) {
 	for range maxPasses {
-		edits := wrapOnce(s)
+		edits := pass(s)
 		if len(edits) == 0 {
 			break
 		}
