@@ -22,7 +22,7 @@ internal/kafka/txnlog internal/security/acl internal/security/token internal/tex
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
 internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
-internal/client/apply/plan internal/client/apply/manifest
+internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
