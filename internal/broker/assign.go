@@ -25,10 +25,12 @@ const (
 	maxAssignPause = 10 * time.Second
 )
 
-// assigner reports the log directories of this node's replicas to the controller when they differ
-// from the metadata (AssignReplicasToDirs, KIP-858). The controller needs them to know which
-// replicas go offline when a log directory fails. The assigner runs a goroutine only while
-// assignments are pending.
+// assigner tells the controller which log directory each of this node's replicas is in (AssignReplicasToDirs, KIP-858).
+// When a disk fails, the broker's heartbeat names only the directory's ID. If the metadata placed orders-0 on the other
+// disk, the controller would leave the dead replica as that partition's leader.
+//
+// The assigner compares each replica with the metadata whenever the partition changes, and sends the differences in
+// batches. It runs a goroutine only while assignments are pending.
 type assigner struct {
 	b *Broker
 
@@ -37,21 +39,24 @@ type assigner struct {
 	running bool
 }
 
-// check compares a partition's actual log directory with the one in the metadata, and queues an
-// assignment if they differ. It is called by the metadata goroutine.
+// check compares a partition's actual log directory with the directory in the metadata, and queues an assignment if
+// they differ. The caller holds Broker.applying.
 func (a *assigner) check(p *Partition, part *image.Partition) {
 	log := p.Log()
 	if log == nil || log.LogDir() == nil || !a.b.reportsDirs() {
 		return
 	}
 	want := log.LogDir().ID()
-	if p.ineligible(part) { // the replica has lost records; see repair.go
+	// A replica that has lost records reports its directory as lost. The controller then removes it from the ISR and
+	// does not elect it until it has been repaired (repair.go).
+	if p.ineligible(part) {
 		want = model.DirLost
 	}
 	if id, _ := a.b.assigned(part); id != want {
 		a.enqueue(p, want)
 		return
 	}
+	// The metadata is right, so an assignment that is still queued is obsolete.
 	a.mu.Lock()
 	delete(a.want, p.id())
 	a.mu.Unlock()
@@ -92,6 +97,7 @@ func (a *assigner) run() {
 			backoff.Reset()
 			continue
 		}
+		// Wait fails only at shutdown, which the next take notices.
 		_ = backoff.Wait(a.b.ctx)
 	}
 }
@@ -137,8 +143,8 @@ func (a *assigner) send(batch map[model.TopicIDPartition]model.UUID) (complete b
 				switch code := kerr.ErrorForCode(p.ErrorCode); code {
 				case nil, kerr.UnknownTopicID, kerr.UnknownTopicOrPartition, kerr.NotLeaderForPartition,
 					kerr.InvalidRequest:
-					// The assignment was accepted, or it is obsolete and a metadata update will
-					// follow.
+					// The assignment was accepted, or it is obsolete and a metadata update will follow. Keep the entry
+					// if another directory was queued while the request was in flight.
 					if a.want[tp] == model.UUID(d.ID) {
 						delete(a.want, tp)
 					}
@@ -152,6 +158,7 @@ func (a *assigner) send(batch map[model.TopicIDPartition]model.UUID) (complete b
 	return complete, err
 }
 
+// request groups the assignments by log directory and then by topic, as the protocol nests them.
 func (a *assigner) request(batch map[model.TopicIDPartition]model.UUID) *kmsg.AssignReplicasToDirsRequest {
 	type place struct{ logDir, topic model.UUID }
 	parts := make(map[place][]int32)

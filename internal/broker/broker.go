@@ -45,8 +45,8 @@ type Controller interface {
 	Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
-// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, AddGroupProgress, Applied, Reconfigured, Progress and
-// Metrics are optional; all other fields are required.
+// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, AddGroupProgress, Applied, Reconfigured, Progress,
+// Metrics, CutOff and Clock are optional; all other fields are required.
 type Config struct {
 	NodeID     model.NodeID
 	Settings   *config.Config
@@ -55,7 +55,8 @@ type Config struct {
 	Offline    []OfflineLogDir   // entries of log.dirs that could not be opened
 	Codecs     *batch.Codecs     // shared by the node
 	Controller Controller
-	// CutOff, if not nil, reports whether the broker's lease has expired. It is called for every write.
+	// CutOff, if not nil, reports whether the broker has been out of contact with the controllers for so long that its
+	// lease to accept writes has expired. It is called for every write.
 	CutOff func() bool
 	// Dial connects to another broker's inter-broker listener. It may be nil if there are no other
 	// brokers.
@@ -69,17 +70,18 @@ type Config struct {
 	// that did not keep tombstones for other replicas.
 	FirstRun bool
 
-	// Operations serves the operations that this broker sends to itself; see Peer.
+	// Operations serves Ottla's own requests (package operation) when this broker sends one to itself; see Peer.
 	Operations kmsg.Requestor
 
 	// Machines maps each internal topic that stores coordinator state to the constructor of its
 	// state machine.
 	Machines map[string]func() coord.Machine
 
-	// Effect performs an effect of the coordinator of tp that the broker does not know, and reports
-	// whether it knows it. It must not block.
+	// Effect is called when the coordinator of tp requests a side effect that this package does not implement. It
+	// reports whether it has recognized the effect, and must not block.
 	Effect func(tp model.TopicPartition, epoch model.Epoch, effect any) bool
-	// AddGroupProgress adds the progress of groups that do not commit offsets to their summaries.
+	// AddGroupProgress adds the positions of share groups, which commit no offsets, to their summaries for the lag
+	// metrics.
 	AddGroupProgress func(ctx context.Context, groups []group.Summary)
 
 	// Txns, if not nil, receives transaction verification requests instead of the real transaction
@@ -97,7 +99,11 @@ type Config struct {
 	Progress func(open, total int)
 }
 
-// Broker is the state of one broker. Create it with New, then call Load once.
+// Broker is the state of one broker: the replicas on this node, and the components that work on them. Create it with
+// New, then call Load with the first metadata image, and Apply with each later one (metadata.go).
+//
+// To follow a record through the package, start at write.go for a producer, read.go for a consumer and fetcher.go for a
+// follower. features.go connects the code that recovers from failures.
 type Broker struct {
 	cfg Config
 
@@ -238,6 +244,7 @@ func New(cfg Config) *Broker {
 	}
 	b.coord.machines = cfg.Machines
 	b.coord.shards = make(map[model.TopicPartition]*shard)
+	// Start with empty snapshots, so that readers need no nil check before Load.
 	b.image.Store(image.Empty())
 	b.topics.Store(new(table))
 	b.wireFeatures()
@@ -266,6 +273,8 @@ func (b *Broker) SetEpoch(e model.BrokerEpoch) {
 	if b.epoch.Swap(int64(e)) == int64(e) {
 		return
 	}
+	// Each log directory records which incarnation uses it. After a crash, the next registration presents that epoch to
+	// show that the broker has lost nothing, and its replicas stay eligible to lead (KIP-966).
 	for _, f := range b.cfg.LogDirs {
 		if err := f.Start(e); err != nil {
 			b.cfg.Log.Warn(
@@ -296,6 +305,7 @@ func (b *Broker) TopicByID(id model.UUID) *Topic {
 // Close flushes and closes all logs and log directories, so that the next start needs no recovery.
 // Failed log directories are only released. No request may be in flight.
 func (b *Broker) Close() error {
+	// Stop everything that may still use a log before the logs are closed.
 	b.stopCoordinators()
 	b.cancel()
 	b.peers.close()

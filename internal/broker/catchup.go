@@ -11,9 +11,14 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// An eligible replica that cannot restore its lost records may still be the only one with the newest
-// records. While the partition has no leader, the complete replicas copy those from it. An operator
-// who accepts the loss then need not choose between old records and new ones.
+// Say replica A has offsets 0 to 999 but has lost 100 to 199 to corruption, and replica B is intact but had left the
+// ISR at offset 800. The partition has no leader: A is eligible but incomplete, and B is not eligible. If A cannot
+// restore its lost records, an operator would have to give up either 100 to 199 by choosing A, or 800 to 999 by
+// choosing B.
+//
+// While a partition has no leader, its complete replicas therefore copy the newer records from the incomplete, eligible
+// ones. Electing B then loses nothing. The copy runs in the replica's repair goroutine (repair.go), and does not make B
+// eligible.
 
 // awaitedReplicas returns the replicas of a leaderless partition that could lead if they were complete.
 func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
@@ -22,6 +27,7 @@ func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 	}
 	eligible := slices.Concat(part.ISR, part.ELR, part.LastKnownELR)
 	for i, id := range part.Replicas {
+		// A replica announces that it has lost records by reporting its log directory as lost.
 		incomplete := i < len(part.Dirs) && part.Dirs[i] == model.DirLost
 		if incomplete && contains(eligible, id) {
 			awaited = append(awaited, id)
@@ -30,13 +36,15 @@ func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 	return awaited
 }
 
-// mayCatchUp reports whether the partition waits for other replicas, which may be ahead of this one.
+// mayCatchUp reports whether the partition has no leader because it waits for other, incomplete replicas, which may
+// have newer records than the local replica.
 func (p *Partition) mayCatchUp() bool {
 	awaited := p.Role().awaited
 	return len(awaited) > 0 && !contains(awaited, p.self)
 }
 
-// catchUp makes one attempt to extend the log, which is complete, from an awaited replica.
+// catchUp makes one attempt to extend the local log, which must be complete, from one of the replicas that the
+// partition waits for. It reports whether the log has grown.
 func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 	if !r.p.mayCatchUp() {
 		return false, nil
@@ -57,13 +65,16 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 	return false, err
 }
 
-// extend appends the result of one fetch from the source. It never truncates, because the source's
-// history is in doubt. The log rejects the batches once this node has seen an election after the given epoch.
+// extend appends the result of one fetch from the source replica. Unlike a follower it never truncates, because the
+// source has lost records and is no authority on the log's history. The log rejects the batches once this node has seen
+// an election after the given epoch.
 func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch) error {
 	end := log.EndOffset()
 	lastEpoch, known := log.EpochOf(end - 1)
 	if !known {
-		if end > log.StartOffset() { // nothing could show that the logs have the same history
+		// Without the epoch of the last local record, the source cannot check that both logs have the same history.
+		// Only an empty log needs no such check.
+		if end > log.StartOffset() {
 			return storage.ErrMisfit
 		}
 		lastEpoch = model.NoEpoch
@@ -73,6 +84,8 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 	if err := r.verifyRest(source, end, rule); err != nil {
 		return err
 	}
+
+	// This fetch carries lastEpoch, so it fails if the logs diverge.
 	fetched, err := r.fetchPartition(source, end, lastEpoch)
 	if err != nil {
 		return err
@@ -84,19 +97,22 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 	if err := r.p.noteCopy(log, fetched.RecordBatches, end, noEnd); err != nil {
 		return err
 	}
+
+	// Append the batches as a follower would.
 	follower := followed{p: r.p, epoch: epoch, fetchOffset: end}
 	var written sync.WaitGroup
 	follower.append(fetched.RecordBatches, make([]storage.Append, count), &written, false)
 	written.Wait()
-	r.p.follow(epoch, model.NoOffset, model.Offset(fetched.LogStartOffset)) // deleted records stay deleted
+	// Adopt the source's log start offset, so that deleted records stay deleted. The high watermark does not move.
+	r.p.follow(epoch, model.NoOffset, model.Offset(fetched.LogStartOffset))
 	return follower.err
 }
 
-// verifyRest returns an error unless the source's log can be copied from an offset to its end. A part
-// of it could have the records of a transaction without their abort marker. The next call resumes
-// where this one stopped.
+// verifyRest returns an error unless the source's log can be copied from an offset to its end. Copying only a part
+// could bring the records of a transaction without their abort marker. The next call resumes where this call stopped.
 func (r *repair) verifyRest(source model.NodeID, from model.Offset, rule catchUpRule) error {
 	v, ok := r.copyable[source]
+	// Earlier progress counts only in the same leader epoch, and only if it includes the requested offset.
 	if !ok || v.epoch != rule.maxEpoch || from < v.from || from > v.to {
 		v = &verified{epoch: rule.maxEpoch, from: from, to: from}
 		r.copyable[source] = v
@@ -115,14 +131,15 @@ func (r *repair) verifyRest(source model.NodeID, from model.Offset, rule catchUp
 	}
 }
 
-// catchUpRule decides which batches a replica may copy from one that does not lead.
+// catchUpRule decides which batches a replica may copy from another replica that is not the leader.
 type catchUpRule struct {
 	// minEpoch is the log's latest epoch. If the replica has led since its last record, later records of
 	// older epochs were never committed.
 	minEpoch model.Epoch
 	// maxEpoch is the partition's leader epoch, as far as this node knows.
 	maxEpoch model.Epoch
-	// gaps is set if compaction cannot have removed a tombstone or marker that the replica needs.
+	// gaps allows batches with missing offsets. It is set if the source's compaction cannot have removed a tombstone or
+	// marker that the local replica needs.
 	gaps bool
 }
 

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// Say a TxnOffsetCommit is delayed in the network, and arrives after its transaction was aborted. Appending its offsets
+// would open a transaction in __consumer_offsets that no marker ever ends. The broker therefore asks the transaction
+// coordinator first, as hold.go does for produced records.
+
 // CommitTxn passes a TxnOffsetCommit to the group coordinator once the group's __consumer_offsets
 // partition is known to be part of the transaction (KIP-890). From version 5 the partition is added
 // to the transaction. In earlier versions it is only verified, and only if verify is set. CommitTxn
@@ -38,10 +42,13 @@ func (b *Broker) commitTxn(
 		s.DoTxn(req, who, uint64(producer.Unchecked), done)
 		return
 	}
+	// The guard identifies this verification attempt. If a marker reaches the log before the offsets do, the log
+	// rejects the guard with ErrUnverified.
 	decide := func(g producer.Guard) {
 		s.DoTxn(req, who, uint64(g), func(resp kmsg.Response, err error) {
 			if errors.Is(err, producer.ErrUnverified) && tries > 1 {
-				go b.commitTxn(req, verify, who, tries-1, done) // commitTxn may block
+				// commitTxn may block, so it must not run in the coordinator's callback.
+				go b.commitTxn(req, verify, who, tries-1, done)
 				return
 			}
 			done(resp, err)
@@ -54,6 +61,7 @@ func (b *Broker) commitTxn(
 		done(nil, err)
 		return
 	case open:
+		// The transaction is already open in this log, so it has been verified and needs no guard.
 		decide(0)
 		return
 	}

@@ -11,10 +11,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// Nothing in this file waits for I/O or takes a lock that is held across I/O, so the conditions are
-// available while a disk hangs.
+// A condition is a problem that a node reports about itself to `ottla doctor`, the console and the metrics, such as
+// "writes fail on 40 partitions (first: orders-0): the ISR (1) is smaller than min.insync.replicas". This file samples
+// each partition's write counters, lets progress.go decide whether the writes are failing, and then looks for the
+// cause.
+//
+// Nothing in this file waits for I/O or takes a lock that is held across I/O, so the conditions are available while a
+// disk hangs.
 
-// failingPartition is a partition whose writes were failing at the monitor's last pass.
+// failingPartition is a partition whose writes were failing at the last pass of WatchWrites.
 type failingPartition struct {
 	p       *Partition
 	history writeHistory
@@ -58,6 +63,7 @@ func (b *Broker) sampleWrites(p *Partition, now time.Time) writeSample {
 		rejected:  o.rejected.Load(),
 	}
 	s.finished = s.succeeded + s.rejected + o.invalid.Load()
+	// Load started last, so that the sample never has more finished writes than started ones.
 	s.started = o.started.Load()
 	part, ok := b.current(p)
 	s.leads = ok && part.Leader == b.cfg.NodeID
@@ -92,7 +98,7 @@ func (b *Broker) Conditions() []condition.Condition {
 	return found
 }
 
-// WriteConditionsOf returns those of the Conditions that concern the writes to one topic.
+// WriteConditionsOf is like Conditions, but returns only the failures of writes to one topic.
 func (b *Broker) WriteConditionsOf(topic string) []condition.Condition {
 	return b.writeConditions(func(name string) bool { return name == topic })
 }
@@ -111,11 +117,14 @@ func (b *Broker) writeConditions(ofTopic func(name string) bool) []condition.Con
 	if last := b.failing.Load(); last != nil {
 		failing = *last
 	}
+
+	// Group the partitions by the kind of problem, so that one failure does not produce thousands of conditions. A
+	// coordinator's topic gets a separate condition, which names the coordinator.
 	for _, f := range failing {
 		if !ofTopic(f.p.Topic.Name) {
 			continue
 		}
-		history := f.history.add(b.sampleWrites(f.p, now)) // it may have recovered since the last pass
+		history := f.history.add(b.sampleWrites(f.p, now)) // the partition may have recovered since the last pass
 		if !history.failing() {
 			continue
 		}
@@ -154,6 +163,7 @@ func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) 
 	awaited := p.awaitedFollowers()
 	rejection := p.outcomes.lastRejection.Load()
 	prepareErr := p.prepareErr.Load()
+	// Several causes can apply at once, so the specific causes come before the symptoms.
 	switch {
 	case role.Dead != nil:
 		return condition.WritesFailing, role.Dead.Error()
@@ -177,6 +187,7 @@ func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) 
 	return condition.WritesFailing, fmt.Sprintf("the leader's log has not completed a write for %v", stalled)
 }
 
+// awaitedFollowers returns the followers that hold back the high watermark.
 func (p *Partition) awaitedFollowers() []model.NodeID {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -19,6 +19,14 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// A coordinator keeps its state in a partition of an internal topic, and runs where that partition's leader is. When
+// this node becomes the leader of __consumer_offsets-7, for example, it starts a shard (coord.Shard) that loads the
+// partition and serves the groups that hash to 7. When the leader epoch ends, the shard is closed, because another
+// leader may write to the log and outdate the shard's memory.
+//
+// This file starts and stops the shards, finds the shard for a request, and gives each shard access to its partition
+// through shardLog.
+
 // ErrNoCoordinator is returned when the coordinator's internal topic does not exist yet.
 var ErrNoCoordinator = errors.New("the coordinator's internal topic does not exist yet")
 
@@ -98,6 +106,7 @@ func (b *Broker) coordinate(p *Partition) {
 	b.coord.mu.Lock()
 	r := p.role.Load() // read under mu, so that a concurrent log directory failure finds the new shard
 	have := b.coord.shards[p.Name()]
+	// The leadership is unchanged, as after a change of the ISR, so the shard keeps running.
 	if have != nil && r.Leading && have.epoch == r.Epoch {
 		b.coord.mu.Unlock()
 		return
@@ -178,6 +187,7 @@ func (b *Broker) Coordinates(tp model.TopicPartition, epoch model.Epoch) bool {
 func (b *Broker) effect(tp model.TopicPartition, epoch model.Epoch, e any) {
 	switch e := e.(type) {
 	case txn.Markers:
+		// If the shard has been replaced, its successor finds the transaction in the log and submits the markers again.
 		if b.Coordinates(tp, epoch) {
 			b.markers.take(tp, epoch, e)
 		}
@@ -222,14 +232,18 @@ func Decide(s *coord.Shard, err error, req kmsg.Request, who coord.Client, done 
 // shardLog adapts a Partition to coord.Log.
 type shardLog struct{ p *Partition }
 
-// Append appends batches; see coord.Log.
+// Append implements coord.Log. It calls written once, when all batches are in the log or have failed. If none has
+// failed, it later calls committed, when the last batch is below the high watermark or can no longer get there.
 func (l shardLog) Append(
 	batches []batch.Batch, epoch model.Epoch, written func(model.Offset, error), committed func(error),
 ) {
-	if l.p.isrs.b.CutOff() { // not all operations check ready: offset commits do not
+	// Check the broker's lease here too, because some operations, such as offset commits, do not call ready.
+	if l.p.isrs.b.CutOff() {
 		written(model.NoOffset, errCutOff)
 		return
 	}
+
+	// Each batch has its own Write. Collect their results, and report the first error after the last batch.
 	left := len(batches)
 	var mu sync.Mutex
 	var failed error
@@ -259,8 +273,11 @@ func (l shardLog) Append(
 		w.Finish = func(w *Write) {
 			switch {
 			case !inFile:
+				// The log has rejected the batch, so Written was not called.
 				one(w.End, w.Err)
 			case i == len(batches)-1:
+				// The high watermark passes the batches in order, so the last batch stands for all. An append that
+				// failed in part must not be reported as committed.
 				mu.Lock()
 				complete := failed == nil
 				mu.Unlock()
@@ -302,6 +319,7 @@ func (l shardLog) AdmitMarker(m coord.Marker) error {
 // Committed waits for the high watermark; see coord.Log.
 func (l shardLog) Committed(offset model.Offset, f func(error)) {
 	p := l.p
+	// A Write without a batch serves as the waiter, in the same queue as the writes with acks=all.
 	w := NewWrite(func(w *Write) { f(w.Err) })
 	w.p = p
 	w.Acks = AcksAll
@@ -332,6 +350,7 @@ func (l shardLog) readBelow(from, limit model.Offset, size int64) ([]byte, error
 		return nil, err
 	}
 	defer chunk.Close()
+	// The broker itself acts on these records, so no consumer would notice corruption. Verify every batch.
 	if err := log.VerifyChunk(&chunk, from); err != nil {
 		return nil, err
 	}

@@ -9,9 +9,15 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Copied stands for batches that are in the leader's log.
+// A standby cluster keeps mirror topics, whose records have the same offsets as in the source cluster, so that a
+// consumer at offset 500 can continue at 500 after a failover. Partition.Write cannot do that: it assigns new offsets,
+// and rejects writes to a mirror. The standby's copier therefore appends with Partition.Copy on the mirror's leader,
+// and the followers replicate the batches like any others.
+
+// Copied is the result of a copy whose batches have been written to the leader's log, but may not be replicated yet.
 type Copied struct {
-	// Committed receives nil when they are below the high watermark, or else the reason why that is unknown.
+	// Committed receives nil once the batches are below the high watermark. After an error, it is unknown whether they
+	// will be committed.
 	Committed <-chan error
 
 	last *Write
@@ -19,7 +25,8 @@ type Copied struct {
 
 // CanCopy returns the error with which Copy would reject any batches now.
 func (p *Partition) CanCopy(epoch model.Epoch) error {
-	// A promotion raises the leader epoch, so the log rejects a copy that passes this check just before it.
+	// A promotion may end the mirror right after this check. That is safe, because a promotion raises the leader epoch,
+	// and the log then rejects the append.
 	_, err := p.leadForCopy(epoch)
 	switch {
 	case err != nil:
@@ -32,9 +39,9 @@ func (p *Partition) CanCopy(epoch model.Epoch) error {
 	return nil
 }
 
-// Copy appends batches of a standby's source at their own offsets, which must continue the log. There must be at least
-// one, and their CRCs must have been verified. It sets their leader epoch, and returns when they are written. After an
-// error, the log may have the first few.
+// Copy appends batches from a standby's source cluster at the offsets that they carry, which must continue the log. The
+// list must not be empty, and the caller must have verified the CRCs. Copy overwrites the batches' leader epoch, and
+// returns when they are written. After an error, the log may have some of the first batches.
 //
 // The caller must call Broker.FlushJournals soon afterwards, so that the copies to many partitions share one sync.
 func (p *Partition) Copy(epoch model.Epoch, batches []batch.Batch) (Copied, error) {
@@ -53,15 +60,16 @@ func (p *Partition) leadForCopy(epoch model.Epoch) (*Role, error) {
 	return role, err
 }
 
-// appendCopied writes batches at the offsets that they carry, unless admit returns an error. Only the last one has a
-// Write, because it fails if any other does.
+// appendCopied writes batches at the offsets that they carry, unless admit returns an error.
 func (p *Partition) appendCopied(epoch model.Epoch, batches []batch.Batch, admit func() error) (Copied, error) {
+	// Only the last batch gets a Write that waits for replication. If an earlier batch fails, the last one fails too.
 	committed := make(chan error, 1)
 	last := NewWrite(func(w *Write) { committed <- w.Err })
 	last.p = p
 	last.Acks = AcksAll
 	p.outcomes.start(last)
-	if err := admit(); err != nil { // after the write is counted; see awaitQuiet
+	// Check only after the write is counted, so that awaitQuiet cannot miss a write that is admitted.
+	if err := admit(); err != nil {
 		last.finish(err)
 		return Copied{}, err
 	}
@@ -86,6 +94,7 @@ func (p *Partition) appendCopied(epoch model.Epoch, batches []batch.Batch, admit
 		a.More = true
 		appends[i] = a
 	}
+	// While batching is raised, the followers are not woken until the caller's FlushJournals (watch.go).
 	p.batching.Add(1)
 	p.Log().AppendAll(appends...)
 	err := <-written

@@ -7,6 +7,10 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// Say a client deletes the records below offset 100, and the leader fails right after its response. If the next leader
+// still started at 0, the deleted records would be readable again. DeleteRecords therefore takes three steps: it raises
+// the leader's log start offset, makes that offset durable, and waits until the live followers report it too.
+
 // Deletion is one partition's part of a DeleteRecords request.
 type Deletion struct {
 	Partition *Partition
@@ -25,6 +29,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	logs := make(map[*storage.LogDir][]*storage.Log)
 	at := make(map[*Deletion]*storage.LogDir)
 	for _, d := range list {
+		// A backup may be copying the records, and pins the replica meanwhile (freeze.go).
 		if d.Err = d.Partition.AwaitUnpinned(ctx); d.Err == nil {
 			d.Low, d.Err = b.raiseStart(ctx, d.Partition, d.To)
 		}
@@ -36,6 +41,8 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 		logs[l.LogDir()] = append(logs[l.LogDir()], l)
 		at[d] = l.LogDir()
 	}
+
+	// Make the new start offsets durable, with one checkpoint for each log directory.
 	for f, ls := range logs {
 		err := f.Trim(ls...)
 		for _, l := range ls { // if a log has just moved, its start offset must be durable in the new directory too
@@ -53,6 +60,9 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 			}
 		}
 	}
+
+	// The followers of all partitions advance in parallel, so waiting for one partition after another costs no extra
+	// time.
 	for _, d := range list {
 		if d.Err == nil {
 			d.Low, d.Err = d.Partition.awaitLowWatermark(ctx, d.Low)
@@ -60,6 +70,8 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	}
 }
 
+// raiseStart checks that the records below to may be deleted, raises the leader's log start offset, and returns the new
+// start.
 func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) (low model.Offset, err error) {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil {
@@ -69,6 +81,7 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 	if s.readOnly != nil {
 		return 0, s.readOnly
 	}
+	// During a standby's rehearsal of a failover, the copy must stay whole so that it can become a mirror again.
 	if s.Compact && !s.Delete || s.mirror.Rehearsal {
 		return 0, ErrPolicy
 	}
@@ -86,6 +99,8 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 func (b *Broker) advanceStart(
 	ctx context.Context, p *Partition, epoch model.Epoch, to model.Offset,
 ) (low model.Offset, err error) {
+	// A tiered partition's log start offset is stored with its list of remote segments, and must be committed there
+	// first.
 	if tier := b.tiering.tier.Load(); p.Tiered() && tier != nil {
 		err := tier.DeleteRecords(ctx, p, epoch, to)
 		return p.StartOffset(), err
@@ -125,7 +140,9 @@ func (p *Partition) awaitLowWatermark(ctx context.Context, to model.Offset) (low
 			p.deletePolls = make(map[*Poll]struct{})
 		}
 		p.deletePolls[poll] = struct{}{}
-		p.notifyWatchersLocked(false) // any follower's next fetch repeats the check, since another may get fenced
+		// Make any follower's next fetch repeat the check. The follower that is behind may never fetch again, and stops
+		// counting once it is fenced.
+		p.notifyWatchersLocked(false)
 		p.mu.Unlock()
 		select {
 		case <-notified:

@@ -5,12 +5,15 @@ import (
 	"time"
 )
 
-// A leader that loses contact with the other nodes does not learn that it has been replaced. Its
-// producers time out and look up the leader again, but its consumers would get empty responses until
-// their metadata expires, five minutes by default. A leader that hears neither from the controller
-// nor from an in-sync follower therefore rejects the fetches for which it has no records. If it was
-// not replaced, its consumers only repeat them: without followers, no records can become visible.
-// The same applies to a leader that has its followers, but whose lease has expired.
+// A leader that loses contact with the other nodes does not learn that it has been replaced (deposed). Its producers
+// time out and look up the leader again, but its consumers would get empty responses until their metadata expires, five
+// minutes by default.
+//
+// A leader that hears neither from the controller nor from an in-sync follower therefore rejects the fetches for which
+// it has no records, which makes the consumers refresh their metadata. A wrong guess only costs them a retry, because
+// no new record can become visible without the followers. The same applies to a leader that still has its followers,
+// but whose lease to accept writes has expired. WatchWrites updates the guess periodically, and Partition.Read acts on
+// it.
 
 // deposedAfter is how long the controller and the followers must be silent.
 const deposedAfter = 10 * time.Second
@@ -27,6 +30,7 @@ func (b *Broker) markDeposed(p *Partition, now time.Time) {
 	var deposed *Role
 	if heard := b.probes.controllerHeard.Load(); heard != nil && now.Sub(*heard) >= deposedAfter {
 		p.mu.Lock()
+		// A follower's fetch pipeline does not visit idle partitions, so first collect the times of its requests.
 		p.hearWatchersLocked()
 		if p.lead != nil && (b.CutOff() || p.lead.ISRSilent(now.Add(-deposedAfter))) {
 			deposed = p.role.Load()
@@ -40,5 +44,6 @@ func (b *Broker) markDeposed(p *Partition, now time.Time) {
 // probably outdated.
 func (p *Partition) ProbablyDeposed() bool {
 	role := p.deposed.Load()
+	// The guess holds only for the role that it was made in. A new role means that metadata is arriving again.
 	return role != nil && role == p.role.Load()
 }

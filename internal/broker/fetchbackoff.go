@@ -8,15 +8,21 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 )
 
+// One replica fetcher serves many partitions. If the leader rejects one of them, the fetcher must neither retry it in a
+// tight loop nor make the others wait. This file selects the partitions for the next request: it leaves out the
+// partitions that are paused after a failure, and those held back by a replication quota.
+
 // ready returns the partitions that can be fetched now, and the time at which the next paused
 // partition becomes ready.
 func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*followed, next time.Time) {
 	overFollowerQuota := f.b.inbound.exceeded(now)
 	overBalancerQuota := f.b.balanced.exceeded(now)
+	// Usually nothing is left out, and the map need not be copied.
 	if f.paused == 0 && !overFollowerQuota && !overBalancerQuota && !f.held {
 		return f.have, next
 	}
 
+	// The set may differ from that of the last request, so the next request must compare all partitions.
 	f.all = true
 	f.held = false
 	ready = make(map[model.TopicIDPartition]*followed, len(f.have))
@@ -24,7 +30,8 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 		if !it.after.IsZero() && !it.after.After(now) {
 			f.paused--
 			it.after = time.Time{}
-			if _, ok := it.onDisk(); !ok { // its fetch offset would acknowledge records that are not synced
+			// The pause is over, but a fetch offset now would acknowledge records that are not synced.
+			if _, ok := it.onDisk(); !ok {
 				f.pause(it)
 			}
 		}
@@ -32,6 +39,7 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 			next = sooner(next, it.after)
 			continue
 		}
+		// A quota delays only a replica that is behind, so that an in-sync replica stays in the ISR.
 		if it.behind && ((overFollowerQuota && it.throttled()) || (overBalancerQuota && f.addedByBalancer(it))) {
 			f.held = true
 			next = sooner(next, now.Add(throttledPause))
@@ -64,7 +72,8 @@ func sooner(a, b time.Time) time.Time {
 // has caught up is never delayed, so that it stays in the ISR.
 func (it *followed) throttled() bool { return it.p.Topic.Settings().followerThrottled.has(it.p.Index) }
 
-// addedByBalancer reports whether a reassignment by the balancer is adding this replica.
+// addedByBalancer reports whether this replica is being added by a reassignment that the controller's balancer has
+// started. ottla.rebalance.rate limits such replicas.
 func (f *fetcher) addedByBalancer(it *followed) bool {
 	if contains(it.p.Role().ISR, f.b.cfg.NodeID) {
 		return false // the common case

@@ -43,12 +43,12 @@ type fetcher struct {
 
 	mu          sync.Mutex
 	parts       map[model.TopicIDPartition]*followed
-	stale       bool               // parts has changed since the goroutine last copied it
+	stale       bool               // parts has changed since the goroutine last copied it to have
 	running     bool               // the goroutine is running
 	cancel      context.CancelFunc // cancels the request in flight; nil if there is none
 	waits       bool               // the request may wait for data, so a new partition interrupts it
 	interrupted bool               // cancellation of the request in flight is already scheduled
-	piping      bool               // cancel ends a pipeline, which takes new partitions without an interruption
+	piping      bool               // a pipeline is running; it takes new partitions without being canceled
 	watch       requestWatch
 
 	// The remaining fields are owned by the fetcher's goroutine.
@@ -56,7 +56,7 @@ type fetcher struct {
 	client    *wire.Client
 	pipelined bool // the leader serves a pipeline on this connection
 	fresh     bool // no fetch has completed on this connection yet
-	failures  int  // of the connection, in a row
+	failures  int  // consecutive failures of the connection
 	session   fetchSession
 	have      map[model.TopicIDPartition]*followed // the goroutine's copy of parts
 	paused    int                                  // number of partitions that are paused for a backoff
@@ -73,7 +73,7 @@ type followed struct {
 	p        *Partition
 	epoch    model.Epoch // current leader epoch
 	after    time.Time   // do not fetch before this time; zero if not paused
-	failures int         // in a row
+	failures int         // consecutive failures of this partition
 
 	// fetchOffset is the offset that the leader reads the next response from.
 	fetchOffset model.Offset
@@ -85,7 +85,7 @@ type followed struct {
 	// removed is set when the fetcher no longer has the partition in this epoch.
 	removed atomic.Bool
 
-	partial    bool // the latest response ended within a batch, as Apache Kafka's do at the size limit
+	partial    bool // the latest response ended within a batch, as Apache Kafka's responses do at the size limit
 	appliedAll bool // the latest response had no error or divergence, and all its bytes were appended
 
 	err    error // first append error of the current round
@@ -117,10 +117,12 @@ func (f *fetcher) add(p *Partition, epoch model.Epoch) {
 		if old.p == p && old.epoch == epoch {
 			return
 		}
+		// A response for the old epoch may still arrive, and must not be appended.
 		old.removed.Store(true)
 	}
 	f.parts[p.id()] = &followed{p: p, epoch: epoch, behind: true}
 	f.markStaleLocked()
+	// Otherwise the new partition would wait for up to replica.fetch.wait.max.ms before its first fetch.
 	if f.waits {
 		f.interruptLocked()
 	}
@@ -140,6 +142,7 @@ func (f *fetcher) remove(p *Partition) {
 	}
 }
 
+// markStaleLocked notes that parts has changed. A running pipeline is woken once for a burst of changes.
 func (f *fetcher) markStaleLocked() {
 	if f.piping && !f.stale {
 		time.AfterFunc(interruptDelay, f.wake.Raise)
@@ -202,7 +205,9 @@ func (f *fetcher) beginPipeline() (context.Context, context.CancelFunc) {
 // run fetches until the fetcher has no partitions left.
 func (f *fetcher) run() {
 	for ; f.refresh(); f.passOnMoved() {
-		if f.dir.Stalled() > 0 { // a fetch would only make the leader expect the replicas in the ISR
+		// Do not fetch while the disk hangs. The leader would take a fetch as a sign of life, and wait for replicas
+		// that cannot store anything.
+		if f.dir.Stalled() > 0 {
 			f.sleep(stalledPause)
 			continue
 		}
@@ -217,6 +222,7 @@ func (f *fetcher) run() {
 		if err == nil && f.pipelined {
 			err = f.runPipeline()
 		} else if err == nil {
+			// A fetch offset acknowledges all earlier records, so they must be synced before the request is sent.
 			if ready, next = f.awaitDisk(ready, next); len(ready) == 0 {
 				continue
 			}
@@ -227,6 +233,7 @@ func (f *fetcher) run() {
 			continue
 		}
 
+		// It is unknown which requests the leader has processed. Start again with a new connection and fetch session.
 		f.disconnect()
 		if f.b.ctx.Err() != nil || errors.Is(err, context.Canceled) { // shutting down, or interrupted
 			continue

@@ -9,10 +9,12 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// fetchers manages this node's replica fetchers: num.replica.fetchers for each log directory and
-// each broker that leads a partition in it. A fetcher waits for its appends, so a disk that hangs
-// must not share one with other disks. Each fetcher has its own connection, and a goroutine while
-// it has partitions.
+// fetchers assigns each followed partition to a replica fetcher. There are num.replica.fetchers of them for each pair
+// of a leader and a local log directory.
+//
+// The log directory is part of the key because a fetcher waits for its appends. If one fetcher served two disks and one
+// disk hung, the replicas on the healthy disk would fall out of their ISRs too. Each fetcher has its own connection,
+// and a goroutine while it has partitions.
 type fetchers struct {
 	b     *Broker
 	count int // num.replica.fetchers at startup
@@ -47,7 +49,9 @@ func (fs *fetchers) follow(p *Partition) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	f := fs.byPart[p]
-	if f != nil && f.leader == role.Leader { // if the log has moved, the fetcher passes it on itself
+	// Keep the fetcher even if the log has moved to another directory. Only the fetcher knows a safe moment to give the
+	// partition up (passOnMoved).
+	if f != nil && f.leader == role.Leader {
 		f.add(p, role.Epoch)
 		return
 	}
@@ -69,13 +73,14 @@ func (fs *fetchers) assignLocked(p *Partition, leader model.NodeID, epoch model.
 	f.add(p, epoch)
 }
 
-// passOnMoved reassigns the partitions whose logs have moved to another log directory. The fetcher
-// calls it between two rounds, so that no log gets responses from two fetchers in one leader epoch.
-// An idle partition is checked only if the old directory is impaired, and would hold it back.
+// passOnMoved reassigns the partitions whose logs have moved to another log directory. The fetcher calls it between two
+// rounds, so that no log gets responses from two fetchers in one leader epoch.
 func (f *fetcher) passOnMoved() {
 	for _, it := range f.touched {
 		f.passOnIfMoved(it)
 	}
+	// An idle partition can stay until it gets records, unless this fetcher's directory is stalled or full and would
+	// hold the partition back.
 	if f.impaired() {
 		for _, it := range f.have {
 			f.passOnIfMoved(it)
@@ -90,6 +95,7 @@ func (f *fetcher) passOnIfMoved(it *followed) {
 	fs := &f.b.fetchers
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
+	// A role change may have removed or reassigned the partition since the fetcher copied its list.
 	f.mu.Lock()
 	current := f.parts[it.p.id()] == it
 	f.mu.Unlock()

@@ -16,8 +16,14 @@ import (
 	"ottla.dev/ottla/internal/sys/iolock"
 )
 
-// pipeline is the follower's end of a fetch pipeline: several rounds are in flight on one connection, so
-// that records keep arriving during a sync. docs/internals/replication.md describes the protocol.
+// pipeline is the follower's end of a fetch pipeline between two Ottla brokers. In Kafka's protocol, a fetch at offset
+// 100 both requests records and acknowledges all earlier ones, so a follower that syncs before it acknowledges receives
+// nothing during the sync.
+//
+// A pipeline separates the two. The follower sends each partition's position once, and the leader continues every
+// response where the last one ended. Acknowledgements travel in a tagged field of later requests. Several rounds, each
+// a request, its response and the sync, are in flight on one connection, so records keep arriving during a sync.
+// docs/internals/replication.md describes the protocol.
 //
 //	the fetcher's goroutine:     request ─┐                         ┌─▶ request with acknowledgements
 //	the connection's goroutine:           └─▶ append ─▶ (sync) ─────┘
@@ -25,12 +31,14 @@ type pipeline struct {
 	f     *fetcher
 	depth int // the number of rounds to keep in flight
 
-	// mu guards the following fields, and those that the fetcher's goroutine owns without a pipeline.
+	// mu guards the following fields. While a pipeline runs, it also guards the fetcher's fields that otherwise belong
+	// to the fetcher's goroutine.
 	mu  iolock.Mutex
 	err error // if not nil, the pipeline has ended and responses are ignored
 
-	// positioned has the partitions that the leader has a position for. flowing has those whose positioning
-	// round has been reached: earlier responses continue from an older position, and are ignored.
+	// positioned has the partitions whose position has been sent to the leader. A partition enters flowing when the
+	// response to that request arrives. Earlier responses continue from an older position, so their records for the
+	// partition are ignored.
 	positioned map[model.TopicIDPartition]positioning
 	flowing    map[model.TopicIDPartition]*followed
 
@@ -56,7 +64,7 @@ type round struct {
 	received  time.Time
 }
 
-// unacked is a partition that has news for the leader once the records below end are on disk.
+// unacked is a partition to acknowledge to the leader once its records below end are on disk.
 type unacked struct {
 	it  *followed
 	end model.Offset
@@ -91,8 +99,8 @@ func (f *fetcher) pipelineRequest(acks []byte) *kmsg.FetchRequest {
 	return req
 }
 
-// runPipeline replicates until the connection must be closed. It returns context.Canceled if that is not
-// because of a failure.
+// runPipeline replicates until the connection must be closed. It returns context.Canceled if nothing has failed: the
+// fetcher was interrupted, has no partitions left, or its disk is stalled.
 func (f *fetcher) runPipeline() error {
 	p := &pipeline{
 		f:          f,
@@ -105,12 +113,15 @@ func (f *fetcher) runPipeline() error {
 	ctx, done := f.beginPipeline()
 	defer done()
 	err := p.run(ctx)
+	// Make receive ignore late responses, because the fetcher's goroutine is about to use its fields without the lock
+	// again.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.err = err
 	return err
 }
 
+// run sends the requests that plan returns, and sleeps until a sync ends, the partitions change or a deadline passes.
 func (p *pipeline) run(ctx context.Context) error {
 	client := p.f.client
 	timer := time.NewTimer(0)
@@ -159,20 +170,24 @@ func (p *pipeline) plan() (requests []plannedRequest, next time.Time, err error)
 		return nil, next, err
 	}
 	maxWait := f.millis(config.ReplicaFetchWaitMaxMs)
+	// A round waits only this long for its syncs, so that one log that cannot be synced does not stop the others.
 	syncLimit := max(maxWait, minBackoff)
 	p.acknowledgeSynced(now.Add(-syncLimit))
 
 	first := plannedRequest{req: f.pipelineRequest(p.acks), round: new(round)}
-	// New positions wait for the end of a sync if there is one, or each would add a round to a busy pipeline.
+	// If the pipeline is full and a sync is running, new positions wait for the request that will acknowledge the sync.
+	// Otherwise every change of a position would add a round.
 	if len(p.acks) > 0 || len(p.syncing) == 0 || p.inFlight() < p.depth {
 		next = p.reconcile(first, now)
 	}
+	// Acknowledgements and positions are sent even if the pipeline is full, because producers may be waiting for them.
 	hasNews := len(p.acks) > 0 || len(first.req.Topics) > 0 || len(first.req.ForgottenTopics) > 0
 	if hasNews || p.inFlight() < p.depth {
 		requests = append(requests, first)
 		p.waiting++
 	}
 
+	// Fill the pipeline with empty requests. The leader can send records only in response to a request.
 	for ; p.inFlight() < p.depth; p.waiting++ {
 		requests = append(requests, plannedRequest{req: f.pipelineRequest(nil), round: new(round)})
 	}
@@ -182,6 +197,7 @@ func (p *pipeline) plan() (requests []plannedRequest, next time.Time, err error)
 	if len(p.syncing) > 0 {
 		next = sooner(next, p.syncing[0].received.Add(syncLimit))
 	}
+	// Wake up regularly in any case, so that check notices a stalled disk or a silent leader.
 	return requests, sooner(next, now.Add(stalledPause)), nil
 }
 
@@ -204,8 +220,8 @@ func (p *pipeline) check(now time.Time) error {
 	return nil
 }
 
-// acknowledgeSynced ends the rounds whose records are on disk or that were received by the time expired, in
-// any order, and encodes their acknowledgements in p.acks.
+// acknowledgeSynced ends the rounds whose records are on disk, in any order, and encodes their acknowledgements in
+// p.acks. It also ends the rounds whose response arrived no later than expired, and pauses their unsynced partitions.
 func (p *pipeline) acknowledgeSynced(expired time.Time) {
 	p.acks = p.acks[:0]
 	p.syncing = slices.DeleteFunc(p.syncing, func(r *round) bool {
@@ -223,7 +239,8 @@ func (p *pipeline) acknowledge(u unacked) {
 	it := u.it
 	id := it.p.id()
 	flushed := it.p.Log().FlushedOffset()
-	// Check after reading the offset: in a later epoch, it could cover another leader's records.
+	// Check the epoch after reading the flushed offset. An offset from a later epoch could cover another leader's
+	// records.
 	if p.flowing[id] != it || it.removed.Load() || it.p.Role().Epoch != it.epoch {
 		return
 	}
@@ -239,12 +256,14 @@ func (p *pipeline) acknowledge(u unacked) {
 // stop ignores a partition's responses until the leader has a new position for it.
 func (p *pipeline) stop(it *followed) {
 	delete(p.flowing, it.p.id())
-	p.positioned[it.p.id()] = positioning{} // the leader may still have the old one
+	// Keep an empty entry, so that reconcile tells the leader to forget the old position.
+	p.positioned[it.p.id()] = positioning{}
 	p.f.all = true
 }
 
-// reconcile adds the differences between the ready partitions and those that the leader knows to a request.
-// It returns the time at which the next paused partition becomes ready, if there is one.
+// reconcile brings the leader's set of partitions in line with the partitions that are ready to be fetched, by adding
+// removals and new positions to a request. It returns the time at which the next paused partition becomes ready, or the
+// zero time.
 func (p *pipeline) reconcile(r plannedRequest, now time.Time) time.Time {
 	f := p.f
 	ready, next := f.ready(now)
@@ -293,6 +312,8 @@ func (p *pipeline) receive(r *round, body []byte) {
 		return
 	}
 
+	// From this response on, the leader reads from the positions in this round's request. Skip a partition that has
+	// been stopped or given another position since.
 	for _, it := range r.positions {
 		if p.positioned[it.p.id()] == (positioning{it: it, by: r}) {
 			p.flowing[it.p.id()] = it
@@ -308,6 +329,7 @@ func (p *pipeline) receive(r *round, body []byte) {
 	}
 	p.f.passOnMoved()
 
+	// The leader has responded: reset the backoff, and show the check for overdue requests that there is progress.
 	p.f.failures = 0
 	p.f.mu.Lock()
 	p.f.watch.begun++
@@ -323,7 +345,7 @@ func (p *pipeline) apply(body []byte) error {
 	if err := p.resp.ReadFrom(body); err != nil {
 		return err
 	}
-	defer clear(p.resp.Topics) // they refer to the connection's buffer
+	defer clear(p.resp.Topics) // the records refer to the connection's buffer
 	if err := kerr.ErrorForCode(p.resp.ErrorCode); err != nil {
 		return err
 	}
@@ -331,9 +353,10 @@ func (p *pipeline) apply(body []byte) error {
 	return p.f.finish(&p.resp, p.flowing)
 }
 
-// track makes a round wait for the sync of what its response has added to a partition.
+// track makes a round wait for the sync of the records that its response has added to a partition.
 func (p *pipeline) track(r *round, it *followed) {
-	// The responses that are on their way continue after this one, and would leave a gap.
+	// The responses that are already in flight continue after this response. If a part of it was not appended, they
+	// would leave a gap in the log.
 	if !it.appliedAll {
 		p.stop(it)
 		return
@@ -342,7 +365,8 @@ func (p *pipeline) track(r *round, it *followed) {
 	if it.fetchedEnd == it.fetchOffset && start == it.knownStart {
 		return
 	}
-	// The leader continues after its last batch. If the log ends below that, it rejects the next records.
+	// The leader continues after the last batch that it has sent. If the log has meanwhile been truncated below that
+	// offset, the log rejects the next records.
 	it.fetchOffset = it.fetchedEnd
 	it.knownStart = start
 	r.unacked = append(r.unacked, unacked{it: it, end: it.fetchedEnd})

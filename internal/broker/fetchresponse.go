@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// After a follower has appended the records of a Fetch response (replicate.go), this file handles the rest of each
+// partition's result. Usually that is a new high watermark. But a former leader may have offsets 90 to 99 that the new
+// leader never got, and must truncate them. A replica that was down for a week may end below the leader's log start
+// offset, and must restart its log there. Most other errors pause only the affected partition.
+
 // finish processes the rest of a response after its records have been appended.
 func (f *fetcher) finish(resp *kmsg.FetchResponse, ready map[model.TopicIDPartition]*followed) error {
 	var failed error
@@ -49,6 +54,7 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 	p := it.p
 	err := it.err
 	it.appliedAll = err == nil && !it.partial && rp.ErrorCode == 0 && rp.DivergingEpoch.EndOffset < 0
+	// The leader's log start offset may be inside a batch, which then begins below the local log end offset.
 	if errors.Is(err, storage.ErrOffset) && p.Log().EndOffset() <= model.Offset(rp.LogStartOffset) {
 		err = it.restartAtBatch(rp.RecordBatches)
 	}
@@ -58,6 +64,7 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 
 	switch {
 	case err == nil && rp.DivergingEpoch.EndOffset >= 0:
+		// The leader has sent the end of the last epoch that both logs may share (KIP-595).
 		epoch := model.Epoch(rp.DivergingEpoch.Epoch)
 		end := model.Offset(rp.DivergingEpoch.EndOffset)
 		own, ownEnd := p.Log().EpochEnd(epoch)
@@ -88,19 +95,24 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 	case errors.Is(err, storage.ErrFull):
 		f.followOffsets(it, rp) // only a higher log start offset lets retention free space on a follower
 	case errors.Is(err, kerr.IneligibleReplica):
+		// The leader has accepted a loss of records, and the replicas must compare their skipped offsets (skipped.go).
 		f.b.repairer.demandComparison(p)
 	case errors.Is(err, errMissedTombstones):
 		err = f.startOver(it, model.Offset(rp.LogStartOffset))
 	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):
+		// The records are only in the object store, and a follower starts after them (seed.go).
 		err = f.seed(it)
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = f.realign(it)
+		// A Kafka error code or a fenced log concerns only this partition. Any other error makes the whole fetcher back
+		// off.
 		var e *kerr.Error
 		if err != nil && !errors.As(err, &e) && !errors.Is(err, storage.ErrFenced) {
 			return err
 		}
 	}
 
+	// A fenced or closed log is no failure of the fetch: the replica's role or its log has changed since the request.
 	if err != nil && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, storage.ErrClosed) {
 		f.b.cfg.Log.Debug("replica fetch failed for a partition; backing off",
 			"partition", p.Name().String(), "leader", f.leader, "error", err, "backoff", f.backoff(it.failures+1))
@@ -166,7 +178,8 @@ const (
 
 // leaderOffset requests the leader's offset for latestTimestamp or earliestTimestamp.
 func (f *fetcher) leaderOffset(it *followed, which int64) (model.Offset, error) {
-	// Not on the fetcher's connection, whose goroutine is the caller in a pipeline.
+	// Use another connection. In a pipeline the caller is the goroutine that reads the fetcher's connection, so it
+	// could never receive the response there.
 	resp, err := f.b.peers.call(f.leader, it.p.offsetRequest(it.epoch, which))
 	if err != nil {
 		return model.NoOffset, err

@@ -8,6 +8,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// A follower of 5,000 partitions, of which three get records, should not list all 5,000 in every Fetch request. With a
+// fetch session (KIP-227) the leader remembers each partition's position, and a request lists only the changes. This
+// file builds the replica fetcher's requests, and remembers what the leader has been sent.
+
 // fetchSession mirrors the fetch session that the leader keeps for this fetcher.
 type fetchSession struct {
 	id, epoch int32
@@ -35,6 +39,7 @@ func (f *fetcher) each(ready map[model.TopicIDPartition]*followed, do func(model
 		}
 		return
 	}
+	// Only the partitions in the last response can have moved.
 	for _, it := range f.touched {
 		do(it.p.id(), it)
 	}
@@ -48,6 +53,8 @@ func (f *fetcher) emptyRequest() *kmsg.FetchRequest {
 	req.ReplicaState.Epoch = int64(f.b.Epoch())
 	req.MinBytes = s.Int(config.ReplicaFetchMinBytes)
 	req.MaxBytes = s.Int(config.ReplicaFetchResponseMaxBytes)
+	// Tell the leader not to wait for this follower: its disk is impaired (impaired.go), or the controller keeps it out
+	// of the ISRs because of a broken link (unreachable.go).
 	if f.impaired() || f.b.probes.cutOff.Load() {
 		req.UnknownTags.Set(feature.ImpairedFollowerTag, nil)
 	}
@@ -76,6 +83,8 @@ func (f *fetcher) request(ready map[model.TopicIDPartition]*followed) *kmsg.Fetc
 	if !f.all {
 		return req
 	}
+
+	// Remove the paused and departed partitions from the session, or the leader would keep sending their records.
 	var forgotten []model.TopicIDPartition
 	for id := range f.session.sent {
 		if ready[id] == nil {

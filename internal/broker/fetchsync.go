@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
+// When a follower fetches at offset 100, the leader counts the offsets below 100 as replicated, and may acknowledge
+// them to the producer. If they were only in the follower's page cache, a power failure could lose acknowledged
+// records. A replica fetcher therefore waits for the syncs of its logs before its next request. The logs sync in
+// parallel, and each reports through Partition.Flushed.
+
 // awaitDisk waits until all records that the next request would acknowledge are on disk, and pauses
 // the partitions that are not synced in time. It returns the remaining ready partitions, and the
 // time at which the next paused one becomes ready.
@@ -31,6 +36,7 @@ func (f *fetcher) awaitDisk(
 		return ready, next
 	}
 	disk.done()
+	// Wait only for a limited time. A log that cannot be synced is left out of the request, and the others go on.
 	disk.wait(f.b.ctx, f.millis(config.ReplicaFetchWaitMaxMs))
 	f.each(ready, func(_ model.TopicIDPartition, it *followed) {
 		if _, ok := it.onDisk(); !ok {
@@ -66,7 +72,8 @@ type pendingSyncs struct {
 	all  wakeup.Signal
 }
 
-// start prepares the count, whose end is sent to all. The caller must call done after adding the partitions.
+// start prepares the count. The signal all is raised when the count reaches zero. The caller must call done once after
+// adding the partitions, so that an early sync cannot end the count too soon.
 func (l *pendingSyncs) start(all wakeup.Signal) {
 	l.all = all
 	l.left.Store(1)
@@ -110,6 +117,7 @@ func (p *Partition) awaitDurable(at model.Offset, pending *pendingSyncs) {
 	}
 }
 
+// wakeDurableLocked releases the waiters for offsets up to flushed. A role change passes noEnd to release all of them.
 func (p *Partition) wakeDurableLocked(flushed model.Offset) {
 	p.durable = slices.DeleteFunc(p.durable, func(d durable) bool {
 		if d.at > flushed {

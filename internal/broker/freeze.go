@@ -8,9 +8,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A partition is frozen for one round trip, during which no client learns of new records, so that the offsets of
-// many partitions form one consistent cut (package cut). For a restore point, it is also pinned until its records
-// below the cut are copied.
+// A backup needs the end offsets of many partitions at one instant. Say it reads the end of orders, an application then
+// writes an order and its payment, and the backup reads the end of payments. A restore would have a payment without its
+// order.
+//
+// Package cut therefore freezes all partitions for about one round trip. A frozen leader acknowledges no new write and
+// shows consumers no new record, so no client can act on a record above the cut. For a backup's restore point, the
+// replica is also pinned: nothing may remove its records until they have been copied.
 
 // Cut has the offsets of a leader at the moment of Freeze.
 type Cut struct {
@@ -46,7 +50,8 @@ func (p *Partition) Freeze() (_ *Frozen, ok bool) {
 	return &Frozen{Cut: at, Partition: p, lead: p.lead}, true
 }
 
-// Thaw ends the freeze. It reports whether that has been in effect until now.
+// Thaw ends the freeze, and reports whether the freeze has lasted until now. It has not if the leader epoch has ended
+// in between, or Thaw was called before.
 func (f *Frozen) Thaw() bool {
 	p := f.Partition
 	p.mu.Lock()
@@ -61,6 +66,7 @@ func (f *Frozen) Thaw() bool {
 
 // acknowledgedLocked returns the offset up to which a leader may acknowledge writes with acks=1.
 func (p *Partition) acknowledgedLocked() model.Offset {
+	// During a freeze, writes with acks=1 are held back together with the high watermark.
 	if p.lead.Paused() {
 		return p.lead.High()
 	}
@@ -74,8 +80,8 @@ type Pin struct {
 	awaited  atomic.Bool
 }
 
-// Pin pins the replica, and releases an earlier pin. A removal that has already begun goes on, but it was
-// decided before any later cut.
+// Pin pins the replica, and releases an earlier pin. A compaction or deletion that has already begun goes on. It chose
+// its records before the pin, and so before any cut that the caller takes afterwards.
 func (p *Partition) Pin() *Pin {
 	pin := &Pin{p: p, released: make(chan struct{})}
 	if old := p.pin.Swap(pin); old != nil {

@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// Say a partition is restored from a backup that ends at offset 1000, although the lost cluster had reached 1200. Other
+// systems remember the offsets up to 1200, so new records must not reuse them. A restore, like a standby's failover,
+// therefore continues the log at a far higher offset. The skipped range is a gap (package gap). The metadata lists it,
+// and the log has only empty placeholder batches there.
+//
+// This file keeps consumers from stumbling over a gap, and producers from writing into one.
+
 // Gaps returns the offsets of the partition that restores and failovers have skipped.
 func (p *Partition) Gaps() gap.List { return p.Topic.Settings().gaps[p.Index] }
 
@@ -17,17 +24,19 @@ func (p *Partition) recordsIn(from, to model.Offset) model.Offset {
 	return model.Offset(p.Gaps().Count(int64(from), int64(to)))
 }
 
-// hideGaps moves a consumer's read out of a gap, and returns a limit that ends it before the next one. Some clients
-// fail on the empty batches there: kafkajs stops, kafka-python 2.0 raises an error, and kafka-go reads records again.
-//
-// Until a record follows the gap, only those batches take a consumer to the end offset, which many wait for. So they
-// are sent then, except to the old versions of Fetch that kafka-python 2.0 and kafka-go use.
+// hideGaps moves a consumer's read offset out of a gap, and returns a limit that ends the read before the next gap.
+// Some clients fail on the placeholders: kafkajs stops, kafka-python 2.0 raises an error, and kafka-go reads records
+// again.
 func (p *Partition) hideGaps(r *Read, limit model.Offset) model.Offset {
 	gaps := p.Gaps()
+	// Followers must copy the placeholders.
 	if len(gaps) == 0 || r.Replica >= 0 {
 		return limit
 	}
 	beyond := model.Offset(gaps.Skip(int64(r.Offset)))
+	// Until a record follows the gap, only the placeholders can take a consumer to the end offset, which many
+	// applications wait for. So they are sent in that case, except to Fetch versions below 11, which kafka-python 2.0
+	// and kafka-go use.
 	isOldClient := !r.Anywhere
 	if beyond < limit || beyond == limit && isOldClient {
 		r.Offset = beyond
@@ -40,11 +49,11 @@ func (p *Partition) hideGaps(r *Read, limit model.Offset) model.Offset {
 	return limit
 }
 
-// passGaps moves the end of a leader's log beyond the last gap, because readers would skip a record inside one. The
-// log ends earlier only after it has lost records, as in an unclean election.
+// passGaps moves the end of a leader's log beyond the last gap before a write, because consumers would skip a record
+// inside a gap. The log ends earlier only after it has lost records, as in an unclean election.
 //
-// It does not wait: the log keeps the order of appends, and what fails these also fails the next one. Writes that
-// call it at the same time only add more placeholders.
+// passGaps does not wait for its placeholders. The log keeps the order of appends, and a failure of the placeholders
+// also fails the caller's append. Concurrent calls only add more placeholders.
 func (p *Partition) passGaps(gaps gap.List, epoch model.Epoch) {
 	if len(gaps) == 0 {
 		return
@@ -54,7 +63,8 @@ func (p *Partition) passGaps(gaps gap.List, epoch model.Epoch) {
 	if end >= beyond {
 		return
 	}
-	// The extra offset keeps an interrupted restore of the topic from taking these placeholders for its own last ones.
+	// Go one offset further than a restore would. Otherwise an interrupted restore of the topic could mistake these
+	// placeholders for its own final batches.
 	placeholders := storage.AppendPlaceholders(nil, end, beyond+1, epoch)
 	for b := range slices.Chunk(placeholders, batch.HeaderSize) {
 		p.Log().Append(&storage.Append{Batch: b, Epoch: epoch, Leap: true})

@@ -9,7 +9,8 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file tells Kafka Streams that a state store has updates which a failover or a restore has lost.
+// This file tells Kafka Streams that a state store has updates which a failover or a restore has lost. After either,
+// the log skips a large range of offsets, called a gap (gaps.go).
 //
 // Say a store has applied its changelog up to offset 120, and a failover returns the changelog and the input to 100.
 // Streams restarts with its state directory, and fetches from 120. That offset is in the gap, so the fetch would
@@ -28,6 +29,7 @@ func (p *Partition) isStoreAhead(r *Read, start model.Offset) bool {
 	if _, isInside := gaps.Lost(int64(r.Offset)); isInside {
 		return true
 	}
+	// A reader at the gap's first offset has usually read exactly the surviving records. firstLost has the exception.
 	for _, g := range gaps {
 		if r.Offset == model.Offset(g.First) {
 			return p.firstLost(g, r.Committed) < r.Offset
@@ -46,18 +48,20 @@ func (p *Partition) firstLost(g gap.Range, committed bool) model.Offset {
 	if !committed || first <= p.Log().StartOffset() {
 		return first
 	}
+	// Inspect the last batch before the gap. If it cannot be read, assume the usual case.
 	chunk, aborted, err := p.Log().ReadCommitted(first-1, first, 0, true)
 	if err != nil {
 		return first
 	}
 	defer chunk.Close()
-	if chunk.Len() == 0 { // compaction has removed the batch, as it does with an aborted one
+	if chunk.Len() == 0 { // compaction has removed the batch, as it does if the batch is aborted
 		return first - 1
 	}
 	last := make(batch.Batch, batch.HeaderSize)
 	if _, err := chunk.ReadAt(last, 0); err != nil || !last.Transactional() || last.Control() {
 		return first
 	}
+	// The batch is aborted by a marker in or after the gap, which the lost cluster did not write.
 	hasBatch := func(txn format.AbortedTxn) bool {
 		return txn.Producer == last.Producer().ID && txn.First < first && first <= txn.Last
 	}
@@ -67,8 +71,8 @@ func (p *Partition) firstLost(g gap.Range, committed bool) model.Offset {
 	return first
 }
 
-// readForStore reads the batches before the next gap. If there are none, it continues with the placeholder at the gap's
-// last offset, which takes the reader beyond the gap in one step.
+// readForStore serves the reader of a state store with the batches before the next gap. If there are none, it continues
+// with the empty batch at the gap's last offset, which takes the reader beyond the gap in one step.
 func (p *Partition) readForStore(r *Read, limit model.Offset, s *Slice) {
 	for _, g := range p.Gaps() {
 		if r.Offset >= model.Offset(g.End) {

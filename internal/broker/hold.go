@@ -6,6 +6,12 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// Say a transactional Produce request is delayed, and arrives after its transaction was aborted. Appending it would
+// open a transaction that no coordinator ever ends, and read_committed consumers would be stuck behind it. The log
+// therefore rejects the first batch of each transaction, and returns a guard: a token that a marker of the producer
+// invalidates. This file holds the batch, and the producer's later ones, until the coordinator has confirmed the
+// transaction (verify.go), and then appends them with the guard.
+
 // verification tracks a producer that is starting a transaction on a partition, and the writes that
 // wait while the transaction coordinator verifies it (KIP-890).
 //
@@ -32,6 +38,7 @@ type verification struct {
 // hold queues a transactional write, and returns true, if a verification of its producer is in
 // progress.
 func (p *Partition) hold(w *Write) bool {
+	// Most writes find no verification, and need not take the lock.
 	if p.verifies.Load() == 0 {
 		return false
 	}
@@ -51,6 +58,7 @@ func (p *Partition) hold(w *Write) bool {
 func (p *Partition) unverified(w *Write) {
 	by := w.Batch.Producer()
 	p.mu.Lock()
+	// The request may have timed out while the log had the write.
 	err := w.late
 	if err == nil && p.lead == nil {
 		err = p.notLeaderErrLocked()
@@ -74,6 +82,7 @@ func (p *Partition) unverified(w *Write) {
 	v.rejected.push(w)
 	key := verifyKey{id: w.TxnID, by: by, add: w.Bumps}
 	p.mu.Unlock()
+	// Call without the lock, because a local coordinator may respond before the call returns.
 	if first {
 		p.requestVerification(key, v)
 	}
@@ -96,6 +105,8 @@ func (p *Partition) verified(producer int64, v *verification, err error) {
 		p.resend(list)
 		return
 	}
+
+	// The coordinator has not confirmed the transaction, so all of the producer's waiting writes fail.
 	all := v.takeAll()
 	p.endLocked(producer)
 	p.mu.Unlock()
@@ -106,6 +117,7 @@ func (p *Partition) verified(producer int64, v *verification, err error) {
 // nextLocked removes and returns the writes to send to the log next. If there are none, it ends the
 // verification.
 func (p *Partition) nextLocked(producer int64, v *verification) writes {
+	// Rejected writes are older than held writes, and go first.
 	list := v.rejected
 	v.rejected = writes{}
 	if list.head == nil {
@@ -147,6 +159,8 @@ func (p *Partition) resent(w *Write) (waits bool) {
 	v := w.verification
 	w.verification = nil
 	v.sent--
+	// A marker has invalidated the guard, and the log has issued a new one. The write waits again, unless it has been
+	// abandoned or a role change has ended the verification.
 	if waits = w.Err == producer.ErrUnverified && w.late == nil && p.verifying[by.ID] == v; waits {
 		v.guard = w.Guard
 		w.End = model.NoOffset
@@ -154,6 +168,8 @@ func (p *Partition) resent(w *Write) (waits bool) {
 	}
 	var list writes
 	reverify := false
+	// Continue only when the log has returned all writes, since any of them may have to be repeated ahead of the queued
+	// writes.
 	if v.sent == 0 {
 		if reverify = v.invalidated.head != nil; reverify {
 			v.invalidated.append(&v.rejected)

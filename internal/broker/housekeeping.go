@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file has two background loops that package node runs for each log directory: Housekeep for retention and
+// checkpoints, and CleanLogs for compaction. Package storage does the work on the files. The broker supplies the limits
+// that a log cannot know, such as the high watermark, and whether a backup still needs the records.
+
 // Housekeep runs the periodic tasks of one log directory until ctx ends or the directory fails:
 // retention, producer ID expiration and checkpoints. It uses one goroutine per directory,
 // regardless of the number of partitions.
@@ -55,6 +59,8 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 	for _, c := range tasks {
 		c.next = start
 	}
+
+	// Sleep until the earliest task is due, and run it. A failed task is tried again at its next interval.
 	for {
 		next := tasks[0]
 		for _, c := range tasks[1:] {
@@ -89,12 +95,14 @@ type periodicTask struct {
 
 // retain applies retention to all logs in a log directory.
 func (b *Broker) retain(f *storage.LogDir) error {
+	// After a jump of the system clock, use the earliest plausible time, so that no record expires too soon.
 	now := b.cfg.Clock.Earliest()
 	var errs error
 	for p := range b.hosted(f) {
 		start := p.StartOffset()
 		err := p.expire(now)
 		if p.StartOffset() != start {
+			// Followers delete only when they learn of the new log start offset.
 			p.notifyWatchers()
 		}
 		if err != nil && !errors.Is(err, storage.ErrClosed) {
@@ -108,6 +116,8 @@ func (b *Broker) retain(f *storage.LogDir) error {
 // log start offset. A follower that deleted more, because of its clock or its segment boundaries,
 // would make all replicas delete the same once it leads.
 func (p *Partition) expirable() model.Offset {
+	// A pin protects the records that a backup is copying, and the rewind limit those to which a standby's mirror may
+	// have to return.
 	if p.Role().Leading && !p.Pinned() && p.Topic.Settings().Expires() {
 		return min(p.High(), p.rewindLimit())
 	}
@@ -181,6 +191,7 @@ func (b *Broker) cleanerConfig() storage.CleanerConfig {
 // cleanRound runs one round of a log directory's cleaner. It first waits for a slot:
 // log.cleaner.threads limits how many directories are compacted concurrently.
 func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.Cleaner) (more bool, err error) {
+	// Release the same semaphore that was acquired, even if a config change replaces it meanwhile.
 	places := *b.cleaning.Load()
 	select {
 	case places <- struct{}{}:
@@ -196,7 +207,8 @@ func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.C
 				continue
 			}
 			x := storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Final(), Replicas: otherReplicas{b, p}}
-			// The pin is read after the stable offset, so that offset is never above the cut of a backup.
+			// Check the pin after reading the stable offset. If a backup pins the replica later, the offset at which it
+			// ends is at least that stable offset, so no record in the backup is replaced by a record beyond it.
 			if !p.Pinned() && !yield(x) {
 				return
 			}

@@ -10,10 +10,12 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A log directory whose disk is stalled or full is impaired. The broker reports it in heartbeats,
-// and the controller moves its replicas out of the ISRs that can do without them. Their fetches
-// tell the leaders not to wait for them. When the disk recovers, they rejoin like any follower
-// that has caught up. See docs/internals/replication.md.
+// A broker whose disk hangs or is full still sends heartbeats. It would keep its leaderships, and producers would be
+// stuck although the other replicas are healthy.
+//
+// Such a log directory is called impaired. The broker reports it in heartbeats, and the controller moves its replicas
+// out of the ISRs that can do without them. The fetches of these replicas tell the leaders not to wait for them. When
+// the disk recovers, they rejoin like any follower that has caught up. See docs/internals/replication.md.
 
 // A directory that has recovered stays impaired for a probation. The probation doubles each time
 // the directory relapses within relapseWindow, which keeps a disk that fails intermittently out of
@@ -46,6 +48,7 @@ func (h *dirHealth) observe(now time.Time, stalled, full bool) controller.Impair
 		h.impaired.Store(false)
 		return controller.Unimpaired
 	}
+	// A new impairment begins: double the probation, or start from the minimum if the last fault was long ago.
 	if !h.impaired.Swap(true) {
 		if now.Sub(h.lastFault) > relapseWindow {
 			h.probation = 0
@@ -74,6 +77,7 @@ func (b *Broker) ImpairedLogDirs() controller.Impairments {
 			dirs[f.ID()] = impairment
 		}
 	}
+	// If all directories are impaired, the zero ID covers the replicas whose directory the metadata does not record.
 	if len(dirs) > 0 && least != controller.Unimpaired {
 		dirs[model.ZeroUUID] = least
 	}
@@ -97,9 +101,8 @@ func (b *Broker) observe(f *storage.LogDir) controller.Impairment {
 	return impairment
 }
 
-// writable returns an error if a write to the partition would block on a stalled disk. Such a write
-// would hold its connection and its request's memory for as long as the stall lasts. It also returns one
-// while the broker is cut off.
+// writable returns an error if the broker's lease has expired (see CutOff), or if a write to the partition would block
+// on a stalled disk. A blocked write would hold its connection and its request's memory for as long as the stall lasts.
 func (p *Partition) writable() error {
 	if p.isrs.b.CutOff() {
 		return errCutOff

@@ -8,11 +8,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// `ottla restore --topic` copies a topic from a backup into a running cluster. The records must keep their offsets,
+// which a Produce request cannot do, so the command sends them to each leader's Import. The batches have no producer ID
+// by which a repeated request could be recognized. Their offsets serve that purpose.
+
 // ErrMisplaced means that imported or copied batches cannot get the offsets that they carry.
 var ErrMisplaced = errors.New("the partition does not end where the copied records continue")
 
-// Import appends valid batches of a restored topic, which have no producer and continue the log without
-// a gap, and waits until they are committed. With retry, it skips the batches that the log already has.
+// Import appends batches of a restored topic at the offsets that they carry, and waits until they are committed. The
+// batches must be valid, have no producer, and continue the log. retry means that an earlier attempt may have appended
+// some of them, which are then skipped.
 func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry bool) error {
 	role, err := p.leadForCopy(model.NoEpoch)
 	if err == nil {
@@ -22,12 +27,14 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 		return err
 	}
 	end := p.Log().EndOffset()
+	// The earlier attempt has appended everything. Report success only once that is replicated.
 	if retry && batches[len(batches)-1].NextOffset() == end {
 		if p.High() < end {
 			return ErrTimeout
 		}
 		return nil
 	}
+	// Always keep the last batch, so that a log which ends beyond the request fails with ErrMisplaced.
 	for retry && len(batches) > 1 && batches[0].NextOffset() <= end {
 		batches = batches[1:]
 	}
@@ -45,8 +52,8 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 	}
 }
 
-// ImportEnd returns the offset at which an interrupted import continues, and the header of the batch before it, or nil
-// if the local log has none. The error is ErrTimeout while the log has uncommitted records.
+// ImportEnd returns the offset at which an interrupted import continues. last is the header of the batch before that
+// offset, or nil if the local log has no such batch. The error is ErrTimeout while the log has uncommitted records.
 func (p *Partition) ImportEnd() (end model.Offset, last batch.Batch, _ error) {
 	if _, err := p.Lead(model.NoEpoch); err != nil {
 		return 0, nil, err
@@ -64,7 +71,7 @@ func (p *Partition) ImportEnd() (end model.Offset, last batch.Batch, _ error) {
 		return 0, nil, err
 	}
 	defer chunk.Close()
-	if chunk.Len() == 0 { // compaction has removed it
+	if chunk.Len() == 0 { // compaction has removed the batch
 		return end, nil, nil
 	}
 	last = make(batch.Batch, batch.HeaderSize)

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A leader cannot change its ISR by itself. If it stopped waiting for a slow follower while the controller still listed
+// that follower, the controller could elect a replica that lacks acknowledged records. So the leader proposes each
+// change, and until the metadata shows the result it waits for the members of both the old and the new set, the maximal
+// ISR. replication.Leader decides what to propose, and this file sends it.
+
 // recovering is LeaderRecoveryState 1 (KIP-704).
 const recovering = 1
 
@@ -71,6 +76,7 @@ func (i *isrs) run() {
 			i.mu.Unlock()
 			return
 		}
+		// Changes that arrive during this request share the next one.
 		parts := i.pending
 		i.pending = make(map[*Partition]struct{})
 		i.mu.Unlock()
@@ -102,6 +108,7 @@ func (i *isrs) send(parts map[*Partition]struct{}) bool {
 		err = kerr.ErrorForCode(resp.(*kmsg.AlterPartitionResponse).ErrorCode)
 	}
 	if err != nil {
+		// The controller may have committed the changes, so the proposals stay in effect and are sent again.
 		i.b.cfg.Log.Debug("AlterPartition request failed; retrying", "error", err)
 		i.b.events.unaltered.Add(1)
 		for _, p := range requested {
@@ -197,6 +204,7 @@ func (p *Partition) propose() (replication.Proposal, *Role, bool) {
 		return replication.Proposal{}, role, false
 	}
 	prop, ok := p.lead.Propose(time.Now())
+	// An uncleanly elected leader sends a request even with an unchanged ISR, to report that it has recovered.
 	return prop, role, ok || role.Recovering
 }
 
@@ -228,8 +236,8 @@ func (b *Broker) WatchFollowers(ctx context.Context) error {
 	return nil
 }
 
-// CatchingUp returns the number of local replicas that are not in their ISR, and the name of one.
-// It ignores partitions without a leader and replicas that a reassignment is adding.
+// CatchingUp returns the number of local replicas that are not in their ISR, and one of them as an example. It ignores
+// partitions without a leader and replicas that a reassignment is adding.
 func (b *Broker) CatchingUp() (n int, one model.TopicPartition) {
 	for p := range b.partitions {
 		part, ok := b.current(p)
@@ -242,6 +250,7 @@ func (b *Broker) CatchingUp() (n int, one model.TopicPartition) {
 	return n, one
 }
 
+// lagging reports whether this node leads the partition, and a follower should leave the ISR.
 func (p *Partition) lagging() bool {
 	if r := p.role.Load(); !r.Leading || len(r.Replicas) < 2 {
 		return false

@@ -22,9 +22,13 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// Consumer group lag is computed at scrape time, from the committed offsets of the local group
-// coordinators and the high watermarks of the partition leaders. A lag whose offsets do not arrive in
-// time is NaN: if its series were missing, a sum over the group's topics would look like less lag.
+// A group that has committed offset 70 in a partition whose high watermark is 100 has a lag of 30. The group's
+// coordinator knows the first number and the partition's leader the second, and they are often on different brokers. At
+// each scrape of the metrics, a broker therefore lists the groups that it coordinates, and requests the high watermarks
+// from the leaders.
+//
+// A lag whose offsets do not arrive in time is NaN. If its series were missing instead, a sum over the group's topics
+// would look like less lag.
 
 // lagTimeout is how long a scrape waits for the coordinators and the leaders in total.
 const lagTimeout = 2 * time.Second
@@ -78,6 +82,8 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 		img := m.meta.Image()
 		found := m.lagByTopic(ctx, img, groups)
 		m.emitAges(s, age, img, found)
+
+		// The number of series is bounded, so only the largest groups and lags get their own.
 		counts := make(map[[2]string]int)
 		sizes := m.metrics.Largest()
 		lags := m.metrics.Largest()
@@ -89,6 +95,7 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 				sizes.Add(float64(g.Members), g.ID)
 			}
 			for _, c := range g.Committed {
+				// Leave out the offsets that a restore has skipped, which would look like billions of consumed records.
 				offsets[[2]string{g.ID, c.Topic}] += float64(recordsBetween(img, c.TopicPartition, 0, c.Offset))
 			}
 		}
@@ -134,8 +141,8 @@ func (m *LagMeter) GroupOffsets() (all []GroupOffset) {
 	return all
 }
 
-// GroupLags returns the lag in records of each group that this broker coordinates, unless a part of it is unknown. It
-// waits for at most lagTimeout.
+// GroupLags returns the lag in records of each group that this broker coordinates. It omits a group if the lag of any
+// of its partitions is unknown, and waits for at most lagTimeout.
 func (m *LagMeter) GroupLags(ctx context.Context) map[string]float64 {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
@@ -163,6 +170,7 @@ func (m *LagMeter) groupsWithProgress(ctx context.Context) []group.Summary {
 // localGroups returns the groups of all local group coordinators.
 func (m *LagMeter) localGroups(ctx context.Context) (all []group.Summary) {
 	shards := m.offsets.Coordinators(model.OffsetsTopic)
+	// The buffer lets a shard respond after the timeout without blocking.
 	responses := make(chan []group.Summary, len(shards))
 	for _, s := range shards {
 		s.Do(&group.SummaryRequest{}, coord.Client{}, func(resp kmsg.Response, err error) {
@@ -195,8 +203,8 @@ func (m *LagMeter) ends(ctx context.Context, groups []group.Summary) listedOffse
 	return m.offsets.listOffsets(ctx, list, latestOffset)
 }
 
-// Ends returns the high watermarks of partitions on any broker. It omits those that it cannot
-// determine before ctx ends.
+// Ends returns the high watermarks of partitions on any broker. It omits the partitions whose leader does not report
+// one before ctx ends.
 func (b *Broker) Ends(ctx context.Context, list []model.TopicPartition) map[model.TopicPartition]model.Offset {
 	return b.listOffsets(ctx, list, latestOffset)
 }
@@ -223,6 +231,7 @@ func (b *Broker) listOffsets(ctx context.Context, list []model.TopicPartition, w
 	seen := make(map[model.TopicPartition]bool)
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	img := b.Image()
+	// Read the partitions that this node leads directly, and send one request to each other leader.
 	for _, tp := range list {
 		if seen[tp] {
 			continue
@@ -264,6 +273,7 @@ func (p *Partition) ledOffset(which int64) (_ model.Offset, known bool) {
 		start, err := p.ExactStart()
 		return start, err == nil
 	}
+	// A new leader's high watermark may still be lower than its predecessor's (KIP-207).
 	settled := p.Settled()
 	return p.High(), settled
 }
@@ -300,8 +310,8 @@ func (l listedOffsets) take(r *kmsg.ListOffsetsResponse) {
 
 // topicLag is the lag of a group in a topic.
 type topicLag struct {
-	// records is +Inf if a part of the lag is unknown. That ranks first, so the bound on the number of series does not
-	// hide it.
+	// records is +Inf if the lag of any partition is unknown. +Inf ranks above every real lag, so the bound on the
+	// number of series does not hide an unknown lag.
 	records float64
 	unread  []readPosition // of the partitions with lag
 }
@@ -311,7 +321,7 @@ func (l *topicLag) known() bool { return !math.IsInf(l.records, 1) }
 // topicLags has the lag for each pair of a group and a topic.
 type topicLags map[[2]string]*topicLag
 
-// of returns the entry of a pair, which it adds if necessary.
+// of returns the entry for a group and a topic, and creates it if necessary.
 func (all topicLags) of(groupID, topic string) *topicLag {
 	labels := [2]string{groupID, topic}
 	if all[labels] == nil {
@@ -334,7 +344,8 @@ func (m *LagMeter) lagByTopic(ctx context.Context, img *image.Image, groups []gr
 		}
 	}
 
-	// In parallel, because a leader that does not respond uses up the time.
+	// A partition without a committed offset counts from its log start offset. Request the starts and the ends in
+	// parallel, because a leader that does not respond uses up the whole timeout.
 	var starts listedOffsets
 	var listing sync.WaitGroup
 	listing.Go(func() { starts = m.offsets.listOffsets(ctx, uncommitted, earliestOffset) })
@@ -355,6 +366,7 @@ func (m *LagMeter) lagByTopic(ctx context.Context, img *image.Image, groups []gr
 			case !known:
 				l.records = math.Inf(1)
 			case n > 0:
+				// Remember where the unread records begin, for the age of the oldest one (lag_age.go).
 				from, isShared := g.ShareStarts[tp]
 				if !isShared {
 					from = model.Offset(offsets.From())
@@ -382,7 +394,8 @@ func positionsOf(img *image.Image, g *group.Summary) map[model.TopicPartition]in
 	positions := make(map[model.TopicPartition]int64, len(committed))
 	for _, name := range slices.Compact(topics) {
 		t, ok := img.Topic(name)
-		// The consumers of a group whose offsets a standby copies are in the source, which reports their lag.
+		// A standby copies the offsets of groups whose consumers run against the source cluster. That cluster reports
+		// their lag.
 		if !ok || g.Members == 0 && mirror.OfTopic(img, t.ID).State == mirror.Mirroring {
 			continue
 		}

@@ -12,8 +12,10 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// This file is the coordinator's part of ottla_group_lag_seconds. The coordinator knows a group's offsets, but the
-// records are with the partitions' leaders, so it requests their timestamps. lag_unread.go is the leader's part.
+// A lag of 1,000 records is a second's worth on one topic and a week's on another, so ottla_group_lag_seconds reports
+// the age of the oldest record that a group has not read. This file is the group coordinator's part. The coordinator
+// knows the group's offsets, but the records are with the partitions' leaders, so it requests their timestamps.
+// lag_unread.go is the leader's part.
 
 // ageTimeout is how long a scrape waits for the timestamps. It is separate from lagTimeout, which a single leader that
 // does not respond uses up.
@@ -32,14 +34,16 @@ func (m *LagMeter) emitAges(s metric.Scrape, emit metric.Emit, img *image.Image,
 		}
 	}
 	oldest.Emit(s, func(s metric.Scrape, age float64, labels ...string) {
-		if labels[0] != metric.Other { // a sum of ages means nothing
+		// Pairs beyond the bound on series are summed under the label Other, but a sum of ages means nothing.
+		if labels[0] != metric.Other {
 			emit(s, age, labels...)
 		}
 	})
 }
 
-// oldestUnread returns a result of unreadOperation, over all leaders, for each pair whose lag is known. It is unknownTime
-// if a leader fails, is too slow, or lacks the operation.
+// oldestUnread returns the timestamp of the oldest unread record for each pair of a group and a topic whose lag is
+// known. The value is nothingUnread if the group has read everything, and unknownTime if a leader fails, is too slow,
+// or does not support unreadOperation.
 func (m *LagMeter) oldestUnread(img *image.Image, lags topicLags) map[[2]string]int64 {
 	times := make(map[[2]string]int64, len(lags))
 	queries := make(map[model.NodeID][]*unreadQuery)
@@ -54,6 +58,7 @@ func (m *LagMeter) oldestUnread(img *image.Image, lags topicLags) map[[2]string]
 		}
 	}
 
+	// Send one request to each leader, all in parallel.
 	ctx, cancel := context.WithTimeout(m.ctx, ageTimeout)
 	defer cancel()
 	var mu sync.Mutex
@@ -68,6 +73,7 @@ func (m *LagMeter) oldestUnread(img *image.Image, lags topicLags) map[[2]string]
 			defer mu.Unlock()
 			for i, query := range list {
 				labels := [2]string{query.group, query.Topic}
+				// unknownTime is below every timestamp, so one unknown part makes the whole result unknown.
 				times[labels] = min(times[labels], found[i])
 			}
 		})
@@ -82,7 +88,8 @@ type readPosition struct {
 	offset    model.Offset
 }
 
-// queriesByLeader splits a group's positions in a topic. A partition without a leader goes to NoNode, whose call fails.
+// queriesByLeader splits a group's positions in a topic by the partitions' leaders. Partitions without a leader are
+// listed under NoNode. The call to NoNode fails, which makes their result unknown.
 func queriesByLeader(img *image.Image, topic string, positions []readPosition) map[model.NodeID]*unreadQuery {
 	queries := make(map[model.NodeID]*unreadQuery)
 	t, _ := img.Topic(topic) // positionsOf has found the partitions in the same image

@@ -15,20 +15,26 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// This file finds the timestamp of the first record that a group has not read. That record is often not at the
-// committed offset: retention or compaction may have removed the offset, a restore may have skipped it, or it may hold
-// a transaction marker or an aborted record. A record of an open transaction counts, since the group waits for it.
+// For the metric ottla_group_lag_seconds, a group's coordinator (lag_age.go) asks each partition leader for the
+// timestamp of the first record that the group has not read. This file is the leader's side.
+//
+// That record is often not at the committed offset. Say a group has committed offset 10, and the log ends with a
+// transaction marker at 10: the group has read everything, and the marker's age must not raise an alert. The offset may
+// also hold an aborted record, retention or compaction may have removed it, or a restore may have skipped it. A record
+// of an open transaction counts as unread, since the group waits for it.
 
 // unreadOperation takes a list of unreadQuery, and returns the timestamp of the oldest unread record for each.
 const unreadOperation = "lag.unread"
 
-// The results of unreadOperation that are no record's timestamp. The minimum of several results is their combination.
+// Special results of unreadOperation. Their values are chosen so that results can be combined with min: an unknown time
+// overrides everything, and nothingUnread overrides nothing.
 const (
 	unknownTime   = -1            // also the timestamp of a record that has none
 	nothingUnread = math.MaxInt64 // later than every record, so it is never the oldest
 )
 
-// unreadTimeout is how long a leader reads for one request. The next request continues where this one has stopped.
+// unreadTimeout is how long a leader reads for one request. An unfinished search is cached, and the next request
+// continues it.
 const unreadTimeout = 500 * time.Millisecond
 
 // unreadQuery has the offsets from which a group has yet to read some partitions of a topic. With thousands of
@@ -87,7 +93,9 @@ func (m *LagMeter) unreadTime(ctx context.Context, p *Partition, from model.Offs
 
 	// Compaction can remove the record at any time, so a compacted log is always read again.
 	if !search.final || p.Topic.Settings().Compact {
-		stable := p.Stable() // before the read, during which the record's transaction may be aborted
+		// Load the last stable offset first. The record's transaction may be aborted during the read, and a later value
+		// would then make an aborted record look final.
+		stable := p.Stable()
 		search.run(ctx, p, m.codecs)
 		search.final = search.found && search.next < stable
 	}
@@ -99,7 +107,7 @@ func (m *LagMeter) unreadTime(ctx context.Context, p *Partition, from model.Offs
 type unreadSearch struct {
 	next      model.Offset // no earlier offset has an unread record
 	timestamp int64
-	found     bool // timestamp is that of a record
+	found     bool // timestamp belongs to a record, and is not a special result
 	final     bool // the record is in no open transaction
 }
 
@@ -130,6 +138,7 @@ func (s *unreadSearch) run(ctx context.Context, p *Partition, codecs *batch.Code
 			MinOne:    true,
 			Committed: true,
 		})
+		// The batches are in the object store. Wait for their download and read again.
 		if read.Pending != nil && read.Pending.Downloading() {
 			select {
 			case <-read.Pending.retry.Done():
@@ -158,6 +167,7 @@ func (s *unreadSearch) advance(chunk *storage.Chunk, batches []storage.BatchSumm
 	for i, summary := range batches {
 		if !summary.Empty && !summary.Aborted {
 			s.next = max(s.next, summary.First)
+			// Only the chunk's first batch can be decoded here. The next read starts at this batch.
 			if i > 0 {
 				return nil
 			}
@@ -182,6 +192,7 @@ func (s *unreadSearch) readFirstBatch(chunk *storage.Chunk, codecs *batch.Codecs
 		return nil
 	}
 
+	// The header is not precise enough, so decode the records.
 	whole := make(batch.Batch, min(chunk.Len(), batch.LengthEnd+int64(header.Length())))
 	if _, err := chunk.ReadAt(whole, 0); err != nil {
 		return err
@@ -206,6 +217,7 @@ func (s *unreadSearch) readFirstBatch(chunk *storage.Chunk, codecs *batch.Codecs
 // usually fills a batch within milliseconds, so a scrape rarely has to read and decompress records.
 func headerHasTime(header batch.Batch) bool {
 	const toleranceMillis = 100
+	// In a compacted batch, the records at and after the wanted offset may all have been removed.
 	compacted := header.HasHorizon() || header.Count() != header.LastOffsetDelta()+1
 	spread := header.MaxTimestamp() - header.BaseTimestamp()
 	return !compacted && (header.LogAppendTime() || spread >= 0 && spread <= toleranceMillis)
@@ -244,7 +256,7 @@ func (c *unreadCache) expire(now time.Time) {
 	}
 }
 
-// get returns the cached search, or a new one.
+// get returns the cached search for a key, or a new search that starts at the key's offset.
 func (c *unreadCache) get(key unreadKey) unreadSearch {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,6 +12,12 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// A broker can have several log directories, usually one for each disk. This file finds the directory of a replica's
+// log, chooses one for a new replica, and describes the directories to the controller and to clients.
+//
+// The main risk is a second log for the same replica. If orders-0 is on a disk that has failed, creating an empty
+// orders-0 on another disk would hide the real log. So a replica whose directory is offline stays offline.
+
 // OfflineLogDir is an entry of log.dirs that could not be opened.
 type OfflineLogDir struct {
 	Path string
@@ -137,7 +143,9 @@ func (b *Broker) assigned(part *image.Partition) (id model.UUID, ok bool) {
 // locate returns the log directories that contain a partition's log or, if none does, the directory
 // in which to create it. It does no I/O.
 func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir, error) {
-	keptIn := b.trash.dirKeeping(p) // first, because opening another partition may revive this one's log meanwhile
+	// Look in the trash first. Opening another partition of an undeleted topic may move this partition's log out of the
+	// trash at any moment, and the opposite order could miss the log in both places.
+	keptIn := b.trash.dirKeeping(p)
 	have, err := b.dirsContaining(p, part)
 	if err != nil || len(have) > 0 {
 		return have, err
@@ -146,7 +154,9 @@ func (b *Broker) locate(p *Partition, part *image.Partition) ([]*storage.LogDir,
 		return []*storage.LogDir{keptIn}, keptIn.Failed()
 	}
 	for _, f := range b.cfg.LogDirs {
-		if f.Expects(p.Name(), p.Topic.ID) { // the partition directory was removed; this log directory has a record of the lost offsets
+		// The partition's directory was removed from the disk. Recreate it in the same log directory, which has
+		// recorded the offsets that are now lost.
+		if f.Expects(p.Name(), p.Topic.ID) {
 			return []*storage.LogDir{f}, f.Failed()
 		}
 	}
@@ -168,6 +178,7 @@ func (b *Broker) openLog(p *Partition, part *image.Partition, logDirs []*storage
 
 func (b *Broker) openIn(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
 	o := b.logOptions(p, part)
+	// A log that is created in place of a lost one is marked as incomplete, so that it cannot lead (missingdir.go).
 	o.Incomplete = b.startsIncomplete(p, part)
 	if len(logDirs) == 1 {
 		if err := b.trash.revive(p, logDirs[0]); err != nil {
@@ -182,6 +193,8 @@ func (b *Broker) openIn(p *Partition, part *image.Partition, logDirs []*storage.
 		}
 		return log, err
 	}
+
+	// A crash during a move has left the log in several directories, and storage picks one.
 	var preferred *storage.LogDir
 	if id, ok := b.assigned(part); ok {
 		preferred = b.byID(id)
@@ -211,10 +224,9 @@ func (b *Broker) dirsContaining(p *Partition, part *image.Partition) (have []*st
 	return have, nil
 }
 
-// place chooses the log directory for a new replica (KIP-858). In order of preference: the
-// directory that the metadata assigns, if it exists; the one requested by AlterReplicaLogDirs; the
-// uncordoned directory with the fewest partitions, preferring those that are neither full nor
-// stalled.
+// place chooses the log directory for a new replica (KIP-858). In order of preference: the directory that the metadata
+// assigns, if it exists; the directory requested by AlterReplicaLogDirs; the uncordoned directory with the fewest
+// partitions, preferably one that is neither full nor stalled.
 func (b *Broker) place(tp model.TopicPartition, part *image.Partition) (*storage.LogDir, error) {
 	if id, ok := b.assigned(part); ok {
 		if f := b.byID(id); f != nil {
@@ -255,8 +267,8 @@ func (b *Broker) byID(id model.UUID) *storage.LogDir {
 	return nil
 }
 
-// emptiest returns the online log directory with the fewest partitions, including future replicas,
-// among those that admit accepts. It returns nil if there is none.
+// emptiest returns the online log directory with the fewest partitions, including future replicas. It considers only
+// directories that admit accepts, and returns nil if there is none.
 func (b *Broker) emptiest(admit func(*storage.LogDir) bool) *storage.LogDir {
 	var best *storage.LogDir
 	least := 0

@@ -8,6 +8,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// A transaction ends with a commit or abort marker in each of its partitions, and read_committed consumers cannot pass
+// its records until then. This file is the partition leader's side: it appends one marker and waits for its
+// replication. markers.go is the coordinator's side, which sends the markers and retries them.
+
 // WriteMarker ends a producer's transaction on a partition that this node leads. done is called
 // once, from any goroutine, when the marker is below the high watermark or has been rejected. A
 // marker for a coordinator's partition goes through the coordinator, which is the partition's only
@@ -27,13 +31,15 @@ func (b *Broker) WriteMarker(tp model.TopicPartition, m coord.Marker, done func(
 		done(ErrNotLeader)
 		return
 	}
-	// The coordinator may not know yet that this partition has replaced a deleted one of the same name. The
-	// image is at least as recent as the partition.
+	// The transaction may have written to a deleted topic of the same name, which the coordinator does not know yet.
+	// That topic needs the outcome in case it is undeleted (trash_txn.go). Unlike Image, incomingImage is never older
+	// than the partition.
 	ids := b.trash.awaitingOutcome(b.incomingImage(), []model.TopicPartition{tp}, m.Producer.ID, b.cfg.Clock.Earliest())
 	if len(ids) == 0 {
 		p.writeMarker(m, done)
 		return
 	}
+	// Recording the outcome waits for the controller, which must not block the caller.
 	go func() {
 		if err := b.trash.recordOutcome(ids, m); err != nil {
 			done(err)
@@ -43,9 +49,9 @@ func (b *Broker) WriteMarker(tp model.TopicPartition, m coord.Marker, done func(
 	}()
 }
 
-// writeOwnMarker is WriteMarker for a coordinator on this node. With several log directories, the
-// coordinator outlasts a stall of the partition's disk. The write then fails instead of blocking
-// the transaction, so that it is retried on the partition's next leader.
+// writeOwnMarker is WriteMarker for a coordinator on this node. With several log directories, the partition's disk can
+// stall while the coordinator's disk works. The write then fails instead of blocking the transaction, so that it is
+// retried on the partition's next leader.
 func (b *Broker) writeOwnMarker(tp model.TopicPartition, m coord.Marker, done func(error)) {
 	p := b.partition(tp)
 	if len(b.cfg.LogDirs) < 2 || p == nil || p.Log() == nil {
@@ -78,7 +84,9 @@ func (p *Partition) awaitUnlessStalled(result <-chan error) error {
 
 func (p *Partition) writeMarker(m coord.Marker, done func(error)) {
 	role, err := p.Lead(model.NoEpoch)
-	if err == nil && p.Topic.isMirror() { // it has no record of the transaction, and an error would block the producer
+	// A standby's mirror has only the source cluster's records, and none of this transaction. Report success, because
+	// the coordinator would retry an error for ever and block the producer.
+	if err == nil && p.Topic.isMirror() {
 		done(nil)
 		return
 	}
@@ -113,7 +121,8 @@ const lateTxn = 5 * time.Minute
 func (b *Broker) LateTransactions(now time.Time, longest time.Duration) (n int) {
 	before := now.Add(-longest - lateTxn).UnixMilli()
 	for p := range b.partitions {
-		if !p.role.Load().Leading || p.Topic.isMirror() { // a mirror's transactions are as old as its lag
+		// On a standby's mirror that is an hour behind, every open transaction looks an hour old.
+		if !p.role.Load().Leading || p.Topic.isMirror() {
 			continue
 		}
 		if last, ok := p.Log().OldestTxn(); ok && last < before {

@@ -19,6 +19,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// Once a coordinator has stored the decision to commit a transaction that wrote to orders-0 and payments-3, both
+// partitions must get a marker, even if a leader is down for an hour. A missing marker would block the partition's
+// read_committed consumers. This file delivers the markers to local and remote leaders, and retries each partition
+// until it succeeds.
+
 // Bounds of the backoff before a failed marker write is retried. The transaction's outcome is
 // final, so retries continue for as long as this node is its coordinator and no newer coordinator
 // has written a marker for the producer.
@@ -76,7 +81,9 @@ func (m *markers) take(state model.TopicPartition, epoch model.Epoch, t txn.Mark
 		e.left[tp] = struct{}{}
 	}
 	m.mu.Lock()
-	if m.closed || t.Generation < m.newest[state] { // a newer state machine resubmits the markers if they are still needed
+	// A coordinator gets a new generation each time it loads its state. A late marker from an older generation could
+	// end the producer's next transaction. The newer generation resubmits the markers that are still needed.
+	if m.closed || t.Generation < m.newest[state] {
 		m.mu.Unlock()
 		return
 	}
@@ -109,6 +116,8 @@ func (m *markers) write(e *ending, list []model.TopicPartition) {
 		CoordinatorEpoch: int32(e.epoch),
 		Version:          e.txn.Version,
 	}
+	// A deleted topic gets no marker, but needs the outcome if it is undeleted. Store that in the metadata before the
+	// transaction can complete (trash_txn.go).
 	if ids := m.b.trash.awaitingOutcome(img, list, marker.Producer.ID, time.UnixMilli(e.txn.Started)); len(ids) > 0 {
 		if err := m.b.trash.recordOutcome(ids, marker); err != nil {
 			for _, tp := range list {
@@ -125,11 +134,14 @@ func (m *markers) write(e *ending, list []model.TopicPartition) {
 			part, ok = t.Partition(tp.Partition)
 		}
 		switch {
-		case !ok && m.b.partition(tp) == nil: // the partition was deleted meanwhile, together with the transaction's records
+		// The partition was deleted, together with the transaction's records. The image alone does not prove that:
+		// while Apply runs, a new partition can accept writes before the image has it.
+		case !ok && m.b.partition(tp) == nil:
 			m.written(e, tp, nil)
 		case ok && part.Leader >= 0 && part.Leader != m.b.cfg.NodeID:
 			elsewhere[part.Leader] = append(elsewhere[part.Leader], tp)
 		default:
+			// A partition without a leader also comes here. Its write fails and is retried.
 			m.b.writeOwnMarker(tp, marker, func(err error) { m.written(e, tp, err) })
 		}
 	}
@@ -193,6 +205,7 @@ func (m *markers) written(e *ending, tp model.TopicPartition, err error) {
 		err = nil
 	}
 	m.mu.Lock()
+	// The transaction was dropped or replaced while this marker was in flight.
 	if m.txns[e.key] != e {
 		m.mu.Unlock()
 		return
@@ -222,6 +235,7 @@ func (m *markers) written(e *ending, tp model.TopicPartition, err error) {
 // retryLocked schedules a retry of a partition's marker after the transaction's backoff.
 func (m *markers) retryLocked(e *ending, tp model.TopicPartition, err error) {
 	pause := e.backoff.Next()
+	// Partitions that fail while a retry is scheduled join that retry.
 	if len(e.again) == 0 {
 		e.due = time.Now().Add(pause)
 	}
@@ -273,6 +287,7 @@ func (m *markers) retry() {
 		tries = nil
 	}
 	m.mu.Unlock()
+	// Write without the lock, because a write that fails at once calls written, which takes it.
 	for _, d := range tries {
 		m.write(d.e, d.list)
 	}

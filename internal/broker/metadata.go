@@ -16,6 +16,14 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// This file turns the cluster's metadata into local replicas. When an image says that orders-0 has a replica on this
+// node and that broker 2 leads it in epoch 5, the broker opens the log, fences it so that appends from epoch 4 fail,
+// and starts to fetch from broker 2. Load does that for the first image, and Apply for each change.
+//
+// applyRole is the center. A replica may need slow work before it can take its role, such as restoring lost transaction
+// markers. That work runs in the background (prepare.go) and ends with reapplyRole, so one partition never delays the
+// metadata of the others.
+
 // openersPerScan is the number of logs opened concurrently for each recovery thread.
 const openersPerScan = 16
 
@@ -33,6 +41,7 @@ func (b *Broker) Load(img *image.Image) error {
 	jobs := b.assignedIn(img)
 	b.incoming.Store(img)
 	b.trash.index.load(img)
+	// Move foreign logs away before any log is opened, because a recreated topic may need the same directory name.
 	b.markStrays(img)
 	parts := make([]*Partition, len(jobs))
 	topics := make([]*Topic, len(jobs))
@@ -74,6 +83,8 @@ func (b *Broker) Load(img *image.Image) error {
 		b.applyRole(p, jobs[i].part)
 		b.assigns.check(p, jobs[i].part)
 	}
+
+	// Publish the topics. The remaining steps clean up after the last run, and look partitions up in the table.
 	b.topics.Store(t)
 	b.forgetMissing()
 	b.trash.reviewKept(img)
@@ -118,6 +129,9 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 		}
 	}
 	b.trash.keepLogs(kept) // of all topics together, so that small topics share disk syncs too
+
+	// A topic that becomes read-only must reject writes before its roles change, and a topic that becomes writable must
+	// accept them only afterwards (see restrict).
 	related := t.withMirrorChanges(d)
 	for _, topic := range related {
 		b.restrict(topic, img)
@@ -143,6 +157,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 				b.reconfigure(topic, img)
 			}
 		case image.BrokerConfig:
+			// Broker configs are the defaults of all topic configs.
 			b.reconfigured(img)
 			t.byName.Scan(func(_ string, topic *Topic) bool {
 				b.reconfigure(topic, img)
@@ -150,6 +165,8 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 			})
 		}
 	}
+
+	// Publish the result before notifying the components that read it.
 	b.topics.Store(t)
 	b.image.Store(img)
 	b.trash.endLateTxns(entries)
@@ -161,8 +178,8 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	b.applied(img, d)
 }
 
-// PartitionChanges returns the number of changes of partitions that Apply has carried out. It also grows during a call,
-// which takes long if it creates many logs.
+// PartitionChanges returns the number of partition changes that Apply has carried out. The number also grows during a
+// call of Apply, so it shows progress while a large delta creates many logs.
 func (b *Broker) PartitionChanges() int64 { return b.partitionChanges.Load() }
 
 func (b *Broker) applied(img *image.Image, d *image.Delta) {
@@ -197,6 +214,7 @@ func (b *Broker) logConfig(t config.Topic) storage.LogConfig {
 	return logConfig(t, int64(b.Settings().Int(config.ProducerIDExpirationMs)))
 }
 
+// reconfigure applies a topic's settings from an image to the topic and to its local replicas.
 func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
 	s := b.settingsOf(topic, img)
 	topic.settings.Store(s)
@@ -214,6 +232,7 @@ func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
 		switch part, exists := it.Partition(p.Index); {
 		case !exists:
 		case p.awaitsDir() && s.UncleanElection:
+			// Enabling unclean elections accepts the loss of a missing log directory (missingdir.go).
 			b.openAgain(p, part)
 		case p.Log() != nil: // min.insync.replicas may have changed
 			b.applyRole(p, part)
@@ -249,7 +268,8 @@ func (b *Broker) change(t *table, img *image.Image, topic *image.Topic, index in
 	b.assigns.check(p, part)
 }
 
-// applyRole applies the partition's role from the image.
+// applyRole makes the replica the leader or a follower, as the image specifies. It may be called repeatedly for the
+// same state. The caller holds b.applying, and must call coordinateDue afterwards.
 func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if p.role.Load().Dead != nil {
 		return
@@ -268,6 +288,9 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
+
+	// Fence the log, and publish the role. A replica that is not ready gets the role too, but neither leads nor fetches
+	// until the role is applied again.
 	handover := b.rewinder.noteOrders(p)
 	ready := false
 	err := error(nil)
@@ -284,6 +307,8 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		}
 		p.setRole(r, int(p.Topic.Settings().MinInsync), ready)
 	}
+
+	// Start the background work that the role needs. A leader that was elected uncleanly reports that it has recovered.
 	if r.Leading && r.Recovering {
 		b.isrs.enqueue(p)
 	}
@@ -293,6 +318,8 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if p.needsRepair() {
 		b.repairer.start(p)
 	}
+	// A fetch claims that the follower has the leader's records below its offset. It must wait while the log has lost
+	// records, or may differ after an accepted loss (skipped.go).
 	if ready && !p.hasHoles() && !p.mustCompareSkips() {
 		b.fetchers.follow(p)
 	} else {
@@ -301,8 +328,8 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	b.coord.due = append(b.coord.due, p)
 }
 
-// mayFence reports whether the replica's log has the end with which it can take a role. If not, the work that it
-// needs applies the role again.
+// mayFence reports whether the log can enter the role's epoch at its current end offset. It cannot if it must first be
+// rewound, repaired or moved to the end of its remote segments. That work applies the role again when it is done.
 func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover *mirror.Handover) bool {
 	switch {
 	case p.leadsIn(r):
@@ -316,8 +343,11 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 	return !p.ineligible(part) && !b.awaitsChain(p, r, handover)
 }
 
-// mayLead is like mayFence, for what a new leader must append to its fenced log before it serves.
+// mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append
+// the batches that complete a standby's promotion, or transaction markers that its log has lost.
 func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
+	// The order matters. The last step aborts any transaction whose outcome the coordinators do not know, so the other
+	// sources of outcomes come first.
 	if b.sealer.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
 		return false
 	}
@@ -325,7 +355,8 @@ func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool 
 	return !b.txnRecovery.awaitsOutcomes(p, r)
 }
 
-// drop removes a deleted topic, and deletes its logs or returns the partitions whose logs are to be kept.
+// drop removes a deleted topic from the table and stops its replicas. With keep, the topic can still be undeleted, and
+// drop returns the partitions for the trash. Otherwise it deletes their logs.
 func (b *Broker) drop(t *table, topic *Topic, keep bool) (kept []*Partition) {
 	t.remove(topic)
 	parts := slices.DeleteFunc(slices.Clone(*topic.parts.Load()), func(p *Partition) bool { return p == nil })
@@ -373,6 +404,7 @@ func (b *Broker) markStrays(img *image.Image) {
 	}
 }
 
+// ours reports whether the image assigns a log on disk to this broker. A log without a topic ID matches by name.
 func (b *Broker) ours(img *image.Image, d storage.PartitionDir) bool {
 	topic, ok := img.Topic(d.TopicPartition.Topic)
 	if !ok || d.TopicID != model.ZeroUUID && topic.ID != d.TopicID {

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
+// This file defines the broker's metrics for log directories, replicas and topics. Produce and fetch requests do not
+// update the registry. A scrape walks the partitions and reads their state and counters instead (traffic.go). The
+// number of series is bounded, so that a broker with 100,000 partitions exports series only for the largest ones.
+
 // registerMetrics registers the broker's metrics. All values are collected at scrape time.
 func (b *Broker) registerMetrics() {
 	m := b.cfg.Metrics
@@ -98,6 +102,7 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 			}
 			l, n := f.Remaining()
 			lost(s, float64(failed), f.Path())
+			// Omit the sizes of a disk that hangs. They may be unknown, and 0 would look like a full disk.
 			if size, left, err := b.spaces.of(f); err == nil && f.Stalled() == 0 {
 				total(s, float64(size), f.Path())
 				usable(s, float64(left), f.Path())
@@ -127,12 +132,14 @@ type replicas struct {
 	lag                      int64
 }
 
+// add counts a replica, and returns how many of the partition's replicas are outside the ISR if this node leads it.
 func (r *replicas) add(p *Partition) (missing int) {
 	role := p.Role()
 	r.here++
 	if role.Dead != nil {
 		r.lost++
 	}
+	// Only the leader counts a partition's replication state, so that a sum over the brokers counts it once.
 	if !role.Leading {
 		return 0
 	}
@@ -313,6 +320,7 @@ func (b *Broker) registerTopicMetrics(t *metric.Collector) {
 					sum += n
 				}
 			}
+			// Topics beyond the bound on series share one set of counters.
 			if topic.total == &b.totals.other {
 				others += sum
 			} else {
@@ -321,6 +329,8 @@ func (b *Broker) registerTopicMetrics(t *metric.Collector) {
 			return true
 		})
 		metrics.emit(s, &b.totals.other, others, metric.Other)
+
+		// Emit returns the replicas that have got their own size series. Only these get series for their offsets.
 		for _, labels := range sizes.Emit(s, size) {
 			index, _ := strconv.Atoi(labels[1])
 			p := b.partition(model.TopicPartition{Topic: labels[0], Partition: int32(index)})

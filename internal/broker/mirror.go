@@ -11,8 +11,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-// ChangeMirror has the controller apply a change. A rejection is an *operation.Error. The broker's own image may
-// not have the change yet when it returns.
+// A standby cluster copies the topics of a source cluster into read-only mirror topics. In a failover, each mirror is
+// rewound (truncated) to the last consistent checkpoint, and promoted to an ordinary topic. This file applies a topic's
+// mirror state, and keeps the rewind possible.
+//
+// Say the checkpoint is at offset 100, and key k was written at 90 and 110. If compaction removed the record at 90, a
+// rewind to 100 would leave no value for k. The rewind limit therefore keeps compaction, uploads and retention below
+// the checkpoint.
+
+// ChangeMirror asks the controller to change the state of mirror topics. A rejection is an *operation.Error. When the
+// call returns, this broker's image may not show the change yet.
 func (b *Broker) ChangeMirror(ctx context.Context, change mirror.Change) error {
 	var result mirror.ChangeResult
 	if err := b.askController(ctx, mirror.ChangeTag, change, &result); err != nil {
@@ -29,12 +37,14 @@ func (t *Topic) Mirror() mirror.Topic { return t.Settings().mirror }
 
 func (t *Topic) isMirror() bool { return t.Settings().mirror.State == mirror.Mirroring }
 
-// isCopied reports whether a producer is one of another cluster.
+// isCopied reports whether a producer ID comes from another cluster. A standby sets a high bit in the IDs that it
+// copies.
 func isCopied(producer int64) bool {
 	return producer >= 0 && mirror.CopiedProducerID(producer) == producer
 }
 
-// withMirrorChanges returns the hosted topics whose states, orders or gaps a delta changes.
+// withMirrorChanges returns the hosted topics for which a delta changes the mirror state, a rewind order, or the ranges
+// of skipped offsets (gaps).
 func (t *table) withMirrorChanges(d *image.Delta) map[model.UUID]*Topic {
 	changed := map[model.UUID]*Topic{}
 	for res := range d.Configs {
@@ -49,8 +59,9 @@ func (t *table) withMirrorChanges(d *image.Delta) map[model.UUID]*Topic {
 	return changed
 }
 
-// restrict applies a topic's state ahead of the roles in the same image, if it rejects writes. A state that accepts
-// them follows the roles instead, or a record could be acknowledged in the epoch that a promotion rewinds.
+// restrict applies a topic's new settings early, before the roles in the same image, if they make the topic read-only.
+// Settings that allow writes are applied after the roles. Otherwise a record could be acknowledged in the old leader
+// epoch, and then be removed by the promotion's rewind.
 func (b *Broker) restrict(topic *Topic, img *image.Image) {
 	s := b.settingsOf(topic, img)
 	if s.readOnly == nil {
@@ -65,15 +76,18 @@ func (b *Broker) restrict(topic *Topic, img *image.Image) {
 }
 
 // SetRewindLimit keeps the compaction, the uploads and the local retention of a mirror's replica below an offset, so
-// that it can still rewind to that. The limit is 0 until the first call, and math.MaxInt64 means none.
+// that the log can still be rewound to that offset. The limit is 0 until the first call. math.MaxInt64 means no limit.
 func (p *Partition) SetRewindLimit(to model.Offset) { p.rewinds.limit.Store(int64(to)) }
 
 // rewindLimit returns the lowest offset to which the replica may yet have to rewind.
 func (p *Partition) rewindLimit() model.Offset {
-	topic := &p.Topic.Settings().mirror // before the order, which a promotion stores first
+	// Load the state before the order. A promotion stores them in the opposite order, so a reader that sees the
+	// promoted state also sees its rewind order.
+	topic := &p.Topic.Settings().mirror
 	order := p.rewinds.order.Load()
 	switch {
 	case order != nil && !p.rewinds.hasApplied(order), topic.State == mirror.ReadOnly, topic.Rehearsal:
+		// A rewind is pending, or may follow when a read-only or rehearsed topic becomes a mirror. Keep everything.
 		return 0
 	case topic.State == mirror.Mirroring:
 		return model.Offset(p.rewinds.limit.Load())
@@ -90,12 +104,12 @@ func (p *Partition) RewindFloor() model.Offset {
 	return max(p.Log().StartOffset(), p.Log().CleanedOffset())
 }
 
-// errNoMirror rejects what only a standby may do, for a topic that it does not copy.
+// errNoMirror is returned when a standby tries to copy to, or delete from, a topic that is not a mirror.
 var errNoMirror = errors.New("the topic is not a mirror")
 
-// RaiseMirrorStart raises the log start offset of a mirror that this node leads, at most to the high watermark. Unlike
-// DeleteRecords, it waits neither for the followers nor for a checkpoint, so a crash may undo it. It leaves a mirror
-// with its own retention as it is.
+// RaiseMirrorStart raises the log start offset of a mirror that this node leads, so that the mirror follows the
+// source's retention. The offset is capped at the high watermark. Unlike DeleteRecords, the call waits neither for the
+// followers nor for a checkpoint, so a crash may undo it. It does nothing for a mirror that has its own retention.
 func (b *Broker) RaiseMirrorStart(ctx context.Context, p *Partition, to model.Offset) error {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil {

@@ -12,10 +12,10 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// A replica's log directory is missing if the metadata names one that this broker does not have. The
-// disk was replaced, or it is not mounted, which looks the same. Kafka creates the replica again in
-// either case (KIP-858). An empty log must not lead, however, because it would reuse offsets and make
-// other replicas truncate:
+// Say a broker restarts with /data2 not mounted. The metadata then names a log directory that the broker does not have,
+// which is called missing here. A replaced disk looks the same, and Kafka creates the replicas again in either case
+// (KIP-858). An empty log must not lead, however, because it would reuse offsets and make other replicas truncate. So
+// this file decides what takes the place of a missing log:
 //
 //   - If another replica leads, the new log follows it.
 //   - If none does, or the missing log is eligible to lead, the new log is incomplete (repair.go). The
@@ -26,8 +26,8 @@ import (
 // errDirMissing is why a partition's only replica has no log.
 var errDirMissing = errors.New("the log directory of the only replica is missing")
 
-// dirMissing reports whether the local replica has had a log directory that this broker lacks, or one
-// that the metadata no longer names.
+// dirMissing reports whether the metadata places the local replica in a log directory that this broker does not have,
+// or marks the replica's directory as lost.
 func (b *Broker) dirMissing(part *image.Partition) bool {
 	id, named := b.assigned(part)
 	return id == model.DirLost || (named && b.byID(id) == nil)
@@ -72,12 +72,15 @@ func (b *Broker) eligible(part *image.Partition) bool {
 	return contains(part.ISR, self) || contains(part.ELR, self) || contains(part.LastKnownELR, self)
 }
 
-// mayHaveMoved reports whether an eligible replica, which has no log in the directory that the metadata names, may be
-// in a missing one. A move between directories is reported only after it has ended.
+// mayHaveMoved reports whether an eligible replica, whose log is not in the directory that the metadata names, may have
+// been moved to a directory that is now missing. The metadata can be outdated, because the broker reports a move only
+// after it has ended.
 func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.LogDir) bool {
 	if _, exists := dir.Partition(p.Name()); exists || p.sole(part) || !b.eligible(part) {
 		return false
 	}
+	// Directories that were last used together have recorded the same broker epoch. A directory with another epoch may
+	// be an empty mount point in place of a disk.
 	_, epoch := dir.Complete()
 	usedApart := func(other *storage.LogDir) bool {
 		_, otherEpoch := other.Complete()
@@ -86,14 +89,17 @@ func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.
 	return len(b.cfg.Offline) > 0 || slices.ContainsFunc(b.cfg.LogDirs, usedApart)
 }
 
-// markLeftoverIncomplete makes a log incomplete that was found in another directory than the eligible, missing one. An
-// earlier start without the disk may have left it under the mount point, so it can lack any number of records.
+// markLeftoverIncomplete handles a log that was found although the metadata places the eligible replica in a missing
+// directory. An earlier start without the disk may have created that log under the mount point, so it can lack any
+// number of records, and must not lead.
 func (b *Broker) markLeftoverIncomplete(p *Partition, part *image.Partition, log *storage.Log) {
 	if log.Loss() != nil || p.sole(part) || !b.eligibleInMissingDir(part) {
 		return
 	}
 	end := log.EndOffset()
-	if err := log.Repair().Refill(part.LeaderEpoch, end, end+1); err != nil { // the controller still does not elect it
+	// A refill from the log's end truncates nothing, and records one more offset as missing. A failure is only logged,
+	// because the controller does not elect this log either way.
+	if err := log.Repair().Refill(part.LeaderEpoch, end, end+1); err != nil {
 		b.cfg.Log.Warn("cannot mark an outdated log as incomplete", "partition", p.Name().String(), "error", err)
 	}
 }

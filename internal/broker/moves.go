@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// Moving a 100 GB replica to another disk takes minutes, and producers cannot wait for that long. So the log is copied
+// while it stays in use. When only a little is left, appends are blocked briefly, the rest is copied, and the copy
+// replaces the log. Moves are requested by administrators (MoveReplica) and by the controller's balancer
+// (placement.go).
+
 // Errors returned by MoveReplica.
 var (
 	ErrLogDirNotFound = errors.New("log directory not found in log.dirs")
@@ -25,7 +30,7 @@ var (
 )
 
 const (
-	// copySlice is the number of bytes copied from one log before the next move gets a turn.
+	// copySlice is the number of bytes that a worker copies from one log before it goes on to the next move.
 	copySlice = 16 << 20
 
 	// swapBytes is how many bytes may remain to be copied while appends are blocked for the swap.
@@ -105,6 +110,7 @@ func (b *Broker) MoveReplica(tp model.TopicPartition, path string) error {
 		p = topic.Partition(tp.Partition)
 	}
 	if p == nil {
+		// A reassignment may be about to add the replica, which is then created in the requested directory.
 		return b.moves.prefer(tp, f)
 	}
 	if err := p.Role().Dead; err != nil {
@@ -122,8 +128,8 @@ func (b *Broker) MoveReplica(tp model.TopicPartition, path string) error {
 	return nil
 }
 
-// prefer remembers the requested log directory for a replica that is not hosted here, and returns
-// the error that explains why it is not.
+// prefer remembers the requested log directory for a replica that is not hosted here. It always returns an error for
+// the client: ErrNotReplica, or ErrNoPartition if the partition does not exist.
 func (m *moves) prefer(tp model.TopicPartition, f *storage.LogDir) error {
 	topic, ok := m.b.Image().Topic(tp.Topic)
 	if !ok || tp.Partition < 0 {
@@ -178,6 +184,7 @@ func (m *moves) running() bool {
 	return len(m.by) > 0
 }
 
+// limit returns the maximum number of workers, which by default is the number of log directories.
 func (m *moves) limit() int {
 	if s := m.b.cfg.Settings; !s.IsNull(string(config.NumReplicaAlterLogDirsThreads)) {
 		return max(1, int(s.Int(config.NumReplicaAlterLogDirsThreads)))
@@ -241,6 +248,7 @@ func (m *moves) take() (x *move, wait time.Duration, more bool) {
 	now := time.Now()
 	wait = maxMovePause
 	for i, x := range m.queue {
+		// A canceled move skips its backoff, so that its copy is deleted at once.
 		if d := x.after.Sub(now); d > 0 && !x.cancelled.Load() {
 			wait = min(wait, d)
 			continue
@@ -274,6 +282,7 @@ func (m *moves) step(x *move) (done bool) {
 	case done:
 		return true
 	case x.cancelled.Load() || x.p.Role().Dead != nil && x.p.Log().LogDir().Failed() == nil:
+		// A replica that is dead although its disk works has been deleted or reassigned.
 		log.Info("replica move canceled")
 		m.discard(x)
 		return true
@@ -285,6 +294,7 @@ func (m *moves) step(x *move) (done bool) {
 		x.backoff.Reset()
 		return false
 	case errors.Is(err, storage.ErrFull):
+		// Keep the partial copy, since space may be freed.
 		log.Warn("replica move paused: the destination log directory is full; retrying", "error", err)
 	default:
 		log.Warn("replica move failed; restarting it from scratch", "error", err)
@@ -308,6 +318,7 @@ func (m *moves) advance(x *move, done *bool) error {
 		x.copy.Store(c)
 	}
 	n, err := c.Copy(m.b.ctx, copySlice, x.pace)
+	// After a full slice there may be much more to copy. A shorter one has reached the end of the log.
 	if err != nil || n >= copySlice || x.cancelled.Load() {
 		return err
 	}

@@ -13,8 +13,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 )
 
-// Peer returns the target for operation.Call that reaches a broker, which may be this one. A call to
-// another broker lasts at most request.timeout.ms, and its failure wraps ErrPeer.
+// Ottla's nodes need some requests that Kafka's protocol lacks, such as a query for the outcome of a transaction.
+// Package operation defines them as named calls with JSON bodies. This file routes such a call to a broker, and sends
+// similar requests to the controller.
+
+// Peer returns the target for operation.Call that reaches a broker. A call to this broker itself is served in process.
+// A call to another broker lasts at most request.timeout.ms, and its failure wraps ErrPeer.
 func (b *Broker) Peer(node model.NodeID) kmsg.Requestor { return b.peerOn(b.peers.operations, node) }
 
 // peerOn is like Peer, but uses the given connections.
@@ -38,6 +42,7 @@ func (p peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 		resp kmsg.Response
 		err  error
 	}
+	// The request goes on if ctx ends first, and the buffer lets its goroutine finish without a receiver.
 	done := make(chan result, 1)
 	p.b.peers.doOn(p.conns, p.node, req, func(resp kmsg.Response, err error) {
 		done <- result{resp, err}
@@ -50,7 +55,7 @@ func (p peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	}
 }
 
-// ErrOldController means that the active controller does not know a request of Ottla.
+// ErrOldController means that the active controller does not support one of Ottla's own requests.
 var ErrOldController = errors.New("the active controller runs Apache Kafka or an earlier release of Ottla")
 
 // askController sends a request as JSON in a tagged field of AssignReplicasToDirs, and decodes the response from the
@@ -72,6 +77,7 @@ func (b *Broker) askController(ctx context.Context, tag uint32, request, respons
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return err
 	}
+	// A controller that does not know the tag sees a request without assignments, and responds without the tag.
 	err = ErrOldController
 	resp.UnknownTags.Each(func(found uint32, value []byte) {
 		if found == tag {

@@ -42,10 +42,15 @@ type Role struct {
 	Dirs     []model.UUID // log directory of each replica, in the order of Replicas
 	Dead     error        // if set, the replica is deleted or offline and all operations fail with this error
 
-	awaited []model.NodeID // see awaitedReplicas
+	awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
 }
 
-// Partition is a replica on this node.
+// Partition is a replica on this node: its log, its role, and the requests that wait on it.
+//
+// A write with acks=all that ends at offset 100, for example, waits in onHigh, and a consumer at the end of the log
+// waits in polls. When the log reports a sync or a follower fetches, the high watermark is computed again. Once it
+// reaches 100, the goroutine that moved it acknowledges the write and wakes the consumer. A partition therefore needs
+// no goroutine of its own.
 type Partition struct {
 	Topic *Topic
 	Index int32
@@ -77,8 +82,8 @@ type Partition struct {
 	// lead is the replication state while this node leads, else nil.
 	lead *replication.Leader
 
-	// onHigh holds waiting writes with acks=all, and onFlush those with acks=1. Both are in
-	// ascending order of the awaited offset, which is the order of appends.
+	// onHigh holds the waiting writes with acks=all, and onFlush the waiting writes with acks=1. Both are in ascending
+	// order of the awaited offset, which is the order of appends.
 	onHigh, onFlush writes
 
 	// verifying holds the transaction verifications in progress, by producer ID. verifies is its
@@ -90,31 +95,33 @@ type Partition struct {
 	// txns tracks the recovery of transactions after an unclean election (txnrecovery.go).
 	txns preparation
 
-	// rewinds and sealing track what a standby needs of the replica (rewind.go, seal.go).
+	// rewinds tracks the truncations that a standby has ordered (rewind.go). sealing tracks the appends that complete
+	// the promotion of a mirror (seal.go).
 	rewinds rewinds
 	sealing preparation
 
-	// obstacle is the last error of the work that keeps the replica from taking its role, for health.
+	// prepareErr is the last error of the work that keeps the replica from taking its role (prepare.go), or nil. The
+	// health report names it as the cause.
 	prepareErr atomic.Pointer[error]
 
-	// polls holds the parked fetches of consumers, in no order. tails holds those of followers,
-	// which wait for the log end offset instead of the high watermark. notifiedEnd is the log end
-	// offset for which tails were last woken.
+	// polls holds the parked fetches of consumers, in no order. followerPolls holds the parked fetches of followers,
+	// which wait for the log end offset instead of the high watermark. notifiedEnd is the log end offset for which
+	// followers were last woken.
 	polls, followerPolls map[*Poll]struct{}
 	notifiedEnd          model.Offset
 
 	// watchers holds the fetch pipelines of followers (watch.go).
 	watchers []Watcher
-	// batching is the number of calls of Write with More that are in progress.
+	// batching counts the calls of Write with More, and the copies, that are in progress. While it is above zero, new
+	// records do not wake the watchers at once.
 	batching atomic.Int32
 
-	// drops holds the DeleteRecords requests that wait for followers to advance their log start
-	// offsets.
+	// deletePolls holds the DeleteRecords requests that wait for followers to advance their log start offsets.
 	deletePolls map[*Poll]struct{}
 
 	// repairing is set while a goroutine repairs the replica (repair.go).
 	repairing atomic.Bool
-	// patching is held while a storage.Patch exists, because all of them share one file.
+	// patching is held while a storage.Patch exists, because all patches of a log use the same file.
 	patching iolock.Mutex
 	// skips tracks which replicas agree on the accepted losses (skipped.go).
 	skips skipComparisons
@@ -219,11 +226,13 @@ func (p *Partition) advance() {
 		return
 	}
 	end := p.Log().EndOffset()
+	// Record the idle followers' latest requests before the log counts as grown, so that their lag starts only then.
 	if end > p.notifiedEnd {
 		p.hearWatchersLocked()
 	}
 	moved := p.lead.Grown(replication.Local{End: end, Flushed: flushed})
 	var followerPolls *Poll
+	// Followers get new records before the leader has synced them, so that all replicas sync in parallel.
 	if end > p.notifiedEnd {
 		p.notifiedEnd = end
 		p.announceAppendLocked()
@@ -240,6 +249,7 @@ func (p *Partition) wakeAndUnlock(moved bool) {
 	if moved {
 		p.high.Store(int64(p.lead.High()))
 		fire = take(p.polls)
+		// Followers need the new high watermark at once only if they serve consumers (KIP-392).
 		p.notifyWatchersLocked(p.isrs.b.selects)
 		if p.isrs.b.selects {
 			followerPolls = take(p.followerPolls)
@@ -251,6 +261,7 @@ func (p *Partition) wakeAndUnlock(moved bool) {
 	enough := p.lead.EnoughISR()
 	p.mu.Unlock()
 
+	// Run the callbacks without the lock, because they may use the partition.
 	for w := done.pop(); w != nil; w = done.pop() {
 		if w.Acks == AcksAll && !enough {
 			w.finish(ErrTooFewAfterAppend)
@@ -301,6 +312,7 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	}
 	events := &p.isrs.b.events
 	switch {
+	// Within an epoch the leader keeps what it knows of its followers. A new epoch starts from scratch.
 	case sameTerm:
 		events.isr(len(p.role.Load().ISR), len(r.ISR))
 		p.lead.SetState(state, time.Now())
@@ -316,9 +328,12 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	if p.lead != nil {
 		p.high.Store(int64(p.lead.High()))
 	}
+	// A fetcher that waits for a sync in the old epoch has nothing left to acknowledge.
 	if old := p.role.Swap(r); old.Epoch != r.Epoch || r.Leading {
 		p.wakeDurableLocked(noEnd)
 	}
+
+	// Every parked fetch reads again under the new role. Waiting writes fail unless this node remains the leader.
 	w := p.takeWaitersLocked()
 	switch {
 	case !goesOn:
@@ -328,6 +343,7 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	}
 	p.mu.Unlock()
 	w.wake(ErrNotLeader)
+	// A smaller ISR may let the high watermark advance.
 	p.advance()
 }
 

@@ -19,18 +19,22 @@ import (
 var ErrPeer = errors.New("request to another broker failed")
 
 // peers sends requests to coordinators and partition leaders on other brokers.
+//
+// A Kafka connection returns its responses in order. If a transaction marker waited 30 seconds for a slow follower,
+// every later request on that connection would wait too. So each kind of request that can be slow has its own
+// connections.
 type peers struct {
 	b     *Broker
 	conns *wire.Conns // nil if Config.Dial is nil
 
-	// markers holds separate connections for WriteTxnMarkers. Its response waits for replication,
-	// which would block all later responses on a shared connection.
+	// markers is for WriteTxnMarkers, whose response waits for replication.
 	markers *wire.Conns
-	// shares does the same for the requests of share groups.
+	// shares is for the requests of share groups, which also wait for replication.
 	shares *wire.Conns
-	// operations does the same for the requests of package operation.
+	// operations is for Ottla's own requests (package operation).
 	operations *wire.Conns
-	// lookups is for unreadOperation, whose reads must not delay an operation such as the end of a write freeze.
+	// lookups is for unreadOperation, which reads logs for the lag metrics. It must not delay an urgent operation, such
+	// as the end of a backup's write freeze.
 	lookups *wire.Conns
 
 	negotiator *wire.Negotiator // shared with the replica fetchers
@@ -88,18 +92,22 @@ func (p *peers) callOn(conns *wire.Conns, node model.NodeID, req kmsg.Request) (
 	if err != nil {
 		return nil, err
 	}
+	// A slow response may mean a broken link, which a probe then finds out (unreachable.go).
 	overdue := time.AfterFunc(overdueAfter, func() { p.b.suspect(node) })
 	defer overdue.Stop()
 	c, err := conns.Get(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	if !p.serves(node) { // the broker was fenced after its address was looked up, so no later metadata change would abort this request
+	// Check this after connecting. If the broker was fenced before the connection existed, changed has not closed it,
+	// and nothing would abort the request.
+	if !p.serves(node) {
 		return nil, fmt.Errorf("broker %d is fenced or not registered", node)
 	}
 	resp, err := c.Do(ctx, req)
 	if err != nil {
-		if !errors.Is(err, kerr.UnsupportedVersion) { // otherwise nothing was sent
+		// After UnsupportedVersion nothing was sent, so the connection is still usable.
+		if !errors.Is(err, kerr.UnsupportedVersion) {
 			conns.Drop(addr, c)
 		}
 		return nil, err
@@ -107,13 +115,14 @@ func (p *peers) callOn(conns *wire.Conns, node model.NodeID, req kmsg.Request) (
 	return resp, nil
 }
 
+// serves reports whether a broker is registered and not fenced.
 func (p *peers) serves(node model.NodeID) bool {
 	m, ok := p.b.Image().Broker(node)
 	return ok && !m.Fenced
 }
 
-// changed aborts the requests to brokers that have been fenced or unregistered. An unresponsive
-// broker may have just been sent a request that its successor can serve immediately.
+// changed aborts the requests to brokers that have been fenced or unregistered. Their senders can then retry with the
+// new leader at once, instead of waiting for request.timeout.ms.
 func (p *peers) changed(d *image.Delta) {
 	if p.conns == nil {
 		return

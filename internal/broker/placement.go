@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// The controller's balancer moves replicas off disks that are filling up, but only the brokers know how full their
+// disks are. Package node therefore calls ReportDisks periodically. A move to another broker is an ordinary
+// reassignment, while a move between this broker's own disks comes back as an order in the response. This file also
+// serves the view of the balancer's state that the admin commands show.
+
 // ReportDisks sends the usage of the disks to the controller's balancer, and starts the moves between log
 // directories that the balancer orders. The orders also say when and how to send the next report.
 func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balance.Orders) {
@@ -30,7 +35,8 @@ func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balanc
 	return orders
 }
 
-// startOrderedMove ignores an order that has become impossible. The balancer plans again from the next report.
+// startOrderedMove starts a move that the balancer has ordered. It ignores an order that has become impossible, because
+// the balancer plans again from the next report.
 func (b *Broker) startOrderedMove(m balance.DirMove) {
 	p := b.partition(model.TopicPartition{Topic: m.Topic, Partition: m.Partition})
 	to := b.byID(m.Dir)
@@ -54,10 +60,12 @@ func (b *Broker) MeasureDisks(withSizes bool) balance.Report {
 		total, usable, err := b.spaces.of(dir)
 		if err == nil && total > 0 {
 			disk.Total = total
-			disk.Used = max(0, total-usable-dir.Trash().KeptBytes()) // the logs of deleted topics give way
+			// The logs of deleted topics count as free space, because they are erased when space runs short.
+			disk.Used = max(0, total-usable-dir.Trash().KeptBytes())
 		}
 		// No replica can move between log directories while one of them is offline.
 		disk.Closed = err != nil || b.Cordoned(dir) || dir.Full() || dir.Stalled() > 0 || !b.allDirsOnline()
+		// With one broker and one disk, a replica has nowhere to move.
 		if withSizes && (img.NumBrokers() > 1 || len(b.cfg.LogDirs) > 1) {
 			disk.Sizes = b.largestReplicas(img, dir)
 		}
@@ -66,7 +74,8 @@ func (b *Broker) MeasureDisks(withSizes bool) balance.Report {
 	return report
 }
 
-// largestReplicas returns the value of balance.Disk.Sizes.
+// largestReplicas returns the sizes of the largest replicas in a log directory that the balancer may move, by topic and
+// partition.
 func (b *Broker) largestReplicas(img *image.Image, dir *storage.LogDir) map[string]map[int32]int64 {
 	var replicas []ReplicaState
 	for p := range b.hosted(dir) {
@@ -80,6 +89,7 @@ func (b *Broker) largestReplicas(img *image.Image, dir *storage.LogDir) map[stri
 	listed := 0
 	for _, r := range replicas {
 		t, ok := img.Topic(r.Topic)
+		// The balancer leaves a pinned partition alone, such as one that an operator has assigned.
 		if !ok || balance.PinsOf(img, t).Of(r.Partition) != balance.Unpinned {
 			continue
 		}
@@ -100,6 +110,8 @@ func (b *Broker) ServePlacement(table *operation.Table) {
 	operation.Handle(table, balance.DescribeOperation, acl.Describe, b.describePlacement)
 }
 
+// describePlacement returns the balancer's state for the topics that the caller may describe: which partitions are
+// pinned in place, and why replicas are being added.
 func (b *Broker) describePlacement(_ context.Context, caller operation.Caller, _ struct{}) (balance.View, error) {
 	img := b.Image()
 	view := balance.View{

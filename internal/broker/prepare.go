@@ -9,12 +9,19 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// preparation is work on a log that must precede a role, and that the metadata goroutine must not wait for. It has
-// the leader epochs for which the work was last started and finished, and is guarded by Broker.applying. No such work
-// is due in epoch 0.
+// Some replicas need slow work before they can take a new role. An uncleanly elected leader, for example, must ask the
+// transaction coordinators about its open transactions. The goroutine that applies metadata cannot wait for that: it
+// would delay all other partitions, and the coordinator may need the next metadata change in order to start.
+//
+// So the replica stays offline, a goroutine retries the work, and on success it applies the role again. This second
+// attempt finds the work finished for the leader epoch, and goes on.
+
+// preparation tracks one kind of such work on one partition. It holds the leader epochs for which the work was last
+// started and finished, and is guarded by Broker.applying. The zero value counts as finished in epoch 0, in which a
+// partition is new and needs no such work.
 type preparation struct{ started, finished model.Epoch }
 
-// preparatoryWork is what a preparation does.
+// preparatoryWork describes the work of a preparation. try makes one attempt, and must be safe to repeat.
 type preparatoryWork struct {
 	what     string        // completes "until it can" in a log message
 	maxPause time.Duration // between attempts; 0 means maxBackoff
@@ -47,6 +54,7 @@ func (pr *preparer) prepare(p *Partition, step *preparation, epoch model.Epoch, 
 			return
 		}
 		pr.applying.Lock()
+		// The work for a later epoch may have finished first.
 		step.finished = max(step.finished, epoch)
 		pr.applying.Unlock()
 		pr.reapplyRole(p)
@@ -59,7 +67,9 @@ func (pr *preparer) retryInEpoch(p *Partition, epoch model.Epoch, work preparato
 	logAt := time.Now().Add(firstFailureLog)
 	backoff := retry.Backoff{First: minBackoff, Max: cmp.Or(work.maxPause, maxBackoff)}
 	for {
-		pr.applying.Lock() // waits until the image with the role has been applied
+		// The caller of prepare publishes the new role only afterwards, while it still holds the lock. Without the
+		// lock, the first attempt could see the old epoch and give up.
+		pr.applying.Lock()
 		role := p.Role()
 		pr.applying.Unlock()
 		if role.Dead != nil || role.Epoch != epoch || pr.ctx.Err() != nil {
@@ -69,6 +79,7 @@ func (pr *preparer) retryInEpoch(p *Partition, epoch model.Epoch, work preparato
 		if err == nil {
 			return true
 		}
+		// The health report shows this error as the reason why the partition is offline.
 		p.prepareErr.Store(&err)
 		if time.Now().After(logAt) {
 			logAt = time.Now().Add(failureLogInterval)

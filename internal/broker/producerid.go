@@ -9,8 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// producerIDs hands out producer IDs from blocks that the controller allocates. If no ID is left,
-// the caller waits for the next block instead of getting a retriable error.
+// producerIDs hands out the IDs for InitProducerId. Two producers with the same ID would have their batches mistaken
+// for each other's duplicates, so the controller allocates a separate block of IDs to each broker. The next block is
+// requested before the current one runs out. If no ID is left anyway, the caller waits for the block instead of getting
+// a retriable error.
 type producerIDs struct {
 	broker *Broker
 
@@ -44,6 +46,8 @@ func (b *Broker) NewProducerID(ctx context.Context) (int64, error) {
 			ids.mu.Unlock()
 			return id, nil
 		}
+
+		// No ID is left, so a request is in flight. Wait for it without the lock, and try again.
 		wait := ids.fetching
 		ids.mu.Unlock()
 		select {
@@ -60,10 +64,12 @@ func (b *Broker) NewProducerID(ctx context.Context) (int64, error) {
 	}
 }
 
-// leapedIDs is how far the cluster's counter is beyond a block only if a promotion has raised it.
+// leapedIDs detects the promotion of a standby, which makes the cluster's next producer ID jump. Ordinary allocations
+// do not take that counter this far beyond a block that is still in use.
 const leapedIDs = 1 << 32
 
-// dropBelow gives up the blocks from before a promotion, whose IDs the source's producers may have.
+// dropBelow discards the blocks below lowest. They were allocated before a promotion, and producers that come over from
+// the source cluster may have the same IDs.
 func (ids *producerIDs) dropBelow(lowest int64) {
 	if ids.next < lowest {
 		ids.next = ids.end
@@ -77,6 +83,7 @@ func (ids *producerIDs) dropBelow(lowest int64) {
 // of a block is used.
 func (*producerIDs) low() int64 { return 100 }
 
+// fetch requests a block from the controller, stores it as the spare block, and wakes the waiting callers.
 func (ids *producerIDs) fetch(ctx context.Context) {
 	req := kmsg.NewPtrAllocateProducerIDsRequest()
 	req.BrokerID = int32(ids.broker.cfg.NodeID)

@@ -12,9 +12,13 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A partition is judged by the outcome of its writes, so that a failure is noticed whatever its
-// cause. The write path only increments counters. A monitor samples them together with the
-// partition's offsets, and this file decides from a series of samples whether writes are failing.
+// A partition can have a leader and a full ISR in the metadata, and still complete no write, for example because a
+// follower's sync hangs. Health is therefore judged by the outcome of the writes, so that a failure is noticed whatever
+// its cause.
+//
+// The write path only increments counters. A monitor (WatchWrites) samples them together with the partition's offsets.
+// This file decides from a series of samples whether writes are failing: they wait without progress, or are all
+// rejected.
 
 const (
 	// sampleEvery is the interval of the monitor.
@@ -30,7 +34,8 @@ const (
 // outcomes counts the writes of one partition.
 type outcomes struct {
 	started, succeeded atomic.Int64
-	// rejected counts the writes that failed through no fault of the client, and invalid the others.
+	// rejected counts the writes that failed through no fault of the client. invalid counts the other failures, such as
+	// an oversized batch, which say nothing about the partition's health.
 	rejected, invalid atomic.Int64
 	lastRejection     atomic.Pointer[error]
 }
@@ -55,6 +60,8 @@ func (o *outcomes) finish(err error) {
 
 // idle reports whether there was a moment during the call at which no write was in progress.
 func (o *outcomes) idle() bool {
+	// Load started last. Otherwise a later write that starts and finishes between the loads could hide one that is
+	// still running.
 	finished := o.succeeded.Load() + o.rejected.Load() + o.invalid.Load()
 	return o.started.Load() == finished
 }
@@ -99,6 +106,7 @@ type writeHistory struct {
 
 // add returns the history after another sample.
 func (h writeHistory) add(s writeSample) writeHistory {
+	// A busy leader has something waiting at every sample, so waiting counts only while nothing advances.
 	var waiting, progressed bool
 	switch {
 	case !s.leads:
@@ -118,8 +126,8 @@ func (h writeHistory) add(s writeSample) writeHistory {
 		h.waitingSince = s.at
 	}
 
-	// A follower's rejections are those of clients with stale metadata. They still count as long as
-	// the high watermark stands still, because the leadership may be moving back and forth.
+	// A follower rejects the writes of clients with stale metadata, which is normal. These rejections still count as
+	// long as the high watermark stands still, because the leadership may be moving back and forth.
 	written := s.succeeded != h.last.succeeded || !s.leads && s.high != h.last.high
 	if written || s.at.Sub(h.lastRejection) > forgetAfter {
 		h.firstRejection = time.Time{}

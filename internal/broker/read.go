@@ -13,6 +13,12 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file serves one partition of a Fetch request. How far a reader may see depends on who it is. In a log that ends
+// at 100, with the high watermark at 90 and a transaction open since 80, a follower reads up to 100, a consumer up to
+// 90, and a read_committed consumer up to 80. A follower's read also acknowledges the records before its offset.
+//
+// If there is too little data, package api parks a Poll on the partitions, and reads again when one of them changes.
+
 // Read is one partition's part of a Fetch request.
 type Read struct {
 	Offset    model.Offset
@@ -74,6 +80,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 		return s
 	}
 	p.noteReader(r.Replica)
+	// A replica that fetches lost records (restore.go) is not following, and its offset acknowledges nothing.
 	follows := r.Replica >= 0 && r.Broker != restoring
 	if follows {
 		if s.Err = p.checkFollower(&r, s.Role); s.Err != nil {
@@ -90,10 +97,14 @@ func (p *Partition) Read(r Read) (s Slice) {
 			return s
 		}
 	}
+
+	// Two readers must start over although their offsets are in range: a follower that lacks the beginning of a
+	// formerly tiered log (untiered.go), and a Kafka Streams store that has applied lost records (gaps_store.go).
 	if follows && p.mustRebuild(&r, start) || r.ForStore && p.isStoreAhead(&r, start) {
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 		return s
 	}
+	// Check for divergence before the range, so that a reader beyond the log's end learns where to truncate.
 	if r.LastEpoch != model.NoEpoch {
 		p.checkHistory(&r, start, end, &s)
 		if s.Err != nil {
@@ -107,7 +118,9 @@ func (p *Partition) Read(r Read) (s Slice) {
 	s.End = end
 	limit := r.limit(stable, high, end)
 	if r.Offset < start && r.Replica < 0 && start < limit && p.recordsIn(r.Offset, start) == 0 {
-		r.Offset = start // the consumer has missed no record, so it must not reset its position
+		// Only offsets that a restore has skipped lie in between. The consumer has missed no record, so it must not
+		// reset its position.
+		r.Offset = start
 	}
 	if r.Offset < start || r.Offset > end {
 		if s.Pending, s.Err = p.outOfRange(&r, start, end); s.Err == nil {
@@ -116,6 +129,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 		return s
 	}
 	beforeGap := p.hideGaps(&r, limit)
+	// An empty response would keep the consumer at a leader that has probably been replaced (deposed.go).
 	if r.Offset >= limit && r.Replica < 0 && p.ProbablyDeposed() {
 		s.Err = ErrNotLeader
 		return s
@@ -127,12 +141,13 @@ func (p *Partition) Read(r Read) (s Slice) {
 	s.setOffsets(start, stable, high) // as in Kafka, also with ErrMovedToTier
 	if follows && !r.Again && s.Err == nil {
 		p.fetched(&r, s.Role, time.Now())
-		s.High = p.High() // this fetch may just have advanced it
+		s.High = p.High() // this fetch may just have advanced the high watermark
 	}
 	return s
 }
 
-// readBatches reads the batches below a limit, and stops before the next gap if there are any before it.
+// readBatches reads the batches below beforeGap, where the next range of skipped offsets begins (gaps.go). If there are
+// none, it reads on up to limit.
 func (p *Partition) readBatches(r *Read, beforeGap, limit model.Offset, follows bool, s *Slice) {
 	if r.ForStore {
 		p.readForStore(r, limit, s)
@@ -183,23 +198,27 @@ func (p *Partition) noteReader(replica model.NodeID) {
 // TakeConsumed reports whether a consumer has fetched from this replica since the last call, even without a result.
 func (p *Partition) TakeConsumed() bool { return p.consumed.Swap(false) }
 
-// outOfRange returns the error of a read outside the log, which spans start to end, or else what it must
-// wait for. Consumers reset their position after a RangeError, so it is returned only if it is certain.
+// outOfRange handles a read outside the log, which spans start to end. It returns an error, or a Pending if the read
+// must wait. Consumers reset their position after a RangeError, so that error is returned only if the offset is
+// certainly invalid.
 func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, error) {
 	seen := p.Chain()
 	switch {
 	case r.Offset > end && r.Broker != restoring && p.HistoryIncomplete():
+		// This replica has lost records, and the next leader may have the offset.
 		return nil, ErrNotLeader
 	case r.Offset > end && r.Replica < 0 && p.awaitsGapTo(end, r.Offset):
 		return nil, ErrNotLeader
 	case r.Offset > end && r.Replica < 0 && p.mayGrowTo(r.Offset):
+		// The object store may have more than the local log. Wait for the chain, the list of remote segments.
 		return p.awaitChain(seen), nil
 	}
 	return nil, &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 }
 
-// awaitsGapTo reports whether a mirror's log ends in a gap that reaches an offset. The gap is stored before its
-// placeholder is copied, and a group whose offset is in the gap gets the gap's end from then on.
+// awaitsGapTo reports whether a standby's mirror ends in a range of skipped offsets (a gap) that reaches the given
+// offset. The metadata has the gap before the log has been copied past it. From then on, a group whose offset is in the
+// gap is told to continue at the gap's end, which the log has yet to reach.
 func (p *Partition) awaitsGapTo(end, offset model.Offset) bool {
 	return p.Topic.isMirror() && int64(offset) <= p.Gaps().Skip(int64(end))
 }
@@ -210,9 +229,9 @@ func (s *Slice) setOffsets(start, stable, high model.Offset) {
 	s.High = high
 }
 
-// checkHistory compares the epoch of the reader's last record with the log, which spans start to end.
-// If they disagree, it sets the error or the divergence of s. If only the chain can tell and is not
-// loaded, a consumer's read is pending.
+// checkHistory compares the epoch of the reader's last record with the log, which spans start to end. If they disagree,
+// it sets the error or the divergence of s. If the epoch precedes the local log and the list of remote segments is not
+// loaded yet, a consumer's read is pending.
 func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
 	latest, _ := p.Log().LatestEpoch()
 	seen := p.Chain()
@@ -225,6 +244,7 @@ func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
 	case err != nil:
 		s.Pending = p.awaitChain(seen)
 	case (unknown || diverges) && r.Broker != restoring && p.HistoryIncomplete():
+		// A leader that has lost records must not make a reader truncate what may be the last good copy.
 		s.Err = ErrNotLeader
 	case unknown:
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
@@ -243,13 +263,15 @@ func (p *Partition) readLog(r *Read, limit model.Offset, s *Slice) {
 	} else {
 		s.Chunk, s.Err = log.Read(r.Offset, limit, r.MaxBytes, r.MinOne)
 	}
+	// Only older data, and data for a repair, is checked for corruption (scrub.go).
 	if s.Chunk.Len() > 0 && (log.Cold(r.Offset) || r.Broker == restoring) {
 		p.checkRead(log, r, s)
 	}
 	if s.Err == nil {
 		return
 	}
-	// A replica gets the error of a corrupt segment, which makes it ask another replica.
+	// Fall back to the object store if it has the offset. A replica gets the error of a corrupt segment instead, which
+	// makes it ask another replica.
 	if p.storeHas(r.Offset, s.Err) && (r.Replica < 0 || errors.Is(s.Err, storage.ErrOutOfRange)) {
 		p.fetchRemote(r, limit, s)
 		return
@@ -271,9 +293,12 @@ func (p *Partition) Unchanged(r *Read, saw *Slice) bool {
 // serve returns the role, and an error unless this replica may serve the read.
 func (p *Partition) serve(r Read) (*Role, error) {
 	role, err := p.Lead(r.Epoch)
+	// Any replica serves a fetch for lost records.
 	if r.Replica >= 0 && r.Broker == restoring && errors.Is(err, ErrNotLeader) && role.Dead == nil && p.Log() != nil {
 		return role, nil
 	}
+	// A follower serves consumers that support it (KIP-392). An elected leader that is still preparing its log does
+	// not.
 	if !errors.Is(err, ErrNotLeader) || r.Replica >= 0 || !r.Anywhere || role.Leader == p.self || p.Log() == nil {
 		return role, err
 	}
@@ -320,6 +345,7 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 	if saw.Pending != nil && saw.Pending.retry != nil {
 		poll.stops = append(poll.stops, context.AfterFunc(saw.Pending.retry, poll.fire))
 	}
+	// Compare under the lock, so that no change between the caller's read and the registration is missed.
 	p.mu.Lock()
 	changed := p.role.Load() != saw.Role || saw.Pending != nil && saw.Pending.chain != p.Chain()
 	set := &p.polls
@@ -341,9 +367,9 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 	}
 }
 
-// fetched records a follower's fetch position, which was read under the given role. It ignores the
-// position if the leader epoch has changed since, because the follower may have truncated its log.
-// The result is that of replication.Leader.Idle.
+// fetched records a follower's fetch position, which was read under the given role. It ignores the position if the
+// leader epoch has changed since, because the follower may have truncated its log. idle means that the follower is in
+// the ISR and has the whole log, all of it committed.
 func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica)
 	p.mu.Lock()
@@ -361,9 +387,12 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 		Impaired: r.Impaired,
 	}, now)
 	idle = p.lead.Idle(r.Replica)
-	if wasIdle && !idle { // a late request of a closed connection, which the current pipeline must correct
+	// A late request from a closed connection has set the follower's position back. The current pipeline skips idle
+	// partitions, so tell it to confirm the real position.
+	if wasIdle && !idle {
 		p.notifyWatchersLocked(false)
 	}
+	// The fetch also reports the follower's log start offset, which DeleteRecords may be waiting for.
 	deletePolls := take(p.deletePolls)
 	p.wakeAndUnlock(moved)
 	firePolls(deletePolls)

@@ -11,10 +11,15 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A planned switch-over to a standby cluster makes the source's topics read-only, and then waits until the standby has
+// copied them to their ends. Rejecting new writes is not enough for that: a write that was admitted a moment earlier
+// could still be acknowledged after the end was read, and the standby would lack it. AwaitQuiet waits for such writes.
+// This file also has the errors that clients get from a read-only topic or a standby's mirror.
+
 // ErrReadOnly rejects the writes and deletions of clients in a topic that another cluster owns, or is taking over.
 var ErrReadOnly = errors.New("read-only")
 
-// readOnlyError returns the error of a write to a topic in a state, or nil.
+// readOnlyError returns the error for a write to a topic with the given mirror state, or nil if writes are allowed.
 func readOnlyError(topic string, m mirror.Topic) error {
 	switch m.State {
 	case mirror.Mirroring:
@@ -41,17 +46,22 @@ func (b *Broker) AwaitQuiet(ctx context.Context, topic *Topic) error {
 	return nil
 }
 
-// awaitQuiet relies on each write being counted before it loads the settings: it is then rejected, or waited for.
+// awaitQuiet implements AwaitQuiet for one partition. It relies on each write being counted as started before it loads
+// the topic's settings. A write therefore either sees the read-only state and is rejected, or is seen here and waited
+// for.
 func (p *Partition) awaitQuiet(ctx context.Context) error {
 	backoff := retry.Backoff{First: time.Millisecond, Max: maxBackoff / 10}
 	end := model.NoOffset
 	for {
 		readOnly := p.Topic.Settings().readOnly
+		// The topic is writable again, so there is no final end to wait for.
 		if readOnly == nil {
 			return nil
 		}
 		p.mu.Lock()
-		held := p.takeHeldLocked() // their coordinator may be unavailable
+		// Fail the writes that wait for the verification of their transaction, since its coordinator may be
+		// unavailable.
+		held := p.takeHeldLocked()
 		p.mu.Unlock()
 		held.finish(readOnly)
 
@@ -59,6 +69,8 @@ func (p *Partition) awaitQuiet(ctx context.Context) error {
 		if role.Dead != nil || role.Leader != p.self {
 			return nil
 		}
+		// Once no write is in progress, the end offset covers all admitted records. Writes with acks=0 or acks=1 finish
+		// before they are replicated, so also wait for the high watermark.
 		if end == model.NoOffset && role.Leading && p.outcomes.idle() {
 			end = p.Log().EndOffset()
 		}

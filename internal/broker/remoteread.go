@@ -11,13 +11,19 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file serves the offsets of a tiered partition that are below the local start.
+// A tiered partition may have offsets 0 to 999 only in the object store, and the rest on disk. Offset 1000 is then its
+// local start, and its chain is the committed list of its remote segments. This file serves the reads below the local
+// start.
+//
+// A fetch must not block on the store, or one slow download would delay all its other partitions. A read that misses
+// the cache starts a download and returns as Pending. The fetch then parks, as it does at the end of a log, and reads
+// again when the download ends.
 
 // Errors of reads below the local start.
 var (
-	// ErrMovedToTier is the response to a replica, which does not copy what is in the object store.
+	// ErrMovedToTier is the response to a follower, which does not copy remote records but starts after them (seed.go).
 	ErrMovedToTier = errors.New("the offset has moved to tiered storage")
-	// ErrRemote means that a later attempt may succeed.
+	// ErrRemote means that the store is unavailable, and a later attempt may succeed.
 	ErrRemote = errors.New("the records cannot be read from the object store now")
 	// ErrRemoteLost means that the store has responded, but an object is missing or corrupt.
 	ErrRemoteLost = errors.New("records are missing or corrupt in the object store")
@@ -25,8 +31,8 @@ var (
 	ErrChainUnknown = errors.New("the list of the partition's remote segments is not loaded yet")
 )
 
-// RemoteLogs reads the segments of chains. Its errors wrap ErrRemote or ErrRemoteLost, or are those of
-// the context. Package tier/remote implements it.
+// RemoteLogs reads the segments of chains. Its errors wrap ErrRemote or ErrRemoteLost, or come from the context.
+// Package tier/remote implements it.
 type RemoteLogs interface {
 	// Read returns cached batches, and never waits for the store.
 	Read(c *chain.Chain, r RemoteRead) RemoteSlice
@@ -40,7 +46,7 @@ type RemoteLogs interface {
 	AbortedAt(ctx context.Context, c *chain.Chain, offset model.Offset) ([]format.AbortedTxn, error)
 }
 
-// RemoteRead selects batches of a chain, which must have the offset From.
+// RemoteRead selects batches of a chain. The chain must contain the offset From.
 type RemoteRead struct {
 	storage.BatchRead
 	Partition  model.TopicPartition
@@ -56,20 +62,20 @@ type RemoteSlice struct {
 	Batches []storage.BatchSummary
 	// ContinueAt is the chain's end if the chain has no batch from the requested offset on, and otherwise 0.
 	ContinueAt model.Offset
-	// Retry is nil unless the batches are not cached. It is done when the read is worth repeating.
+	// Retry is set if the batches are not cached. Its Done channel is closed when the read is worth repeating.
 	Retry context.Context
 	// Err is why the last download failed. It is set only together with Retry.
 	Err error
 }
 
-// Pending describes a consumer's read that has to wait for the object store or for the chain. Park
-// waits for both. A reader that responds at once, even with Err, makes its client spin.
+// Pending describes a consumer's read that has to wait for the object store or for the chain. Park waits for both. The
+// caller should wait even if Err is set, because an immediate response would make the client retry in a tight loop.
 type Pending struct {
 	// Err is the cause of the wait, or nil if nothing has failed so far.
 	Err error
 
-	chain *chain.Chain    // as of the read
-	retry context.Context // nil if only another chain can help
+	chain *chain.Chain    // the chain that the read saw
+	retry context.Context // nil if the read waits for a newer chain, and not for a download
 }
 
 // Downloading reports whether the read waits for a download that has not failed before.
@@ -102,7 +108,7 @@ func (p *Partition) exactChain() *chain.Chain {
 	return p.Chain()
 }
 
-// awaitChain returns the state of a read that the given chain, which may be nil, cannot serve.
+// awaitChain returns a Pending that waits until the partition has another chain than seen, which may be nil.
 func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
 	if p.isrs.b.tiering.remote() == nil {
 		return &Pending{chain: seen, Err: errNoStore}
@@ -113,6 +119,7 @@ func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
 // readRemote reads from the chain. The slice is empty if the read is pending.
 func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
 	logs := p.isrs.b.tiering.remote()
+	// Load seen first, so that a chain which arrives during this read makes Park fire at once.
 	seen := p.Chain()
 	c := p.exactChain()
 	if logs == nil || c == nil || r.From < c.Start || r.From >= c.End {
@@ -154,6 +161,7 @@ func (p *Partition) fetchRemote(r *Read, limit model.Offset, s *Slice) {
 	s.Chunk = got.Chunk
 	s.Aborted = got.Aborted
 	s.Remote = true
+	// The chain has no batch from this offset on, so the next records are in the local log.
 	if got.ContinueAt > 0 && got.ContinueAt < limit {
 		later := *r
 		later.Offset = got.ContinueAt

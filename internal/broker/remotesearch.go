@@ -10,15 +10,19 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// This file has the lookups by leader epoch and by time that cover the whole log. For a partition that
-// is not tiered, they equal those of its storage.Log.
+// A consumer that seeks to last Monday must get Monday's offset, even if that segment has left the disk for the object
+// store. This file has the lookups by time and by leader epoch that cover both parts of a tiered log: the local
+// segments, and the chain, which is the committed list of remote segments.
+//
+// If the result depends on a chain that is not loaded yet, a lookup returns ErrChainUnknown instead of a wrong offset.
+// For a partition that is not tiered, the results are the same as from its storage.Log.
 
 // ExactStart returns the log start offset, or ErrChainUnknown if only a lower bound is known.
 func (p *Partition) ExactStart() (model.Offset, error) {
 	known := p.StartKnown()
 	start := p.StartOffset()
-	// The local start proves nothing: the previous leader may have committed and reported a deletion that
-	// no follower has heard of.
+	// Even a start that equals the local log's start may be too low. The previous leader may have committed a deletion
+	// in the chain, and reported it to a client, before any follower heard of it.
 	if !known && (start < p.Log().StartOffset() || p.isrs.b.tiering.hasCatalog()) {
 		return model.NoOffset, ErrChainUnknown
 	}
@@ -26,7 +30,7 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	if !p.Tiered() || c == nil || c.Start <= start {
 		return start, nil
 	}
-	// The local start follows the chain's with a delay, such as on a new leader that missed a deletion.
+	// The chain starts above the local log, as on a new leader that has missed a deletion. The local start will follow.
 	return min(c.Start, p.Log().EndOffset()), nil
 }
 
@@ -66,10 +70,12 @@ func (p *Partition) EpochEnd(asked model.Epoch) (model.Epoch, model.Offset, erro
 	return epoch, end, nil
 }
 
-// remoteEpochEnd corrects the result of the local log for an epoch that precedes its history.
+// remoteEpochEnd returns the end of a leader epoch that is older than the local log. remote has the chain's epochs, and
+// epoch and end are the local log's result.
 func remoteEpochEnd(
 	remote []chain.EpochStart, asked, epoch model.Epoch, end model.Offset,
 ) (model.Epoch, model.Offset) {
+	// An epoch ends where the next higher one starts.
 	next := slices.IndexFunc(remote, func(e chain.EpochStart) bool { return e.Epoch > asked })
 	switch {
 	case next == 0:
@@ -77,6 +83,7 @@ func remoteEpochEnd(
 	case next > 0:
 		return remote[next-1].Epoch, remote[next].Start
 	case len(remote) > 0 && end != model.NoOffset:
+		// No later epoch starts in the chain, so the chain's last epoch lasts until the local log's first.
 		return remote[len(remote)-1].Epoch, end
 	}
 	return epoch, end
@@ -90,8 +97,8 @@ func (p *Partition) RemoteEpochs() []chain.EpochStart {
 	return nil
 }
 
-// Uploaded returns the first offset that is not in the object store, and whether any is there. The
-// partition must be tiered. The error is ErrChainUnknown.
+// Uploaded returns the first offset that is not in the object store yet, and whether the store has any records. The
+// partition must be tiered. The only possible error is ErrChainUnknown.
 func (p *Partition) Uploaded() (end model.Offset, some bool, _ error) {
 	c := p.exactChain()
 	if c == nil {
@@ -102,6 +109,8 @@ func (p *Partition) Uploaded() (end model.Offset, some bool, _ error) {
 
 // OffsetForTime is storage.Log.OffsetForTime for the whole log. It may wait for the object store.
 func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Offset) (storage.OffsetTime, bool, error) {
+	// The first match counts, so search the older, remote part first. Start over if retention moves either boundary
+	// during the search.
 	for {
 		local := p.Log().StartOffset()
 		c, err := p.chainBelow(local)
@@ -138,6 +147,7 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 	if c == nil {
 		return found, ok && err == nil, err
 	}
+	// A remote record matters only if its timestamp reaches the local maximum. It wins a tie, because it comes first.
 	var least int64
 	if ok {
 		least = found.Timestamp
@@ -162,6 +172,7 @@ func (p *Partition) expiredMeanwhile(searched *chain.Chain, err error) bool {
 // it waits for another chain.
 func (p *Partition) RetryForChain(ctx context.Context, lookup func() error) error {
 	for {
+		// Take the state before the lookup, so that Park notices a chain that arrives in between.
 		saw := Slice{Role: p.Role(), High: p.High(), Pending: &Pending{chain: p.Chain()}}
 		if !saw.Role.Leading {
 			return ErrNotLeader
@@ -184,8 +195,8 @@ func (p *Partition) RetryForChain(ctx context.Context, lookup func() error) erro
 	}
 }
 
-// movedToStore reports whether local retention has deleted records since the local start was local, so
-// that a search of both parts of the log may have missed them.
+// movedToStore reports whether the local log no longer starts at the given offset. Local retention has then deleted
+// records during a search, which may have missed them in both parts of the log.
 func (p *Partition) movedToStore(local model.Offset) bool {
 	return p.Tiered() && p.Log().StartOffset() != local
 }

@@ -11,8 +11,9 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// If a log cannot be opened because its disk is full, its partition stays offline. Opening is
-// retried until it succeeds, since space may be freed while the node runs.
+// Say a topic is created while the disk is full, so that its log cannot be opened and the replica is offline. Retention
+// or an operator may free space a minute later, but no metadata change would make the broker try again. This file
+// retries in the background until the log opens, so that no restart is needed.
 
 const (
 	reopenPause = time.Second      // between attempts
@@ -64,6 +65,8 @@ func (b *Broker) reopen() bool {
 	u.mu.Unlock()
 	b.applying.Lock()
 	for _, p := range due {
+		// Skip a partition that has been removed or opened meanwhile. If the disk is still full, the attempt queues the
+		// partition again through reopenLater, which is why u.mu is not held.
 		if part, ok := b.current(p); ok && p.Log() == nil && p.role.Load().Dead != nil {
 			b.openAgain(p, part)
 		}
@@ -78,6 +81,7 @@ func (b *Broker) reopen() bool {
 
 // openAgain opens the log of a partition that has none. The caller must hold applying.
 func (b *Broker) openAgain(p *Partition, part *image.Partition) {
+	// Clear the role's Dead error, because applyRole ignores a dead replica.
 	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)
 	b.applyRole(p, part)
