@@ -172,10 +172,10 @@ type Broker struct {
 	failing atomic.Pointer[[]failingPartition]
 	spaces  spaces
 
-	// applying is held while metadata is applied to partitions, either by the metadata goroutine or
-	// by a goroutine that completes an operation delayed by a slow disk (stuck.go). It guards
-	// loading (set while Load runs) and stuck (the number of outstanding operations in each
-	// unresponsive log directory). It is held across I/O, except for I/O in those directories.
+	// applying is held while metadata is applied to partitions: by the metadata goroutine, or by a goroutine that
+	// applies a role again after slow work (stuck.go, prepare.go, repair.go). It guards loading (set while Load runs)
+	// and stuck (the number of outstanding operations in each unresponsive log directory). It is held across I/O,
+	// except for I/O in an unresponsive directory.
 	applying iolock.Mutex
 	loading  bool
 	stuck    map[*storage.LogDir]int

@@ -10,7 +10,7 @@ import (
 
 // One replica fetcher serves many partitions. If the leader rejects one of them, the fetcher must neither retry it in a
 // tight loop nor make the others wait. This file selects the partitions for the next request: it leaves out the
-// partitions that are paused after a failure, and those held back by a replication quota.
+// partitions that are paused after a failure or held back by a replication quota.
 
 // ready returns the partitions that can be fetched now, and the time at which the next paused
 // partition becomes ready.
@@ -22,7 +22,7 @@ func (f *fetcher) ready(now time.Time) (ready map[model.TopicIDPartition]*follow
 		return f.have, next
 	}
 
-	// The set may differ from that of the last request, so the next request must compare all partitions.
+	// The last request may have had other partitions, so the next request must compare them all.
 	f.all = true
 	f.held = false
 	ready = make(map[model.TopicIDPartition]*followed, len(f.have))

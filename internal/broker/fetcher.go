@@ -61,7 +61,7 @@ type fetcher struct {
 	have      map[model.TopicIDPartition]*followed // the goroutine's copy of parts
 	paused    int                                  // number of partitions that are paused for a backoff
 	held      bool                                 // the last call to ready excluded partitions because of a quota
-	all       bool                                 // the next request must consider all partitions, not only those in the last response
+	all       bool                                 // the next request must consider all partitions, not only touched
 	touched   []*followed                          // partitions in the last response
 	starts    []*storage.LogDir                    // log directories in which the current response advanced a log start offset
 	appends   []storage.Append

@@ -29,7 +29,7 @@ type verification struct {
 	guard producer.Guard
 
 	// These fields are guarded by the partition's mu. invalidated holds the writes that reached the
-	// log with a guard that a marker had invalidated; they precede those in rejected. sent counts
+	// log with a guard that a marker had invalidated; they precede the rejected writes. sent counts
 	// the writes that are in flight in the log.
 	invalidated, rejected, held writes
 	sent                        int

@@ -116,8 +116,8 @@ func (b *Broker) retain(f *storage.LogDir) error {
 // log start offset. A follower that deleted more, because of its clock or its segment boundaries,
 // would make all replicas delete the same once it leads.
 func (p *Partition) expirable() model.Offset {
-	// A pin protects the records that a backup is copying, and the rewind limit those to which a standby's mirror may
-	// have to return.
+	// A pin protects the records that a backup is copying. The rewind limit protects the offsets to which a standby's
+	// mirror may have to return.
 	if p.Role().Leading && !p.Pinned() && p.Topic.Settings().Expires() {
 		return min(p.High(), p.rewindLimit())
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 // This file defines the broker's metrics for log directories, replicas and topics. Produce and fetch requests do not
-// update the registry. A scrape walks the partitions and reads their state and counters instead (traffic.go). The
-// number of series is bounded, so that a broker with 100,000 partitions exports series only for the largest ones.
+// update these metrics. A scrape walks the partitions and reads their state and counters instead (traffic.go). The
+// number of series is bounded, so that a broker with 100,000 partitions exports series only for the largest.
 
 // registerMetrics registers the broker's metrics. All values are collected at scrape time.
 func (b *Broker) registerMetrics() {

@@ -43,7 +43,7 @@ type preparer struct {
 }
 
 // prepare starts the work for an epoch, unless it has been started. The work is retried until it succeeds or the epoch
-// is over, and then the role is applied again. The caller holds b.applying.
+// is over, and then the role is applied again. The caller holds Broker.applying.
 func (pr *preparer) prepare(p *Partition, step *preparation, epoch model.Epoch, work preparatoryWork) {
 	if step.started == epoch || pr.ctx.Err() != nil {
 		return

@@ -15,17 +15,20 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// A replica whose log has lost records (storage.Loss) is incomplete. Unless it is the
-// partition's only replica:
+// Say a bad sector destroys offsets 100 to 199 on one of three replicas. If that replica led, consumers could not read
+// these records, and followers might truncate their good copies to match it. A replica whose log has lost records
+// (storage.Loss) is therefore called incomplete, and each lost range a hole. Unless it is the partition's only replica:
 //
-//   - It never starts to lead, whatever the controller decides (assume).
-//   - It reports its log directory as lost (assign.go, KIP-858). The controller removes it
-//     from the ISR and does not elect it, but it stays among the eligible leader replicas.
-//   - It restores the records from other replicas (restore.go) and then reports its real
-//     directory again.
+//   - It never starts to lead, whatever the controller decides (mayFence).
+//   - It reports its log directory as lost (assign.go, KIP-858). The controller removes it from the ISR and does not
+//     elect it, but it stays among the eligible leader replicas.
+//   - It restores the records from other replicas (restore.go) or the object store (restore_remote.go), and then
+//     reports its real directory again.
 //
-// A goroutine repairs one replica and exists only while that is corrupt or incomplete, may catch up
-// with an incomplete one (catchup.go), or must compare its accepted losses with the leader's (skipped.go).
+// If no copy exists, the replica waits until an operator, or unclean.leader.election.enable, accepts the loss.
+//
+// Each replica under repair has a goroutine. The same goroutine copies newer records from another, incomplete replica
+// (catchup.go), and compares accepted losses with the leader's (skipped.go).
 
 // ErrLost means that the records at an offset are lost and no other replica can have them.
 var ErrLost = errors.New("records are lost")
@@ -85,6 +88,7 @@ func (p *Partition) sole(part *image.Partition) bool {
 // ineligible reports whether the replica must not lead because it has lost records.
 func (p *Partition) ineligible(part *image.Partition) bool {
 	x := p.Log().Loss()
+	// A partition's only replica leads despite its holes, but not while it is truncated for a refill.
 	return x != nil && (x.Refill > 0 || !p.sole(part))
 }
 
@@ -96,7 +100,7 @@ func (p *Partition) HistoryIncomplete() bool {
 }
 
 // hasHoles reports whether the log has lost records below its end offset. Such a replica does not
-// fetch as a follower, because its fetch offset would acknowledge those records.
+// fetch as a follower, because its fetch offset would acknowledge the lost records.
 func (p *Partition) hasHoles() bool {
 	x := p.Log().Loss()
 	return x != nil && len(x.Holes) > 0
@@ -122,9 +126,10 @@ type repair struct {
 
 	verified verified // leader offsets already verified, for the next attempt to truncate and refetch the log
 
-	copyable map[model.NodeID]*verified // the same for each replica that this one may catch up with
+	copyable map[model.NodeID]*verified // the verified offsets of each replica that catchUp may copy from
 }
 
+// run repeats attempt until the replica needs no more repair or is removed.
 func (r *repair) run() {
 	p := r.p
 	damaged := p.damaged()
@@ -139,7 +144,9 @@ func (r *repair) run() {
 			r.since = time.Now()
 			backoff.Reset()
 		}
-		if !p.needsRepair() || damaged && !p.damaged() { // a repair is reported before any catching up
+		// Stop as soon as the log is complete, even if other work remains, so that the controller learns of the repair
+		// first.
+		if !p.needsRepair() || damaged && !p.damaged() {
 			break
 		}
 		if p.damaged() {
@@ -153,13 +160,15 @@ func (r *repair) run() {
 	if r.lost && p.Role().Dead == nil {
 		r.logger.Info("replica is complete again", "partition", p.Name().String())
 	}
+	// Clear the flag before the last check. A call of start until now has done nothing, and its reason must not be
+	// missed.
 	p.repairing.Store(false)
-	if p.Role().Dead == nil && p.needsRepair() { // it may catch up now, or new corruption was found
+	if p.Role().Dead == nil && p.needsRepair() { // the replica may catch up now, or new corruption was found
 		r.start(p)
 	}
 }
 
-// attempt does what the replica needs next, and reports whether that made progress.
+// attempt takes the next step of the repair, and reports whether it made progress.
 func (r *repair) attempt() (progress bool, err error) {
 	if r.p.mustCompareSkips() && !r.p.Log().Repair().Suspect() && !r.p.hasHoles() {
 		r.since = time.Now()
@@ -168,7 +177,7 @@ func (r *repair) attempt() (progress bool, err error) {
 	return r.withSlot(r.step)
 }
 
-// withSlot runs work as one of the repairsAtOnce.
+// withSlot waits until fewer than repairsAtOnce repairs are working, and then runs work.
 func (r *repair) withSlot(work func() (bool, error)) (progress bool, err error) {
 	select {
 	case r.slots <- struct{}{}:
@@ -191,10 +200,12 @@ func (r *repair) step() (progress bool, err error) {
 	if !ok { // the image that adds the partition is still being applied
 		return false, nil
 	}
+	// Corruption was noticed, but its extent is unknown. Recovery turns it into a list of holes.
 	if p.Log().Repair().Suspect() {
 		return true, r.recoverLog(p, part)
 	}
 	log := p.Log()
+	// If the log was truncated to be fetched again (a refill), check whether the fetcher has completed that.
 	if err := log.Repair().Refilled(noEnd); err != nil {
 		return false, err
 	}
@@ -203,6 +214,8 @@ func (r *repair) step() (progress bool, err error) {
 		r.since = time.Now()
 		return r.catchUp(log)
 	}
+
+	// Look for a copy of the lost records: in the object store, then on the leader, or without one on any replica.
 	r.lost = true
 	progress, uploaded, storeErr := r.fromStore(log, part)
 	if progress {
@@ -213,6 +226,7 @@ func (r *repair) step() (progress bool, err error) {
 	case p.sole(part) && loss.Refill > 0: // the other replicas were removed, so the records still to be refetched are lost
 		return true, r.recoverLog(p, part)
 	case led:
+		// A loss is never accepted while another replica leads, so the grace period starts again.
 		r.since = time.Now()
 		progress, err = r.fromLeader(log, part)
 		if errors.Is(err, kerr.OffsetMovedToTieredStorage) {
@@ -228,6 +242,8 @@ func (r *repair) step() (progress bool, err error) {
 			return true, err
 		}
 	}
+
+	// Nothing was restored. Do not give up records that the object store may still have.
 	if uploaded {
 		return false, storeErr
 	}
@@ -241,6 +257,7 @@ func (r *repair) step() (progress bool, err error) {
 func (r *repair) logWaiting(err error) {
 	p := r.p
 	part, ok := r.meta.current(p)
+	// Most repairs end within seconds and need no message. A full disk is logged at once.
 	if !ok || time.Since(r.logged) < waitingEvery ||
 		time.Since(r.since) < waitingFirst && !errors.Is(err, storage.ErrFull) {
 		return
@@ -317,6 +334,7 @@ func (b *Broker) AcceptLoss(tp model.TopicPartition) error {
 	return b.repairer.acceptLoss(p, "an administrator's request")
 }
 
+// acceptLoss turns the replica's lost offsets into offsets that readers skip. reason is for the log message.
 func (rp *repairer) acceptLoss(p *Partition, reason string) error {
 	part, ok := rp.meta.current(p)
 	x := p.Log().Loss()
@@ -328,10 +346,12 @@ func (rp *repairer) acceptLoss(p *Partition, reason string) error {
 	case part.Leader != model.NoNode && part.Leader != p.self:
 		return ErrRepairable
 	case x.Refill > p.Log().EndOffset():
+		// A refill was interrupted. Recovery turns the offsets that were not fetched into a hole.
 		if err := rp.recoverLog(p, part); err != nil {
 			return err
 		}
 	}
+	// Transaction markers may be among the lost offsets, and must be put back before readers can pass them.
 	if err := rp.txnRecovery.restoreLostMarkers(p, part); err != nil {
 		return err
 	}
@@ -345,12 +365,13 @@ func (rp *repairer) acceptLoss(p *Partition, reason string) error {
 	return nil
 }
 
-// skipLost turns the log's lost offsets into skipped ones.
+// skipLost records the lost range for the comparison with other replicas (skipped.go), and then lets readers skip it.
 func (p *Partition) skipLost(part *image.Partition) error {
 	log := p.Log()
 	if x := log.Loss(); x != nil && len(x.Holes) > 0 {
 		err := p.addSkip(log, x.Holes[0].From, x.Holes[len(x.Holes)-1].To)
-		// A full disk must not keep the only replica from serving, and no other can differ from it.
+		// A partition's only replica can do without the record, since no other replica can differ from it. A full disk
+		// must not keep it from serving.
 		dispensable := errors.Is(err, storage.ErrFull) && len(part.Replicas) == 1
 		if err != nil && !dispensable {
 			return err

@@ -13,12 +13,18 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// This file appends the records of a Fetch response to a follower's logs. A response may have batches for hundreds of
+// partitions. They are checked against their CRCs, so that a leader's corruption does not spread, and written straight
+// from the connection's buffer. All partitions share one sync of the log directory's journal. fetchresponse.go then
+// handles each partition's result.
+
 // errReplicated is returned when a fetch response contains invalid batches.
 var errReplicated = errors.New("corrupt data from the leader")
 
 // append appends a response's batches to all partitions concurrently. It returns only when every
 // append is written or rejected, because the bytes belong to the connection's buffer.
 func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartition]*followed) {
+	// Count the batches first, so that their requests fit in one slice that is reused for every response.
 	batches := 0
 	for i := range resp.Topics {
 		for j := range resp.Topics[i].Partitions {
@@ -48,6 +54,8 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				it.err = storage.ErrFenced
 				continue
 			}
+			// In two cases the log must start over instead of taking these records: a compacted log may have missed
+			// tombstones (returning.go), or a new tiered replica starts after the remote segments (seed.go).
 			if rp.ErrorCode == 0 && f.missedTombstones(it.p, rp) {
 				it.err = errMissedTombstones
 				continue
@@ -66,9 +74,8 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 	clear(f.appends[:batches])
 }
 
-// append passes one partition's batches to its log. It takes the storage.Append values from free
-// and returns the number used. it.err is valid once the wait group written is done. With more, the
-// caller must then call FlushJournal.
+// append passes one partition's batches to its log. It takes the storage.Append values from free and returns the number
+// used. it.err is valid once the wait group written is done. If more is set, the caller must then call FlushJournals.
 func (it *followed) append(data []byte, free []storage.Append, written *sync.WaitGroup, more bool) (n int) {
 	var mu sync.Mutex
 	done := func(a *storage.Append) {
@@ -84,6 +91,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	list := make([]*storage.Append, 0, 8)
 	leaps := false
 	for b, err := range batch.All(data) {
+		// Apache Kafka cuts a response at the size limit, even within a batch. The next fetch gets that batch again.
 		if errors.Is(err, batch.ErrShort) {
 			it.partial = true
 			break
@@ -116,7 +124,8 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	}
 	written.Add(len(list))
 	if leaps {
-		// A leap rolls the segment, which waits for the disk, and a failover gives one to all partitions at once.
+		// A leap is a jump in the offsets that is too wide for one segment. It rolls the segment, which waits for the
+		// disk. A standby's failover puts a leap into all partitions at once, so these appends run in parallel.
 		go it.p.appendWithSlot(slices.Clone(list)) // the clone keeps list on the stack
 		return n
 	}
@@ -124,6 +133,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	return n
 }
 
+// appendWithSlot appends within the log directory's limit on concurrent disk work (diskSlots).
 func (p *Partition) appendWithSlot(appends []*storage.Append) {
 	log := p.Log()
 	defer p.isrs.b.rewinder.dirs[log.LogDir()].acquireSlot()()
@@ -132,7 +142,7 @@ func (p *Partition) appendWithSlot(appends []*storage.Append) {
 
 // trim returns the part of an empty batch that lies beyond the local log end offset. A leader that
 // has accepted a loss covers the lost offsets with one empty batch, and this replica may already
-// have the first of those offsets.
+// have the first of the lost offsets.
 func (it *followed) trim(b batch.Batch) batch.Batch {
 	if end := it.p.Log().EndOffset(); b.BaseOffset() < end && end < b.NextOffset() {
 		return storage.Placeholder(end, b.NextOffset(), b.LeaderEpoch())
@@ -166,12 +176,14 @@ func (p *Partition) follow(epoch model.Epoch, high, start model.Offset) (advance
 	end := p.Log().EndOffset()
 	p.mu.Lock()
 	r := p.role.Load()
+	// Ignore a response from an earlier leader.
 	if p.lead != nil || r.Epoch != epoch || r.Dead != nil {
 		p.mu.Unlock()
 		return false
 	}
 	p.remote.leaderStart.Store(int64(start))
 	var polls *Poll
+	// A follower can serve consumers, but only up to the records that it has itself.
 	if high = min(high, end); high > p.High() {
 		p.high.Store(int64(high))
 		polls = take(p.polls)

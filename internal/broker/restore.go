@@ -15,11 +15,13 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A replica that has lost records gets them back in one of two ways:
+// A replica that has lost offsets 100 to 199 of a million cannot simply truncate at 100 and fetch the rest again. That
+// is slow, and if the leader is corrupt at offset 500, it destroys a good copy. So a repair (repair.go) gets a lost
+// range, or hole, back in one of two ways:
 //
 //   - Patch: it fetches only the lost offsets and keeps all its other batches. The source may be
 //     any replica, even an incomplete one and even while the partition has no leader, because two
-//     logs that have records of the same leader epoch are identical up to those records (KIP-101).
+//     logs that have records of the same leader epoch are identical up to that point (KIP-101).
 //   - Refill: it truncates its log and follows the leader. This is used for a loss at the end of
 //     the log, and for records that a patch from the leader cannot restore. Before truncating, it
 //     verifies the leader's copy of the intact batches that it will discard.
@@ -33,6 +35,8 @@ const restoreBytes = 4 << 20
 
 // fromLeader makes one attempt to restore lost records from the leader, which is another replica.
 func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress bool, err error) {
+	// Without holes, a refill is in progress and the replica fetcher does the copying. Only check whether it has
+	// reached the leader's end.
 	if !r.p.hasHoles() {
 		end, err := r.leaderOffset(part, -1)
 		if err != nil {
@@ -41,8 +45,8 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 		return false, log.Repair().Refilled(end)
 	}
 	start, err := r.leaderOffset(part, -2)
-	// A log that ends below the leader's start offset is truncated and fetched again instead,
-	// because its real end may have been lost.
+	// Lost records that the leader has deleted need no repair, so adopt its log start offset. A log that ends below
+	// that offset is truncated and fetched again instead, because its real end may have been lost.
 	if err == nil && start > log.StartOffset() && start < log.EndOffset() {
 		err = log.RaiseStart(start)
 	}
@@ -53,6 +57,8 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	}
 	from := max(loss.Holes[0].From, log.StartOffset())
 	compact := r.p.Topic.Settings().Compact
+	// Prefer a patch whenever a refill would discard intact records. Fall back to the refill only if the leader can
+	// never supply the patch.
 	if (compact || !atEnd(loss.Holes, log.EndOffset())) && r.patchable(part.Leader) {
 		if progress, err = r.patch(log, part, part.Leader); progress || !errors.Is(err, storage.ErrMisfit) {
 			return progress, err
@@ -110,6 +116,7 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 		*v = verified{part.LeaderEpoch, from, from}
 	}
 	for {
+		// Nothing local is at stake in a hole, so the leader's copy of it need not be read.
 		for _, h := range holes {
 			if h.From <= v.to && v.to < h.To {
 				v.to = h.To
@@ -199,10 +206,11 @@ func (r *repair) patch(log *storage.Log, part *image.Partition, source model.Nod
 	})
 }
 
-// batchSource reads batches from an offset on, provided that it has records of the given epoch.
+// batchSource reads batches from an offset on. A replica as the source fails with storage.ErrMisfit unless it has
+// records of the given epoch.
 type batchSource func(from model.Offset, epoch model.Epoch) ([]byte, error)
 
-// patchFrom implements patch for any source, which the log line calls by the given name.
+// patchFrom implements patch for any source. name identifies the source in the log message.
 func (r *repair) patchFrom(
 	log *storage.Log, part *image.Partition, name any, source batchSource,
 ) (progress bool, first error) {
@@ -214,6 +222,7 @@ func (r *repair) patchFrom(
 	defer r.p.patching.Unlock()
 	patch := log.Repair().NewPatch()
 	defer patch.Close()
+	// Stage as many holes as fit in one patch, because applying a patch reopens the log.
 	for i, h := range loss.Holes {
 		from := max(h.From, log.StartOffset())
 		staged := patch.Len()
@@ -226,6 +235,7 @@ func (r *repair) patchFrom(
 		if i == 0 {
 			first = err
 		}
+		// An unreachable source would fail for the other holes too.
 		if patch.Full() || errors.Is(err, ErrPeer) || errors.Is(err, ErrRemote) {
 			break
 		}
@@ -246,6 +256,8 @@ func (r *repair) patchFrom(
 // fetchHole fetches the batches of a range of lost offsets from the source, starting at the
 // given offset, and stages them in the patch.
 func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offset, source batchSource) error {
+	// Such a hole is in the compacted part of the log, or at an end that may have been longer. Filling it would not
+	// make the log complete.
 	if h.Epoch == model.NoEpoch {
 		return storage.ErrMisfit
 	}
@@ -318,6 +330,7 @@ func (r *repair) fetchPartition(
 			ErrPeer, source, resp.(*kmsg.FetchResponse).ErrorCode)
 	}
 	got := &topics[0].Partitions[0]
+	// The source lacks the offset or has another history, which no retry will change.
 	if got.ErrorCode == kerr.OffsetOutOfRange.Code || got.ErrorCode == 0 && got.DivergingEpoch.EndOffset >= 0 {
 		return nil, storage.ErrMisfit
 	}

@@ -12,17 +12,24 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// When a tiered partition loses local records that were already uploaded, the object store has a good copy, even if
+// there is no other replica. A repair (repair.go) therefore tries the store first. It looks the lost range, or hole, up
+// in the chain, the committed list of remote segments, and patches the batches back in. If they do not fit, it drops
+// the local log up to the end of the hole, and consumers read that part from the store.
+
 // storeReadTimeout bounds one read of a repair, so that a store that is down does not keep the other
 // replicas from being asked.
 const storeReadTimeout = 10 * time.Second
 
-// fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending
-// means that the store has lost records of this log, or may have, so their loss must not be accepted.
+// fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending means that
+// the store has, or may have, a copy of the lost records, so their loss must not be accepted.
 func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
 	if r.tiering.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
 		return false, false, nil
 	}
-	if r.host.eligibleInMissingDir(part) { // the missing log goes on after the uploaded records
+	// The real log is on a missing disk, and continues after the uploaded records. The store cannot make this
+	// replacement complete.
+	if r.host.eligibleInMissingDir(part) {
 		return false, false, nil
 	}
 	c, err := r.tiering.loadChain(r.p)
@@ -40,13 +47,14 @@ func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, p
 		err = r.skipUploaded(log)
 		return err == nil, true, err
 	case errors.Is(err, ErrRemoteLost):
+		// The store's copy is lost too, so there is nothing to wait for.
 		return false, false, err
 	}
 	return progress, true, err
 }
 
-// uploadedLoss returns the end of the part of the log's first hole that a chain covers, or NoOffset if it
-// covers none.
+// uploadedLoss returns the offset up to which the chain covers the log's first hole, or NoOffset if it covers none of
+// the hole.
 func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
 	loss := log.Loss()
 	if loss == nil || len(loss.Holes) == 0 {
@@ -83,7 +91,8 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	return nil
 }
 
-// secureIntact returns an error unless the store has the records before the first hole, which go with it.
+// secureIntact returns an error unless the store really has the intact records before the first hole. Raising the local
+// start past the hole deletes their local copy too.
 func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
 	tier := r.tiering.tier.Load()
 	if tier == nil {
@@ -97,7 +106,7 @@ func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
 	return tier.Secure(r.ctx, r.p, loss.Holes[0].From)
 }
 
-// readChain reads batches from the object store, starting with the one that has the given offset.
+// readChain reads batches from the object store, starting with the batch that contains the given offset.
 func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	if _, ok := c.Find(from); !ok {
 		return nil, storage.ErrMisfit
@@ -109,6 +118,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	defer cancel()
 	read := RemoteRead{Partition: r.p.Name()}
 	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
+	// Read only returns cached batches. After a miss, wait for the download that it has started.
 	for {
 		got := r.tiering.remote().Read(c, read)
 		if got.Err != nil {

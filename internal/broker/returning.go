@@ -11,12 +11,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// The other replicas do not always keep tombstones for a replica that is away (tombstones.go).
-// Apache Kafka and earlier versions of Ottla never do, and no broker does for a replica that was
-// reassigned away and later added again. In those cases a returning follower discards its log and
-// copies the leader's, if it may have missed a tombstone or a marker: its last record is older than
-// delete.retention.ms, and the leader has compacted records that it lacks. Such a follower is below
-// the high watermark, so no election relies on its log.
+// Say a follower of a compacted topic has k=1 and goes down. The leader gets a tombstone for k, and compaction removes
+// k=1 and, after delete.retention.ms, the tombstone too. If the follower then just continued, it would keep k for ever.
+//
+// Normally the other replicas keep their tombstones for an absent replica (tombstones.go). But Apache Kafka and earlier
+// versions of Ottla do not, and no broker does for a replica that was reassigned away and later added again. In these
+// cases a returning follower discards its log and copies the leader's, if it may have missed a tombstone or a marker:
+// its last record is older than delete.retention.ms, and the leader has compacted records that it lacks. Such a
+// follower is below the high watermark, so no election relies on its log.
 
 // errMissedTombstones means that a follower must discard its log.
 var errMissedTombstones = errors.New("the leader may have removed tombstones that this replica lacks")
@@ -42,6 +44,8 @@ func (f *fetcher) missedTombstones(p *Partition, rp *kmsg.FetchResponseTopicPart
 	if !s.Compact {
 		return false
 	}
+	// Take the timestamp only once. The records that the follower appends while it catches up would make its absence
+	// look shorter.
 	if p.behindSince.Load() == notBehind {
 		since := int64(fromScratch)
 		if last, ok := p.Log().LastTimestamp(); ok {
@@ -53,9 +57,10 @@ func (f *fetcher) missedTombstones(p *Partition, rp *kmsg.FetchResponseTopicPart
 	return away >= s.cleanup.DeleteRetentionMs && !f.b.tombstonesKeptFor(p) && hasGap(rp.RecordBatches, end)
 }
 
-// tombstonesKeptFor reports whether all other replicas have kept their tombstones for this one.
+// tombstonesKeptFor reports whether all other replicas have kept their tombstones for the local replica.
 func (b *Broker) tombstonesKeptFor(p *Partition) bool {
-	if b.cfg.FirstRun && !p.caughtUp.Load() { // they may have been upgraded only while this node was down
+	// The other brokers may support this now, but have been upgraded only while this node was down.
+	if b.cfg.FirstRun && !p.caughtUp.Load() {
 		return false
 	}
 	img := b.Image()
@@ -80,10 +85,13 @@ func hasGap(data []byte, next model.Offset) bool {
 	return false
 }
 
-// truncate removes the follower's records from an offset on. After an unclean election, compaction may have replaced
-// earlier records with those, and only the leader still has them. leaderStart is negative if it is unknown.
+// truncate removes the follower's records from an offset on. leaderStart is the leader's log start offset, or negative
+// if it is unknown.
 func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	log := it.p.Log()
+	// After an unclean election, the truncation can reach into the compacted part. Compaction may have removed a key's
+	// earlier record in favor of a record that is now truncated. Only the leader still has the earlier record, so the
+	// whole log is copied again.
 	if it.p.Topic.Settings().Compact && log.StartOffset() < to && to < log.CleanedOffset() {
 		start := log.StartOffset()
 		if leaderStart >= 0 { // the leader may have missed a DeleteRecords that has put the local start inside a batch
@@ -104,6 +112,7 @@ func (f *fetcher) startOver(it *followed, leaderStart model.Offset) error {
 	return f.discard(it, leaderStart, why)
 }
 
+// discard empties the follower's log and restarts it at an offset. why completes the log message.
 func (f *fetcher) discard(it *followed, start model.Offset, why string) error {
 	p := it.p
 	f.b.cfg.Log.Warn(

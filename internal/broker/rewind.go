@@ -17,9 +17,15 @@ import (
 	"ottla.dev/ottla/internal/sys/iolock"
 )
 
-// While a partition has a mirror.Rewind, each replica checks its log against it in every leader epoch, before it leads
-// or fetches. So a record of the order's epoch or a later one proves that the log has obeyed, and a fetch proves it to
-// the leader (obeyed.go).
+// Say a standby cluster has copied a partition up to offset 120, but its last consistent checkpoint is at 100. A
+// failover must remove offsets 100 to 119 from every replica, also from one that is down at the time. The controller
+// therefore stores a rewind order (mirror.Rewind) in the metadata, and raises the leader epoch. A resync and a failback
+// use the same orders.
+//
+// While the order exists, each replica checks its log against it in every leader epoch, before it leads or fetches. So
+// a record of the order's epoch or a later one proves that the log has been rewound, and keeps a restart from
+// truncating new records. Likewise, a follower's fetch proves it to the leader, which has the order removed in the end
+// (rewind_report.go).
 
 // rewinder applies rewind orders to this node's replicas, and reports to the controller when an order is done.
 type rewinder struct {
@@ -41,7 +47,7 @@ type rewindHost interface {
 	highWatermarks(dir *storage.LogDir) iter.Seq2[model.TopicPartition, model.Offset]
 }
 
-// rewinds is a replica's state of the orders.
+// rewinds is the state of one replica's rewinds.
 type rewinds struct {
 	preparation
 
@@ -54,21 +60,23 @@ func (r *rewinds) hasApplied(order *mirror.Rewind) bool {
 	return model.Epoch(r.appliedEpoch.Load()) >= order.Epoch
 }
 
-// errRewindAwaitsRepair keeps a truncation from hiding the loss of records that came after the order.
+// errRewindAwaitsRepair delays the rewind of a log that has lost records. They may have been written after the order,
+// and a truncation would hide their loss.
 var errRewindAwaitsRepair = errors.New("the log must get its lost records back before it is rewound")
 
-// noteOrders takes the partition's order from the image that is being applied, and returns its handover or nil. The
-// caller holds b.applying.
+// noteOrders copies the partition's rewind order from the image that is being applied. It returns the partition's
+// handover, which records where the copy ended at a promotion, or nil. The caller holds Broker.applying.
 func (rw *rewinder) noteOrders(p *Partition) *mirror.Handover {
 	stored := mirror.OfPartition(rw.meta.incomingImage(), p.id())
 	p.rewinds.order.Store(stored.Rewind)
 	return stored.Handover
 }
 
-// awaitsRewind reports whether a replica must not act in a role yet. It then starts to obey the order, which applies
-// the role again. The caller holds b.applying.
+// awaitsRewind reports whether the replica must check its log against a rewind order before it takes a role. If so, it
+// starts the rewind in the background, and the role is applied again afterwards. The caller holds Broker.applying.
 func (rw *rewinder) awaitsRewind(p *Partition, r *Role) bool {
-	inProgress := p.rewinds.started == r.Epoch // its order may have been removed since
+	// A running rewind may still truncate the log, so wait for it even if its order has been removed since.
+	inProgress := p.rewinds.started == r.Epoch
 	if p.rewinds.finished == r.Epoch || p.rewinds.order.Load() == nil && !inProgress {
 		return false
 	}
@@ -79,14 +87,17 @@ func (rw *rewinder) awaitsRewind(p *Partition, r *Role) bool {
 	return true
 }
 
-// rewind makes one attempt to obey the partition's order before a role.
+// rewind makes one attempt to apply the partition's order, before the replica takes the role r.
 func (rw *rewinder) rewind(p *Partition, r *Role) error {
 	log := p.Log()
-	if err := log.SetFollowerEpoch(r.Epoch); err != nil { // also on a leader, whose epoch must begin at the new end
+	// Fence the appends of earlier epochs. A leader does that as a follower too, because its own epoch must begin at
+	// the end of the rewound log.
+	if err := log.SetFollowerEpoch(r.Epoch); err != nil {
 		return err
 	}
 	order := p.rewinds.order.Load()
 	part, hosted := rw.meta.current(p)
+	// An order of a later epoch is left to the role that comes with it.
 	if order == nil || !hosted || order.Epoch > r.Epoch {
 		return nil
 	}
@@ -95,9 +106,12 @@ func (rw *rewinder) rewind(p *Partition, r *Role) error {
 	}
 
 	end := log.EndOffset()
+	// A replica that was down may have missed several orders, and applies them oldest first.
 	for _, o := range order.All() {
 		step := replication.PlanRewind(o, p.describeFor(&o))
-		if step == replication.CopyAgain && r.Leader == model.NoNode { // what to do depends on who is elected
+		// Whether the log may be discarded depends on which replica is elected. The election starts a new epoch, which
+		// repeats the check.
+		if step == replication.CopyAgain && r.Leader == model.NoNode {
 			return nil
 		}
 		if err := rw.takeStep(p, r, step, o.Offset); err != nil {
@@ -113,6 +127,7 @@ func (rw *rewinder) rewind(p *Partition, r *Role) error {
 	return nil
 }
 
+// describeFor returns the facts about the local log from which replication.PlanRewind chooses a step.
 func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 	log := p.Log()
 	r := replication.Replica{
@@ -144,10 +159,12 @@ func (rw *rewinder) takeStep(p *Partition, r *Role, step replication.RewindStep,
 	return nil
 }
 
-// copyAgain empties a log that cannot return to an offset, so that it is filled from another replica or the source.
+// copyAgain handles a log that cannot return to its state at an offset, because compaction or local retention has
+// passed it. It empties the log, which is then filled from another replica or from the source cluster.
 func (rw *rewinder) copyAgain(p *Partition, r *Role, to model.Offset) error {
 	log := p.Log()
 	isMirror := p.Topic.isMirror()
+	// A promoted partition has no source any more, so this log may be the best copy left (rewind_promoted.go).
 	if !isMirror {
 		found, err := rw.hasBetterReplica(p, r, to)
 		if err != nil {
@@ -161,7 +178,9 @@ func (rw *rewinder) copyAgain(p *Partition, r *Role, to model.Offset) error {
 	rw.logger.Warn("copying the log again, because compaction or local retention has passed the offset of a rewind",
 		"partition", p.Name().String(), "offset", to)
 	start := min(to, p.StartOffset())
-	if r.Leader != p.self || !isMirror { // it must not lead before it has the records again
+	// Mark the log as incomplete, so that it does not lead before it has the records again. A mirror's leader is
+	// exempt, because it must lead to copy from the source.
+	if r.Leader != p.self || !isMirror {
 		if err := log.Repair().Refill(r.Epoch, log.StartOffset(), to); err != nil {
 			return err
 		}
@@ -170,7 +189,7 @@ func (rw *rewinder) copyAgain(p *Partition, r *Role, to model.Offset) error {
 	return log.Restart(r.Epoch, start)
 }
 
-// clampHigh moves the high watermark into the log, unless the epoch is over.
+// clampHigh moves the high watermark between the log's start and end offsets, unless the epoch is over.
 func (p *Partition) clampHigh(epoch model.Epoch) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -179,11 +198,12 @@ func (p *Partition) clampHigh(epoch model.Epoch) {
 	}
 }
 
-// diskSlots limits the truncations and gaps in a log directory. Each has a thread while it waits for the disk, and Go
-// ends a process that has 10,000.
+// diskSlots limits how many logs of a directory are truncated, or skip offsets, at the same time. A failover does that
+// to all partitions at once. Each operation occupies a thread while it waits for the disk, and Go ends a process that
+// has 10,000 threads.
 const diskSlots = 256
 
-// dirRewinds is what the concurrent rewinds in a log directory share.
+// dirRewinds is the state that the concurrent rewinds in a log directory share.
 type dirRewinds struct {
 	slots chan struct{} // a semaphore
 
@@ -199,20 +219,22 @@ func newDirRewinds(logDirs []*storage.LogDir) map[*storage.LogDir]*dirRewinds {
 	return dirs
 }
 
-// acquireSlot waits until another log may be truncated, or get a gap.
+// acquireSlot waits for one of the directory's diskSlots.
 func (d *dirRewinds) acquireSlot() (release func()) {
 	d.slots <- struct{}{}
 	return func() { <-d.slots }
 }
 
-// checkpointHighs saves the high watermarks of a log directory. After a crash, one from before a rewind would make
-// new records count as committed.
+// checkpointHighs saves the high watermarks of a log directory. If a crash brought back a high watermark from before a
+// rewind, new records at the same offsets would count as committed.
 func (rw *rewinder) checkpointHighs(f *storage.LogDir) {
 	c := rw.dirs[f]
 	before := c.begun.Load()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.begun.CompareAndSwap(before, before+1) { // another write has begun and ended since the call
+	// Concurrent rewinds share a write. If another write has begun and ended since this call, it has saved this
+	// caller's high watermark too.
+	if !c.begun.CompareAndSwap(before, before+1) {
 		return
 	}
 	if err := f.CheckpointHighWatermarks(rw.host.highWatermarks(f)); err != nil { // a full disk must not stop a failover
@@ -220,9 +242,11 @@ func (rw *rewinder) checkpointHighs(f *storage.LogDir) {
 	}
 }
 
-// Rewound returns a chain without what the partition's orders remove. now is in milliseconds since the Unix epoch.
+// Rewound returns a chain, the list of a partition's remote segments, without the offsets that the pending rewind
+// orders remove. now is in milliseconds since the Unix epoch.
 func (p *Partition) Rewound(c chain.Chain, now int64) chain.Chain {
 	for _, order := range p.rewinds.order.Load().All() {
+		// A chain that was committed in the order's epoch or later has already been rewound.
 		switch {
 		case c.Version == 0 || c.LeaderEpoch >= order.Epoch:
 		case order.Restart:

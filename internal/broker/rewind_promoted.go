@@ -13,9 +13,14 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A promotion is planned with the replicas that respond, so another one may have compacted beyond its end. There is no
-// source left to copy from, so such a replica gives up its log only when it knows of a better one. A leader that does
-// so is incomplete, and the controller elects another (repair.go).
+// Say a standby's failover rewinds a partition to offset 100, but one replica has compacted up to 120. That can happen
+// because the failover is planned only with the replicas that respond. Truncating that replica would lose each key
+// whose older record was removed in favor of a record above 100.
+//
+// A mirror would be copied again from the source cluster, but a promoted partition has no source. So the replica
+// discards its log only when it knows of a better replica. A leader that discards its log is incomplete, and the
+// controller elects another (repair.go). If no better replica exists, the leader truncates anyway, and records that
+// keys may be missing.
 
 const rewindableOperation = "replica.rewindable"
 
@@ -30,6 +35,7 @@ type (
 	}
 )
 
+// serveRewindable tells a leader whether this broker's replica could take its place.
 func (rw *rewinder) serveRewindable(
 	_ context.Context, _ operation.Caller, req rewindableRequest,
 ) (rewindableResponse, error) {
@@ -45,9 +51,11 @@ func (rw *rewinder) serveRewindable(
 	return rewindableResponse{Exact: isIntact && reaches}, nil
 }
 
-// hasBetterReplica reports whether a replica of a promoted partition can be refilled from another. A follower can once
-// its leader serves. After an error, that is not known yet.
+// hasBetterReplica reports whether the local replica of a promoted partition can be refilled from another replica. An
+// error means that this is not known yet.
 func (rw *rewinder) hasBetterReplica(p *Partition, r *Role, to model.Offset) (found bool, failure error) {
+	// A follower waits until its leader serves, which shows that the leader has completed its own rewind and keeps its
+	// log.
 	if r.Leader != p.self {
 		resp, err := rw.peers.call(r.Leader, p.offsetRequest(r.Epoch, -1))
 		if err == nil {
@@ -58,9 +66,12 @@ func (rw *rewinder) hasBetterReplica(p *Partition, r *Role, to model.Offset) (fo
 		}
 		return true, nil
 	}
-	if !rw.meta.reportsDirs() { // the controller would not learn that it must elect another
+	if !rw.meta.reportsDirs() { // the controller would not learn that it must elect another leader
 		return false, nil
 	}
+
+	// A leader looks for a successor in the ISR. A replica that does not respond may be one, so its error causes a
+	// retry.
 	req := rewindableRequest{Partition: p.id(), Offset: to}
 	for _, id := range p.Role().ISR {
 		if id == p.self {
@@ -76,8 +87,8 @@ func (rw *rewinder) hasBetterReplica(p *Partition, r *Role, to model.Offset) (fo
 	return false, failure
 }
 
-// rewindInexactly rewinds a leader's log although it cannot return to its state at the offset. It records that first,
-// because the log will not show it afterwards.
+// rewindInexactly rewinds a leader's log although the log cannot return to its state at the offset. It first has the
+// controller record that fact, because the truncated log will no longer show it.
 func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) error {
 	ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
 	defer cancel()
@@ -89,7 +100,8 @@ func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) erro
 	if p.Log().StartOffset() > to {
 		return p.Log().Restart(r.Epoch, to)
 	}
-	// No follower could reach an end that compaction has left without a batch. The seal fills the rest with placeholders.
+	// Compaction may have removed the batches just below the offset, and a follower cannot fetch up to a log end that
+	// no batch reaches. So truncate after the last remaining batch. seal.go fills the rest with empty batches.
 	end, err := endOfBatches(p.Log(), to)
 	if err != nil {
 		return err
@@ -99,6 +111,7 @@ func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) erro
 
 // endOfBatches returns the offset after the last batch that ends by a limit, or else the log's start.
 func endOfBatches(log *storage.Log, limit model.Offset) (model.Offset, error) {
+	// Binary search for the lowest offset from which a read below the limit finds nothing.
 	low := log.StartOffset()
 	for high := limit; low < high; {
 		middle := low + (high-low)/2

@@ -14,9 +14,12 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// Corruption in an open log is found in two ways: by a background scan (the scrub), and by
-// verifying a limited share of the older data that fetches read. Recently written records are not
-// verified again when they are fetched.
+// Fetches send segment files to the socket without looking at them. A flipped bit in an old segment could therefore
+// stay unnoticed until the other replicas are lost too.
+//
+// This file finds corruption in an open log in two ways: by a background scan (the scrub), and by verifying a limited
+// share of the older data that fetches read. Recently written records are not verified again when they are fetched. A
+// log that is found corrupt starts its repair (repair.go).
 
 const (
 	// minExtentPause is the minimum time between two updates of a log directory's .ottla_durable
@@ -36,8 +39,9 @@ const (
 	verifyRate = 32 << 20
 )
 
-// RecordExtents periodically records the offset range and size of each log of a log directory in
-// .ottla_durable, until ctx ends or the directory fails.
+// RecordExtents periodically records the offset range and size of each log of a log directory in .ottla_durable, until
+// ctx ends or the directory fails. The next start compares the logs with that file to detect deleted or truncated
+// segments.
 func (b *Broker) RecordExtents(ctx context.Context, f *storage.LogDir) error {
 	for pause := minExtentPause; retry.Sleep(ctx, pause) == nil && f.Failed() == nil; {
 		started := time.Now()
@@ -80,6 +84,7 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 		pace.Set(float64(rate()))
 		log := p.Log()
 		err := log.Repair().Scrub(ctx, pace)
+		// The log reports corruption itself, through Partition.Corrupt. Only I/O errors are handled here.
 		if err != nil && ctx.Err() == nil && !errors.Is(err, storage.ErrCorrupt) && !errors.Is(err, storage.ErrClosed) {
 			b.events.unreadable.Add(1)
 			b.cfg.Log.Error("scrub cannot read a log; check the disk",
@@ -100,6 +105,7 @@ type budget struct {
 	usedUntil time.Time // until which the budget is used up
 }
 
+// take charges n bytes to the budget. It returns false, and charges nothing, if the next second is already used up.
 func (x *budget) take(n int64) bool {
 	now := time.Now()
 	x.mu.Lock()
@@ -123,12 +129,13 @@ type readChecks struct {
 	recent [256]atomic.Uint64
 }
 
-// selects reports whether a read of n bytes of older data is to be verified. A consumer that
-// cannot decode a batch fetches the same offset again.
+// selects reports whether a read of n bytes of older data is to be verified.
 func (c *readChecks) selects(p *Partition, r *Read, n int64) bool {
 	if c.sampled.take(n) {
 		return true
 	}
+	// A consumer that cannot decode a batch fetches the same offset again. So a repeated read is verified even when the
+	// first budget is used up. The top byte of the hash selects the entry of recent.
 	key := (uint64(r.Offset) ^ uint64(p.Index)<<40 ^ uint64(p.Topic.ID[15])<<56) * 0x9e3779b97f4a7c15
 	return !r.Again && c.recent[key>>56].Swap(key) == key && c.repeated.take(n)
 }

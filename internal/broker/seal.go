@@ -14,9 +14,14 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// The log of a promoted partition is sealed if it reaches Handover.Next, and no transaction that began below
-// Handover.End is open. Every leader makes that true before it serves. No client can undo it, because each later
-// record has an offset of at least Next. So only a log that has lost the seal is sealed again.
+// When a standby's mirror is promoted to an ordinary topic, its log is not ready for clients yet. Say the copy ends at
+// offset 100 within a transaction. No coordinator of this cluster will end that transaction, and the source cluster may
+// have used offsets above 100 for other records. The metadata therefore has a handover (mirror.Handover) with the end
+// of the copy (End), the offset of the first new record (Next), and the transactions to commit.
+//
+// Before it serves, a leader seals the log: it fills the gap up to Next with empty placeholder batches, and ends each
+// transaction that began below End. The log itself shows whether that is done, and no client can undo it, because each
+// later record has an offset of at least Next. So a later leader repeats the work only if it lacks these batches.
 
 // sealer seals the logs of the promoted partitions that this node is about to lead.
 type sealer struct {
@@ -28,8 +33,9 @@ type sealer struct {
 	dirs         map[*storage.LogDir]*dirRewinds // shared with the rewinder, for its limit on concurrent disk work
 }
 
-// awaitsSeal reports whether a replica must not start to lead in a role yet. It then starts to seal the log, which
-// applies the role again. The caller holds b.applying, and has fenced the log.
+// awaitsSeal reports whether a new leader must seal its log before it serves. If so, it starts that in the background,
+// and the role is applied again afterwards. h is nil unless the partition was promoted. The caller holds
+// Broker.applying, and has fenced the log.
 func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	if h == nil || p.sealing.finished == r.Epoch {
 		return false
@@ -39,6 +45,7 @@ func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 		return false
 	}
 	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	// Note how far the copied records reach before placeholders move the log's end.
 	copied := min(p.Log().EndOffset(), h.LostRange().First)
 	began := time.Now()
 	seal := func() error {
@@ -48,6 +55,8 @@ func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 		if err := s.sealGap(p.Log(), *h, r.Epoch); err != nil {
 			return err
 		}
+		// Outcomes in the object store override the handover, because consumers of remote segments already get them
+		// (txntier.go).
 		if mayLackMarkers {
 			if err := s.txnRecovery.endTieredTxns(p, c, r.Epoch, began); err != nil {
 				return err
@@ -59,8 +68,9 @@ func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 	return true
 }
 
-// recordLoss has the controller store that a leader's log lacks the end of its copy. The former source may have the only
-// copy of those records, and the sealed log of a compacted topic does not show that they are missing.
+// recordLoss has the controller store that a leader's log lacks the last copied records, as after an unclean election.
+// A failback must know that, since the former source may have their only copy. It must be stored before the log is
+// sealed, because the placeholders look like the work of compaction.
 func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) error {
 	end := p.Log().EndOffset()
 	if end >= h.LostRange().First {
@@ -76,15 +86,15 @@ func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 	return nil
 }
 
-// sealGap appends what a leader's log lacks of its gap. A seal needs no sync: the batches are replicated and committed
-// like any others, ahead of the first new record.
+// sealGap appends placeholders until the log reaches h.Next. They need no sync here: they are replicated and committed
+// like any other batches, ahead of the first new record.
 func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
 	defer s.dirs[log.LogDir()].acquireSlot()()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
 		for placeholder := range slices.Chunk(placeholders, batch.HeaderSize) {
-			// One at a time, because a later one must not be written after a failure.
+			// Wait for each placeholder, because the next must not be written after a failure.
 			if err := appendAndWait(log, &storage.Append{Batch: placeholder, Epoch: epoch, Leap: true}); err != nil {
 				return fmt.Errorf("writing the gap of a failover: %w", err)
 			}
@@ -93,12 +103,14 @@ func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 	return nil
 }
 
-// sealTxns ends the copied transactions that are open in a log which has had the copy up to an offset.
+// sealTxns writes markers for the open transactions that were copied from the source. copied is the offset up to which
+// this log has the source's records.
 func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
 	defer s.dirs[p.Log().LogDir()].acquireSlot()()
 	now := s.clock.Read().Steady.UnixMilli()
 	var markers []*storage.Append
 	for _, t := range p.openTxns() {
+		// A local producer began this transaction after the promotion, and its coordinator will end it.
 		if t.first >= h.End {
 			continue
 		}
@@ -114,16 +126,19 @@ func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, 
 	return nil
 }
 
-// sealedOutcome returns what a handover decides for an open transaction. If the log lacks the end of the copy, that may
-// be an earlier transaction of its producer, whose marker is lost.
+// sealedOutcome returns the outcome that a handover gives to an open transaction. The caller aborts a transaction whose
+// outcome is Unknown, and reports a possible loss.
 func sealedOutcome(h mirror.Handover, copied model.Offset, t openTxn) txn.Outcome {
-	// An adopted log has IDs that were never mapped.
+	// A standby sets a high bit in the producer IDs that it copies, but a log that a failback has turned into a mirror
+	// also has IDs without it. Compare both with the bit set.
 	isProducer := func(id int64) bool { return mirror.CopiedProducerID(id) == mirror.CopiedProducerID(t.by.ID) }
 	commits := t.first < h.CommitBelow && slices.ContainsFunc(h.Commit, isProducer)
 	switch {
 	case commits && copied >= h.CommitBelow:
 		return txn.Committed
 	case commits || copied < h.End:
+		// The log lacks the end of the copy. This may be an earlier transaction of the same producer whose marker is
+		// lost, and the handover says nothing about that.
 		return txn.Unknown
 	}
 	return txn.Aborted

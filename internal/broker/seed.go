@@ -15,10 +15,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A follower of a tiered partition does not copy what is in the object store. If its log is empty, or ends
-// below the leader's local start, it asks the leader for a seed: an offset at which to restart the log,
-// and the producer state there. Apache Kafka's followers read that state from the store; asking the leader
-// lets a replica join while the store is down.
+// Say a tiered partition has a terabyte in the object store and a gigabyte on disk. A new follower should not copy the
+// remote part. But it cannot just start at a later offset either: without the producer state there, it would miss open
+// transactions, and accept duplicates once it leads.
+//
+// So a follower whose log is empty, or ends below the leader's local log, asks the leader for a seed: an offset at
+// which to restart the log, and the producer state at that offset. Apache Kafka's followers read that state from the
+// store; asking the leader lets a replica join while the store is down.
 
 const seedOperation = "tier.seed"
 
@@ -53,6 +56,7 @@ func (b *Broker) serveSeed(_ context.Context, _ operation.Caller, req seedReques
 	if _, err := p.Lead(req.Epoch); err != nil {
 		return seed{}, err
 	}
+	// A new leader knows what is uploaded only once it has committed the list of remote segments in its own epoch.
 	if _, used := b.Image().Topic(model.TierTopic); used && !p.StartKnown() {
 		return seed{}, ErrChainUnknown
 	}
@@ -77,6 +81,7 @@ func (p *Partition) seedSegments() []storage.SegmentInfo {
 	if c == nil || !p.TieringEnabled() || !p.isrs.b.Settings().Bool(config.FollowerFetchLastTieredOffsetEnable) {
 		return segments
 	}
+	// Skip the local segments that are already uploaded, but always keep the active segment.
 	pending := slices.IndexFunc(segments, func(s storage.SegmentInfo) bool { return s.End > c.End })
 	if pending < 0 {
 		pending = len(segments) - 1
@@ -121,6 +126,7 @@ func (f *fetcher) seed(it *followed) error {
 			return err
 		}
 	}
+	// If the seed is the log's current end, the log is still empty, and must not ask again.
 	it.seeded = true
 	return nil
 }

@@ -5,6 +5,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// Some broker configs, such as log.cleaner.threads, can be changed in the metadata while the node runs. Most code reads
+// Settings each time it needs a value. This file also passes a change to the parts that hold a derived value:
+// throttles, quotas and the log cleaners.
+
 // Settings returns the node's properties with the dynamic configs applied.
 func (b *Broker) Settings() *config.Config { return b.settings.Load() }
 
@@ -16,10 +20,12 @@ func (b *Broker) reconfigured(img *image.Image) {
 	}
 	before := b.settings.Swap(s)
 	if s.Long(config.LogCleanerBackoffMs) != before.Long(config.LogCleanerBackoffMs) {
+		// Wake the cleaners that are sleeping for the old duration.
 		close(*b.backoffChanged.Swap(new(make(chan struct{}))))
 	}
 	b.pace.Set(s.Float(config.LogCleanerIOMaxBytesPerSecond))
 	if threads := max(1, int(s.Int(config.LogCleanerThreads))); threads != cap(*b.cleaning.Load()) {
+		// A channel cannot be resized. Running compactions release the old semaphore, and later ones use the new one.
 		b.cleaning.Store(new(make(chan struct{}, threads)))
 	}
 	if b.cfg.Reconfigured != nil {

@@ -11,7 +11,9 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// This file has what package queue, which runs share groups, needs from the broker.
+// Package queue runs share groups (KIP-932) on top of the broker. This file has the calls that it needs: reads that
+// also describe each batch, since a share group hands out ranges of records; requests to coordinators on other brokers;
+// the deletion of obsolete state; and the lookup of where leader epochs end.
 
 // ReadBatches reads from the log for a share group. The caller must have checked the role, and
 // r.Limit must not exceed the high watermark. It sets Chunk, Pending and Err of the slice.
@@ -26,6 +28,7 @@ func (p *Partition) ReadBatches(r storage.BatchRead) (Slice, []storage.BatchSumm
 	if s.Err == nil {
 		return s, batches
 	}
+	// The offset has left the disk or is corrupt there, but the object store has it.
 	if p.storeHas(r.From, s.Err) {
 		got, pending := p.readRemote(RemoteRead{BatchRead: r, Summarize: true})
 		if got.ContinueAt > 0 && got.ContinueAt < r.Limit {
@@ -50,6 +53,8 @@ func (b *Broker) Prune(ctx context.Context, tp model.TopicPartition, epoch model
 	if p == nil {
 		return ErrNotLeader
 	}
+	// The newer records that make the old ones obsolete must be replicated first. Otherwise the next leader could have
+	// neither.
 	committed := make(chan error, 1)
 	shardLog{p}.Committed(e.Needs, func(err error) { committed <- err })
 	select {
@@ -60,6 +65,7 @@ func (b *Broker) Prune(ctx context.Context, tp model.TopicPartition, epoch model
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	// The leadership may have changed during the wait.
 	if !b.Coordinates(tp, epoch) {
 		return ErrNotLeader
 	}
@@ -70,14 +76,15 @@ func (b *Broker) Prune(ctx context.Context, tp model.TopicPartition, epoch model
 	return log.LogDir().Trim(log)
 }
 
-// EpochEnds returns the offset at which a leader epoch ends in the log of each partition's leader. It
-// omits those that it cannot determine before ctx ends.
+// EpochEnds returns the offset at which a leader epoch ends in the log of each partition's leader. It omits the
+// partitions whose leader does not report an offset before ctx ends.
 func (b *Broker) EpochEnds(
 	ctx context.Context, epochs map[model.TopicPartition]model.Epoch,
 ) map[model.TopicPartition]model.Offset {
 	ends := make(map[model.TopicPartition]model.Offset)
 	elsewhere := make(map[model.NodeID][]model.TopicPartition)
 	img := b.Image()
+	// Look up the partitions that this node leads directly, and send one request to each other leader.
 	for tp, epoch := range epochs {
 		if p := b.partition(tp); p != nil && p.Role().Leading {
 			if _, end, err := p.EpochEnd(epoch); err == nil && end >= 0 {

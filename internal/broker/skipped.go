@@ -15,10 +15,13 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Accepting a loss changes a log below its end and keeps its leader epochs, so a fetch cannot find that
-// another replica differs there. Each log therefore lists such ranges (storage.Skip). If the leader or a
-// follower has any, the two compare their lists in each leader epoch before the follower may fetch. The
-// follower refills its log from the first difference, and adopts the leader's list.
+// Say replica A loses offsets 100 to 199 while B is down, and an operator accepts the loss. B returns and still has the
+// records. Both logs have the same end and the same leader epochs, so Kafka's check for divergence finds nothing, and
+// the records would come and go with each election.
+//
+// Each log therefore lists the ranges that an accepted loss has changed, its skips (storage.Skip). If the leader or a
+// follower has any, the two compare their lists in each leader epoch before the follower may fetch. The follower
+// truncates its log at the first difference to fetch the rest again, and adopts the leader's list.
 //
 // Partitions that never had a loss accepted send no request for this.
 
@@ -47,7 +50,7 @@ type skipComparisons struct {
 	reported map[model.NodeID]*skipsRequest // on a leader, each follower's latest request
 
 	matched  *skipsRequest // on a follower, the latest request that found no difference
-	demanded bool          // the leader has responded with errSkipsDiffer since
+	demanded bool          // the leader has responded with errSkipsDiffer since that request
 }
 
 // confirms reports whether the request, which may be nil, reported the given skips in a leader epoch.
@@ -55,6 +58,7 @@ func (req *skipsRequest) confirms(epoch model.Epoch, skips []storage.Skip) bool 
 	return req != nil && req.Epoch == epoch && slices.Equal(req.Skips, skips)
 }
 
+// serveSkips records a follower's list for checkFollower, and responds with the leader's list.
 func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
 	var p *Partition
 	if t := rp.meta.TopicByID(req.Partition.ID); t != nil {
@@ -67,6 +71,7 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 	if err != nil {
 		return skipsResponse{}, err
 	}
+	// A leader that has lost records must not make a follower truncate.
 	if p.HistoryIncomplete() || !contains(role.Replicas, req.Replica) {
 		return skipsResponse{}, kerr.NotLeaderForPartition
 	}
@@ -81,7 +86,7 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 	return skipsResponse{Skips: skips, Start: p.StartOffset(), LocalStart: p.Log().StartOffset()}, nil
 }
 
-// comparesSkips reports whether a broker takes part. Apache Kafka and earlier releases do not.
+// comparesSkips reports whether a broker supports the comparison. Apache Kafka and earlier releases do not.
 func comparesSkips(img *image.Image, id model.NodeID) bool {
 	m, ok := img.Broker(id)
 	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Skips })
@@ -100,7 +105,7 @@ func (p *Partition) checkFollower(r *Read, role *Role) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	reported := p.skips.reported[r.Replica]
-	// After a restart, the follower may have another disk.
+	// The report must come from the follower's current broker epoch, because it may have restarted with another disk.
 	if !reported.confirms(role.Epoch, skips) || reported.Broker != r.Broker {
 		return errSkipsDiffer
 	}
@@ -127,8 +132,8 @@ func (p *Partition) mustCompareSkips() bool {
 	return p.skips.demanded || (len(skips) > 0 && !p.skips.matched.confirms(role.Epoch, skips))
 }
 
-// compareSkips makes one attempt to compare the skips with the leader's, and reports whether it succeeded.
-// If they differed, another attempt must follow, which shows the leader that they no longer do.
+// compareSkips makes one attempt to compare the follower's skips with the leader's, and reports whether it succeeded.
+// If the lists differed, the follower adopts the leader's, and a second attempt then shows the leader that they match.
 func (r *repair) compareSkips() (progress bool, err error) {
 	p := r.p
 	part, ok := r.meta.current(p)
@@ -153,6 +158,7 @@ func (r *repair) compareSkips() (progress bool, err error) {
 		}
 	}
 
+	// The lists match, or the leader cannot compare them. Applying the role again starts the fetcher.
 	p.mu.Lock()
 	p.skips.matched = req
 	p.skips.demanded = false
@@ -165,12 +171,14 @@ func (r *repair) compareSkips() (progress bool, err error) {
 func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
 	start := max(log.StartOffset(), leader.Start)
 	if from, differs := storage.FirstDifference(log.Repair().Skips(), leader.Skips, start, log.EndOffset()); differs {
+		// The leader cannot serve the offsets below its local log, so they are exempt from the verification.
 		onlyInStore := []storage.Hole{{To: leader.LocalStart}}
 		const why = "truncating a replica to refill it from the leader, because only one of them has accepted a loss"
 		if err := r.refill(log, part, from, onlyInStore, why); err != nil {
 			return false, err
 		}
 	}
+	// Adopt the list only after the truncation. A crash in between then repeats the comparison.
 	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
 		return false, err
 	}
@@ -184,8 +192,9 @@ func (p *Partition) addSkip(log *storage.Log, from, to model.Offset) error {
 	return log.Repair().AddSkip(storage.Skip{From: from, To: to, Node: p.self, Epoch: p.Role().Epoch})
 }
 
-// noteCopy must precede the copy of batches in [from, to) from a source whose skips were not compared. The
-// source may have accepted a loss that this log does not list, or may have records that it lists as skipped.
+// noteCopy must be called before a repair copies the batches in [from, to) from a source whose skips were not compared.
+// The source may have accepted a loss that this log does not list, or may have records that this log lists as skipped.
+// In either case noteCopy adds a skip, so that the next comparison finds the range.
 func (p *Partition) noteCopy(log *storage.Log, data []byte, from, to model.Offset) error {
 	end := from
 	placeholders := false

@@ -10,8 +10,9 @@ import (
 // spaceTimeout is how long a caller waits for statfs, which blocks on some hung disks.
 const spaceTimeout = time.Second
 
-// spaces measures the free space of log directories for callers that must respond while a disk
-// hangs. At most one measurement per directory is outstanding.
+// spaces measures the free space of log directories. A metrics scrape or DescribeLogDirs that called statfs itself
+// would block on a hung disk, just when an operator needs the response. So the call runs in a goroutine, and callers
+// wait for a limited time. They share one outstanding measurement per directory, so a hung disk blocks only one thread.
 type spaces struct {
 	mu      sync.Mutex
 	running map[*storage.LogDir]*measurement
@@ -31,6 +32,7 @@ type measurement struct {
 // unknown, which includes a disk that does not respond in time.
 func (s *spaces) of(dir *storage.LogDir) (total, usable int64, err error) {
 	m := s.measure(dir)
+	// The deadline belongs to the measurement, so later callers do not wait for a call that is already overdue.
 	timer := time.NewTimer(time.Until(m.deadline))
 	defer timer.Stop()
 	select {

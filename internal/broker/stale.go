@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// When change capture suspends a database table, the table's topic just stops growing, and SQL queries would go on
+// returning old rows. So the connector marks the topic as stale in the cluster's metadata, and SQL rejects such a topic
+// (package stale). Both are ordinary clients. This file serves their requests: it checks the ACLs of each topic, and
+// passes changes on to the controller.
+
 // staleChangeTimeout is how long a change of marks waits for the controller.
 const staleChangeTimeout = 3 * time.Second
 
@@ -36,6 +41,7 @@ func (b *Broker) changeStaleMarks(
 		return none, operation.Errorf(kerr.InvalidRequest, "a request can change up to %d marks", stale.MaxChanges)
 	}
 	for topic, mark := range changes {
+		// Write is the right that the connector already has on its topics.
 		if !caller.May(acl.Write, acl.Topic, topic) {
 			return none, operation.Errorf(kerr.TopicAuthorizationFailed, "that needs Write on the topic %.250q", topic)
 		}
@@ -43,7 +49,8 @@ func (b *Broker) changeStaleMarks(
 			return none, operation.Errorf(kerr.InvalidRequest, "a mark can have up to %d bytes", stale.MaxBytes)
 		}
 	}
-	if len(changes) == 0 { // a client without any right must not reach the controller
+	// An empty request has passed no ACL check, so it must not reach the controller.
+	if len(changes) == 0 {
 		return none, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, staleChangeTimeout)

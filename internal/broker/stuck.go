@@ -11,10 +11,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A disk may hang without returning an error. Metadata must still be applied to the other log
-// directories, so the metadata goroutine waits only a limited time for each disk operation. After
-// that the partition is left offline, and the operation takes effect whenever the disk completes
-// it.
+// A disk may hang without returning an error. One goroutine applies all metadata, so if it blocked while creating a log
+// on that disk, the partitions on the healthy disks would miss every later election.
+//
+// This file wraps that goroutine's disk operations: opening, fencing and deleting a log. It waits only a limited time
+// for each. After that the partition is left offline, and the operation takes effect whenever the disk completes it.
 
 // diskTimeout is how long the metadata goroutine waits for one operation in a log directory.
 // stuckDiskTimeout applies instead while that directory is stalled, or an earlier operation in it is
@@ -24,9 +25,9 @@ const (
 	stuckDiskTimeout = 5 * time.Millisecond
 )
 
-// withDiskTimeout runs the function work, which does I/O in a log directory, and waits for it to finish. On
-// a timeout, within returns false, and the function late is called with b.applying held once work
-// has finished. The results of work must not be read before then. The caller must hold b.applying.
+// withDiskTimeout runs the function work, which does I/O in a log directory, and waits for it to finish. On a timeout
+// it returns false, and the function late is called with b.applying held once work has finished. The results of work
+// must not be read before then. The caller must hold b.applying.
 func (b *Broker) withDiskTimeout(f *storage.LogDir, work, late func()) bool {
 	if b.loading { // no timeout at startup: recovery can take arbitrarily long
 		work()
@@ -38,6 +39,7 @@ func (b *Broker) withDiskTimeout(f *storage.LogDir, work, late func()) bool {
 		close(done)
 	}()
 	wait := diskTimeout
+	// With a thousand partitions on a hung disk, a full timeout for each would add up to many minutes.
 	if b.stuck[f] > 0 || f.Stalled() > 0 {
 		wait = stuckDiskTimeout
 	}
@@ -53,6 +55,7 @@ func (b *Broker) withDiskTimeout(f *storage.LogDir, work, late func()) bool {
 			"log_dir", f.Path(), "waited", wait)
 	}
 	b.stuck[f]++
+	// This goroutine is not one of b.tasks, because the operation may never return.
 	go func() {
 		<-done
 		b.applying.Lock()
@@ -93,10 +96,12 @@ func (b *Broker) fence(p *Partition, r *Role) (ready bool, err error) {
 	}
 	var failed error
 	ready = b.withDiskTimeout(log.LogDir(), func() { failed = p.fence(log, r) }, func() {
+		// The role may have changed during the wait, so apply the current one.
 		if part, ok := b.current(p); ok {
 			b.applyRole(p, part)
 		}
 	})
+	// After a timeout, the goroutine may still write to failed.
 	if ready {
 		err = failed
 	}
@@ -129,6 +134,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 	}
 	var log *storage.Log
 	if b.withDiskTimeout(logDirs[0], func() { log, err = b.openLog(p, part, logDirs) }, func() {
+		// The disk has responded late. By now the partition may have another role, be in the trash, or be deleted.
 		part, ok := b.current(p)
 		switch {
 		case ok && p.role.Load().Dead != nil:
@@ -150,6 +156,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 		b.opened(p, part, log, err)
 		return
 	}
+	// The open has timed out. The replica is offline until the callback above runs.
 	p.role.Store(&Role{
 		Leader: model.NoNode,
 		Epoch:  part.LeaderEpoch,
@@ -168,6 +175,7 @@ func (b *Broker) opened(p *Partition, part *image.Partition, log *storage.Log, e
 		return
 	}
 	p.log.Store(log)
+	// The checkpoint is written only periodically, so it may lie outside the recovered log.
 	if high, ok := log.LogDir().TakeHighWatermark(p.Name()); ok {
 		p.high.Store(int64(min(max(high, log.StartOffset()), log.EndOffset())))
 	}

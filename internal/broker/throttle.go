@@ -12,10 +12,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// quota is a replication.Quota that is safe for concurrent use. There is one for the bytes that
-// this node sends as a leader and one for those that it fetches as a follower (KIP-73). Both apply
-// to the replicas that the topic config lists as throttled, and delay only replicas outside the
-// ISR, so that in-sync replicas stay in sync.
+// quota limits the rate of replication, so that a reassignment which copies a large partition does not take the whole
+// network from clients (KIP-73). It is a replication.Quota that is safe for concurrent use.
+//
+// One quota counts the bytes that this node sends as a leader, and another the bytes that it fetches as a follower.
+// Both apply to the replicas that the topic config lists as throttled. They delay only replicas that are out of sync,
+// because producers wait for the others. A third quota limits the reassignments of the controller's balancer.
 type quota struct {
 	bounded atomic.Bool // lock-free copy of q.Bounded for the hot path
 

@@ -10,20 +10,26 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// remote is what a replica knows about the part of its log that is in the object store. The log in
-// package storage has only the local part: its start offset is the local start.
+// A tiered partition has two start offsets. If offsets 0 to 999 have left the disk for the object store, its
+// storage.Log starts at 1000, the local start, but clients must still see a log start offset of 0. That offset is in
+// the partition's chain: the list of its remote segments, which leaders commit to a catalog in an internal topic.
+//
+// Package tier uploads the segments and loads the chains. This file holds each replica's copy of its chain, and derives
+// the log start offset from it.
+
+// remote is a replica's knowledge of the part of its log that is in the object store.
 type remote struct {
 	// chain is the latest committed chain that this replica has seen, or nil.
 	chain atomic.Pointer[chain.Chain]
-	// noChain is set once the catalog has had no chain for a partition whose topic is not tiered.
+	// noChain is set once a lookup in the catalog has found no chain, for a partition whose topic is not tiered.
 	noChain atomic.Bool
 	// expiryDue is set while local retention waits for package tier.
 	expiryDue atomic.Bool
-	// leaderStart is, on a follower, the highest log start offset that a leader has reported.
+	// leaderStart is, on a follower, the log start offset that a leader has last reported.
 	leaderStart atomic.Int64
-	// comparison is that of the log with the chain (adopt.go).
+	// comparison tracks a new leader's check that its log does not end before the chain (adopt.go).
 	comparison preparation
-	// markers is the writing of the lost markers that the chain proves (txntier.go).
+	// markers tracks the writing of lost transaction markers whose outcomes the store has (txntier.go).
 	markers preparation
 }
 
@@ -42,7 +48,8 @@ func (p *Partition) Tiered() bool { return p.TieringEnabled() || p.switchingOff(
 // Chain returns the committed chain as it was last loaded, or nil. It must not be modified.
 func (p *Partition) Chain() *chain.Chain { return p.remote.chain.Load() }
 
-// SetChain publishes a committed chain, unless a later version is known. Version 0 means that there is none.
+// SetChain publishes a committed chain, unless a later version is known. Version 0 means that the partition has no
+// chain.
 func (p *Partition) SetChain(c chain.Chain) {
 	if c.Version == 0 {
 		p.remote.noChain.Store(!p.TieringEnabled())
@@ -54,6 +61,7 @@ func (p *Partition) SetChain(c chain.Chain) {
 			return
 		}
 		if p.remote.chain.CompareAndSwap(old, &c) {
+			// Parked fetches of remote offsets may be waiting for this chain.
 			p.wakeConsumers()
 			p.notifyWatchers() // the chain has the log start offset
 			return
@@ -69,11 +77,13 @@ func (p *Partition) StartKnown() bool {
 	}
 	c := p.Chain()
 	role := p.Role()
+	// Until a leader has committed the chain in its own epoch, an earlier leader can still change it.
 	return c != nil && c.Version > 0 && (!role.Leading || c.LeaderEpoch == role.Epoch)
 }
 
-// StartOffset returns the log start offset, which for a tiered partition may be in the object store.
-// Unless StartKnown, it may be too low, which makes no replica delete and no consumer skip records.
+// StartOffset returns the log start offset, which for a tiered partition may be in the object store. Unless StartKnown
+// is true, the result may be too low. That is the safe direction: a start that was too high would make followers delete
+// records, and consumers skip them.
 func (p *Partition) StartOffset() model.Offset {
 	local := p.Log().StartOffset()
 	if !p.Tiered() {

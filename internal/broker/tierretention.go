@@ -9,10 +9,15 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Tier is what a broker needs from package tier.
+// A tiered topic may keep records for a month (retention.ms), but only for an hour on disk (local.retention.ms). If the
+// object store is down for two hours, the expired local segments are the only copy, and must stay. So the broker's
+// retention check does not delete them. It only notes that they are due, and package tier calls ExpireLocal after it
+// has found their records in the store.
+
+// Tier holds the functions of package tier that the broker calls.
 type Tier struct {
-	// DeleteRecords commits a higher log start offset for a tiered partition that this node leads in the
-	// given epoch, and then raises the local one to it.
+	// DeleteRecords commits a higher log start offset for a tiered partition that this node leads in the given epoch,
+	// and then raises the start of the local log to that offset.
 	DeleteRecords func(ctx context.Context, p *Partition, epoch model.Epoch, start model.Offset) error
 	// Secure returns an error unless the store has the replica's local records below end.
 	Secure func(ctx context.Context, p *Partition, end model.Offset) error
@@ -21,12 +26,14 @@ type Tier struct {
 // SetTier connects the broker to tiered storage, or disconnects it for nil. It may be called at any time.
 func (b *Broker) SetTier(t *Tier) { b.tiering.tier.Store(t) }
 
-// Expires reports whether retention raises the topic's log start offsets. A mirror's usually follow the source. A
-// read-only topic keeps what another cluster may still need, and a rehearsal keeps the whole copy.
+// Expires reports whether retention may raise the topic's log start offsets.
 func (s *Settings) Expires() bool {
+	// A standby's mirror usually takes its start offsets from the source cluster.
 	if s.mirror.State == mirror.Mirroring {
 		return s.Delete && s.mirror.OwnRetention
 	}
+	// A read-only topic keeps the records that another cluster may still need. During the rehearsal of a failover, a
+	// topic keeps the whole copy.
 	return s.Delete && s.readOnly == nil && !s.mirror.Rehearsal
 }
 
@@ -73,10 +80,12 @@ func (p *Partition) ExpireLocal(end model.Offset) error {
 	return p.Log().Expire(p.Topic.Settings().LocalCleanup(), p.isrs.b.cfg.Clock.Earliest(), min(end, p.uploaded()))
 }
 
-// uploaded returns the limit of local retention, or NoOffset. A replica, leader or not, deletes only what a
-// committed chain covers. A chain of an earlier epoch does not count, because the leader may cut it.
+// uploaded returns the offset below which local retention may delete segments, or NoOffset. A replica, leader or not,
+// deletes only records that are in the chain, the committed list of remote segments.
 func (p *Partition) uploaded() model.Offset {
 	c := p.Chain()
+	// A chain of an earlier epoch does not count, because the new leader may shorten it. A closed chain means that
+	// tiering is being switched off, and a pin that a backup is reading the log.
 	if !p.TieringEnabled() || c == nil || c.Closed || c.LeaderEpoch != p.Role().Epoch || p.Pinned() {
 		return model.NoOffset
 	}

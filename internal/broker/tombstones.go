@@ -15,10 +15,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Before a replica removes tombstones and transaction markers, it asks all other replicas how far
-// they have compacted (see storage.Replicas). Leaders and followers do the same, and nothing is
-// stored or cached, so elections and restarts need no handling. If any replica does not respond, the
-// compaction keeps all tombstones and markers, and removes only the records that were replaced.
+// Say a replica of a compacted topic has k=1 and goes down. The others get a tombstone for k, and remove it after
+// delete.retention.ms. The returning replica would never see the tombstone, and k would be back once that replica
+// leads. A transaction marker can be missed in the same way.
+//
+// So before a replica removes tombstones and markers, it asks all other replicas for their cleaned offset, up to which
+// they have compacted (see storage.Replicas). Leaders and followers do the same, and nothing is stored or cached, so
+// elections and restarts need no handling. If any replica does not respond, the compaction keeps all tombstones and
+// markers, and removes only the records that were replaced.
 
 // cleanedTimeout is how long a compaction waits for the other replicas to respond.
 const cleanedTimeout = 2 * time.Second
@@ -29,7 +33,8 @@ type otherReplicas struct {
 	p *Partition
 }
 
-// CleanedOffset implements storage.Replicas.
+// CleanedOffset implements storage.Replicas. It returns the lowest cleaned offset of the other replicas, or
+// model.NoOffset if that is unknown.
 func (o otherReplicas) CleanedOffset(ctx context.Context) model.Offset {
 	img := o.b.Image()
 	role := o.p.Role()
@@ -41,7 +46,8 @@ func (o otherReplicas) CleanedOffset(ctx context.Context) model.Offset {
 			return model.NoOffset
 		case coordinatesCompaction(img, id):
 			ask = append(ask, id)
-		case !contains(role.ISR, id): // of other brokers, only the ISR shows what they have
+		// This broker cannot be asked, so only its membership in the ISR shows that it has the tombstones.
+		case !contains(role.ISR, id):
 			return model.NoOffset
 		}
 	}
@@ -81,7 +87,8 @@ func (o otherReplicas) lowestCleaned(ctx context.Context, ids []model.NodeID, ro
 	return lowest
 }
 
-// Held implements storage.Replicas.
+// Held implements storage.Replicas. It records how many expired tombstones and markers a compaction has kept, and warns
+// when a partition starts to keep them for absent replicas.
 func (o otherReplicas) Held(records int64) {
 	before := o.p.heldTombstones.Swap(records)
 	if absent := o.p.Role().absent(); records > 0 && before == 0 && len(absent) > 0 {
@@ -104,9 +111,9 @@ func coordinatesCompaction(img *image.Image, id model.NodeID) bool {
 	})
 }
 
-// cleanedQuery returns the value of feature.CleanedOffsetTag in a request: the topic ID and the
-// partition epoch. A replica responds only if its own are equal, so a broker with stale metadata
-// cannot overlook a replica that has been added.
+// cleanedQuery returns the value of feature.CleanedOffsetTag in a request: the topic ID and the partition epoch. A
+// replica responds only if it has the same ID and epoch, so a broker with stale metadata cannot overlook a replica that
+// has been added.
 func (p *Partition) cleanedQuery(role *Role) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clone(p.Topic.ID[:]), uint32(role.Version))
 }
@@ -114,6 +121,7 @@ func (p *Partition) cleanedQuery(role *Role) []byte {
 // taggedEpochVersion is the first version of OffsetForLeaderEpoch with tagged fields.
 const taggedEpochVersion = 4
 
+// cleanedRequest returns the query for a cleaned offset, which travels in a tagged field of OffsetForLeaderEpoch.
 func (p *Partition) cleanedRequest(role *Role) kmsg.Request {
 	part := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	part.Partition = p.Index

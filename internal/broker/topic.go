@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// Every Produce and Fetch request looks up a topic, a partition and the topic's configs, while these change only
+// rarely. So all three are immutable snapshots behind atomic pointers: a request takes no lock, and the goroutine that
+// applies metadata publishes changed copies. This file has these snapshots, and translates a topic's configs for batch
+// validation and for storage.
+
 // table finds hosted topics by name and by id. A published table is never
 // changed: the metadata goroutine copies it, which is O(1), and changes the copy.
 type table struct {
@@ -33,6 +38,7 @@ func (t *table) put(topic *Topic) {
 }
 
 func (t *table) remove(topic *Topic) {
+	// The name may already belong to a newer topic.
 	if now, ok := t.byName.Get(topic.Name); ok && now == topic {
 		t.byName.Delete(topic.Name)
 	}
@@ -50,12 +56,12 @@ type Topic struct {
 	// goroutine when a config changes.
 	settings atomic.Pointer[Settings]
 
-	// total points to the topic's traffic counters, or to those shared by all topics without their
-	// own series. It is guarded by the broker's totals.mu.
+	// total points to the topic's traffic counters, or to the counters shared by all topics without their own metric
+	// series. It is guarded by the broker's totals.mu.
 	total *traffic
 
-	// parts holds the hosted partitions by index, with nil for those not hosted here. The slice is
-	// replaced, never modified.
+	// parts holds the partitions by index, with nil for a partition that has no replica here. The slice is replaced,
+	// never modified.
 	parts atomic.Pointer[[]*Partition]
 }
 
@@ -93,9 +99,11 @@ type Settings struct {
 	// apply on this node.
 	leaderThrottled, followerThrottled throttled
 
+	// gaps has the ranges of offsets that restores and failovers have skipped (gaps.go).
 	gaps gap.Topic
 
-	// mirror is the topic's relation to another cluster. readOnly is the error of a write, or nil if that allows it.
+	// mirror tells whether a standby copies the topic or is taking it over. readOnly is the error that writes get in
+	// that case, and otherwise nil.
 	mirror   mirror.Topic
 	readOnly error
 }

@@ -5,9 +5,12 @@ import (
 	"sync/atomic"
 )
 
-// Produce and fetch traffic is counted on the partition, in plain integers under the partition's
-// lock. A scrape moves these counts to the topic's totals, so the totals never decrease, even if
-// the partition leaves this node.
+// This file counts records and bytes for the metrics of each topic. With one counter per topic, the writers of all its
+// partitions would contend for it. So traffic is counted on the partition, in plain integers under the partition's
+// lock.
+//
+// A scrape moves these counts to the topic's totals. If it merely summed the partitions, a total would drop when a
+// partition leaves this node, which looks like a counter reset.
 
 // traffic holds the produce and fetch counters of a partition or a topic.
 type traffic struct {
@@ -31,6 +34,7 @@ func (t *traffic) add(o *traffic) {
 
 // wroteLocked counts a batch that is in the log.
 func (p *Partition) wroteLocked(w *Write) {
+	// A producer's retry of a batch that is already in the log appends nothing.
 	if w.Duplicate || w.Batch == nil {
 		return
 	}
@@ -134,7 +138,8 @@ func (b *Broker) TakeTraffic() RecentTraffic {
 	return recent
 }
 
-// open assigns counters to a new topic.
+// open assigns counters to a new topic: its own while fewer than bound topics have theirs, and otherwise the shared
+// counters.
 func (t *totals) open(topic *Topic, bound int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

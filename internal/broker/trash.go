@@ -14,9 +14,12 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// While the metadata has an entry for a deleted topic (package trash), the broker keeps the topic's logs.
-// When the topic comes back, opening a partition revives its log. When the entry is removed, the logs
-// are erased.
+// A topic that was deleted by mistake can be undeleted for some time. During that time the metadata has an entry for it
+// (package trash), and each broker sets the topic's logs aside instead of deleting them. These kept logs free their
+// names at once, so that a new topic can use the same name.
+//
+// When the topic is undeleted, opening its partitions revives the kept logs. When the entry is removed, they are
+// erased. Broker.Apply drives all three steps, and package storage moves the files.
 
 // keptAtOnce is how many logs of deleted topics are closed concurrently, so that they share disk syncs.
 const keptAtOnce = 64
@@ -42,7 +45,8 @@ type trashHost interface {
 	askController(ctx context.Context, tag uint32, request, response any) error
 }
 
-// keepLogs sets the logs of deleted topics' stopped partitions aside. The caller must hold b.applying.
+// keepLogs moves the logs of deleted topics into the trash. The partitions must have been stopped, and the caller must
+// hold Broker.applying.
 func (t *Trash) keepLogs(parts []*Partition) {
 	byDir := make(map[*storage.LogDir][]*Partition)
 	for _, p := range parts {
@@ -59,6 +63,8 @@ func (t *Trash) keepLogs(parts []*Partition) {
 				}
 				wg.Wait()
 			}, func() {
+				// The disk was slow, and later metadata has been applied meanwhile. A new partition may be waiting for
+				// the log's name, and the topic's entry may have been removed.
 				var ids []model.UUID
 				for _, p := range group {
 					t.host.openBlocked(p.Name())
@@ -70,17 +76,18 @@ func (t *Trash) keepLogs(parts []*Partition) {
 	}
 }
 
-// keepLog keeps a log, or the one that has replaced it in a move to another log directory. If that fails,
-// it deletes the log, whose name may be needed at once.
+// keepLog moves one log into the trash. high is its high watermark, and suspect means that it may have lost records.
 func (t *Trash) keepLog(log *storage.Log, high model.Offset, suspect bool) {
 	err := log.LogDir().Trash().Keep(log, high, suspect)
 	if err == nil {
 		return
 	}
+	// A move to another log directory has just replaced the log.
 	if next := log.Successor(); next != nil {
 		t.keepLog(next, high, suspect)
 		return
 	}
+	// Delete the log instead, because a new topic may need its name at once.
 	name := log.TopicPartition().String()
 	t.logger.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
 		"partition", name, "error", err)
@@ -89,8 +96,9 @@ func (t *Trash) keepLog(log *storage.Log, high model.Offset, suspect bool) {
 	}
 }
 
-// keepFound keeps a log at startup if its topic was deleted while the broker was down, and reports whether
-// the log is out of the way. That includes a topic that has since come back under another name.
+// keepFound moves a log into the trash at startup if its topic was deleted while the broker was down, and reports
+// whether it has dealt with the log. That includes a topic that has since been undeleted under another name, whose log
+// is then revived under that name.
 func (t *Trash) keepFound(img *image.Image, f *storage.LogDir, d storage.PartitionDir) bool {
 	entry, _ := trash.Find(img, d.TopicID)
 	topic, exists := img.TopicByID(d.TopicID)
@@ -123,7 +131,8 @@ func (t *Trash) dirKeeping(p *Partition) *storage.LogDir {
 	return nil
 }
 
-// revive brings back the logs that f keeps of the partition's topic, if the partition's is among them.
+// revive takes the partition's log out of the trash of the directory f, if it is there. The other logs of the same
+// topic in f are revived with it.
 func (t *Trash) revive(p *Partition, f *storage.LogDir) error {
 	id := p.Topic.ID
 	if !f.Trash().Keeps(id, p.Index) || holdsLog(f, p.Name(), id) {
@@ -134,6 +143,7 @@ func (t *Trash) revive(p *Partition, f *storage.LogDir) error {
 		return ErrTopicDeleted
 	}
 	err := f.Trash().Revive(id, p.Topic.Name, func(index int32) bool {
+		// Leave out a partition that is no longer assigned to this broker, or that already has another log.
 		tp := model.TopicPartition{Topic: p.Topic.Name, Partition: index}
 		replaced := slices.ContainsFunc(t.logDirs, func(dir *storage.LogDir) bool { return holdsLog(dir, tp, id) })
 		return t.replicates(topic, index) && !replaced
@@ -156,27 +166,31 @@ func (t *Trash) replicates(topic *image.Topic, index int32) bool {
 	return ok && contains(part.Replicas, t.self)
 }
 
-// lostKeptLog reports whether an undeleted partition counts on a log that this broker no longer has,
-// because it was erased between the broker's report and the undeletion. An empty log must not take its
-// place unnoticed.
+// lostKeptLog reports whether the controller regards the replica of an undeleted partition as complete, although this
+// broker no longer has its log. The log may have been erased between the broker's report (KeptCopies) and the
+// undeletion. An empty log must not take its place unnoticed.
 func (t *Trash) lostKeptLog(p *Partition, part *image.Partition, f *storage.LogDir) bool {
 	return int(p.Index) < len(t.index.restoredPartitions(p.Topic.ID)) && !f.Has(p.Name()) &&
 		(contains(part.ISR, p.self) || contains(part.ELR, p.self))
 }
 
-// reviewKept deals with the kept logs that remain at startup, after all partitions have been opened.
+// reviewKept erases the kept logs that are no longer needed at startup. It must run after all partitions have been
+// opened, which revives the logs of undeleted topics.
 func (t *Trash) reviewKept(img *image.Image) {
 	var ids []model.UUID
 	for _, f := range t.logDirs {
 		for _, id := range f.Trash().KeptTopics() {
-			f.Trash().Hold(id, false) // a log directory holds what it finds, in case it is about to be revived
+			// A log directory protects the kept logs that it finds at startup from being erased for space, in case they
+			// are about to be revived. End that protection.
+			f.Trash().Hold(id, false)
 			ids = append(ids, id)
 		}
 	}
 	t.eraseUnneeded(img, ids)
 }
 
-// eraseUnneeded erases, in the background, the kept logs of these topics that cannot come back any more.
+// eraseUnneeded erases the kept logs of the given topics in the background, except for the topics that can still be
+// undeleted.
 func (t *Trash) eraseUnneeded(img *image.Image, ids []model.UUID) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id model.UUID) bool { return trash.Kept(img, id) })
 	if len(ids) == 0 || t.ctx.Err() != nil {
@@ -197,8 +211,9 @@ func (t *Trash) eraseUnneeded(img *image.Image, ids []model.UUID) {
 	}
 }
 
-// unneeded selects the logs that f should stop keeping, of a topic that is gone or has come back. It decides
-// now, because the topic may have been deleted again when the logs are erased.
+// unneeded returns a filter for the partitions whose kept logs f should erase, for a topic that is finally deleted or
+// has been undeleted. The set is computed now, because the topic may have been deleted again by the time the logs are
+// erased.
 func (t *Trash) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) func(int32) bool {
 	topic, exists := img.TopicByID(id)
 	if !exists {
@@ -207,6 +222,7 @@ func (t *Trash) unneeded(img *image.Image, f *storage.LogDir, id model.UUID) fun
 	selected := make(map[int32]bool)
 	for index := range topic.Partitions() {
 		p := t.meta.partition(model.TopicPartition{Topic: topic.Name, Partition: index})
+		// A replica that has not opened its log yet still needs the kept log.
 		waiting := t.replicates(topic, index) && (p == nil || p.Log() == nil)
 		selected[index] = !waiting && f.Trash().Keeps(id, index)
 	}

@@ -13,14 +13,18 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// deletedTopics indexes the metadata's entries of deleted topics. It is updated before an image is applied,
-// so it is never behind Broker.Image.
+// deletedTopics indexes the metadata's entries for deleted topics that can be, or have been, undeleted (trash.go). The
+// metadata finds an entry by topic ID. But a transaction knows its topics only by name, and each of its markers must
+// check whether a deleted topic of that name needs the outcome (trash_txn.go). Without the index, every marker would
+// scan all entries.
+//
+// The index is updated before an image is applied, so it is never behind Broker.Image.
 type deletedTopics struct {
 	// any is set while there are entries. It keeps transaction markers from taking mu.
 	any atomic.Bool
 
 	mu       sync.Mutex
-	byName   map[string][]model.UUID          // by the name at the deletion
+	byName   map[string][]model.UUID          // by the name that each topic had when it was deleted
 	restored map[model.UUID][]trash.Partition // the partitions of the topics that have come back
 	held     map[model.UUID]time.Time         // the topics that are being undeleted, with the end of the hold
 }
@@ -44,6 +48,7 @@ func (x *deletedTopics) load(img *image.Image) {
 	}
 }
 
+// update replaces one topic's entry from the image from with its entry in the image to. Either may be absent.
 func (x *deletedTopics) update(from, to *image.Image, id model.UUID) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -63,13 +68,14 @@ func (x *deletedTopics) update(from, to *image.Image, id model.UUID) {
 	if e, ok := trash.Find(to, id); ok {
 		x.byName[e.Name] = append(slices.Clone(x.byName[e.Name]), id)
 		if e.RestoredAs != "" {
-			x.restored[id], _ = e.Partitions() // the controller has read them to restore the topic
+			// The error can be ignored, because the controller has decoded the same partitions to undelete the topic.
+			x.restored[id], _ = e.Partitions()
 		}
 	}
 	x.any.Store(len(x.byName) > 0)
 }
 
-// named returns the IDs of the entries whose topics had a name when they were deleted.
+// named returns the IDs of the topics that had the given name when they were deleted. The slice must not be modified.
 func (x *deletedTopics) named(name string) []model.UUID {
 	if !x.any.Load() {
 		return nil
@@ -90,6 +96,8 @@ func (x *deletedTopics) restoredPartitions(id model.UUID) []trash.Partition {
 	return x.restored[id]
 }
 
+// hold records the start or the end of an attempt to undelete a topic. A hold expires by itself, in case the broker
+// that runs the attempt fails.
 func (x *deletedTopics) hold(id model.UUID, held bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -102,8 +110,8 @@ func (x *deletedTopics) hold(id model.UUID, held bool) {
 	}
 }
 
-// Undeleting reports whether a deleted topic may be back although this broker's metadata does not show it
-// yet. It is safe to call from any goroutine.
+// Undeleting reports whether a deleted topic may be back although this broker's metadata does not show it yet. Group
+// coordinators consult it for the offsets that they keep of deleted topics. It is safe to call from any goroutine.
 func (t *Trash) Undeleting(topic model.UUID) bool {
 	t.index.mu.Lock()
 	defer t.index.mu.Unlock()

@@ -15,15 +15,17 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// A transaction that is open when one of its topics is deleted may still commit or abort, as in Apache
-// Kafka, but its marker cannot reach that topic's logs. The outcome is therefore recorded in the topic's
-// entry before the transaction completes. If the topic comes back, each leader writes the marker before it
-// accepts any record.
+// Say a transaction writes to orders, the topic is deleted, and the transaction commits, as Apache Kafka allows. Its
+// marker cannot reach the topic's logs, which are in the trash. If orders were then undeleted, the transaction would be
+// open there for ever, and block read_committed consumers.
+//
+// The outcome is therefore recorded in the deleted topic's entry in the metadata before the transaction completes. If
+// the topic comes back, each leader writes the marker before it accepts any record.
 
 const (
-	// outcomeSkew is the difference between two nodes' clocks that is tolerated in deciding whether a
-	// transaction began before a deletion. Later ones belong to a new topic with the same name, and
-	// recording them all would flood the metadata.
+	// outcomeSkew is the difference between two nodes' clocks that is tolerated in deciding whether a transaction began
+	// before a deletion. Later transactions belong to a new topic with the same name, and recording them all would
+	// flood the metadata.
 	outcomeSkew = 10 * time.Minute
 
 	// outcomeTimeout limits one attempt to record an outcome.
@@ -80,6 +82,7 @@ func (t *Trash) recordOutcome(ids []model.UUID, m coord.Marker) error {
 // topic was deleted. The log must have been fenced for this node's leadership in epoch.
 func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	before := t.index.restoredPartitions(p.Topic.ID)
+	// Skip a partition that was not undeleted, and a standby's mirror, which gets its markers from the source cluster.
 	if int(p.Index) >= len(before) || p.Topic.isMirror() {
 		return
 	}
@@ -90,7 +93,9 @@ func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	entry, _ := trash.Find(t.meta.incomingImage(), p.Topic.ID)
 	for _, state := range log.Producers() {
 		outcome, ended := entry.Outcome(state.Producer.ID)
-		if isCopied(state.Producer.ID) { // the topic was deleted as a mirror, and no coordinator knows the transaction
+		// The producer belongs to another cluster: the topic was a mirror when it was deleted. No coordinator here
+		// knows the transaction, so abort it.
+		if isCopied(state.Producer.ID) {
 			outcome = trash.Outcome{ProducerEpoch: state.Producer.Epoch}
 			outcome.CoordinatorEpoch = max(state.CoordinatorEpoch, 0)
 			ended = true
@@ -103,6 +108,7 @@ func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 		}
 		by := model.Producer{ID: state.Producer.ID, Epoch: outcome.ProducerEpoch}
 		now := t.clock.Read().Steady.UnixMilli()
+		// There is no need to wait. The log keeps the order of appends, so the marker precedes any later record.
 		log.Append(&storage.Append{
 			Batch:      batch.EndTxnMarker(by, outcome.Commit, outcome.CoordinatorEpoch, now),
 			Epoch:      epoch,
@@ -117,14 +123,16 @@ func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 	}
 }
 
-// endLateTxns writes the markers that were recorded after a topic had come back under another name.
+// endLateTxns writes the markers whose outcomes were recorded after their topic had been undeleted under another name.
+// Coordinators know only the old name, so their markers do not reach such a topic.
 func (t *Trash) endLateTxns(ids []model.UUID) {
 	for _, id := range ids {
 		topic := t.meta.TopicByID(id)
 		if topic == nil {
 			continue
 		}
-		// Under its own name the topic gets markers from coordinators, which this must not race with.
+		// A topic that has its old name gets its markers from the coordinators, and a second writer must not race with
+		// them.
 		if e, ok := trash.Find(t.meta.Image(), id); !ok || e.RestoredAs == e.Name {
 			continue
 		}

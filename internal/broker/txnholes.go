@@ -18,10 +18,15 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// A transaction that is open where lost offsets begin may have had its marker among them. Once the loss is accepted,
-// it would share the outcome of its producer's next transaction. So its marker is first put into the lost offsets.
+// Say a producer's transaction has records at offsets 10 to 19 and its abort marker at 20, and corruption destroys
+// offsets 20 to 29. Such a lost range is called a hole. If the loss were simply accepted, the producer's next commit
+// marker would commit the aborted records too.
+//
+// So before a loss is accepted, this file finds the transactions that are open where a hole begins (txnholes_scan.go),
+// asks the coordinators for their outcomes, and patches new markers into the lost offsets. A transaction whose outcome
+// cannot be proved is aborted and reported.
 
-// restoreLostMarkers must precede the acceptance of a log's holes.
+// restoreLostMarkers puts the missing markers into all holes of a log. It must succeed before their loss is accepted.
 func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) error {
 	p.patching.Lock()
 	defer p.patching.Unlock()
@@ -29,6 +34,7 @@ func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) e
 	if loss == nil {
 		return nil
 	}
+	// Go in order of offsets, because the markers in one hole determine which transactions are open at the next.
 	for i := range loss.Holes {
 		if err := tr.restoreMarkersIn(p, part, loss.Holes[i:]); err != nil {
 			tr.logger.Error("cannot accept the loss yet", "partition", p.Name().String(), "error", err)
@@ -38,10 +44,10 @@ func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) e
 	return nil
 }
 
-// restoreMarkersIn restores the markers in the first of holes.
+// restoreMarkersIn restores the markers in holes[0]. The other elements are the log's later holes.
 func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, holes []storage.Hole) error {
 	hole := holes[0]
-	if hole.From <= p.Log().StartOffset() { // no records precede it
+	if hole.From <= p.Log().StartOffset() { // no records precede the hole, so no transaction needs a marker
 		return nil
 	}
 	aborted, err := p.Log().Aborted(hole.From, hole.To)
@@ -58,7 +64,8 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 		return err
 	}
 	plan := markerPlan{recovery: tr, p: p, free: hole, recreated: aborted}
-	for _, t := range open { // the markers of known outcomes get their offsets first
+	// Each marker needs one lost offset, and there may be too few. Transactions with a known outcome get theirs first.
+	for _, t := range open {
 		if outcome := found[t.Producer.ID]; outcome == txn.Committed {
 			plan.commit(t)
 		} else if outcome == txn.Aborted && t.inherits != txn.Aborted {
@@ -69,6 +76,7 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 		switch outcome := cmp.Or(found[t.Producer.ID], txn.Unknown); outcome {
 		case txn.Committed, txn.Aborted:
 		case txn.Ongoing, txn.CommittedOrOngoing:
+			// The coordinator still has the transaction open, and will write its marker.
 			tr.reportOutcome(p, t.open(), outcome)
 		default:
 			plan.abort(t, outcome)
@@ -77,7 +85,8 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 	return plan.apply(part)
 }
 
-// endsBeforeLeading reports whether a transaction can be left to awaitsOutcomes, which appends its marker.
+// endsBeforeLeading reports whether a transaction needs no marker in the hole, because it is still open at the end of
+// the log and the replica has yet to lead. awaitsOutcomes then appends the marker.
 func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
 	role := p.Role()
 	if t.ended() || role.Leading || p.Topic.isMirror() || !p.unwrittenSince(role.Epoch) {
@@ -86,7 +95,8 @@ func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
 	return slices.ContainsFunc(p.Log().Producers(), func(s producer.Info) bool { return s.TxnStart == t.TxnStart })
 }
 
-// awaitOutcomes retries askOutcomes for outcomeGrace.
+// awaitOutcomes asks the coordinators for the outcomes of transactions, and retries for outcomeGrace. After that it
+// fails, or returns the outcomes that it has if the topic allows unclean elections.
 func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcomes, error) {
 	var txns []txn.Doubt
 	for _, t := range open {
@@ -116,14 +126,16 @@ type markerPlan struct {
 	recovery  *txnRecovery
 	p         *Partition
 	free      storage.Hole        // the offsets that are not used yet
-	recreated []format.AbortedTxn // recovery has put these markers back, if they were in the hole
+	recreated []format.AbortedTxn // abort markers that log recovery has rebuilt from the transaction index
 	batches   []batch.Batch
 }
 
+// commit adds a commit marker, unless the producer's next marker commits the records anyway.
 func (m *markerPlan) commit(t *txnAtHole) {
 	if t.inherits == txn.Committed {
 		return
 	}
+	// The marker must precede an abort marker that would otherwise apply to the records.
 	at, ok := m.takeOffset(t.abortedAt)
 	if !ok {
 		m.abort(t, txn.Unknown)
@@ -133,6 +145,7 @@ func (m *markerPlan) commit(t *txnAtHole) {
 	m.add(t.open().marker(true, t.Timestamp), at)
 }
 
+// abort reports the outcome and adds an abort marker, unless the records already count as aborted.
 func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
 	m.recovery.reportOutcome(m.p, t.open(), outcome)
 	if t.inherits == txn.Aborted {
@@ -143,7 +156,8 @@ func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
 		m.add(marker, at)
 		return
 	}
-	// More transactions are in doubt than offsets are lost. The marker replaces the last batch that it aborts.
+	// More transactions need a marker than offsets are lost. The marker then replaces the transaction's last batch,
+	// which read_committed consumers would skip anyway.
 	if t.LastOffset < m.p.Log().StartOffset() {
 		return
 	}
@@ -168,6 +182,7 @@ func (m *markerPlan) takeOffset(limit model.Offset) (at model.Offset, ok bool) {
 	return 0, false
 }
 
+// add places a batch at an offset. The batch gets that offset's leader epoch, so the log's epochs do not change.
 func (m *markerPlan) add(b batch.Batch, at model.Offset) {
 	epoch, _ := m.p.Log().EpochOf(max(at, m.p.Log().StartOffset()))
 	b.SetBaseOffset(at)
@@ -175,6 +190,7 @@ func (m *markerPlan) add(b batch.Batch, at model.Offset) {
 	m.batches = append(m.batches, b)
 }
 
+// apply patches the planned batches into the log.
 func (m *markerPlan) apply(part *image.Partition) error {
 	if len(m.batches) == 0 {
 		return nil
@@ -189,6 +205,8 @@ func (m *markerPlan) apply(part *image.Partition) error {
 			return err
 		}
 	}
+	// Other replicas may have different batches at these offsets. Record that first, so that they find the difference
+	// even after a crash (skipped.go).
 	if err := m.p.addSkip(log, m.batches[0].BaseOffset(), m.free.To); err != nil {
 		return err
 	}

@@ -11,7 +11,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file finds what the rest of a log shows about the transactions that are open at a hole.
+// When corruption destroys a range of offsets (a hole), a transaction that is open at its start may have had its marker
+// there. Before txnholes.go writes a replacement, this file reads on to the producer's next marker to see whether one
+// is needed.
+//
+// Say five offsets are lost, and the producer's sequence numbers jump from 9 to 15. Then all five were its own records,
+// none was a marker, and the transaction simply continues. Without such a proof, the scan finds the outcome that the
+// records would get from the next marker.
 
 // scanBytes is the size of the reads that search for the next markers.
 const scanBytes = 1 << 20
@@ -20,11 +26,12 @@ const scanBytes = 1 << 20
 type txnAtHole struct {
 	format.ProducerEntry
 
-	// abortedAt is the marker that the transaction index has for it, or noEnd.
+	// abortedAt is the offset of the transaction's abort marker according to the transaction index, or noEnd.
 	abortedAt model.Offset
-	// inherits is the outcome that readers would see if no marker were added, or "" if it would stay open.
+	// inherits is the outcome that readers would see if no marker were added, or "" if the transaction would stay open.
 	inherits txn.Outcome
-	// resumed and superseded are set if records of the same or of a later epoch precede the next marker.
+	// resumed is set if the producer has records of the same producer epoch between the hole and its next marker.
+	// superseded is set if it has records of a later epoch there.
 	resumed, superseded bool
 	// intact is set if the log proves that the hole did not have the transaction's marker.
 	intact bool
@@ -35,7 +42,8 @@ func (t *txnAtHole) open() openTxn { return openTxn{t.Producer, t.TxnStart, t.Co
 // ended reports whether the log shows that the transaction is over.
 func (t *txnAtHole) ended() bool { return t.inherits != "" || t.superseded }
 
-// observeRecords takes a batch of the producer after the hole.
+// observeRecords notes a batch of the producer after the hole. beyondNextHole means that another hole lies in between,
+// which could also account for missing sequence numbers.
 func (t *txnAtHole) observeRecords(b batch.Batch, hole storage.Hole, beyondNextHole bool) {
 	switch {
 	case b.Producer().Epoch != t.Producer.Epoch:
@@ -43,30 +51,34 @@ func (t *txnAtHole) observeRecords(b batch.Batch, hole storage.Hole, beyondNextH
 	case !t.resumed:
 		t.resumed = true
 		missing := model.Offset(b.BaseSequence()) - model.Offset(t.LastSequence) - 1
-		t.intact = missing == hole.To-hole.From && !beyondNextHole // the hole had only its records
+		t.intact = missing == hole.To-hole.From && !beyondNextHole // the hole had only this producer's records
 	}
 }
 
-// observeMarker takes the producer's first marker after the hole.
+// observeMarker notes the producer's first marker after the hole.
 func (t *txnAtHole) observeMarker(epoch int16, commit, beyondNextHole bool) {
 	switch indexed := t.abortedAt != noEnd; {
-	case beyondNextHole: // that hole may get the marker of a later transaction, which would then decide instead
+	// The later hole may get the marker of a later transaction, which would then apply to these records instead.
+	case beyondNextHole:
 		t.inherits = txn.Unknown
-	case commit == indexed: // followers derive their index from the markers, and would disagree with this replica
+	// The marker contradicts the transaction index. Followers derive their index from the markers, and would disagree
+	// with this replica.
+	case commit == indexed:
 		t.inherits = txn.Unknown
 	case commit:
 		t.inherits = txn.Committed
 	}
-	// Only transaction.version 2 commits records with a marker of the next epoch, and its epochs have one
-	// transaction each. Without records after the hole, the next epoch may instead have begun within it.
+	// A commit marker with the next producer epoch means transaction.version 2, where each epoch has one transaction.
+	// Records of one epoch on both sides of the hole then belong together, and no marker is missing. Without records
+	// after the hole, the marker may belong to a later transaction that began within the hole.
 	ofItsRecords := t.resumed && !beyondNextHole
 	if commit && ofItsRecords && epoch == t.Producer.Epoch+1 && !t.superseded {
 		t.intact = true
 	}
 }
 
-// txnsAtHole returns the transactions whose markers may have been in the first of holes. aborted lists the aborted
-// transactions that overlap it.
+// txnsAtHole returns the transactions whose markers may have been in holes[0]. aborted lists the aborted transactions
+// that overlap that hole.
 func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn) (all []*txnAtHole, err error) {
 	producers, err := p.Log().ProducersAt(holes[0].From)
 	if err != nil {
@@ -91,7 +103,8 @@ func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn
 	return slices.DeleteFunc(all, func(t *txnAtHole) bool { return t.intact }), nil
 }
 
-// scanAfterHole shows each transaction its producer's batches after the first of holes, up to the next marker.
+// scanAfterHole reads the log after holes[0], and passes each transaction its producer's batches up to the next marker.
+// It skips the later holes, and stops when every transaction has seen a marker.
 func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error {
 	waiting := make(map[int64]*txnAtHole)
 	for _, t := range all {
@@ -113,12 +126,14 @@ func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error 
 		if err != nil {
 			return fmt.Errorf("reading offset %d: %w", at, err)
 		}
-		at = limit // if there is no batch, compaction has removed everything up to it
+		at = limit // if there is no batch, compaction has removed everything up to the limit
 		for _, b := range batches {
 			at = b.NextOffset()
 			switch t := waiting[b.Producer().ID]; {
 			case t == nil:
-			case b.BaseOffset() > t.abortedAt: // recovery has recreated that marker within a hole
+			// The scan has passed the abort marker without seeing it, because log recovery has rebuilt it within a
+			// hole.
+			case b.BaseOffset() > t.abortedAt:
 				delete(waiting, t.Producer.ID)
 			case b.Control():
 				kind, _, ok := format.ParseMarker(p.Topic.codecs, b)

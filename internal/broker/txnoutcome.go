@@ -19,9 +19,13 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file gets the outcomes of transactions from their coordinators. A log has only producer IDs, which do not
-// identify a coordinator, so all of them are queried. One broker's failure can put thousands of partitions in doubt,
-// and an overloaded coordinator looks unavailable. The partitions therefore share rounds of one request per broker.
+// A replica that may have lost transaction markers, as after an unclean election, must find out whether its open
+// transactions were committed (txnrecovery.go). This file has both sides of that query. A log has only producer IDs,
+// and coordinators are chosen by transactional ID, so all coordinators are asked.
+//
+// One broker's failure can make thousands of partitions ask at once. Separate requests could overload the coordinators,
+// which would look unavailable, and committed transactions might be aborted. The partitions therefore share rounds of
+// one request per broker.
 
 const (
 	outcomesOperation = "txn.outcomes"
@@ -30,7 +34,7 @@ const (
 	resolveTimeout  = outcomesTimeout * 3 / 4
 	// roundPause precedes each round, so that more partitions join it.
 	roundPause = 10 * time.Millisecond
-	// maxRoundTxns is the size at which a round takes no further partition.
+	// maxRoundTxns is the number of transactions at which a round takes no further partition.
 	maxRoundTxns = 2000
 )
 
@@ -39,14 +43,15 @@ type (
 		Coordinators []int32         `json:"coordinators"` // partitions of __transaction_state
 		Txns         []unresolvedTxn `json:"doubts"`
 	}
-	// unresolvedTxn is a doubt of the replica that is about to lead in an epoch.
+	// unresolvedTxn identifies a transaction that may have lost its marker, with the leader epoch of the replica that
+	// asks.
 	unresolvedTxn struct {
 		txn.Doubt
 
 		LeaderEpoch model.Epoch `json:"leaderEpoch"`
 	}
 	outcomesResponse struct {
-		Outcomes []txn.Outcome `json:"outcomes"`          // by index of the doubt; "" if no coordinator has one
+		Outcomes []txn.Outcome `json:"outcomes"`          // in the order of the request; "" if no coordinator knows it
 		Failure  string        `json:"failure,omitempty"` // why a retry may find more
 	}
 )
@@ -54,13 +59,15 @@ type (
 // txnOutcomes holds the outcomes of one partition by producer ID.
 type txnOutcomes map[int64]txn.Outcome
 
-// outcomesResult is what some coordinators know. If err is not nil, a retry may find more.
+// outcomesResult has the outcomes that one or more coordinators have reported. If err is not nil, a retry may find
+// more.
 type outcomesResult struct {
 	outcomes map[txn.Doubt]txn.Outcome
 	err      error
 }
 
-// collectOutcomes merges count results, or fewer if they have the outcomes of all doubts or ctx ends.
+// collectOutcomes merges up to count results. It returns early when ctx ends, or when it has the outcomes of all txns
+// transactions, so that an unavailable coordinator which has none of them causes no delay.
 func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, txns int) outcomesResult {
 	all := outcomesResult{outcomes: make(map[txn.Doubt]txn.Outcome)}
 	for ; count > 0 && len(all.outcomes) < txns; count-- {
@@ -76,13 +83,16 @@ func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, 
 	return all
 }
 
+// serve passes a query to the transaction coordinators on this broker.
 func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
 	var failure error
 	var txns []txn.Doubt
 	for _, d := range req.Txns {
 		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
 			txns = append(txns, d.Doubt)
-		} else { // the marker of an open transaction could still go to the old leader
+			// This broker has not seen the election yet. If it reported a transaction as ongoing, it could still send the
+			// marker to the old leader, and the new leader would never get it.
+		} else {
 			failure = fmt.Errorf("%s: %w", d.Partition, ErrUnknownEpoch)
 		}
 	}
@@ -104,7 +114,7 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 	return resp, nil
 }
 
-// resolve sends the result of one local coordinator to results, which must not block.
+// resolve asks one local coordinator, and sends its result to the channel results, which must have buffer space for it.
 func (q *outcomeQueries) resolve(coordinator model.TopicPartition, txns []txn.Doubt, results chan<- outcomesResult) {
 	shard, err := q.cluster.CoordinatorOf(coordinator)
 	Decide(shard, err, &txn.Resolve{Doubts: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
@@ -132,7 +142,8 @@ type coordinatorLocator interface {
 	CoordinatorOf(tp model.TopicPartition) (*coord.Shard, error)
 }
 
-// outcomeQueries holds the partitions that wait for a round. A goroutine runs only while there are any.
+// outcomeQueries batches the queries of this node's partitions into rounds, and serves the queries of other brokers. A
+// goroutine runs only while queries are waiting.
 type outcomeQueries struct {
 	env
 
@@ -148,8 +159,8 @@ type outcomeQuery struct {
 	done chan outcomesResult // capacity 1; gets the result of the whole round
 }
 
-// askOutcomes returns the outcomes that the coordinators know. It also returns an error if one is missing and a
-// coordinator, which a retry may reach, has not responded.
+// askOutcomes waits for the next round, and returns the outcomes that the coordinators know. It also returns an error
+// if an outcome is missing and some coordinator has not responded, so that a retry may find more.
 func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Doubt) (txnOutcomes, error) {
 	found := make(txnOutcomes)
 	if len(txns) == 0 {
@@ -171,6 +182,7 @@ func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Doubt) (txnOutcome
 			found[d.ProducerID] = outcome
 		}
 	}
+	// The round's error does not concern a partition that has all its outcomes.
 	if len(found) == len(txns) {
 		return found, nil
 	}
@@ -200,7 +212,7 @@ func (q *outcomeQueries) runRounds() {
 	}
 }
 
-// nextRound removes the oldest queries. If there are none, the caller must end.
+// nextRound removes and returns the oldest queries. If there are none, the goroutine must exit.
 func (q *outcomeQueries) nextRound() (queries []outcomeQuery, txns []unresolvedTxn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -229,7 +241,8 @@ func (q *outcomeQueries) askCoordinators(txns []unresolvedTxn) outcomesResult {
 	for leader, coordinators := range byLeader {
 		go func() { results <- q.askBroker(ctx, leader, outcomesRequest{coordinators, txns}) }()
 	}
-	return collectOutcomes(q.ctx, results, len(byLeader), len(txns)) // after ctx, each result names its broker
+	// Wait beyond the round's timeout. Each call then fails by itself, with an error that names its broker.
+	return collectOutcomes(q.ctx, results, len(byLeader), len(txns))
 }
 
 func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
@@ -239,6 +252,7 @@ func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req
 	resp, err := operation.Call[outcomesResponse](ctx, q.cluster.Peer(leader), outcomesOperation, req)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
+		// Apache Kafka and earlier releases remember no outcomes, so a retry would not help.
 		return outcomesResult{}
 	case err != nil:
 		return outcomesResult{err: fmt.Errorf("%s on broker %d: %w", model.TxnTopic, leader, err)}

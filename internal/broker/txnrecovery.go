@@ -12,11 +12,15 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// An uncleanly elected leader may have a transaction's records without their marker. They would hold back the last
-// stable offset for ever, or share the outcome of the producer's next transaction. Such a replica therefore writes
-// the markers before it leads. The metadata calls the partition recovering until then, so a crash or another
-// election repeats the work. The same applies after an accepted loss.
-// See docs/internals/transactions.md.
+// Say a transaction has records at offsets 10 to 19 and its commit marker at 20, and an unclean election picks a
+// replica whose log ends before the marker. The coordinator has completed the transaction and will not send the marker
+// again. The records would hold back the last stable offset for ever, or share the outcome of the producer's next
+// transaction.
+//
+// Such a replica therefore asks the coordinators for the outcomes (txnoutcome.go), and writes the markers before it
+// leads. The metadata marks the partition as recovering until then (KIP-704), so a crash or another election repeats
+// the work. A replica does the same after the loss of corrupt records has been accepted. See
+// docs/internals/transactions.md.
 
 // outcomeGrace is how long a partition with unclean.leader.election.enable waits for the transaction coordinators, and
 // for the object store.
@@ -42,13 +46,15 @@ type openTxn struct {
 	coordinatorEpoch int32 // of the producer's previous marker, or -1
 }
 
-// marker returns a marker that changes no epoch, so that it fences neither the producer nor its coordinator.
+// marker returns a marker for the transaction. It repeats the epochs that the log already has, so that it fences
+// neither the producer nor its coordinator.
 func (t openTxn) marker(commit bool, timestamp int64) batch.Batch {
 	return batch.EndTxnMarker(t.by, commit, max(t.coordinatorEpoch, 0), timestamp)
 }
 
-// awaitsOutcomes reports whether a replica must not start to lead in a role yet. It then starts to end the log's
-// open transactions, which applies the role again. The caller holds b.applying, and has fenced the log.
+// awaitsOutcomes reports whether a new leader must resolve its open transactions before it serves. If so, it starts
+// that in the background, and the role is applied again afterwards. The caller holds Broker.applying, and has fenced
+// the log.
 func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 	switch {
 	case p.txns.finished == r.Epoch, !r.Recovering && !p.justAcceptedLoss():
@@ -60,7 +66,8 @@ func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 		tr.logger.Warn("unclean leader election: any records from this replica's end offset on are lost",
 			"partition", p.Name().String(), "end_offset", p.Log().EndOffset())
 	}
-	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() { // a mirror gets its markers from the source
+	// A standby's mirror gets its markers from the source cluster.
+	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() {
 		return false
 	}
 	began := time.Now()
@@ -68,6 +75,8 @@ func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 		what:     "resolve its open transactions",
 		maxPause: maxBackoff / 4, // coordinators are often still loading
 		try: func() error {
+			// A topic that allows unclean elections prefers availability. Any other topic waits for its coordinators
+			// without a limit.
 			overdue := time.Since(began) >= outcomeGrace
 			return tr.endOpenTxns(p, r.Epoch, overdue && p.Topic.Settings().UncleanElection)
 		},
@@ -87,8 +96,8 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 	return ok && last < epoch
 }
 
-// endOpenTxns durably ends the log's open transactions, except those that are open at their coordinators too. With
-// force, it does not wait for a coordinator that is unavailable.
+// endOpenTxns durably ends the log's open transactions, unless their coordinators still have them open too. With force,
+// an unavailable coordinator is no error, and the transactions without an outcome are aborted.
 func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
 	open := p.openTxns()
 	var txns []txn.Doubt
@@ -96,13 +105,14 @@ func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) 
 		txns = append(txns, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
 	}
 	found, err := tr.outcomes.askOutcomes(p, txns)
-	if err != nil && (!force || tr.ctx.Err() != nil) { // a shutdown says nothing about the coordinators
+	// A query that failed because this broker is shutting down is no reason to abort anything.
+	if err != nil && (!force || tr.ctx.Err() != nil) {
 		return coordinatorNeeded(err)
 	}
 	return tr.writeLostMarkers(p, epoch, open, found)
 }
 
-// openTxns waits for the log's writer.
+// openTxns returns the transactions that are open in the log. It blocks while an append is being written.
 func (p *Partition) openTxns() (open []openTxn) {
 	for _, state := range p.Log().Producers() {
 		if state.TxnStart != model.NoOffset {
@@ -112,12 +122,16 @@ func (p *Partition) openTxns() (open []openTxn) {
 	return open
 }
 
-// writeLostMarkers durably gives transactions their outcomes. It aborts those that have none.
+// writeLostMarkers appends and syncs a marker for each transaction that has ended. It aborts a transaction that has no
+// outcome in found, because committing it could expose aborted records.
 func (tr *txnRecovery) writeLostMarkers(p *Partition, epoch model.Epoch, open []openTxn, found txnOutcomes) error {
 	log := p.Log()
 	for _, t := range open {
 		outcome := cmp.Or(found[t.by.ID], txn.Unknown)
-		tr.reportOutcome(p, t, outcome) // first, so that a crash cannot hide a loss
+		// Report before writing. After a crash in the opposite order, the transaction would be aborted without any
+		// message.
+		tr.reportOutcome(p, t, outcome)
+		// The coordinator will write this marker when the transaction ends.
 		if outcome == txn.Ongoing || outcome == txn.CommittedOrOngoing {
 			continue
 		}
@@ -136,7 +150,8 @@ func coordinatorNeeded(err error) error {
 		"brokers, or set unclean.leader.election.enable=true on the topic to abort them", err.Error())
 }
 
-// reportOutcome logs what becomes of a transaction, and counts it if committed records may be lost.
+// reportOutcome logs the outcome that a transaction gets, and counts the transaction in a metric if committed records
+// may be lost.
 func (tr *txnRecovery) reportOutcome(p *Partition, t openTxn, outcome txn.Outcome) {
 	log := tr.logger.With("partition", p.Name().String(), "producer_id", t.by.ID, "first_offset", t.first)
 	switch outcome {

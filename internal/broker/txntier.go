@@ -14,18 +14,25 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A segment is uploaded only after all its transactions have ended, and together with their outcomes. So a transaction
-// that is open in a log but has records in the chain has lost its marker. Consumers of those records get the outcome
-// from the store, and a standby gets it from the marker. The store therefore decides before anything else does.
+// Say a transaction's records are in the object store, and its commit marker was in a local segment that the new leader
+// lacks. Consumers of the remote records see them as committed, because each segment is uploaded with the outcomes of
+// its transactions. If the leader aborted the transaction for lack of a marker, a standby, which goes by the markers,
+// would disagree with them.
+//
+// A segment is uploaded only after all its transactions have ended. So a transaction that is open in the log but has
+// records in the chain, the committed list of remote segments, has lost its marker. A new leader writes that marker
+// with the store's outcome, before it consults any other source (txnrecovery.go).
 
-// awaitsTieredMarkers reports whether a replica must not start to lead in a role yet. It then starts to write those
-// markers, which applies the role again. The caller holds b.applying, and has fenced the log.
+// awaitsTieredMarkers reports whether a new leader must restore markers from the object store before it serves. If so,
+// it starts that in the background, and the role is applied again afterwards. The caller holds Broker.applying, and has
+// fenced the log.
 func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *Role) bool {
 	step := &p.remote.markers
 	if step.finished == r.Epoch {
 		return false
 	}
 	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	// Running work may have appended its markers without having synced them yet, so keep waiting for it.
 	if !mayLackMarkers && step.started != r.Epoch {
 		return false
 	}
@@ -37,11 +44,12 @@ func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *Role) bool {
 	return true
 }
 
-// chainOfLostMarkers returns the chain if it may have a transaction that is open in the log. Only a leader that may have
-// lost records has compared the two in its epoch. The caller holds b.applying.
+// chainOfLostMarkers returns the chain if it may have records of a transaction that is open in the log. The caller
+// holds Broker.applying.
 func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found bool) {
 	unstable, hasOpenTxn := p.Log().UnstableOffset()
 	loaded := p.Chain()
+	// Only a leader that may have lost records has compared its log with the chain in this epoch (adopt.go).
 	isCompared := loaded != nil && epoch > 0 && p.remote.comparison.finished == epoch
 	if !hasOpenTxn || !isCompared || p.Topic.isMirror() { // a mirror gets its markers from the source
 		return c, false
@@ -50,9 +58,11 @@ func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found 
 	return c, max(unstable, c.Start) < c.End
 }
 
-// endTieredTxns durably ends the log's open transactions whose outcomes a chain has. began is the time of the first
-// attempt.
+// endTieredTxns durably ends each open transaction of the log whose outcome the chain proves. began is the time of the
+// first attempt.
 func (tr *txnRecovery) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, began time.Time) error {
+	// After an unclean election, the chain may have other records at the same offsets, which say nothing about this
+	// log's transactions.
 	open := slices.DeleteFunc(p.openTxns(), func(t openTxn) bool { return !p.sharesOffset(c, max(t.first, c.Start)) })
 	if len(open) == 0 {
 		return nil
@@ -71,6 +81,7 @@ func (tr *txnRecovery) endTieredTxns(p *Partition, c chain.Chain, epoch model.Ep
 	if err != nil {
 		return err
 	}
+	// Leave the other transactions open for the next source of outcomes. writeLostMarkers would abort them.
 	proved := slices.DeleteFunc(open, func(t openTxn) bool { return found[t.by.ID] == "" })
 	return tr.writeLostMarkers(p, epoch, proved, found)
 }
@@ -84,6 +95,7 @@ func (p *Partition) sharesOffset(c chain.Chain, offset model.Offset) bool {
 	if offset < log.StartOffset() { // the replica has no other history than the chain's
 		return true
 	}
+	// Two logs that have the same leader epoch at an offset are identical up to there (KIP-101).
 	local, isKnown := log.EpochOf(offset)
 	remote := model.NoEpoch
 	for _, e := range c.Epochs() {
@@ -94,7 +106,7 @@ func (p *Partition) sharesOffset(c chain.Chain, offset model.Offset) bool {
 	return isKnown && local == remote
 }
 
-// tieredOutcome returns the outcome of a transaction that is open within a chain, or "" if that does not prove one.
+// tieredOutcome returns the outcome of a transaction that has records in a chain, or "" if the chain proves no outcome.
 func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openTxn) (txn.Outcome, error) {
 	aborted, err := logs.AbortedAt(ctx, c, max(t.first, c.Start))
 	switch {
@@ -103,9 +115,12 @@ func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openT
 	case slices.ContainsFunc(aborted, func(a format.AbortedTxn) bool { return a.Producer == t.by.ID }):
 		return txn.Aborted, nil
 	case t.first >= c.Start:
+		// The transaction had ended before the upload, and is not listed as aborted.
 		return txn.Committed, nil
 	}
-	// A replica that was added after the deletion of its first records does not know it, and uploads while it is open.
+	// The transaction's first records have been deleted. A replica that was added afterwards does not know the
+	// transaction, and may have uploaded segments while it was open. So the lack of an abort proves a commit only if
+	// the uploaded producer state has the transaction.
 	known, err := logs.OpenTxnsAt(ctx, c, c.End)
 	if err != nil || !slices.ContainsFunc(known, func(e format.ProducerEntry) bool { return e.TxnStart == t.first }) {
 		return "", err
@@ -128,11 +143,14 @@ func (tr *txnRecovery) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (
 	return open, err
 }
 
-// askStore runs a query for a replica that has been preparing to lead since began. If the replica must do without the
-// result, because an object is lost or the store has had its grace period, it reports that and returns nil.
+// askStore runs a query of the object store for a replica that has been preparing to lead since began. An error means
+// that the caller should retry. If the replica must do without the result, because an object is lost or the grace
+// period is over, askStore reports the possible loss and returns nil.
 func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(context.Context, RemoteLogs) error) error {
 	ctx := tr.ctx
 	mayHaveTxns := tr.mayHaveTxns(p)
+	// An unavailable store keeps the partition offline, unless the topic prefers availability or cannot have
+	// transactions.
 	isOptional := p.Topic.Settings().UncleanElection || !mayHaveTxns
 	if isOptional {
 		var cancel context.CancelFunc
@@ -143,6 +161,7 @@ func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(contex
 	if logs := tr.tiering.remote(); logs != nil {
 		err = query(ctx, logs)
 	}
+	// A query that a shutdown has canceled is no reason to go on without the outcomes.
 	if err == nil || tr.ctx.Err() != nil {
 		return err
 	}
@@ -159,7 +178,8 @@ func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(contex
 	return nil
 }
 
-// mayHaveTxns reports whether this cluster has ever had a transactional producer, or has copied the partition.
+// mayHaveTxns reports whether the partition can contain transactions: this cluster has had a transactional producer, or
+// has copied the partition from another cluster.
 func (tr *txnRecovery) mayHaveTxns(p *Partition) bool {
 	img := tr.meta.Image()
 	_, hasCoordinators := img.Topic(model.TxnTopic)

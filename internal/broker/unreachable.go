@@ -14,9 +14,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/controller"
 )
 
-// When a request to another broker is overdue, that broker may only be busy with the request. The
-// broker is therefore probed with ApiVersions on new connections, and reported to the controller as
-// unreachable while the probes time out. See docs/internals/replication.md.
+// Brokers 1 and 2 may both reach the controller, but not each other. Neither is fenced, yet replication and transaction
+// markers between them hang. The controller can move the partitions away from one of them, if it is told.
+//
+// An overdue request alone proves nothing, since the other broker may only be busy with it. That broker is therefore
+// probed with ApiVersions on new connections, and reported in heartbeats as unreachable while the probes time out. See
+// docs/internals/replication.md.
 const (
 	overdueAfter = 3 * time.Second
 	probeTimeout = 3 * time.Second
@@ -24,7 +27,7 @@ const (
 	unreachableAfter = 2
 )
 
-// probes holds what a broker knows about its links to other nodes.
+// probes holds the state of this broker's links to other nodes.
 type probes struct {
 	// cutOff is set while the controller keeps this broker out of the ISRs that can do without it.
 	cutOff atomic.Bool
@@ -35,8 +38,8 @@ type probes struct {
 	timeouts map[model.NodeID]int // for each broker that is being probed, how often it has timed out
 }
 
-// UnreachableBrokers returns the unfenced brokers that do not respond to this one. Package link
-// calls it for each heartbeat, which also drives the search for overdue fetches.
+// UnreachableBrokers returns the unfenced brokers that do not respond to this broker. Package link calls it for each
+// heartbeat, which also drives the search for overdue fetches.
 func (b *Broker) UnreachableBrokers() controller.Unreachable {
 	for _, leader := range b.fetchers.overdue(time.Now()) {
 		b.suspect(leader)
@@ -44,9 +47,9 @@ func (b *Broker) UnreachableBrokers() controller.Unreachable {
 	return b.probes.unreachable()
 }
 
-// HeartbeatAnswered records a heartbeat response. cutOff is set if the controller has chosen this
-// broker as the end of a broken link that hands over. Its fetches then tell the leaders not to wait
-// for it.
+// HeartbeatAnswered records a heartbeat response. Of the two brokers at a broken link, the controller chooses one to
+// give up its partitions, and cutOff is set if it has chosen this broker. This broker's fetches then tell the leaders
+// not to wait for it.
 func (b *Broker) HeartbeatAnswered(cutOff bool) {
 	b.probes.controllerHeard.Store(new(time.Now()))
 	if was := b.probes.cutOff.Swap(cutOff); cutOff && !was {
@@ -55,7 +58,7 @@ func (b *Broker) HeartbeatAnswered(cutOff bool) {
 	}
 }
 
-// LinkConditions returns a condition for each broker that does not respond to this one.
+// LinkConditions returns a health condition for each broker that does not respond to this broker.
 func (b *Broker) LinkConditions() (found []condition.Condition) {
 	for _, id := range b.probes.unreachable() {
 		what := fmt.Sprintf("broker %d does not respond to this broker, although it is not fenced", id)
@@ -95,6 +98,7 @@ func (b *Broker) suspect(id model.NodeID) {
 func (b *Broker) probeUntilReachable(id model.NodeID) {
 	p := &b.probes
 	timeouts := 0
+	// The loop needs no pause, because each failed probe has taken probeTimeout.
 	for b.peers.serves(id) && b.probeTimesOut(id) {
 		timeouts++
 		if timeouts == unreachableAfter {
@@ -122,6 +126,7 @@ func (b *Broker) probeTimesOut(id model.NodeID) bool {
 	}
 	ctx, cancel := context.WithTimeout(b.ctx, probeTimeout)
 	defer cancel()
+	// Dial includes the ApiVersions exchange.
 	c, err := wire.Dial(ctx, b.cfg.Dial, addr, wire.ClientConfig{
 		ClientID:   "ottla-probe",
 		Negotiator: b.peers.negotiator,
@@ -159,6 +164,7 @@ func (f *fetcher) overdue(now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := &f.watch
+	// Restart the clock if nothing is in flight, or the fetcher has made progress since the last call.
 	if f.cancel == nil || w.seen != w.begun {
 		w.seen = w.begun
 		w.seenAt = now

@@ -2,9 +2,12 @@ package broker
 
 import "ottla.dev/ottla/internal/kafka/model"
 
-// While a partition is tiered, each replica has its own local start, and one that joined late has only
-// the tail of the log. When tiering is switched off, the leader's local start becomes the log start
-// offset. A replica that starts above it reads from the store when it leads, and is rebuilt when it follows:
+// While a partition is tiered, each replica's local log has its own start. The leader may have the offsets from 500 on,
+// and a follower that joined late only from 900 on. When tiering is switched off, the leader's local start becomes the
+// log start offset. If the remote segments were deleted at once, electing that follower would lose offsets 500 to 899.
+//
+// So the remote segments stay until all replicas have the whole log. Meanwhile a replica that starts too late reads
+// from the store when it leads, and is rebuilt when it follows:
 //
 //  1. The leader removes it from the ISR.
 //  2. The leader responds to its fetch with OFFSET_OUT_OF_RANGE.
@@ -15,6 +18,8 @@ func (p *Partition) switchingOff() bool {
 	if c := p.Chain(); c != nil {
 		return len(c.Entries) > 0 && p.isrs.b.tiering.tier.Load() != nil
 	}
+	// The list of remote segments (the chain) is not loaded yet. If the topic's config suggests that tiering was
+	// switched off, assume that there are segments until the catalog has been checked.
 	if !p.Topic.Settings().RemoteDelete || p.remote.noChain.Load() || model.InternalTopic(p.Topic.Name) {
 		return false
 	}
@@ -28,14 +33,14 @@ func (p *Partition) WhollyLocal() bool {
 	return !p.TieringEnabled() && p.StartOffset() >= local
 }
 
-// formerlyTiered reports whether the partition is known to have been tiered, and a follower can copy all of it
-// from this replica.
+// formerlyTiered reports whether the partition is known to have been tiered, and a follower can copy the whole log from
+// this replica's disk.
 func (p *Partition) formerlyTiered() bool { return p.Chain() != nil && p.WhollyLocal() }
 
-// ReplicaStarts is what a leader knows of the local starts of a partition's replicas.
+// ReplicaStarts has the local start offsets of a partition's replicas, as far as the leader knows them.
 type ReplicaStarts struct {
 	Own model.Offset
-	// Known means that all followers have reported theirs. Lowest and Highest include Own.
+	// Known means that all followers have reported their start. Lowest and Highest include Own.
 	Known           bool
 	Lowest, Highest model.Offset
 }
@@ -64,8 +69,8 @@ func (p *Partition) EvictShortFollower() {
 	}
 }
 
-// mustRebuild reports whether the follower that sent a fetch must discard its log, which starts above the
-// log start offset start.
+// mustRebuild reports whether the follower that sent a fetch must discard its log now, because that log begins above
+// the partition's log start offset.
 func (p *Partition) mustRebuild(r *Read, start model.Offset) bool {
 	if r.Start <= start || !p.formerlyTiered() {
 		return false
@@ -77,5 +82,6 @@ func (p *Partition) mustRebuild(r *Read, start model.Offset) bool {
 
 // mayRebuild reports whether a follower that got OFFSET_OUT_OF_RANGE should restart at the leader's start.
 func (p *Partition) mayRebuild(leaderStart model.Offset) bool {
+	// A member of the ISR could be elected, so it must never empty its log.
 	return leaderStart < p.Log().StartOffset() && !p.TieringEnabled() && !contains(p.Role().ISR, p.self)
 }

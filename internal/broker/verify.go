@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// Before a leader appends the first batch of a transaction, it asks the transaction's coordinator whether the partition
+// belongs to an open transaction (KIP-890). Otherwise a delayed batch could open a transaction that no marker ever
+// ends. This file sends these requests, while hold.go queues the writes. A Produce request that starts a transaction on
+// 50 partitions does not cause 50 requests, because the checks are batched.
+
 // TxnCoordinator sends requests to the coordinator of a transactional ID.
 type TxnCoordinator interface {
 	// AskTxn sends a request to the coordinator of id. done is called once, from any goroutine,
@@ -115,9 +120,7 @@ func (v *verifier) send(key verifyKey, list []partitionCheck) {
 	v.coordinator.AskTxn(key.id, req, func(resp kmsg.Response, err error) { v.handleResponse(key, list, resp, err) })
 }
 
-// handleResponse completes the checks of one request, and sends those that have queued meanwhile.
-// Like Kafka, it retries after CONCURRENT_TRANSACTIONS: the producer's previous transaction is
-// still completing, and the producer has already started the next.
+// handleResponse completes the checks of one request, and sends the checks that have queued meanwhile.
 func (v *verifier) handleResponse(key verifyKey, list []partitionCheck, resp kmsg.Response, err error) {
 	var codes map[model.TopicPartition]int16
 	if err == nil {
@@ -134,6 +137,8 @@ func (v *verifier) handleResponse(key verifyKey, list []partitionCheck, resp kms
 			}
 			err = kerr.ErrorForCode(code)
 		}
+		// The producer has started its next transaction while the previous one is still completing. Like Kafka, retry
+		// here instead of failing the write.
 		if err == kerr.ConcurrentTransactions && now.Sub(q.since) < v.timeout {
 			again = append(again, q)
 			continue
@@ -164,6 +169,7 @@ func (v *verifier) next(key verifyKey, list []partitionCheck) {
 		delete(v.pending, key)
 	}
 	v.mu.Unlock()
+	// Send without the lock, because a local coordinator may respond before the call returns.
 	if len(list) > 0 {
 		v.send(key, list)
 	}

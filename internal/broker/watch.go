@@ -9,8 +9,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file is what a leader's partition offers to the fetch pipelines of its followers. See
-// docs/internals/replication.md.
+// A follower may replicate 5,000 partitions, of which three get records. Reading all 5,000 for each response would cost
+// the leader more than the records do. So the leader's end of a fetch pipeline, Ottla's streaming form of replica
+// fetches, registers a Watcher with each partition, and reads only the partitions that have notified it.
+//
+// This file is the partition's side of that, and package api has the pipeline. See docs/internals/replication.md.
 
 // A Watcher is notified when a follower's read of a partition would have a new result. Unlike a Poll, it
 // stays registered, so a fetch does no work for the partitions that have not changed.
@@ -18,9 +21,10 @@ type Watcher interface {
 	// Changed is called with the partition's lock held, so it must not block or use the partition.
 	// If urgent is false, the change can wait for the next response.
 	Changed(urgent bool)
-	// Hurry makes the changes so far urgent. It must not block.
+	// Hurry requests a response now for the changes that were reported as not urgent. It must not block.
 	Hurry()
-	// Heard returns the follower, and when it last sent a request, or the zero time. It must not block.
+	// Heard returns the follower's ID and the time of its last request, which is zero if there was none. It must not
+	// block.
 	Heard() (follower model.NodeID, at time.Time)
 }
 
@@ -35,12 +39,13 @@ func (p *Partition) Watch(w Watcher) {
 func (p *Partition) Unwatch(w Watcher) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// Keep the time of the pipeline's last request, which would otherwise be lost with the watcher.
 	p.hearWatchersLocked()
 	p.watchers = slices.DeleteFunc(p.watchers, func(have Watcher) bool { return have == w })
 }
 
-// hearWatchersLocked counts the latest request of each pipeline as a fetch. Pipelines do not report their requests to
-// idle partitions.
+// hearWatchersLocked counts the latest request of each pipeline as a fetch of this partition. Pipelines skip idle
+// partitions, so after an idle hour a follower would otherwise seem to have been silent for that hour.
 func (p *Partition) hearWatchersLocked() {
 	if p.lead == nil {
 		return
@@ -63,25 +68,27 @@ func (p *Partition) notifyWatchersLocked(urgent bool) {
 	}
 }
 
-// announceAppendLocked notifies the watchers of new records. During a write with More, they are hurried only
-// by FlushJournals, so that requests that arrive together share a response and the follower's sync.
+// announceAppendLocked notifies the watchers of new records.
 func (p *Partition) announceAppendLocked() {
 	if len(p.watchers) == 0 {
 		return
 	}
+	// The writer has more partitions to append to. Defer the response until its FlushJournals, so that writes which
+	// arrive together share one response and one sync on the follower.
 	if p.batching.Load() > 0 {
 		p.notifyWatchersLocked(false)
 		p.isrs.b.deferredWatchers.add(p.watchers)
 	}
-	// Check again: the write may belong to another goroutine, whose FlushJournals may have run by now.
+	// Check again, instead of using else. The write may belong to another goroutine, whose FlushJournals may have run
+	// before the watchers were added.
 	if p.batching.Load() == 0 {
 		p.notifyWatchersLocked(true)
 	}
 }
 
-// deferredWatchers holds the watchers that wait for FlushJournals.
+// deferredWatchers holds the watchers that have new records, and that the next FlushJournals will hurry.
 type deferredWatchers struct {
-	any atomic.Bool // spares a broker without followers the lock
+	any atomic.Bool // watchers is not empty; lets hurry skip the lock
 
 	mu       sync.Mutex
 	watchers []Watcher
@@ -136,7 +143,9 @@ func (p *Partition) Confirm(r *Read, now time.Time) (idle bool) {
 	return p.fetched(r, role, now)
 }
 
-// SentAll records that a follower is being sent the log up to its end, as the given read saw it.
+// SentAll records that a follower is being sent the log up to its end, as the given read saw it. Once the follower
+// acknowledges that offset, it counts as caught up as of now. Under steady load the log has always grown by then, so
+// the follower would otherwise never seem caught up.
 func (p *Partition) SentAll(follower model.NodeID, saw *Slice, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

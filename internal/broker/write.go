@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// This file takes a produced batch from the request to its acknowledgment. No goroutine waits on the way, so one
+// connection can have many batches in flight that share a sync. Partition.Write validates the batch and passes it to
+// the log. The log calls Write.written once the batch is in the file. A write with acks=0 is then done. With acks=1 it
+// waits in a queue for the leader's sync, and with acks=all for the high watermark, until Partition.wakeAndUnlock
+// finishes it.
+
 // AcksAll is the acks value that waits for the high watermark.
 const AcksAll = -1
 
@@ -48,7 +54,8 @@ type Write struct {
 	// appended after that, the caller's FlushJournals may have missed it.
 	returned atomic.Bool
 
-	counted bool // the write is among the started ones in Partition.outcomes
+	// counted is set while Partition.outcomes counts the write as started, but not as finished.
+	counted bool
 
 	verification *verification // the verification that released this write, until the log has processed it
 }
@@ -73,6 +80,7 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		p.batching.Add(1)
 		defer p.batching.Add(-1)
 	}
+	// A Write is reused, so reset the state of its last batch.
 	w.p = p
 	p.outcomes.start(w)
 	w.late = nil
@@ -86,7 +94,9 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		w.finish(err)
 		return
 	}
-	s := p.Topic.Settings() // after the write is counted; see awaitQuiet
+	// Load the settings only after the write is counted. When a topic becomes read-only, awaitQuiet then either waits
+	// for this write, or the write sees the new state.
+	s := p.Topic.Settings()
 	if s.readOnly != nil {
 		w.finish(s.readOnly)
 		return
@@ -99,8 +109,11 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		w.finish(err)
 		return
 	}
+
+	// A record must not get an offset that a restore or a failover has skipped (gaps.go).
 	p.passGaps(s.gaps[p.Index], role.Epoch)
 	w.Append.Epoch = role.Epoch
+	// If an earlier batch of the producer waits for its transaction to be verified, this batch must not overtake it.
 	if w.Verify && w.Batch.Transactional() && p.hold(w) {
 		return
 	}
@@ -115,6 +128,7 @@ func (b *Broker) FlushJournals() {
 	b.deferredWatchers.hurry()
 }
 
+// admit validates the records against the topic's settings, and stores the resulting batch in w.
 func (w *Write) admit(p *Partition, s *Settings, records []byte, now int64) error {
 	size, err := batch.Peek(records)
 	if err != nil {
@@ -147,9 +161,12 @@ func (p *Partition) enoughISR() bool {
 
 // written is storage's callback for a batch that has been written to the file or rejected.
 func (w *Write) written(*storage.Append) {
+	// The append was completed late, and the caller's FlushJournals may already have run.
 	if w.More && w.returned.Load() {
 		w.p.isrs.b.FlushJournals()
 	}
+	// The first batch of a transaction comes here twice: the log rejects it as unverified, and gets it again after the
+	// coordinator's confirmation (hold.go).
 	if w.verification != nil && w.p.resent(w) {
 		return
 	}
@@ -179,6 +196,8 @@ func (w *Write) written(*storage.Append) {
 		w.Batch = w.header[:]
 		w.Detached(w)
 	}
+
+	// Queue the write, unless its offset has already been reached or it was abandoned during the append.
 	var err error
 	switch {
 	case p.lead == nil:
@@ -223,6 +242,7 @@ func (w *Write) Abandon(err error) {
 	}
 }
 
+// takeWritesLocked removes and returns all waiting writes, for the end of a leadership.
 func (p *Partition) takeWritesLocked() writes {
 	all := p.onHigh
 	all.append(&p.onFlush)

@@ -23,20 +23,24 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A migrator runs the controller of a node that `ottla migrate` has prepared, until the migration is
-// finished. That controller changes between Kafka's quorum and Ottla's (package migrate) while the
-// node's broker keeps running, so the node has two parts:
+// A migrator runs the controller of a node that `ottla migrate` has prepared, until the migration is finished. A
+// cluster moves from Apache Kafka to Ottla one node at a time, but the two have different Raft protocols. So an Ottla
+// controller first follows Kafka's quorum. When all voters run Ottla, they stop their logs and continue from one
+// snapshot in Ottla's quorum. That is a hand-over, and the way back uses another. Package migrate decides each move,
+// and the migrator performs it and stores the stage.
+//
+// The node's broker must keep running while its controller is replaced, so the node has two parts:
 //
 //	host    the Node that Open returns. It locks the directories, and runs the broker as a node without
 //	        the controller role would, with a copy of the metadata log in memory.
 //	guest   a second Node, with only the controller listeners and the metadata log on disk. It is
-//	        closed and built anew for each stage.
+//	        closed and rebuilt for each stage.
 type migrator struct {
 	host   migrationHost
 	files  metadataFiles
 	logger *slog.Logger
 
-	leaving    bool           // see migrate.Report.Leaving
+	leaving    bool           // `ottla migrate back` runs this controller to release it to Kafka
 	rand       *mathrand.Rand // owned by run
 	operations operation.Table
 	wake       chan struct{} // capacity 1; another voter has started a hand-over to Kafka
@@ -64,8 +68,8 @@ const (
 	handoverPoll = 100 * time.Millisecond
 )
 
-// findMigration decides whether the node's controller is in a migration, and rejects the directory of a
-// Kafka voter that is not. It changes nothing.
+// findMigration creates the migrator if the node's controller is in a migration. It rejects the directory of a Kafka
+// voter that `ottla migrate` has not prepared. It changes no file.
 func (n *Node) findMigration(context.Context) error {
 	if !n.cfg.Settings.IsController() {
 		return nil
@@ -74,6 +78,7 @@ func (n *Node) findMigration(context.Context) error {
 	if err != nil {
 		return nil // the directory is new, or the error is reported when it is opened
 	}
+	// `ottla migrate` fences the directory, which keeps Apache Kafka from starting on it.
 	if !meta.Fenced {
 		return n.metadataFiles().rejectKafkaVoter()
 	}
@@ -94,12 +99,13 @@ func (n *Node) findMigration(context.Context) error {
 	}
 	n.migration.registerOperations()
 	if record.Stage.Sealed() {
-		return nil // the log may be in the middle of its replacement
+		// During a hand-over the log is replaced by a snapshot, so a crash may have left none.
+		return nil
 	}
 	return n.metadataFiles().requireMetadata()
 }
 
-// readMigration returns a controller's record. It has no stage if the file does not exist.
+// readMigration returns the stored state of a controller's migration. The stage is empty if the file does not exist.
 func readMigration(fsys vfs.FS, metaDir string) (r migrate.Record, err error) {
 	name := filepath.Join(quorum.HandoverDir(metaDir), migrationFile)
 	text, err := vfs.ReadFile(fsys, name, maxMigrationFile)
@@ -115,12 +121,13 @@ func readMigration(fsys vfs.FS, metaDir string) (r migrate.Record, err error) {
 	case r.Version != migrate.RecordVersion:
 		return r, fmt.Errorf("%s has version %d, which this release does not support", name, r.Version)
 	case r.Stage.Sealed() != (r.Seal != nil), r.Stage.Next() == r.Stage && r.Stage != migrate.Finished:
+		// Exactly the sealed stages have a seal, and every valid stage except Finished has a next one.
 		return r, fmt.Errorf("%s: invalid stage %q", name, r.Stage)
 	}
 	return r, nil
 }
 
-// load reads the record, now that the directory is locked, or creates it.
+// load reads the migration's record, or creates it at the first start. The directory must be locked.
 func (m *migrator) load() error {
 	record, err := readMigration(m.files.fs, m.files.dir)
 	if err != nil {
@@ -130,7 +137,8 @@ func (m *migrator) load() error {
 		m.record = record
 		return migrate.CheckStaticVoters(toMigrateVoters(m.files.staticVoters), m.kafkasVoters())
 	}
-	// An Ottla voter is prepared for a migration if it has replaced one that lost its disk.
+	// A first start usually follows Kafka. But a controller that has replaced a voter with a lost disk is already in
+	// Ottla's quorum when it is prepared.
 	ottla, err := quorum.OttlaLedLast(m.files.fs, m.files.dir)
 	if err != nil {
 		return err
@@ -156,7 +164,7 @@ func (m *migrator) load() error {
 	})
 }
 
-// kafkasVoters returns the IDs that controller.quorum.voters must list, or nil if it is free to change.
+// kafkasVoters returns the IDs that controller.quorum.voters must list, or nil if the property may change.
 func (m *migrator) kafkasVoters() []int32 {
 	if record := m.current(); record.Stage == migrate.Following {
 		return record.StaticVoters
@@ -164,7 +172,8 @@ func (m *migrator) kafkasVoters() []int32 {
 	return nil
 }
 
-// update changes the record, durably before anybody else can see the change.
+// update changes the record. The change is on disk before it is published, because other voters act on it and a crash
+// must not take it back.
 func (m *migrator) update(change func(*migrate.Record) error) error {
 	m.storing.Lock()
 	defer m.storing.Unlock()
@@ -205,7 +214,8 @@ func (m *migrator) report() migrate.Report {
 	case m.guest == nil:
 	case m.guest.quorum != nil:
 		describeQuorum(m.guest.quorum, &r)
-		// After a crash the node's broker still leads partitions. They must move while there is a controller.
+		// After a crash, the node's broker still leads partitions. They must move while there is an active controller,
+		// so the hand-over starts only once the broker is fenced.
 		broker, registered := m.guest.quorum.Metadata().Image().Broker(m.host.identity().node)
 		r.Leaving = r.Leaving && (!registered || broker.Fenced)
 	case m.guest.witness != nil:
@@ -248,6 +258,7 @@ func (n *Node) startMigration(ctx context.Context) error {
 	if err := m.load(); err != nil {
 		return err
 	}
+	// The host's broker fetches the metadata over the network, so it does not depend on the current guest.
 	cfg := n.remoteConfig()
 	cfg.NodeID = model.NoNode // Kafka would take a Fetch with this node's ID as the voter's acknowledgement
 	n.remote = link.NewRemote(cfg)
@@ -276,6 +287,7 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterRepor
 		if err := m.awaitHandover(ctx); err != nil {
 			return err
 		}
+		// No voter directs a hand-over. Each collects the reports of the others, and derives its own next move.
 		self := m.report()
 		peers := m.host.voterClient().pollVoters(ctx, self)
 		if done != nil && done(self, peers) {
@@ -287,6 +299,7 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterRepor
 			_ = retry.Sleep(ctx, handoverPoll)
 			continue
 		}
+		// Check before sealing, because a sealed voter cannot return to its quorum.
 		if move.Kind == migrate.SealLog && self.Leaving && self.Stage == migrate.OttlaQuorum {
 			if err := m.checkWayBack(self, peers.reports); err != nil {
 				return fmt.Errorf("the cluster cannot return to Apache Kafka: %w; start Ottla on this node again", err)
@@ -303,10 +316,13 @@ func (m *migrator) run(ctx context.Context, done func(migrate.Report, voterRepor
 func (m *migrator) awaitHandover(ctx context.Context) error {
 	guest := m.guest
 	for ctx.Err() == nil {
+		// There is no need to poll the voters while Ottla's quorum runs, or Kafka's has a leader.
 		idle := guest.quorum != nil || guest.witness != nil && guest.witness.HasLeader()
 		if (m.leaving || !idle) && len(guest.failed) == 0 {
 			return nil
 		}
+		// A guest in Kafka's quorum must notice the loss of its leader. In Ottla's quorum, another voter's request
+		// wakes it.
 		var poll <-chan time.Time
 		if guest.witness != nil {
 			poll = time.After(handoverPoll)

@@ -12,8 +12,8 @@ import (
 )
 
 // metadataFiles inspects a controller's metadata directory for a migration from Apache Kafka. Say an operator starts
-// Ottla on the directory of one of three Kafka voters, without `ottla migrate`. Ottla's Raft protocol is not Kafka's, so
-// the start must fail, and it must fail while Kafka can still use the directory. These checks therefore only read.
+// Ottla on the directory of one of three Kafka voters, without `ottla migrate`. Ottla's Raft protocol is not Kafka's,
+// so the start must fail, and it must fail while Kafka can still use the directory. These checks therefore only read.
 type metadataFiles struct {
 	fs           vfs.FS
 	dir          string
@@ -26,7 +26,7 @@ func (n *Node) metadataFiles() metadataFiles {
 	return metadataFiles{fs: n.cfg.FS, dir: n.metaDir, codecs: n.codecs, staticVoters: n.staticVoters()}
 }
 
-// requireMetadata returns an error if a fenced controller has lost its metadata log. Without it, the
+// requireMetadata returns an error if a controller in a migration has lost its metadata log. Without the log, the
 // controller would forget its votes, or hand over an empty cluster.
 func (f metadataFiles) requireMetadata() error {
 	state, err := quorum.HasState(f.fs, f.dir)
@@ -43,15 +43,17 @@ func (f metadataFiles) requireMetadata() error {
 	)
 }
 
-// rejectKafkaVoter returns an error if the metadata log is that of one of several Kafka voters.
+// rejectKafkaVoter returns an error if the metadata log belongs to a Kafka quorum with several voters.
 func (f metadataFiles) rejectKafkaVoter() error {
-	// What cannot be read here is reported when the directory is opened.
+	// Read errors are ignored here, because opening the directory reports them.
 	state, _ := quorum.HasState(f.fs, f.dir)
 	started, _ := quorum.HasLog(f.fs, f.dir)
+	// The directory is new, or Ottla has already used it.
 	if state || !started || storage.Adopted(f.fs, f.dir) {
 		return nil
 	}
 	voters := f.staticVoters
+	// A dynamic quorum lists its voters in the log, and not in the configuration.
 	if len(voters) <= 1 {
 		if log, err := quorum.ReadKafkaLog(f.fs, f.dir, f.codecs); err == nil {
 			voters = log.Voters
@@ -67,8 +69,8 @@ func (f metadataFiles) rejectKafkaVoter() error {
 	)
 }
 
-// checkKafkaVoters compares controller.quorum.voters with Kafka's files. It returns the IDs that those
-// list, or nil if they list none or the quorum is dynamic.
+// checkKafkaVoters compares controller.quorum.voters with Kafka's files. It returns the voter IDs in the files, or nil
+// if the files list none or the quorum is dynamic.
 func (f metadataFiles) checkKafkaVoters() ([]int32, error) {
 	log, err := quorum.ReadKafkaLog(f.fs, f.dir, f.codecs)
 	if err != nil || log.KRaft > 0 {

@@ -15,6 +15,17 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A hand-over moves the metadata quorum from Apache Kafka's Raft protocol to Ottla's, or back. If each voter simply
+// switched with its own log, both quorums could be active at once, or a lagging voter could lose committed records. So
+// a hand-over has three steps, which migrate.NextMove selects and this file performs:
+//
+//  1. Each voter seals its log: it leaves the quorum, and records where the log ends.
+//  2. When all have, the voter with the most up-to-date log writes a snapshot and records a Decision. The others copy
+//     both.
+//  3. Each voter replaces its log with the snapshot, and joins the new quorum.
+//
+// The controller runs in a second Node, the guest (migration_guest.go), which is rebuilt for each stage.
+
 // perform makes one move of a hand-over. A crash at any point leaves a record from which the same
 // move, or the next one, follows.
 func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrate.Move) error {
@@ -24,6 +35,8 @@ func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrat
 	case migrate.Adopt:
 		return m.adopt(ctx, move)
 	}
+
+	// Sealing and installing change the stage, and need a log that no controller has open.
 	if err := m.closeGuest(); err != nil {
 		return err
 	}
@@ -37,7 +50,8 @@ func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrat
 	return m.openGuest(ctx)
 }
 
-// readLog reads the log that the controller has in a stage. The guest must not have it open.
+// readLog reads the controller's log, in Ottla's format or in Kafka's as the stage requires. The guest must not have
+// the log open.
 func (m *migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
 	if stage == migrate.OttlaQuorum || stage == migrate.SealedForKafka {
 		id := m.host.identity()
@@ -45,6 +59,7 @@ func (m *migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
 		return quorum.ReadOttlaLog(m.files.fs, m.files.dir, self, m.files.codecs)
 	}
 	log, err := quorum.ReadKafkaLog(m.files.fs, m.files.dir, m.files.codecs)
+	// The voters of a static quorum (kraft.version 0) are in the configuration, and not in the log.
 	if err == nil && log.KRaft == 0 {
 		log.Voters = m.files.staticVoters
 	}
@@ -75,7 +90,8 @@ func (m *migrator) seal(self migrate.Report) error {
 	}
 	voters := toMigrateVoters(log.Voters)
 	if !slices.Equal(migrate.VoterIDs(voters), migrate.VoterIDs(self.Voters)) {
-		return nil // they have changed since they were asked; the next guest asks the new ones
+		// The set of voters has changed since they were polled. Do not seal: the next round polls the new set.
+		return nil
 	}
 	return m.update(func(r *migrate.Record) error {
 		if r.Stage != self.Stage {
@@ -157,6 +173,8 @@ func (m *migrator) install(self migrate.Report) error {
 	}
 	m.logger.Warn("the metadata quorum was handed over",
 		"stage", self.Stage.Next(), "offset", d.SnapshotEnd, "epoch", d.Epoch)
+	// Leave the sealed stage last, so that a crash repeats the installation. The Decision stays, because other voters
+	// may still have to copy it.
 	return m.update(func(r *migrate.Record) error {
 		r.Stage = r.Stage.Next()
 		r.Seal = nil
@@ -175,6 +193,7 @@ func (m *migrator) openGuest(ctx context.Context) error {
 	case stage == migrate.Following:
 		steps = append(steps, guest.startWitness, guest.serveWitness)
 	case stage.Sealed():
+		// A sealed voter is in neither quorum, but must respond to the other voters' queries.
 		steps = append(steps, guest.serveWitness)
 	default:
 		steps = append(steps, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)

@@ -20,6 +20,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// While a migration hands the metadata quorum over between Apache Kafka and Ottla, there is no active controller
+// through which the voters could agree. So they query each other directly: for a report of the stage that each is in,
+// and for the snapshot from which all continue. This file has both ends of these calls. `ottla migrate` uses them too,
+// to read the stages and to finish the migration.
+
 // The operations of a migration. They are served on the controller listeners, to other nodes.
 const (
 	reportOperation   = "migration.report"
@@ -38,7 +43,7 @@ type reportRequest struct {
 	Stage migrate.Stage `json:"stage,omitempty"` // of the caller, if it is a voter
 }
 
-// snapshotRequest asks for a chunk of a hand-over's snapshot. The response is empty at its end.
+// snapshotRequest asks for a chunk of a hand-over's snapshot. An empty response marks the end of the snapshot.
 type snapshotRequest struct {
 	ID       quorum.SnapshotID `json:"id"`
 	Position int64             `json:"position"`
@@ -51,6 +56,8 @@ func (m *migrator) registerOperations() {
 }
 
 func (m *migrator) serveReport(_ context.Context, _ operation.Caller, req reportRequest) (migrate.Report, error) {
+	// The caller has begun the way back to Kafka. A voter in Ottla's quorum does not poll, and learns of that only
+	// here.
 	if req.Stage == migrate.SealedForKafka {
 		select {
 		case m.wake <- struct{}{}:
@@ -74,6 +81,8 @@ func (m *migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snap
 	return chunk[:size], nil
 }
 
+// serveFinish ends the migration on this controller, after which the cluster cannot return to Kafka. It may be
+// repeated.
 func (m *migrator) serveFinish(context.Context, operation.Caller, struct{}) (struct{}, error) {
 	return struct{}{}, m.update(func(r *migrate.Record) error {
 		if r.Stage != migrate.OttlaQuorum && r.Stage != migrate.Finished {
@@ -86,9 +95,11 @@ func (m *migrator) serveFinish(context.Context, operation.Caller, struct{}) (str
 
 // controllerOperations returns the operations of a controller listener.
 func (n *Node) controllerOperations() *operation.Table {
+	// A Node with a host is the controller of a running migration.
 	if n.host != nil {
 		return &n.host.migration.operations
 	}
+	// An ordinary controller serves reports too. Otherwise its callers would take it for Apache Kafka.
 	record := migrate.Record{Stage: migrate.Unmanaged}
 	if n.migrated {
 		record.Stage = migrate.Finished
@@ -104,7 +115,7 @@ func (n *Node) controllerOperations() *operation.Table {
 	return table
 }
 
-// migrating reports whether the cluster must stay fit to return to Apache Kafka.
+// migrating reports whether the cluster must remain able to return to Apache Kafka.
 func (n *Node) migrating() bool {
 	return n.host != nil && n.host.migration.current().Stage != migrate.Finished
 }
@@ -155,12 +166,13 @@ func (c voterClient) askReport(ctx context.Context, addr string, own migrate.Sta
 	return report, err
 }
 
-// voterReports is what the other voters have responded.
+// voterReports holds the responses of the other voters. A voter that did not respond is in neither field.
 type voterReports struct {
-	reports map[int32]migrate.Report // of those that run Ottla
-	kafka   int                      // the number of those that run Apache Kafka
+	reports map[int32]migrate.Report // from the voters that run Ottla, by node ID
+	kafka   int                      // the number of voters that run Apache Kafka
 }
 
+// pollVoters requests the reports of all other voters in parallel.
 func (c voterClient) pollVoters(ctx context.Context, self migrate.Report) voterReports {
 	found := voterReports{reports: make(map[int32]migrate.Report)}
 	var mu sync.Mutex
@@ -197,7 +209,7 @@ func (m *migrator) downloadSnapshot(ctx context.Context, from migrate.Voter, id 
 	return quorum.ReceiveHandoverSnapshot(m.files.fs, m.files.dir, id, chunks, m.files.codecs)
 }
 
-// chunkReader reads the chunks that next returns, up to an empty one.
+// chunkReader is an io.Reader over the chunks that next returns. An empty chunk ends it.
 type chunkReader struct {
 	next     func(position int64) ([]byte, error)
 	position int64

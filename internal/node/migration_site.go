@@ -16,8 +16,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A Site gives `ottla migrate` the directories and credentials of a node on this machine, which may be
-// running Apache Kafka, Ottla or nothing.
+// A Site gives `ottla migrate` the directories and credentials of a node on this machine, which may be running Apache
+// Kafka, Ottla or nothing.
+//
+// Both programs use the same directories, but Kafka does not know Ottla's journal. If a service manager restarted Kafka
+// after Ottla had run, acknowledged records could be missing. So the command fences the directories, which keeps Kafka
+// from starting, before Ottla first uses them. On the way back, Release replays the journals and only then lifts the
+// fence.
 type Site struct {
 	n    *Node
 	dirs []string // the metadata directory, and then the other log directories
@@ -102,10 +107,11 @@ func (s *Site) Running() (bool, error) {
 	return false, nil
 }
 
-// SetFence keeps Apache Kafka from starting on the node, or lets it start again. Unless the fence was
-// never used, Release must lift it instead. The metadata directory, without which Kafka cannot start,
-// is the first to be fenced and the last to be unfenced.
+// SetFence keeps Apache Kafka from starting on the node, or lets it start again. Once Ottla has run on the directories,
+// only Release may lift the fence.
 func (s *Site) SetFence(fenced bool) error {
+	// Kafka cannot start without the metadata directory. Fence it first and unfence it last, so that an interrupted
+	// call leaves Kafka locked out.
 	dirs := slices.Clone(s.dirs)
 	if !fenced {
 		slices.Reverse(dirs)
@@ -126,6 +132,7 @@ func (s *Site) Obstacles() (found []error) {
 			found = append(found, err)
 		}
 	}
+	// Kafka does not use Ottla's HTTP port, so another program may have taken it.
 	if addr := n.cfg.Settings.String(config.OttlaHTTPListener); addr != "" {
 		if socket, err := n.cfg.Network.Listen(addr); err != nil {
 			found = append(found, bindError(string(config.OttlaHTTPListener), addr, err))
@@ -148,7 +155,8 @@ func (s *Site) Obstacles() (found []error) {
 	return found
 }
 
-// Topics returns the topics in the node's copy of the metadata log, to which no ACL applies.
+// Topics returns the topics in the node's copy of the metadata log. Unlike a Metadata response, the list is not
+// filtered by ACLs.
 func (s *Site) Topics() (names []string, _ error) {
 	log, err := quorum.ReadKafkaLog(s.n.cfg.FS, s.n.metaDir, s.n.codecs)
 	if err != nil {
@@ -171,7 +179,7 @@ func (s *Site) Report(ctx context.Context, addr string) (migrate.Report, error) 
 	return s.n.voterClient().askReport(ctx, addr, "")
 }
 
-// Finish ends the way back on the controller at an address.
+// Finish ends the migration on the controller at an address, which can then no longer return to Apache Kafka.
 func (s *Site) Finish(ctx context.Context, addr string) error {
 	conn, err := s.n.voterClient().connect(ctx, addr)
 	if err != nil {
@@ -191,7 +199,8 @@ func (s *Site) Release(ctx context.Context, force bool) error {
 	if err := s.settle(ctx, force); err != nil {
 		return err
 	}
-	for _, dir := range s.dirs { // a service manager may try to start Ottla again
+	// Lock and check all directories before changing any. A service manager may try to start Ottla again at any time.
+	for _, dir := range s.dirs {
 		lock, err := storage.Lock(n.cfg.FS, dir)
 		if err != nil {
 			return err
@@ -214,7 +223,8 @@ func (s *Site) Release(ctx context.Context, force bool) error {
 	return s.SetFence(false)
 }
 
-// forgetMigration removes a controller's record, after checking it again under the lock.
+// forgetMigration removes a controller's record of the migration. It checks the stage again, because Ottla may have run
+// between settle and the caller's lock.
 func (s *Site) forgetMigration() error {
 	n := s.n
 	record, err := readMigration(n.cfg.FS, n.metaDir)
@@ -227,8 +237,8 @@ func (s *Site) forgetMigration() error {
 	return n.cfg.FS.RemoveAll(quorum.HandoverDir(n.metaDir))
 }
 
-// settle opens the directories, which replays their journals, and leaves a controller in the stage
-// Following.
+// settle opens the directories, which replays their journals into the segments. For a controller, it also runs until
+// the voter is back in Kafka's quorum (the stage Following).
 func (s *Site) settle(ctx context.Context, force bool) (err error) {
 	n := newNode(s.n.cfg)
 	defer func() { err = errors.Join(err, n.Close(context.WithoutCancel(ctx))) }()
@@ -246,12 +256,15 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 	if err := n.openLogDirs(ctx); err != nil {
 		return err
 	}
+	// The journal of an offline directory has not been replayed.
 	if len(n.offline) > 0 {
 		return n.offline[0].Err
 	}
 	if m == nil {
 		return nil
 	}
+
+	// Run the controller inside this command, so that it can take part in the hand-over to Kafka.
 	m.leaving = true
 	if err = m.load(); err == nil {
 		err = m.openGuest(ctx)
@@ -264,6 +277,8 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 		return err
 	}
 	return m.run(ctx, func(self migrate.Report, peers voterReports) bool {
+		// A silent voter may still need this voter's snapshot. If any voter already runs Kafka, an earlier release has
+		// ruled that out.
 		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
 	})
 }

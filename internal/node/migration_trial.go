@@ -17,13 +17,17 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 )
 
+// TLS and SASL settings that work for Apache Kafka may not work for Ottla: Go rejects a certificate that has the host
+// only in its common name, for example. If that showed only after Kafka was stopped, the node could not rejoin its
+// cluster. So `ottla migrate` first makes a trial connection to each peer with this node's credentials.
+
 // peerTrialTimeout limits the connection, the handshakes and the request of one trial.
 const peerTrialTimeout = 15 * time.Second
 
 // A PeerError is a failed trial of a connection to a listener of a node.
 type PeerError struct {
 	Node       int32
-	Controller bool // it is the controller listener, and not the inter-broker listener
+	Controller bool // the trial was for the controller listener, and not the inter-broker listener
 	Silent     bool // the node did not respond, so TLS and SASL may well be in order
 	Err        error
 }
@@ -76,11 +80,13 @@ func (s *Site) TryPeers(ctx context.Context, voters []migrate.Voter) ([]*PeerErr
 	return slices.DeleteFunc(failures, func(e *PeerError) bool { return e == nil }), ctx.Err()
 }
 
+// peerListeners returns the listeners that a node with the settings s would connect to.
 func peerListeners(s *config.Config, img *image.Image, voters []migrate.Voter) (peers []peerListener) {
 	for _, v := range voters {
 		peers = append(peers, peerListener{node: v.ID, controller: true, name: s.Controllers(), addr: v.Address()})
 	}
 	brokers := slices.Collect(img.Brokers())
+	// A cluster's only broker never uses the inter-broker listener.
 	alone := len(brokers) == 1 && brokers[0].ID == s.NodeID()
 	if alone || !s.ReachesBrokers() {
 		return peers
@@ -93,6 +99,7 @@ func peerListeners(s *config.Config, img *image.Image, voters []migrate.Voter) (
 	return peers
 }
 
+// tryPeer connects to a listener and sends one request. It returns nil if that succeeds.
 func (s *Site) tryPeer(ctx context.Context, peer peerListener) *PeerError {
 	ctx, cancel := context.WithTimeout(ctx, peerTrialTimeout)
 	defer cancel()
