@@ -39,8 +39,8 @@ type metadataView interface {
 	reportsDirs() bool
 }
 
-// logOwner is for the features that rewrite a partition's log. replaced and reassess take Broker.applying, so their
-// callers must not hold it.
+// logOwner is for the features that rewrite a partition's log. replaced and reapplyRole take Broker.applying, so
+// their callers must not hold it.
 type logOwner interface {
 	logOptions(p *Partition, part *image.Partition) storage.LogOptions
 	replaced(p *Partition)

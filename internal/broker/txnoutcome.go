@@ -90,9 +90,9 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 	for _, d := range req.Txns {
 		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
 			txns = append(txns, d.Doubt)
+		} else {
 			// This broker has not seen the election yet. If it reported a transaction as ongoing, it could still send the
 			// marker to the old leader, and the new leader would never get it.
-		} else {
 			failure = fmt.Errorf("%s: %w", d.Partition, ErrUnknownEpoch)
 		}
 	}
