@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file opens a log, and recovers it after a crash. A power failure can leave half a batch at the end of a segment,
+// which is called a torn tail, and indexes that do not match the segment. Reading every segment would find such faults,
+// but would take hours on a large disk. Recovery therefore starts at the checkpointed recovery point, below which all
+// files are known to be synced. doc.go lists the invariants that the comments cite.
+//
 // Opening a log has five steps:
 //
 //  1. Complete or roll back the operations that a crash interrupted (leftovers.go).
@@ -35,11 +40,12 @@ func OpenLog(dir string, o LogOptions, s *Syncer) (*Log, error) {
 	return openLog(s, nil, dir, model.TopicPartition{}, o)
 }
 
+// openLog opens or creates the log in dir. logDir is nil for a log that is not in a LogDir.
 func openLog(s *Syncer, logDir *LogDir, dir string, tp model.TopicPartition, o LogOptions) (*Log, error) {
 	return openAfter(newRecoveryCheck(&o), s, logDir, dir, tp, o)
 }
 
-// openAfter is like openLog, but uses the corruption that earlier attempts have recorded in q.
+// openAfter is like openLog, for a caller that has already entered in q which parts of the log must be verified.
 func openAfter(
 	q *recoveryCheck, s *Syncer, logDir *LogDir, dir string, tp model.TopicPartition, o LogOptions,
 ) (*Log, error) {
@@ -47,6 +53,7 @@ func openAfter(
 		return nil, err
 	}
 	s.noteFlushPolicy(o.Config)
+	// Each attempt starts with a new Log, so that no state from corrupt files carries over.
 	for attempt := 1; ; attempt++ {
 		l := &Log{
 			disk: s, logDir: logDir, dir: dir, tp: tp, id: o.TopicID,
@@ -64,13 +71,14 @@ func openAfter(
 		err := ld.open()
 		if err == nil {
 			l.notify = o.Notify
-			// Records from before the opening are cold, so fetches verify them (Log.Cold).
+			// The existing records count as old, so that fetches verify them (Log.Cold).
 			l.cold.Store(l.end.Load())
 			l.warm.Store(l.end.Load())
 			s.register(l)
 			return l, nil
 		}
 
+		// prepareRetry returns nil if it has dealt with the cause, for example by salvaging a corrupt segment.
 		if o.partition && attempt < maxAttempts {
 			err = q.prepareRetry(l, err)
 		}
@@ -89,7 +97,7 @@ type loader struct {
 	check   *recoveryCheck // shared with the other attempts
 
 	names  map[string]bool // the files in the log's directory
-	wasCut bool            // this attempt or an earlier one removed bytes
+	wasCut bool            // this attempt or an earlier attempt may have removed bytes
 }
 
 // abandon releases all files of a log that failed to open.
@@ -132,6 +140,7 @@ func (ld *loader) open() error {
 	}
 	q.all = q.all || left.corruptSwap
 
+	// The write-ahead journal may have left marker files that reveal lost records (journal_gap.go, journal_mark.go).
 	q.gaps = markedGaps(ld.names)
 	q.marked = markedEnd(ld.names)
 	if q.marked <= o.Start { // the marked records have been deleted, so their absence is no loss
@@ -144,6 +153,8 @@ func (ld *loader) open() error {
 		}
 	}
 
+	// Select the segments to scan: after a crash, all from the recovery point on. The checks below add more if an index
+	// or the leader epochs are unusable, or if the log's size differs from its recorded size.
 	q.unsyncedFrom = noLimit
 	q.gapsUpTo = max(o.RecoveryPoint, o.Start, o.Cleaned)
 	if o.Clean {
@@ -182,7 +193,7 @@ func (ld *loader) open() error {
 		everything := without([]Hole{{0, end, model.NoEpoch}}, 0, l.first())
 		return l.loss.save(l.disk.fs, l.dir, Loss{Holes: everything})
 	}
-	// Holes beyond the end of the log are left by a crash that interrupted a truncation.
+	// Lost ranges beyond the end of the log are left by a crash that interrupted a truncation.
 	if x := l.loss.Load(); x != nil && len(x.Holes) > 0 && x.Holes[len(x.Holes)-1].To > l.EndOffset() {
 		return l.trimLoss()
 	}
@@ -367,8 +378,8 @@ func (ld *loader) findEnd() (model.Offset, error) {
 		l.disk.log.Warn("active segment is corrupt despite a clean shutdown", "log", l.dir, "error", err)
 	}
 
-	// A clean shutdown recorded the exact end, so an end on either side of it is suspect. No CRC covers the
-	// base offset from which this one was computed.
+	// A clean shutdown recorded the exact end offset, so both a lower and a higher result call for a scan. The result
+	// comes from the last batch's base offset, which no CRC covers.
 	_, short := q.actionFor(l, len(l.segments)-1, intactEnd(end))
 	long := q.partition && q.Durable > 0 && end > q.Durable
 	if err != nil || short != nil || long {
@@ -377,8 +388,8 @@ func (ld *loader) findEnd() (model.Offset, error) {
 	return end, nil
 }
 
-// recover scans the segments that ld.check selects for verification, and returns the log end offset.
-// scanned is the number of segments from the first selected one to the end of the log.
+// recover scans the segments that ld.check selects for verification, and returns the log end offset. scanned is the
+// number of segments from the first selected segment to the end of the log.
 func (ld *loader) recover() (end model.Offset, scanned int, err error) {
 	l := ld.log
 	if end, err = ld.findEnd(); err != nil {
@@ -390,14 +401,18 @@ func (ld *loader) recover() (end model.Offset, scanned int, err error) {
 	}
 
 	began := time.Now()
+	// Many logs open at once, but num.recovery.threads.per.data.dir limits how many of them scan.
 	if l.disk.scans != nil {
 		l.disk.scans <- struct{}{}
 		defer func() { <-l.disk.scans }()
 	}
+	// toScan feeds the progress report of the start.
 	left := int64(len(l.segments) - from)
 	l.disk.toScan.Add(left)
 	defer func() { l.disk.toScan.Add(-left) }()
 
+	// next is the end offset of the previous segment, or NoOffset if that segment was not scanned. The list of segments
+	// shrinks during the loop if a scan truncates the log.
 	for i, next := from, model.NoOffset; i < len(l.segments); i++ {
 		left--
 		l.disk.toScan.Add(-1)
@@ -427,6 +442,8 @@ func (ld *loader) recover() (end model.Offset, scanned int, err error) {
 func (ld *loader) recoverSegment(i int, previous model.Offset) (model.Offset, error) {
 	l := ld.log
 	s := l.segments[i]
+	// The scan rebuilds the transaction index, for which it needs the producer state at the segment's start. A scan of
+	// the previous segment has left that state, and an end offset to compare with this segment's base offset.
 	if previous == model.NoOffset {
 		if err := l.loadProducers(s.base); err != nil {
 			return 0, err
@@ -465,8 +482,8 @@ func (ld *loader) dropDetached(i int, end model.Offset) error {
 	return err
 }
 
-// syncWalked syncs the scanned segments before the i-th. Sync jobs would miss them, because they
-// stop at the newest segment that needs no sync.
+// syncWalked syncs the scanned segments directly before the i-th segment, which is not scanned. A sync job would miss
+// them, because it goes backward from the active segment and stops at the first segment that needs no sync.
 func (ld *loader) syncWalked(i int) error {
 	l := ld.log
 	for i--; i >= 0 && l.segments[i].dirty != nil; i-- {
@@ -503,13 +520,15 @@ func (ld *loader) finishOpen(end model.Offset, scanned int, fresh bool) error {
 	start := max(o.Start, l.segments[0].base)
 	l.end.Store(int64(end))
 	l.start.Store(int64(min(start, end)))
-	if start > end { // the records below the start offset were deleted, and those after it were lost
+	// The remaining records are all below the log start offset, and so count as deleted. Restart the log there.
+	if start > end {
 		if err := l.reset(start); err != nil {
 			return err
 		}
 		return l.await(context.Background(), l.wantSync(true))
 	}
 
+	// Make the leader epochs cover exactly the offsets from start to end.
 	if l.epochs.cutEnd(end) {
 		l.sync.epochs = true
 	}
@@ -530,6 +549,8 @@ func (ld *loader) finishOpen(end model.Offset, scanned int, fresh bool) error {
 	if err != nil {
 		return err
 	}
+	// After a crash, producers retry their unacknowledged batches. Replay the log's tail even if a snapshot covers it,
+	// because a snapshot has only the last batch of each producer.
 	back := int64(0)
 	if !o.Clean && !o.Config.Compact && o.Cleaned == 0 { // replaying a compacted log yields less producer state than the snapshot has
 		back = backfillBytes

@@ -10,6 +10,15 @@ import (
 	"ottla.dev/ottla/internal/storage/scan"
 )
 
+// Invalid bytes after offset 900 can mean two things. If the log was never synced beyond 900, they are a write that a
+// crash interrupted (a torn tail), and are truncated. If it is known to have reached 1000, acknowledged records are
+// lost, and the log must be salvaged: its intact batches are kept and the loss is recorded (salvage.go).
+//
+// The segment alone cannot tell the two apart. This file gathers the evidence from the checkpoints, from the offsets
+// and sizes in .ottla_durable, and from the marker files of the write-ahead journal. recovery_table.go then decides.
+// Opening a corrupt log takes several attempts, and the recoveryCheck carries the findings from each attempt to the
+// next.
+
 // errSalvage aborts an attempt to open a partition's log whose corruption is more than a torn tail.
 // No segment has been truncated or removed.
 var errSalvage = errors.New("corrupt or missing segment")
@@ -32,18 +41,19 @@ type recoveryCheck struct {
 
 	refill   model.Offset // the log was being refetched from the leader up to this offset
 	cleaned  model.Offset // the log was compacted below this offset
-	epochsTo model.Offset // the leader epoch checkpoint must cover the offsets below this one
-	skips    []Skip       // those of the open log that this one replaces
+	epochsTo model.Offset // the leader epoch checkpoint must cover the offsets below epochsTo
+	skips    []Skip       // during the repair of an open log: its accepted losses (skipped.go)
 
 	// The following fields are set by each attempt to open the log.
 	unsyncedFrom model.Offset // segments with at least this base offset may have been torn by a crash
 	gapsUpTo     model.Offset // offset gaps are expected before segments with at most this base offset
 	shrunk       bool         // the inactive segments are smaller than .ottla_durable records
-	gaps         []format.Gap // marked by the journal's replay
+	gaps         []format.Gap // positions at which the journal's replay wrote after missing bytes
 	marked       model.Offset // the segments were synced up to this offset (invariant J6); 0 if unknown
 
-	// salvagedEnd is the end of the recorded holes while the journal has markers. A crash during salvage may have
-	// left no other trace of the hole that stands for an unknown end.
+	// salvagedEnd is the end of the last recorded range of lost offsets. It is set only while the journal's marker
+	// files exist. If the end of a log is unknown, salvage records a lost range after the last batch, and a crash
+	// during salvage may have left that record as the only sign of it.
 	salvagedEnd model.Offset
 }
 
@@ -68,7 +78,7 @@ func newRecoveryCheck(o *LogOptions) *recoveryCheck {
 		q.Epoch = e.writtenEpoch
 		q.epochsTo = e.synced
 		o.Start = e.start // unlike Kafka's log start offset checkpoint, .ottla_durable has a checksum
-	case o.partition && o.Clean:
+	case o.partition && o.Clean: // a clean shutdown checkpoints the end offset as the recovery point
 		q.Durable = o.RecoveryPoint
 	}
 	if q.Durable <= o.Start { // all the recorded offsets have been deleted, so none can be missing
@@ -144,6 +154,7 @@ func (q *recoveryCheck) atLogStart(l *Log) evidence {
 		return e
 	}
 	e.end = r.start
+	// .ottla_durable has the leader epoch of the last synced record, which tests the epoch checkpoint.
 	noted, known := scan.EpochAt(q.Epochs, r.synced-1)
 	recordsEpoch := r.synced > r.start && r.syncedEpoch != model.NoEpoch
 	e.epochsDiffer = !q.rebuild && recordsEpoch && noted != r.syncedEpoch && (known || len(q.Epochs) == 0)
@@ -179,7 +190,8 @@ func (q *recoveryCheck) atRange(l *Log, i int, r scan.Range) (e evidence, err er
 		e.next = l.limit(i)
 	}
 
-	if !e.gap() || !e.partition { // the rest of the evidence needs reads
+	// The remaining evidence costs reads, and matters only for a gap between two segments of a partition.
+	if !e.gap() || !e.partition {
 		return e, nil
 	}
 	e.leap = l.leapsAfter(i, e.end)
@@ -189,7 +201,8 @@ func (q *recoveryCheck) atRange(l *Log, i int, r scan.Range) (e evidence, err er
 	return e, err
 }
 
-// intactEnd returns the empty range after a segment's last batch, which ends at the offset end and with the file.
+// intactEnd returns the empty range that stands for the end of a segment without trailing invalid bytes. end is the
+// offset after the segment's last batch.
 func intactEnd(end model.Offset) scan.Range { return scan.Range{From: end, To: model.NoOffset} }
 
 // nextRange returns the scanner's next range, or its intactEnd if it has read the whole file.

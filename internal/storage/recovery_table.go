@@ -6,16 +6,24 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file holds recovery's decisions, and does no I/O. Recovery gathers the evidence about one place in a log
-// (recovery_check.go), decide finds the first row of the table that applies, and recovery (recovery.go, walk.go) or
-// salvage (salvage.go) carries out its action. Both ask the same table, so salvage removes whatever recovery rejects.
+// This file decides what recovery does about invalid bytes and missing offsets. It does no I/O.
+//
+// The same symptom can need opposite actions. Half a batch after offset 900 is normally a write that a crash
+// interrupted (a torn tail), and is truncated. But if .ottla_durable records that the log had reached 1000, truncating
+// would hide the loss of acknowledged records. The log is then salvaged: the invalid bytes are moved to a quarantine
+// directory, and the offsets 900 to 999 are recorded as a hole, a range of lost offsets to restore from another
+// replica.
+//
+// Recovery gathers the evidence about one place in a log (recovery_check.go), decide finds the first row of the table
+// that applies, and recovery (recovery.go, walk.go) or salvage (salvage.go) carries out its action. Both use the same
+// table, so salvage removes exactly the faults that make recovery fail.
 
 // A place is where in a log recovery has a decision to make.
 type place int8
 
 const (
 	logStart     place = iota // before any segment is read
-	segmentStart              // before a segment is read, if its predecessor was
+	segmentStart              // before a segment is read, if the previous segment was read too
 	midSegment                // at invalid bytes that an intact batch follows in the same segment
 	segmentEnd                // after the last intact batch of a segment that has a successor
 	logEnd                    // after the last intact batch of the last segment
@@ -25,15 +33,15 @@ const (
 type evidence struct {
 	at place
 
-	// What the segments show. end is the offset that the log has reached before this place, and next the offset at
-	// which it continues. There is no next at logEnd.
+	// These fields come from the segments. end is the offset that the log has reached before this place, and next is
+	// the offset at which it continues. There is no next at logEnd.
 	end, next   model.Offset
 	invalid     bool         // invalid bytes follow end
-	wholeLast   model.Offset // they are a batch of full length with this many offsets, and end the file; otherwise 0
+	wholeLast   model.Offset // if the invalid bytes are a full-length batch that ends the file, its number of offsets
 	intactLater bool         // a later segment has an intact batch; not looked for if settled
-	leap        bool         // the offsets from end to next have a placeholder on each side (leap.go)
+	leap        bool         // the offsets from end to next were skipped on purpose (leap.go)
 
-	// What other files record. An offset is 0 if it is unknown.
+	// These fields come from other files. An offset is 0 if it is unknown.
 	start        model.Offset // the log start offset in .ottla_durable
 	durable      model.Offset // the end offset in .ottla_durable, or the recovery point after a clean shutdown
 	marked       model.Offset // the segments were synced up to here (journal_mark.go)
@@ -43,7 +51,7 @@ type evidence struct {
 	bridged      bool         // the journal's replay wrote after missing bytes in this segment (journal_gap.go)
 	epochsDiffer bool         // the leader epoch checkpoint contradicts .ottla_durable
 
-	// How the log was written and stopped.
+	// These fields describe how the log was written and stopped.
 	partition   bool // it belongs to a partition; otherwise it is the Raft log or the metadata log
 	compacted   bool // its cleanup policy includes compaction
 	syncsOnRoll bool // a segment is synced before the next one is created
@@ -69,8 +77,8 @@ type decision struct {
 	rule   string // name of the row
 	action action
 
-	// For salvageHole, the offsets from evidence.end up to to are lost; there may be none. endUnknown means that the log
-	// may have been longer, so that restoring those offsets would not make it complete.
+	// These fields are set for salvageHole. The offsets in [evidence.end, to) are lost; the range may be empty.
+	// endUnknown means that the log may have been longer, so that restoring this range would not make it complete.
 	to         model.Offset
 	endUnknown bool
 }
@@ -101,20 +109,21 @@ func decide(e evidence) decision {
 
 // recoveryTable is constant. Its order matters: each row assumes that none above it applies.
 var recoveryTable = [...]row{
-	// Retention records the new start offset before it deletes a segment.
+	// Retention records the new start offset before it deletes a segment, so it cannot be the cause.
 	{"first segment is missing", evidence.lacksFirstSegment, salvageHole, evidence.upToNext},
-	// The checkpoint has no checksum, and .ottla_durable has one.
+	// .ottla_durable is trusted because it has a checksum, which the epoch checkpoint lacks.
 	{"epoch checkpoint is contradicted", evidence.contradictsEpochs, rebuildEpochs, nil},
 
 	// The records before this segment are known to belong to the log, so its name or content is wrong.
 	{"segment overlaps durable records", evidence.overlapsDurable, quarantineSegment, nil},
 	// A crash interrupted a truncation, and brought back a segment that it had removed.
 	{"segment overlaps its predecessor", evidence.overlaps, truncateLog, nil},
-	// A power failure kept this segment but not the unsynced end of the previous one. If anything of value were
-	// lost, a row for segmentEnd would have applied.
+	// A power failure kept this segment but not the unsynced end of the previous segment. If synced records were
+	// missing or intact batches followed, a row for the previous segmentEnd would already have called for salvage.
 	{"segment follows an unsynced tail", evidence.followsLostTail, truncateLog, nil},
 
-	// The quorum verifies its logs before it opens them, and restores them from other voters, so they have no holes.
+	// The metadata quorum verifies its logs before it opens them, and restores them from other voters. They are
+	// therefore truncated and never salvaged.
 	{"quorum log is corrupt", evidence.corruptQuorumLog, truncateSegment, nil},
 	{"quorum log is torn", evidence.tornQuorumLog, truncateLog, nil},
 	{"quorum log has no invalid bytes", evidence.quorumLog, accept, nil},
@@ -122,18 +131,19 @@ var recoveryTable = [...]row{
 	// The later batch may have been acknowledged. A power failure can also cause this, but a false alarm loses nothing.
 	{"intact batch follows invalid bytes", evidence.resumes, salvageHole, evidence.upToNext},
 
-	// The disk lost the segment's end, and what the journal restored need not have been the last records. At least
-	// one offset counts as lost, which keeps the log incomplete after its earlier holes are restored.
+	// The disk lost the end of the segment, and the journal's replay has restored some batches there. More records may
+	// have followed them. At least one further offset counts as lost, which keeps the log incomplete after its earlier
+	// holes are restored.
 	{"replay bridged a lost end", evidence.endsAfterBridge, salvageHole, evidence.beyondLastKnown},
-	// A write that bypassed the journal was acknowledged. Replay has restored the batches before it, so the log may
-	// well reach the offset in .ottla_durable.
+	// A mark file shows that a write which bypassed the journal was acknowledged. The next row may miss its loss,
+	// because the batches that replay has restored can reach the offset in .ottla_durable.
 	{"log ends below its mark", evidence.endsBelowMark, salvageHole, evidence.upToLastKnown},
-	// The recorded extent never exceeds the log (invariant D10).
+	// .ottla_durable is lowered before a log is truncated (invariant D10 in doc.go), so the records were lost.
 	{"log ends below its recorded end", evidence.endsBelowDurable, salvageHole, evidence.upToLastKnown},
 	// A restart must not make an incomplete log complete.
 	{"log ends below a reported loss", evidence.endsBelowReported, salvageHole, evidence.upToLastKnown},
 
-	// A restore left the gap, and its placeholders show that nothing is missing on either side.
+	// A restore from a backup left the gap. The empty batches on both sides show that nothing is missing.
 	{"gap is a leap", evidence.gapIsLeap, accept, nil},
 	// The log rolled to keep relative offsets from overflowing.
 	{"gap is too wide for a segment", evidence.gapIsWide, accept, nil},
@@ -213,7 +223,8 @@ func (e evidence) throughLastBatch() model.Offset {
 	return e.end + e.wholeLast
 }
 
-// upToLastKnown prefers the recorded offsets to the header of an invalid batch, which may be corrupt itself.
+// upToLastKnown returns the highest offset that the log is known to have reached. It prefers the recorded offsets to
+// the header of an invalid batch, which may be corrupt itself.
 func (e evidence) upToLastKnown() model.Offset {
 	recorded := max(e.durable, e.marked, e.reported)
 	if recorded <= e.end && e.wholeBatchInvalid() {
@@ -226,6 +237,7 @@ func (e evidence) beyondLastKnown() model.Offset { return max(e.upToLastKnown(),
 
 // mayExtendBeyond reports whether the log may have had records after a hole that ends at the offset to.
 func (e evidence) mayExtendBeyond(to model.Offset) bool {
+	// The end is known after a clean shutdown, or if the hole is exactly the file's last, full-length batch.
 	endsWithTheFile := to == e.end+e.wholeLast
 	return e.at == logEnd && (e.bridged || (!e.exact && !endsWithTheFile))
 }

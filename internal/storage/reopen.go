@@ -10,10 +10,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// When a read, the scrub, retention or compaction finds corruption in an open log, it only records
-// the finding. The log's owner then calls Repair.Recover, which runs startup recovery on the affected
-// segments and replaces the Log with a new one, as a move to another log directory does
-// (futureswap.go).
+// This file repairs a log without a restart of the node. Say that a fetch finds a batch with a wrong CRC. It only
+// records the segment and notifies the broker (repair.go), which then calls Repair.Recover.
+//
+// Removing the batch affects the indexes, the leader epochs and the producer state, all of which startup recovery
+// already knows how to rebuild. Recover therefore closes the log and opens its directory again as a new Log, with the
+// reported segments marked for a scan. It runs as an operation in the log's append queue, so appends wait and then
+// continue in the new Log, as after a move to another log directory (futureswap.go).
 
 // Recover verifies and salvages the segments in which corruption was found. It closes the log and
 // opens a replacement with the options o and the same offsets, producers and leader epoch, which it
@@ -28,10 +31,11 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 	l := r.log
 	done := make(chan struct{})
 	err := l.doHere(func() error {
-		// A stalled log was closed by an earlier attempt, of which this is the retry.
+		// A closed log is acceptable if an earlier attempt closed it and then failed.
 		if err := l.usable(); err != nil && !(r.needsRetry && errors.Is(err, ErrClosed)) {
 			return err
 		}
+		// Check the free space while the log is still open, so that it keeps serving if there is too little.
 		if err := r.checkRewriteSpace(p); err != nil {
 			return err
 		}
@@ -47,7 +51,8 @@ func (r *Repair) reopen(o LogOptions, p *Patch, taken func(*Log)) error {
 				err = l.writeError(fmt.Errorf("recovering %s: %w", l.dir, err))
 			}
 			r.needsRetry = !errors.Is(err, ErrFailed)
-			// A failed patch may have rewritten any segment, and only a suspect log is recovered again.
+			// The broker calls Recover again only for a log with findings, so make sure that it has some. A failed
+			// patch may have rewritten any segment.
 			if p != nil {
 				r.findings.Store(&findings{all: true})
 			} else {
@@ -140,6 +145,7 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 		return nil, err
 	}
 
+	// Open the log as after a crash, but compare its files with the current state in memory instead of checkpoints.
 	o.Cleaned = f.cleanedPoint(l.tp)
 	o.TopicID = l.id
 	o.Clean = false
@@ -152,7 +158,9 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	l.retire()
 	l.mu.Lock()
 	l.gen++
-	if o.recorded.written > 0 { // a compaction withholds the size, but cannot swap segments while this runs
+	// Log.extent reports no size during a compaction. The size is stable here, because a compaction needs the log's
+	// writer to swap segments.
+	if o.recorded.written > 0 {
 		o.recorded.bytes = l.bytesWithin(o.recorded.start, o.recorded.sealed)
 	}
 	l.mu.Unlock()
@@ -177,7 +185,8 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 		return nil, err
 	}
 	_ = n.do(func(n *Log) error { // the new log is not yet visible to other goroutines
-		// The old producer state may lack the batches that a patch has restored, and x.all distrusts it.
+		// The old producer state lacks the batches that a patch has restored. With x.all, the fault may have left the
+		// state in memory wrong too.
 		keepProducers := p == nil && !x.all
 		n.inherit(l, keepProducers)
 		return nil
@@ -191,8 +200,8 @@ func (r *Repair) successor(o LogOptions, p *Patch) (*Log, error) {
 	return n, nil
 }
 
-// inherit copies the leader epoch and term from the log that l replaces. If producers is true it
-// also copies the producer state, which covers the lost batches.
+// inherit copies the current leader epoch and role from the log that l replaces. If producers is true, it also copies
+// the producer state. Unlike a state that is rebuilt from the files, the old state still knows the lost batches.
 func (l *Log) inherit(old *Log, producers bool) {
 	l.leader = old.leader
 	l.term = old.term

@@ -14,24 +14,28 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Repair is the part of a log that deals with corruption. It collects the findings of the log's operations and
-// of the scrub (scrub.go), recovers the open log (reopen.go), restores lost records or gives them up (patch.go,
-// Refill, AcceptLoss), and lists the losses that were accepted (skipped.go).
+// Repair is the part of a log that deals with corruption. Say that a fetch or the background scrub (scrub.go) finds a
+// wrong CRC in the batch with the offsets 100 to 109:
 //
-// The log's operations only report to it, with suspect and cancelRetry. The log's owner calls the exported methods.
-// They are safe for concurrent use, because they change the log only on its writer. A log that replaces another
-// has a new Repair.
+//  1. The operation calls suspect, which records the segment and notifies the broker. It repairs nothing itself.
+//  2. The broker calls Recover (reopen.go), which removes the batch and records its offsets as a hole, a range of lost
+//     offsets.
+//  3. The broker restores the records from another replica, either in place (patch.go) or by truncating the log and
+//     fetching the rest again (Refill). If no replica has them, an operator can give them up (AcceptLoss, skipped.go).
+//
+// The exported methods are safe for concurrent use, because they change the log only through its append queue. A Log
+// that replaces another Log has a new Repair.
 type Repair struct {
 	log *Log
 
-	// findings is nil unless corruption was found since the log was opened. Any goroutine may report a finding.
-	// Each replaces the value, so there is no lock.
+	// findings is nil unless corruption was found since the log was opened. Any goroutine may add a finding by
+	// atomically replacing the value, so there is no lock.
 	findings atomic.Pointer[findings]
 
 	// skips lists the losses that were accepted, here or on a leader. Only the log's writer changes it.
 	skips atomic.Pointer[[]Skip]
 
-	// refills counts the calls of Refill, each of which restarts a future replica.
+	// refills counts the calls of Refill. A copy to another log directory starts over when it changes (future.go).
 	refills atomic.Uint32
 
 	needsRetry  bool // Recover closed the log but did not finish, and must be retried; owned by the log's writer
@@ -41,8 +45,9 @@ type Repair struct {
 // Repair returns the part of the log that deals with corruption.
 func (l *Log) Repair() *Repair { return &l.repair }
 
-// load reads the skips and the lost offsets of a log that is being opened. names lists its files, and known
-// is as for loadSkips. unknown is true if the list of lost offsets is corrupt.
+// load reads the accepted losses and the lost offsets of a log that is being opened. names lists the log's files, and
+// known has the accepted losses of the Log that it replaces, if any. unknown is true if the list of lost offsets is
+// corrupt.
 func (r *Repair) load(names map[string]bool, known []Skip) (unknown bool, err error) {
 	if err := r.loadSkips(names, known); err != nil {
 		return false, err
@@ -68,7 +73,8 @@ type findings struct {
 	epochs   bool           // rebuild the leader epoch checkpoint
 }
 
-// adding returns the findings of x, which may be nil, and one in segment s, or in an unknown segment if s is nil.
+// adding returns a copy of x, which may be nil, with corruption in segment s added. If s is nil, the segment is
+// unknown, so all segments must be verified.
 func (x *findings) adding(s *segment, cause error) *findings {
 	next := *cmp.Or(x, &findings{})
 	next.all = next.all || s == nil
@@ -93,6 +99,7 @@ func (r *Repair) suspect(s *segment, cause error) error {
 	for !r.findings.CompareAndSwap(old, old.adding(s, cause)) {
 		old = r.findings.Load()
 	}
+	// Log only the first finding, because every fetch of the batch reports it again until the repair.
 	if old == nil {
 		l.disk.log.Error("corruption detected in an open log", "log", l.dir, "error", cause)
 	}
@@ -118,11 +125,12 @@ func (r *Repair) Quarantine() string {
 	return dir
 }
 
-// OldestPart returns the part of a hole that belongs to its first leader epoch. ok is false unless the
-// hole is known to span several epochs.
+// OldestPart returns the part of a hole that belongs to its first leader epoch. A lagging replica may be able to supply
+// that part although it lacks the later epochs. ok is false unless the hole is known to span several epochs.
 func (r *Repair) OldestPart(h Hole) (part Hole, ok bool) {
 	l := r.log
-	// The epochs within a hole come from the checkpoint, which is stale if it lacks the last one.
+	// Only the leader epoch checkpoint knows the epochs within a hole. It is out of date if it lacks the hole's last
+	// epoch.
 	if last, known := l.EpochOf(h.To - 1); !known || last != h.Epoch {
 		return Hole{}, false
 	}
@@ -167,9 +175,8 @@ func (r *Repair) AcceptLoss() error {
 	})
 }
 
-// Refill truncates a follower's log, at or below its first lost offset if it has any, so that it can fetch the
-// rest again from the leader of epoch e. The log counts as incomplete until Refilled marks it
-// complete.
+// Refill truncates a follower's log at the offset from, so that it can fetch the rest again from the leader of epoch e.
+// from must not be above the first lost offset. The log counts as incomplete until Refilled marks it complete.
 func (r *Repair) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 	l := r.log
 	return r.changeLoss(func(x Loss) (Loss, error) {

@@ -13,6 +13,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file rebuilds a log's producer state after a start or a truncation. Say that the node crashes after writing the
+// batch with sequence 7, but before responding. The producer sends the batch again, and only the producer state keeps
+// it from being written twice.
+//
+// Reading the whole log for that would be slow, so each segment roll and each clean shutdown writes a snapshot of the
+// state. Loading takes the newest usable snapshot and replays the batches after it. A corrupt snapshot is removed, and
+// an older snapshot is used instead. For the replay of the write-ahead journal, see journal_replay.go.
+
 // loadProducers rebuilds the producer state as of offset end from the newest snapshot at or below
 // end and the batches after that snapshot. It is called by the writer, or while the log is being
 // opened.
@@ -45,7 +53,7 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 		if at > end {
 			continue
 		}
-		// Once a snapshot is loaded, an older one is better only if the log still has the batches after it, and
+		// Once a snapshot is loaded, an older snapshot is better only if the log still has the batches after it, and
 		// they are few enough to replay.
 		if l.snapshot != model.NoOffset && (at < first || l.bytesFrom(at) > back) {
 			break
@@ -84,19 +92,20 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 	if err := l.replay(from, end); err != nil {
 		return fmt.Errorf("loading producer state: %w", err)
 	}
+	// Empty the undo list, so that no rollback can undo a replayed batch.
 	l.producers.Begin()
 	l.needsBackfill = l.snapshot != model.NoOffset
 	l.publishOpenTxns()
 	return nil
 }
 
-// backfillProducers scans the tail of the log for the batches before each producer's last one,
-// which snapshots omit. A producer retries such a batch if it had several in flight when all
-// replicas stopped. If the retry were rejected as out of order, the producer would write
-// duplicates. The scan runs at most once, and only when a retry needs it, because most logs never
-// see one.
+// backfillProducers scans the tail of the log for each producer's recent batches, of which a snapshot has only the
+// last. A producer retries an earlier batch if it had several in flight when all replicas stopped. If the retry were
+// rejected as out of order, the producer would write duplicates. Most logs never see such a retry, so the scan runs
+// only when a batch is out of sequence, and at most once for each load of the state.
 func (l *Log) backfillProducers() {
 	l.needsBackfill = false
+	// Find the segment in which the last backfillBytes of the log begin.
 	i := len(l.segments) - 1
 	left := int64(backfillBytes)
 	for ; i > 0 && l.segments[i].size < left; i-- {
@@ -214,9 +223,8 @@ func (l *Log) replaySegment(s *segment, from, end model.Offset) error {
 	return errors.Join(failed, err)
 }
 
-// dropTornSnapshots removes the unreadable producer snapshots above base, which may not have been
-// synced with the log (invariant D2). Otherwise a torn snapshot would go unnoticed until all newer
-// ones were removed.
+// dropTornSnapshots removes the unreadable producer snapshots above base, which a crash may have left half written
+// (invariant D2 in doc.go). Otherwise such a snapshot would go unnoticed until all newer snapshots were removed.
 func (ld *loader) dropTornSnapshots(all []model.Offset, base model.Offset) (left []model.Offset, err error) {
 	l := ld.log
 	for _, at := range all {
@@ -241,9 +249,8 @@ func (ld *loader) dropTornSnapshots(all []model.Offset, base model.Offset) (left
 	return left, nil
 }
 
-// dropStraySnapshots removes the producer snapshots that recovery will never use: those above the
-// log end offset, and those that are not at a segment's base offset, except the newest. It returns
-// the remaining offsets.
+// dropStraySnapshots removes the producer snapshots that recovery will never use, and returns the offsets of the rest.
+// Of the snapshots up to the log end offset, it keeps the newest, and each snapshot at a segment's base offset.
 func (l *Log) dropStraySnapshots(all []model.Offset, end model.Offset) (left []model.Offset, err error) {
 	newest := model.NoOffset
 	for _, at := range all {

@@ -12,14 +12,17 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// A log directory's ID is stored in meta.properties, together with the cluster ID. But new controllers exchange their
+// directory IDs to form a quorum before the cluster, and so that file, exists. A controller that crashed at this point
+// and came back with another ID would no longer be the voter that its peers know. This file therefore stores the ID in
+// a file of its own, until the directory is formatted (writeIdentity).
+
 // reservedFile holds, as one line of text, the directory.id reserved for a log directory. A
 // directory that contains only this file still counts as empty.
 const reservedFile = ".ottla-directory-id"
 
-// ReserveID returns the directory.id of a log directory, and can be called before the directory is
-// first opened. If there is no ID yet, it generates one with newID and stores it durably.
-// Controllers exchange their directory IDs to form a quorum before a cluster exists, and a crash
-// must not change an ID that was already sent.
+// ReserveID returns the directory.id of a log directory, and can be called before the directory is first opened. If
+// there is no ID yet, it generates an ID with newID and stores it durably.
 func ReserveID(fsys vfs.FS, path string, newID func() model.UUID) (model.UUID, error) {
 	m, err := format.PeekMeta(fsys, path)
 	if err == nil && m.DirectoryID != model.ZeroUUID {

@@ -15,14 +15,14 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// Retention has two phases. First the log start offset is advanced, by Expire (based on time and
-// size) or by RaiseStart (on request). Then Trim deletes the segments below the start offsets of
-// the logs in a log directory.
+// This file deletes old records, in two phases. First the log start offset is advanced, by Expire (retention.ms and
+// retention.bytes) or by RaiseStart (on request, as for DeleteRecords). That makes the records below it unreadable.
+// Then Trim deletes the segments below the start offsets of the logs in a log directory.
 //
-// Crash safety (invariant D8): the start offset is checkpointed before any segment below it is
-// deleted. A crash may restore some of the deleted segments, possibly with gaps, but their records
-// stay invisible. The checkpoint keeps the start offset until the deletions have been synced in the
-// partition directory (Log.dropping). Trim writes one checkpoint for all its logs.
+// Say that the segments 0 and 100 are deleted, and a power failure brings back only segment 0. Its records would
+// reappear, followed by a gap. The start offset, here 200, is therefore checkpointed before any segment is deleted, and
+// the checkpoint keeps it until the deletions have been synced (Log.dropping, invariant D8 in doc.go). One checkpoint
+// file covers all logs of the directory, so Trim writes it once for all its logs.
 
 // Cleanup is a log's retention and compaction policy. The zero value retains all records.
 type Cleanup struct {
@@ -116,6 +116,8 @@ func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
 	if err := l.usable(); err != nil {
 		return err
 	}
+
+	// The decision may read from the disk, so it is made outside the append queue, and checked again inside.
 	p, err := l.expired(c, now, high)
 	if err != nil || p.to == model.NoOffset {
 		return err
@@ -131,6 +133,7 @@ func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
 		if moved {
 			return nil // the segments changed; retry at the next retention check
 		}
+		// The active segment has expired too. It can be deleted only after a new segment has been started.
 		if p.to > base {
 			if l.EndOffset() != p.to { // records were appended to the active segment in the meantime
 				p.to = base
@@ -152,14 +155,14 @@ type plan struct {
 	to  model.Offset // the new start offset, or NoOffset for no change; the log end offset if the active segment expired
 }
 
-// expired computes the new log start offset without blocking the writer. It checks segments from
-// the oldest and stops at the first one that must be retained.
+// expired computes the new log start offset without blocking appends. It checks the segments from the oldest on, and
+// stops at the first segment that must be retained.
 func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error) {
 	l.mu.Lock()
 	first := l.findLocked(l.StartOffset())
 	p := plan{gen: l.gen, to: model.NoOffset}
 	views := make([]view, 0, 8)
-	excess := -c.RetentionBytes
+	excess := -c.RetentionBytes // becomes the number of bytes by which the log exceeds retention.bytes
 	for i := first; i < len(l.segments); i++ {
 		v := view{s: l.segments[i], size: l.segments[i].size, next: l.EndOffset()}
 		if i+1 < len(l.segments) {
@@ -170,15 +173,18 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 	}
 	l.mu.Unlock()
 	for i, v := range views {
-		// A lone placeholder stays, because it takes a reader across the leap before it.
+		// The active segment stays if it is empty or has only one empty batch. Such a batch follows a range of skipped
+		// offsets (leap.go), and a consumer needs it to advance past that range.
 		if v.next > high || i == len(views)-1 && v.size <= batch.HeaderSize {
 			break
 		}
+		// As in Kafka, deleting a segment must not take the log below retention.bytes.
 		large := c.RetentionBytes >= 0 && excess-v.size >= 0
 		old := false
 		if !large && c.RetentionMs >= 0 {
 			newest, err := l.newest(v.s)
 			old = now.UnixMilli()-newest > c.RetentionMs
+			// The timestamp comes from the time index, which has no checksum. Check the batches before deleting them.
 			if err == nil && old && v.size > 0 {
 				err = l.confirmAge(v)
 			}
@@ -222,6 +228,7 @@ func (l *Log) dropBelowStart() (gone int, err error) {
 		if err := l.usable(); err != nil {
 			return err
 		}
+		// .ottla_durable must stop counting the segments first, or recovery would report them as lost.
 		if err := l.lowerExtent(); err != nil {
 			return err
 		}
@@ -259,7 +266,7 @@ func (l *Log) syncDropped() error {
 	l.mu.Lock()
 	l.dropping--
 	l.mu.Unlock()
-	l.wantSync(false)
+	l.wantSync(false) // rewrites the leader epoch checkpoint, if epochs were removed
 	return nil
 }
 
@@ -304,6 +311,7 @@ func (f *LogDir) Trim(logs ...*Log) error {
 			return f.Failed()
 		}
 	}
+	// Go on even without space for the checkpoint. Otherwise a full disk would stay full.
 	full := f.SaveStarts()
 	if full != nil && !errors.Is(full, ErrFull) {
 		return full
@@ -319,7 +327,8 @@ func (f *LogDir) Trim(logs ...*Log) error {
 			dropped = append(dropped, l)
 		}
 	}
-	for _, l := range dropped { // sync after all deletions, so that only the first sync waits for the journal
+	// Sync after all deletions, so that only the first sync waits for a commit of the file system's journal.
+	for _, l := range dropped {
 		errs = errors.Join(errs, l.syncDropped())
 	}
 	if full == nil {

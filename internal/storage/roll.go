@@ -14,6 +14,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file rolls a log, that is, finishes its active segment and starts the next, and preallocates disk blocks for the
+// active segment. Retention and compaction work on whole inactive segments, so a log that never rolled could never
+// shrink. Rolls run on the log's writer, the goroutine that currently drains the append queue.
+//
+// The order of the steps matters. If a power failure kept the new segment 1000 but lost the unsynced offsets 990 to 999
+// of the old segment, the log would have a gap in its middle. See roll for how that is handled, and doc.go for the
+// invariants.
+
 const (
 	// minStep and maxStep bound how many bytes are preallocated ahead of the writer. The step
 	// doubles each time it is used up. Preallocation saves fdatasync from journaling block
@@ -28,6 +36,7 @@ func (l *Log) mustRoll(b batch.Batch, last model.Offset) bool {
 	s := l.active()
 	w := l.writer
 	size := s.size + w.bytes
+	// An empty segment takes any batch whose offsets an index entry can express, however large the batch is.
 	if size == 0 {
 		_, fits := s.relative(last)
 		return !fits
@@ -35,11 +44,15 @@ func (l *Log) mustRoll(b batch.Batch, last model.Offset) bool {
 	if _, fits := s.relative(last); !fits || size+int64(len(b)) > int64(l.cfg.SegmentBytes) {
 		return true
 	}
-	// Each staged batch adds at most one entry to each index.
+	// Roll if an index could outgrow segment.index.bytes. Each staged batch adds at most one entry to each index, and
+	// the time index needs space for the final entry that seal adds.
 	if s.index.entries(format.IndexEntrySize)+len(w.vecs) >= int(l.cfg.IndexBytes)/format.IndexEntrySize ||
 		s.times.entries(format.TimeEntrySize)+len(w.vecs) >= int(l.cfg.IndexBytes)/format.TimeEntrySize-1 {
 		return true
 	}
+
+	// As in Kafka, a segment's age is measured with the timestamps of its batches. The clock is used only if the first
+	// batch has no timestamp.
 	first := s.firstTime
 	if s.size == 0 {
 		first = batch.Batch(w.vecs[0]).MaxTimestamp()
@@ -65,9 +78,9 @@ func (l *Log) jitter(base model.Offset) int64 {
 // roll starts a new segment at the log end offset, or at base if the offsets from base to last
 // would overflow a relative offset. No batches may be staged. Crash safety:
 //
-//   - With flush.messages=1, the old segment is synced before the new file is created, because a
-//     lost tail would look like an offset gap. With other settings, recovery detects the gap and
-//     discards everything after it. It cannot do that before a leap, which therefore always syncs.
+//   - With flush.messages=1, the old segment is synced before the new file is created, because a lost tail would look
+//     like an offset gap. With other settings, recovery detects the gap (recovery_table.go). It cannot do that before a
+//     range of offsets that is skipped on purpose (leap.go), so such a roll always syncs.
 //   - The sync pool syncs the indexes, the producer snapshot and the directory. Until then the
 //     recovery point does not pass the old segment (invariant D2), and no record in the new segment
 //     counts as flushed before its directory entry is durable (invariant D1).
@@ -76,7 +89,8 @@ func (l *Log) roll(base, last model.Offset) error {
 	return l.startSegment(base, last)
 }
 
-// syncRolled requests the sync that a roll needs, if there has been one. It runs on the writer.
+// syncRolled requests a sync that includes the indexes and the producer snapshot, if the log has just rolled. It runs
+// on the writer.
 func (l *Log) syncRolled() (requested bool) {
 	if !l.justRolled {
 		return false
@@ -86,8 +100,8 @@ func (l *Log) syncRolled() (requested bool) {
 	return true
 }
 
-// startSegment is roll without syncRolled. An append calls that after its write, so that one sync job
-// covers both; otherwise its own job would wait for the syncs of the old segment's indexes.
+// startSegment is roll without syncRolled. An append calls syncRolled after its write, so that one sync job covers both
+// the roll and the write. Otherwise the append's own job would have to wait for the syncs of the old segment's indexes.
 func (l *Log) startSegment(base, last model.Offset) error {
 	old := l.active()
 	end := l.EndOffset()
@@ -97,11 +111,14 @@ func (l *Log) startSegment(base, last model.Offset) error {
 	if old.size == 0 && old.base == base {
 		return fmt.Errorf("%w: no segment can hold offsets %d to %d", ErrOffset, base, last)
 	}
-	if l.logDir != nil { // earlier appends with More must not wait for the syncs below
+	// Earlier appends with Append.More are still waiting in the write-ahead journal. Flush them now, so that they do
+	// not also wait for the syncs below.
+	if l.logDir != nil {
 		l.logDir.FlushJournal()
 	}
 	syncs := l.cfg.FlushMessages == 1 || IsLeap(end, base)
-	if syncs && old.size > 0 { // before seal, whose new files would add a sync of the directory
+	// Sync before seal. The files that seal creates would add a sync of the directory to this wait.
+	if syncs && old.size > 0 {
 		if err := l.release(old); err != nil {
 			return err
 		}
@@ -123,8 +140,9 @@ func (l *Log) startSegment(base, last model.Offset) error {
 	}
 	h.unpin()
 	l.mu.Lock()
-	// An empty segment has a base offset that is too low for the batch. The first one of a partition stays, because
-	// recovery takes a log that begins after its start offset for one that has lost a segment.
+	// If the old segment is empty, the roll happened because its base offset is too low for the batch, and the segment
+	// is dropped. A partition's first segment stays, however: if the log began after its start offset, recovery would
+	// report a missing segment.
 	drops := old.size == 0 && (len(l.segments) > 1 || l.logDir == nil)
 	if drops {
 		l.segments = l.segments[:len(l.segments)-1]
@@ -191,6 +209,7 @@ func (l *Log) takeSnapshot(end model.Offset) error {
 // reserveAhead preallocates disk blocks ahead of the writer.
 func (l *Log) reserveAhead(s *segment) {
 	w := l.writer
+	// Wait until less than half of the last step is left.
 	if w.allocated >= s.size+w.step/2 && w.step > 0 {
 		return
 	}
@@ -217,8 +236,9 @@ func (l *Log) reserveAhead(s *segment) {
 	w.allocated = from + step
 }
 
-// release frees the blocks beyond the end of the segment. Any write may leave some: XFS allocates
-// ahead of a growing file, and never frees those blocks once the file has been preallocated.
+// release frees the blocks beyond the end of the segment. Any write may leave such blocks, even without a call of
+// reserveAhead: XFS allocates ahead of a growing file, and never frees the extra blocks once the file has been
+// preallocated.
 func (l *Log) release(s *segment) error {
 	w := l.writer
 	if w == nil || !w.written {

@@ -8,19 +8,24 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Besides its records, the sync of a segment writes a page of the previous batch again, and up to three blocks of the
-// file system's journal: half as much again for a batch of 16 KB. On a disk that lacks bandwidth, logs therefore
-// sync in rounds. A round waits for the requests that producers have in flight, so that one sync covers several
-// batches of a log. It then starts the write-back of all its files before it waits for any, so that they share
-// their commits of the file system's journal.
+// This file groups the syncs of many logs into rounds, to save disk bandwidth. Rounds are used for the writes that
+// bypass the write-ahead journal because the disk is short of bandwidth (journal_limit.go).
+//
+// Besides the new records, the sync of a segment writes the last page of the previous batch again, and up to three
+// blocks of the file system's journal. For a batch of 16 KB, that adds about 50%. A round therefore waits a few
+// milliseconds for the requests that producers have in flight, so that each sync covers several batches of its log. It
+// then starts the write-back of all its files before it waits for any, so that they share their commits of the file
+// system's journal. A batch is still acknowledged only after its sync.
 
 const (
-	// A round begins when nothing has been written for a gap, or else after gatherGaps times that gap.
+	// A round begins when the writes have paused for a time between shortestGap and longestGap (see roundGap). If they
+	// never pause, it begins after gatherGaps times that time.
 	shortestGap = 3 * time.Millisecond
 	longestGap  = 8 * time.Millisecond
 	gatherGaps  = 6
 
-	// longestRound limits the wait for a round, because one log's sync may be waiting for its truncation.
+	// longestRound limits how long the next round waits for the current round. One log's sync may be blocked by a
+	// truncation, which must not hold up all other logs.
 	longestRound = 100 * time.Millisecond
 )
 
@@ -31,7 +36,7 @@ type rounds struct {
 	writes  int    // counts the calls of syncInRound
 	running bool
 
-	lastRound time.Duration // what the latest round's syncs took; the running goroutine owns it
+	lastRound time.Duration // duration of the latest round's syncs; owned by the running goroutine
 }
 
 // roundGap returns the pause in the writes that starts the next round.
@@ -50,7 +55,9 @@ func (l *Log) syncWrite() {
 		l.disk.syncInRound(l)
 		return
 	}
-	l.wantSync(scarce) // unsynced index files also stay open, on a busy log until the segment rolls
+	// If descriptors are scarce, sync the indexes too. An unsynced index file cannot be closed, and on a busy log it
+	// would stay open until the segment rolls.
+	l.wantSync(scarce)
 }
 
 // syncInRound adds a log to the next round.
@@ -127,8 +134,9 @@ func syncTogether(logs []*Log) {
 	ctx, cancel := context.WithTimeout(context.Background(), longestRound)
 	defer cancel()
 
-	// The last file's data reaches the disk after the others', so the commit that its sync causes has the sizes and
-	// extents of all. An earlier sync would commit them half done, and again later.
+	// Sync the last file first. Its data reaches the disk after the other files' data, so the file system commit that
+	// its sync causes includes the sizes and extents of all files. Syncing another file first would commit them half
+	// done, and again later.
 	last := len(logs) - 1
 	syncAll(ctx, logs[last:])
 	syncAll(ctx, logs[:last])

@@ -19,9 +19,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Salvage turns a corrupt log into a valid one with holes, which are ranges of lost offsets
-// (lost.go). It runs between two attempts to open the log, in an order that is safe to repeat after
-// a crash:
+// Salvage turns a corrupt log into a valid log without giving up any intact batch. Say that a bad sector destroys the
+// offsets 100 to 109 of 5000. Truncating at 100 would discard records of which this replica may have the only copy.
+// Salvage replaces just the invalid bytes with a placeholder, an empty batch with the same offsets. It records these
+// offsets as a hole (lost.go), which the broker can then restore from another replica.
+//
+// Salvage runs between two attempts to open the log (recovery.go), in an order that is safe to repeat after a crash:
 //
 //  1. Scan the segments for invalid bytes and missing offsets.
 //  2. Copy the invalid bytes to the quarantine directory, with a report.
@@ -53,6 +56,7 @@ type salvager struct {
 // salvage runs the four steps.
 func salvage(l *Log, q *recoveryCheck) error {
 	sv := salvager{log: l, check: q, last: lastIntact{epoch: model.NoEpoch}}
+	// Whole segments may be missing before the first segment that exists.
 	head := q.atLogStart(l)
 	if v := decide(head); v.action == salvageHole {
 		sv.faults = append(sv.faults, logFault{
@@ -67,7 +71,9 @@ func salvage(l *Log, q *recoveryCheck) error {
 		if !q.walks(s) {
 			continue
 		}
-		if decide(q.atSegmentStart(l, i, sv.last.end)).action == quarantineSegment { // the next attempt surveys the rest
+		// A segment that overlaps durable records is removed as a whole. That changes the list of segments, so the rest
+		// is left to the next attempt.
+		if decide(q.atSegmentStart(l, i, sv.last.end)).action == quarantineSegment {
 			if err := sv.quarantine(logFault{s: s, size: s.size, cause: errOverlap}); err != nil {
 				return err
 			}
@@ -84,6 +90,7 @@ func salvage(l *Log, q *recoveryCheck) error {
 	if err := sv.recordFaults(); err != nil {
 		return err
 	}
+	// Rewrite each segment once, with all its faults.
 	for faults := sv.faults; len(faults) > 0; {
 		n := 1
 		for n < len(faults) && faults[n].s == faults[0].s {
@@ -156,6 +163,7 @@ func (sv *salvager) findFaults(i int) (faults []logFault, err error) {
 			sv.last = lastIntact{r.To, r.Batch.LeaderEpoch()}
 			continue
 		}
+		// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be removed (adopt.go).
 		if err := oldMessage(h.f, r.Pos, size); err != nil {
 			return nil, err
 		}
@@ -164,15 +172,18 @@ func (sv *salvager) findFaults(i int) (faults []logFault, err error) {
 		if err != nil {
 			return nil, err
 		}
-		bridged = bridged || e.bridged // a gap anywhere in the segment puts its end in doubt
-		// Replay does not notice garbage before its entries, and a log with a mark has writes that it cannot restore.
-		// Damage that starts after all that is known to be synced is not such garbage: a power failure explains it.
+		// If the write-ahead journal's replay wrote after missing bytes anywhere in this segment, the segment may have
+		// been longer than it is (journal_gap.go).
+		bridged = bridged || e.bridged
+		// The same holds if the disk returned garbage instead of zeros, which replay does not notice, and a mark shows
+		// that the log had writes outside the journal (journal_mark.go). Damage that starts after all records known to
+		// be synced does not count, because a power failure explains it.
 		damagesSynced := len(faults) > 0 && faults[0].hole.From < max(q.marked, q.Durable)
 		garbageAroundEntries := q.marked > 0 && damagesSynced && e.invalid
 		e.bridged = bridged || garbageAroundEntries
 
 		atEnd = e.at != midSegment
-		if found := decide(e); found.action == salvageHole { // recovery truncates a torn tail
+		if found := decide(e); found.action == salvageHole { // a torn tail is left to the next attempt, which truncates it
 			f := logFault{s: s, pos: r.Pos, size: r.Size, before: sv.last.epoch, trailing: atEnd, cause: causeOf(r, e)}
 			f.hole = Hole{r.From, found.to, q.holeEpoch(found, v.Header())}
 			faults = append(faults, f)
@@ -258,9 +269,11 @@ func (sv *salvager) quarantine(f logFault) error {
 		return err
 	}
 	now := l.disk.now()
+	// The time in the name keeps a later fault at the same position from overwriting these files.
 	name := filepath.Join(
 		dir, fmt.Sprintf("%d-%s", now.UnixMilli(), format.SegmentName(base, fmt.Sprintf("-%d", f.pos))),
 	)
+	// Missing offsets have no bytes to save, and get only the report.
 	if f.size > 0 {
 		src, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
 		if err != nil {
@@ -316,6 +329,8 @@ func (sv *salvager) rewrite(faults []logFault) error {
 		aborted, _ = format.ParseTxns(text) // if the transaction index is missing or corrupt, lost abort markers cannot be restored
 	}
 
+	// Copy the valid bytes, with placeholders for each fault between them. A fault at the end gets its placeholders in
+	// new segments below.
 	if s != nil && slices.ContainsFunc(faults, func(f logFault) bool { return f.size > 0 }) {
 		err := rewriteSegment(l.disk.fs, l.dir, s.base, func(w io.Writer, src vfs.File) error {
 			pos := int64(0)
@@ -337,8 +352,8 @@ func (sv *salvager) rewrite(faults []logFault) error {
 	}
 
 	if s != nil {
-		// A new segment may put this one below the recovery point, although its indexes may be torn.
-		// Without an offset index it is scanned even after another crash.
+		// Adding a segment after s may put s below the recovery point, although its indexes may be half written.
+		// Without an offset index, s is scanned even after another crash.
 		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
 			return err
 		}
@@ -352,7 +367,9 @@ func (sv *salvager) rewrite(faults []logFault) error {
 		if err := rewriteSegment(l.disk.fs, l.dir, last.hole.From, fill); err != nil {
 			return err
 		}
-		if lastBase := end - math.MaxInt32; IsLeap(last.hole.To, lastBase) { // it may need thousands of segments
+		// A very wide hole would need thousands of segments. Cover only its two ends, and leave a gap between them
+		// (leap.go).
+		if lastBase := end - math.MaxInt32; IsLeap(last.hole.To, lastBase) {
 			last.hole.To = lastBase
 		}
 	}
@@ -374,6 +391,7 @@ func (q *recoveryCheck) fill(w io.Writer, f logFault, aborted []format.AbortedTx
 			to = min(to, q.Epochs[i].Start)
 		}
 
+		// End the placeholder before the next lost abort marker, or write that marker if it is due here.
 		i := slices.IndexFunc(aborted, func(t format.AbortedTxn) bool { return t.Last >= from })
 		if i >= 0 && aborted[i].Last > from {
 			to = min(to, aborted[i].Last)
@@ -400,8 +418,8 @@ func abortMarker(id int64, at model.Offset, epoch model.Epoch) batch.Batch {
 	return b
 }
 
-// Placeholder returns a batch without records that spans the offsets in [from, to), like
-// those that compaction leaves. Consumers skip it and followers replicate it.
+// Placeholder returns a batch without records that spans the offsets in [from, to), like the empty batches that
+// compaction leaves. Consumers skip it and followers replicate it.
 func Placeholder(from, to model.Offset, epoch model.Epoch) batch.Batch {
 	const (
 		lengthAt     = 8

@@ -6,8 +6,13 @@ import (
 	"time"
 )
 
-// scheduler runs delayed tasks: unlinking files, closing idle files and flush.ms syncs. It has one
-// goroutine while tasks are pending and none otherwise. Slow tasks run on their own goroutines.
+// scheduler runs the delayed tasks of a log directory, such as unlinking files, closing idle files and flush.ms syncs.
+// Unlike separate timers, it lets the directory control all pending tasks at once. When the disk is full, unlinkNow
+// removes deleted segments without waiting for file.delete.delay.ms. At shutdown, stop guarantees that no task touches
+// the directory afterwards.
+//
+// The scheduler has one goroutine while tasks are pending, and none otherwise. That goroutine runs the tasks one after
+// another, so a slow task must use afterAsync, or it would delay a flush.ms sync.
 type scheduler struct {
 	unlinking chan struct{} // semaphore that limits the concurrent tasks that unlink files
 	stopping  chan struct{} // closed by stop
@@ -27,6 +32,7 @@ type task struct {
 	unlinks bool // the task removes deleted files, and may run early
 }
 
+// taskHeap implements heap.Interface, with the earliest task first.
 type taskHeap []task
 
 func (h taskHeap) Len() int           { return len(h) }
@@ -52,6 +58,7 @@ func (k *scheduler) add(t task) {
 		return
 	}
 	heap.Push(&k.tasks, t)
+	// The new task may be due before the task for which the goroutine is waiting.
 	if k.running {
 		k.wakeLocked()
 		return
@@ -78,8 +85,8 @@ func (k *scheduler) unlinkAfter(d time.Duration, do func()) {
 	k.add(task{at: time.Now().Add(d), do: k.async(limited), unlinks: true})
 }
 
-// start calls do on a new goroutine, for which stop waits, unless the scheduler has been stopped. Unlike a task that
-// is due, it is not delayed by other tasks.
+// start calls do on a new goroutine at once, so no other task can delay it. stop waits for that goroutine. After stop,
+// start does nothing.
 func (k *scheduler) start(do func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -146,7 +153,7 @@ func (k *scheduler) run() {
 		wait := time.Until(k.tasks[0].at)
 		if wait <= 0 {
 			t := heap.Pop(&k.tasks).(task)
-			k.mu.Unlock()
+			k.mu.Unlock() // the task may schedule further tasks
 			t.do()
 			continue
 		}
@@ -165,7 +172,7 @@ func (k *scheduler) isStopped() bool {
 	return k.stopped
 }
 
-// stop discards the pending tasks and waits for the running ones.
+// stop discards the pending tasks and waits for the running tasks.
 func (k *scheduler) stop() {
 	k.mu.Lock()
 	if !k.stopped {

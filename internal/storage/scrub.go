@@ -16,6 +16,16 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file finds corruption in an open log. Recovery scans only the newest segments, and fetches send files without
+// looking at them. A bit that flips in a month-old segment could thus go unnoticed until the other replicas have failed
+// too. There are three checks:
+//
+//   - Repair.Scrub reads every batch and index in the background, at a limited rate.
+//   - Log.VerifyChunk checks the batches of one read, such as a fetch of old records.
+//   - Log.confirmAge checks a segment's newest timestamp before retention deletes it.
+//
+// None of them changes a file. A finding is reported to the log's Repair, and the broker then calls Repair.Recover.
+
 const (
 	// scrubWindow is the number of bytes that Scrub reads at a time.
 	scrubWindow = 256 << 10
@@ -31,6 +41,7 @@ const (
 func (r *Repair) Scrub(ctx context.Context, pace *Throttle) error {
 	l := r.log
 	var found error
+	// Advance by offset instead of by index, because retention and compaction change the segments during a pass.
 	for at := l.StartOffset(); l.usable() == nil; {
 		l.mu.Lock()
 		gen := l.gen
@@ -40,6 +51,7 @@ func (r *Repair) Scrub(ctx context.Context, pace *Throttle) error {
 		if !ok {
 			continue
 		}
+		// Go on after corruption, so that the log's other corrupt segments are found too.
 		if err := (segmentScrub{log: l, view: v, pace: pace}).run(ctx); errors.Is(err, ErrCorrupt) {
 			found = err
 		} else if err != nil && !errors.Is(err, errMoved) {
@@ -73,8 +85,7 @@ type segmentScrub struct {
 	pace *Throttle // nil = unthrottled
 }
 
-// run reports corruption only if the segment still belongs to the log and also fails a second
-// verification, which runs after the writer's current operation.
+// run verifies the segment, and reports it to the log's Repair if it is corrupt.
 func (s segmentScrub) run(ctx context.Context) error {
 	l := s.log
 	v := s.view
@@ -83,6 +94,8 @@ func (s segmentScrub) run(ctx context.Context) error {
 		if err = s.verify(ctx); !corruptOrMissing(err) && !errors.Is(err, errEpochs) {
 			return err
 		}
+		// A truncation or a segment swap in progress can make an intact segment look corrupt. Wait for the writer's
+		// current operation. Report the segment only if the log is unchanged and a second verification fails too.
 		if err := l.doHere(l.usable); err != nil {
 			return err
 		}
@@ -93,8 +106,8 @@ func (s segmentScrub) run(ctx context.Context) error {
 	return l.repair.suspect(v.s, fmt.Errorf("segment %d: %w", v.s.base, err))
 }
 
-// confirm returns the error for a segment whose file could not be opened or verified because of cause. If the
-// segment is corrupt, it is recorded for repair.
+// confirm is for a caller whose own read of the segment has failed with cause. It verifies the segment again, which
+// records any corruption for repair, and returns the error to report.
 func (s segmentScrub) confirm(ctx context.Context, cause error) error {
 	if err := s.run(ctx); err != nil {
 		return err
@@ -132,11 +145,13 @@ func (s segmentScrub) verifyFile(ctx context.Context, f vfs.File, visit func(bat
 		counts:  [...]int32{v.s.index.count, v.s.times.count, v.s.txns.count},
 	}
 	l.mu.Unlock()
+	// The active segment may have grown since the view was taken, but a closed segment has an exact size.
 	if size, err := f.Size(); err != nil {
 		return err
 	} else if size < v.size || closed && size > v.size {
 		return fmt.Errorf("%w: the file has %d bytes, expected %d", format.ErrCorrupt, size, v.size)
 	}
+	// The transaction index can be compared with the batches only if none were compacted away or lost.
 	if err := c.load(l, want.Dense && l.loss.Load() == nil); err != nil {
 		return err
 	}
@@ -145,6 +160,7 @@ func (s segmentScrub) verifyFile(ctx context.Context, f vfs.File, visit func(bat
 	r.want = want
 	r.start(f, v, 0, scrubWindow)
 	epochs := epochCheck{epochs: want.Epochs, from: l.StartOffset(), to: v.next}
+	// paid is the position up to which the throttle has been charged.
 	for paid := int64(0); r.Pos() < v.size; {
 		pos := r.Pos()
 		b, err := r.Next()
@@ -182,6 +198,7 @@ type indexCheck struct {
 	open map[int64]model.Offset
 }
 
+// load reads the segment's index files. txns enables the check of the transaction index against the batches.
 func (c *indexCheck) load(l *Log, txns bool) error {
 	var files [3][]byte
 	for i, x := range [...]struct {
@@ -203,7 +220,7 @@ func (c *indexCheck) load(l *Log, txns bool) error {
 		if int(c.counts[i]) > n {
 			return fmt.Errorf("%w: %s has %d entries, expected %d", format.ErrCorrupt, x.suffix, n, c.counts[i])
 		} else if c.counts[i] > 0 {
-			n = int(c.counts[i])
+			n = int(c.counts[i]) // ignore the entries that were appended since the counts were taken
 		}
 		files[i] = text[:n*x.size]
 	}
@@ -221,6 +238,7 @@ func (c *indexCheck) load(l *Log, txns bool) error {
 // take verifies the index entries that refer to the batch at pos.
 func (c *indexCheck) take(l *Log, b batch.Batch, pos int64) error {
 	c.maxTime = max(c.maxTime, b.MaxTimestamp())
+	// An offset index entry must point to the start of a batch, and that batch must not start after its offset.
 	for ; len(c.index) > 0 && format.IndexPos(c.index) <= pos; c.index = c.index[format.IndexEntrySize:] {
 		at := c.base + model.Offset(format.IndexOffset(c.index))
 		if format.IndexPos(c.index) != pos || at < b.BaseOffset() {
@@ -228,6 +246,7 @@ func (c *indexCheck) take(l *Log, b batch.Batch, pos int64) error {
 				format.ErrCorrupt, at, format.IndexPos(c.index))
 		}
 	}
+	// A time index entry must have the largest timestamp so far.
 	for ; len(c.times) > 0 &&
 		c.base+model.Offset(format.TimeOffset(c.times)) <= b.LastOffset(); c.times = c.times[format.TimeEntrySize:] {
 		if c.lastTime = format.TimeOf(c.times); c.lastTime != c.maxTime {
@@ -246,6 +265,9 @@ func (c *indexCheck) take(l *Log, b batch.Batch, pos int64) error {
 		}
 		return nil
 	}
+
+	// This batch is a marker. An index entry must match an abort marker, and an aborted transaction with data in this
+	// segment must have an entry. The entry's first offset may be in an earlier segment.
 	delete(c.open, id)
 	kind, _, ok := l.marker(b)
 	aborts := ok && kind == batch.Abort
@@ -338,6 +360,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	r := l.disk.newReadCheck()
 	defer l.disk.readChecks.Put(r)
 	l.mu.Lock()
+	// Copy the epochs into the pooled slice, so that they can be used without the lock and without an allocation.
 	own := r.want.Epochs[:0]
 	r.want = l.expectLocked()
 	r.want.Epochs = append(own, r.want.Epochs...)
@@ -350,6 +373,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 		return l.usable() // the segments have changed since the read, perhaps to repair these batches
 	}
 	r.start(c.h.f, v, c.off, int(min(c.n+batch.HeaderSize, scrubWindow)))
+	// The read has skipped offsets, so the batch that should have been returned may be the corrupt batch.
 	if first := r.Header(); first != nil && first.BaseOffset() > from {
 		if err := l.verifySkipped(r, c.gen, from); err != nil {
 			return err
@@ -376,6 +400,7 @@ func (l *Log) VerifyChunk(c *Chunk, from model.Offset) error {
 	// a corrupt base offset.
 	err := segmentScrub{log: l, view: v}.run(context.Background())
 	l.mu.Lock()
+	// Remember a good result, or every fetch with a gap would scan the whole segment again.
 	v.s.gaps = err == nil
 	l.mu.Unlock()
 	if errors.Is(err, ErrCorrupt) {
@@ -406,6 +431,7 @@ func (l *Log) confirmAge(v view) error {
 		found = max(found, b.MaxTimestamp())
 		return true
 	})
+	// Get the timestamp again, because the active segment's largest timestamp can change during the scan.
 	if now, _, _ := l.times(v.s); err == nil && found > max(newest, now) {
 		err = fmt.Errorf("%w: the time index ends with timestamp %d, the segment has %d",
 			format.ErrCorrupt, newest, found)

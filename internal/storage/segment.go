@@ -8,6 +8,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// A log is a series of segments, so that old records can be deleted by removing whole files. The segment with the base
+// offset 100 consists of 00000000000000000100.log and up to three index files with the same number.
+//
+// This file defines a segment's state in memory. A node may have hundreds of thousands of segments, so that state is
+// loaded lazily: files are opened on use through the descriptor cache (file.go), and the index sizes and timestamps are
+// unknown until they are first needed. The log's writer, mentioned below, is the goroutine that currently drains the
+// append queue.
+
 // noTime is the largest timestamp of a segment without records.
 const noTime = -1
 
@@ -16,14 +24,15 @@ const noTime = -1
 type segment struct {
 	base model.Offset // INV: every offset in it is >= base and < the next segment's base
 
-	// size is the total size of the published batches. The file may be larger while a write is in
-	// progress. synced is how many of these bytes are durable.
+	// size is the total size of the batches that readers may see. The file may be larger while a write is in progress.
+	// synced is how many of these bytes are durable.
 	size, synced int64
 
 	// file can be loaded and pinned without holding Log.mu.
 	file atomic.Pointer[handle]
 
-	// dirty pins the file's handle while synced < size (invariant D5).
+	// dirty keeps the file open while synced < size. A descriptor that was opened later might not report a failure to
+	// write the data back (invariant D5 in doc.go).
 	dirty *handle
 
 	// writing means that the file contains a write that size does not include yet. A sync that
@@ -57,6 +66,7 @@ type segment struct {
 	created int64
 }
 
+// newSegment returns a segment whose index entries have not been counted yet. now is in Unix milliseconds.
 func newSegment(base model.Offset, now int64) *segment {
 	return &segment{
 		base: base, maxTime: noTime, firstTime: noTime, lastTime: noTime, maxOffset: base, created: now,

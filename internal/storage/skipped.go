@@ -11,15 +11,21 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Skip is a range of offsets, [From, To), whose records a replica has given up. The placeholder batches
-// there have the leader epochs of those records, so epochs cannot show that another replica differs.
-// Replicas compare their lists of skips instead.
+// This file records the losses that an operator has accepted, so that replicas do not silently differ afterwards.
+//
+// Say that the leader loses the offsets 100 to 109 to corruption while a follower is down, and the operator accepts the
+// loss. The leader now has an empty batch there, and the follower returns with the original records. Kafka's check for
+// diverging logs sees no difference, because the empty batch has the leader epoch of the lost records. Each replica
+// therefore lists such ranges, called skips, in the file ottla-skipped-offsets. A follower compares its list with the
+// leader's list, and fetches the log again from the first difference.
+
+// Skip is a range of offsets, [From, To), whose records a replica has given up.
 type Skip struct {
 	From model.Offset `json:"from"`
 	To   model.Offset `json:"to"`
 
-	// Node gave up the records while the partition had the leader epoch Epoch. They tell apart two
-	// losses of the same offsets.
+	// Node is the node that gave up the records, and Epoch was the partition's leader epoch at that time. These fields
+	// distinguish two losses of the same offsets.
 	Node  model.NodeID `json:"node"`
 	Epoch model.Epoch  `json:"epoch"`
 }
@@ -48,8 +54,8 @@ func (r *Repair) Skips() []Skip {
 	return nil
 }
 
-// AddSkip durably adds a skip. It must precede the change that it describes, which a crash could
-// otherwise hide.
+// AddSkip durably adds a skip. Call it before giving up the records. In the other order, a crash in between would leave
+// a changed log without a skip that shows it.
 func (r *Repair) AddSkip(s Skip) error {
 	return r.log.doHere(func() error {
 		if slices.Contains(r.Skips(), s) {
@@ -59,8 +65,8 @@ func (r *Repair) AddSkip(s Skip) error {
 	})
 }
 
-// AdoptSkips durably replaces a follower's skips with those of the leader of epoch e. The log must have
-// been truncated at their FirstDifference.
+// AdoptSkips durably replaces a follower's skips with the list from the leader of epoch e. The log must already have
+// been truncated at the FirstDifference of the two lists.
 func (r *Repair) AdoptSkips(e model.Epoch, skips []Skip) error {
 	return r.log.doHere(func() error {
 		if e < r.log.term {
@@ -70,7 +76,7 @@ func (r *Repair) AdoptSkips(e model.Epoch, skips []Skip) error {
 	})
 }
 
-// replaceSkips runs on the writer of an open log.
+// replaceSkips saves a new list for an open log. It runs on the log's writer.
 func (r *Repair) replaceSkips(skips []Skip) error {
 	if err := r.log.usable(); err != nil {
 		return err
@@ -103,8 +109,8 @@ func (r *Repair) saveSkips(skips []Skip) error {
 	return nil
 }
 
-// loadSkips reads the skips of a log that is being opened. known has those of the log that it
-// replaces, if any, which outlive the loss of their file.
+// loadSkips reads the skips of a log that is being opened. If a repair is reopening the log, known is the list that the
+// log had in memory. That list is then written instead, because the file may have been lost.
 func (r *Repair) loadSkips(names map[string]bool, known []Skip) error {
 	l := r.log
 	if len(known) > 0 || !names[format.SkippedName] {
@@ -115,6 +121,7 @@ func (r *Repair) loadSkips(names map[string]bool, known []Skip) error {
 		l.disk.corruptions.Inc()
 		l.disk.log.Error("corrupt list of skipped offsets; followers that may differ will copy the leader's log again",
 			"log", l.dir, "error", err)
+		// Any range may have been in the list, so use one skip that covers all offsets.
 		return r.saveSkips([]Skip{{To: noLimit, Node: model.NoNode, Epoch: model.NoEpoch}})
 	}
 	r.skips.Store(&skips)

@@ -6,6 +6,14 @@ import (
 	"time"
 )
 
+// This file keeps producers from filling a disk completely. On a disk without any free space, the node could write
+// neither checkpoints nor metadata, and consumers could not commit offsets. Appends therefore fail with the retriable
+// ErrFull once only the reserve (ottla.log.dir.reserve.bytes) is left.
+//
+// Asking the file system before every append would add a system call to each. Instead, one check grants a budget of up
+// to 64 MiB, which appends count down atomically. Once the disk is full, a timer checks every second whether space has
+// been freed.
+
 const (
 	// spaceRecheck is the interval at which a full disk is checked for free space.
 	spaceRecheck = time.Second
@@ -27,7 +35,8 @@ type diskSpace struct {
 	needed  atomic.Int64 // size of the last write that did not fit; 0 if the file system rejected it
 	probing atomic.Bool  // probe is using its file
 
-	// reclaim, if not nil, frees space at the expense of deleted topics, and reports whether it may have.
+	// reclaim, if not nil, erases logs that are kept for undeleting a topic (trash_space.go). It reports whether space
+	// may have been freed.
 	reclaim func() bool
 }
 
@@ -38,9 +47,8 @@ func (s *Syncer) Full() bool { return s.full.Load() }
 // reserveOf returns the reserve of a disk, capped so that a small disk remains writable.
 func (s *Syncer) reserveOf(total int64) int64 { return min(s.reserve, total/2) }
 
-// admit charges a write of n bytes against the free disk space, or returns ErrFull. Writes that
-// consumers depend on (useReserve) may use half of the disk reserve. The other half is kept for
-// metadata.
+// admit charges a write of n bytes against the free disk space, or returns ErrFull. With useReserve, which is for
+// writes that consumers depend on, the write may use half of the disk reserve. The other half is kept for metadata.
 func (s *Syncer) admit(n int64, useReserve bool) error {
 	if s.space.Add(-n) >= 0 {
 		return nil
@@ -82,8 +90,8 @@ func (s *Syncer) mayReserve(n int64) bool {
 	return err == nil && usable-s.reserve >= maxReserved
 }
 
-// reservedShare returns the part of maxReserved that one log may preallocate, so that the first logs to be written
-// leave some to the others.
+// reservedShare returns how many bytes a single log may preallocate. maxReserved is divided among the active logs, so
+// that the first logs to be written do not take all of it.
 func (s *Syncer) reservedShare() int64 {
 	s.logsMu.Lock()
 	defer s.logsMu.Unlock()
@@ -94,14 +102,14 @@ func (s *Syncer) reservedShare() int64 {
 func (s *Syncer) markFull(n int64) {
 	s.space.Store(0)
 	s.needed.Store(n)
-	if s.full.Swap(true) {
+	if s.full.Swap(true) { // a check is already scheduled
 		return
 	}
 	s.scheduleRecheck()
 }
 
-// scheduleRecheck schedules recheckSpace. Until then it frees the space of deleted segments and
-// logs, which would otherwise stay on the disk for file.delete.delay.ms.
+// scheduleRecheck schedules recheckSpace. It also starts the removal of deleted segments and logs, which would
+// otherwise stay on the disk for file.delete.delay.ms.
 func (s *Syncer) scheduleRecheck() {
 	s.scheduler.unlinkNow()
 	s.scheduler.afterAsync(spaceRecheck, s.recheckSpace)
@@ -128,6 +136,7 @@ func (s *Syncer) hasSpace() bool {
 	if total > 0 && usable-s.reserveOf(total) < needed+margin {
 		return false
 	}
-	// The free space does not show an exhausted quota or a lack of inodes.
+	// If the file system itself rejected the write, try a real write: the free space does not show an exhausted quota
+	// or a lack of inodes.
 	return needed > 0 || !isNoSpace(s.probe())
 }

@@ -10,6 +10,15 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file reports the two states in which a log directory cannot take writes although it has not failed: stalled and
+// full.
+//
+// A detached network volume may return no error at all: its system calls just hang. The broker would keep sending
+// heartbeats and stay the leader of partitions that it cannot write. The directory's I/O therefore goes through a
+// vfs.Watch, which notices when no operation completes. Before it reports a stall, the Watch has a small file written,
+// which tells a hung disk from a single slow operation. The broker and the node poll Stalled. Unlike a failure, a stall
+// ends when the disk responds again.
+
 // Stalled returns how long the directory's I/O has made no progress, once that exceeds
 // LogDirConfig.StallTimeout, and otherwise 0. It never blocks.
 func (f *LogDir) Stalled() time.Duration { return f.watch.Stalled() }
@@ -21,7 +30,7 @@ func (f *LogDir) Probe() { f.watch.Probe() }
 // Full reports whether the directory is rejecting writes for lack of disk space; see Syncer.Full.
 func (f *LogDir) Full() bool { return f.disk.Full() }
 
-// InReserve reports whether results of Space leave nothing beyond the reserve, so that appends are
+// InReserve takes the results of Space, and reports whether only the disk's reserve is still free, so that appends are
 // about to be rejected.
 func (f *LogDir) InReserve(total, usable int64) bool {
 	return total > 0 && usable <= f.disk.reserveOf(total)
@@ -42,7 +51,7 @@ func (f *LogDir) newWatch(c LogDirConfig) *vfs.Watch {
 			if c.Probing != nil {
 				c.Probing()
 			}
-			_ = f.disk.probe() // the Watch needs only to see it complete
+			_ = f.disk.probe() // even an error shows the Watch that the disk responds
 		},
 		Changed: func(stalled bool) {
 			if !stalled {

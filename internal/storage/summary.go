@@ -13,10 +13,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Opening a log reads half a dozen small files, which dominates the start of a node with tens of
-// thousands of partitions. At a clean shutdown, a log directory with many logs therefore saves what
-// those files say in one summary (docs/formats/ottla.md). The next start builds each log from it, and
-// opens the log's files only on first use.
+// Opening a log reads half a dozen small files, which dominates the start of a node with tens of thousands of
+// partitions. At a clean shutdown, a log directory with many logs therefore saves each log's offsets, segments, leader
+// epochs and producer state in a single file, the summary (.ottla_summary in docs/formats/ottla.md). The next start
+// builds each log from the summary, and opens the log's files only on first use.
 //
 // The summary is a cache. Startup still checks that every segment exists and has its recorded size,
 // so it knows whether each replica is complete. A log whose directory or segments have changed, or
@@ -43,8 +43,8 @@ type logSummary struct {
 	producers  []format.ProducerEntry
 }
 
-// stampOf returns the sum of the modification times of a log's directory and segments. ok is false if
-// a segment is missing or has another size.
+// stampOf returns the sum of the modification times of a log's directory and segments. The sum changes if a file is
+// added or removed, or a segment is written. ok is false if a segment is missing or has another size.
 func stampOf(fsys vfs.FS, dir string, segments []*segment) (stamp int64, ok bool) {
 	info, err := fsys.Stat(dir)
 	if err != nil {
@@ -61,8 +61,9 @@ func stampOf(fsys vfs.FS, dir string, segments []*segment) (stamp int64, ok bool
 	return stamp, true
 }
 
-// prepareSummary does for a closed log what opening it would: it removes the obsolete producer snapshots. It
-// returns the directory's file names, or nil if opening the log has more to do.
+// prepareSummary removes a closed log's obsolete producer snapshots, which a start from the summary would not do. It
+// returns the sorted names of the log's files. It returns nil if there are unexpected or missing files, which only a
+// regular open can deal with.
 func (l *Log) prepareSummary() []string {
 	names, err := vfs.Names(l.disk.fs, l.dir)
 	if err != nil {
@@ -109,11 +110,14 @@ func (l *Log) summarize() []byte {
 	end := l.EndOffset()
 	active := l.active()
 	damaged := l.repair.Suspect() || l.Loss() != nil || len(l.repair.Skips()) > 0
+	// A summary must give the same result as the log's files, so everything in memory must have been written out. The
+	// last condition excludes the unfinished copy of a move between log directories.
 	if !l.sync.sealed || l.sync.epochs || l.sync.trimmed ||
 		damaged || l.noProducers || !active.known ||
 		end > 0 && l.snapshot != end || filepath.Base(l.dir) != l.tp.String() {
 		return nil
 	}
+	// Removing snapshots changes the directory's modification time, so it must precede the stamp.
 	names := l.prepareSummary()
 	stamp, ok := stampOf(l.disk.fs, l.dir, l.segments)
 	if names == nil || !ok {
@@ -129,7 +133,7 @@ func (l *Log) summarize() []byte {
 	for _, s := range l.segments {
 		var txns int64
 		if hasFile(names, s, format.TxnSuffix) {
-			txns = -1
+			txns = -1 // the index exists, and its entries are counted on first use
 		}
 		put(int64(s.base), s.size, txns)
 	}
@@ -149,6 +153,8 @@ func parseSummary(b []byte, now int64) *logSummary {
 	x := new(logSummary)
 	bad := len(b) < len(model.UUID{})
 	b = b[copy(x.id[:], b):]
+	// The fields are read in the order in which summarize writes them. After invalid input, bad ends the loops and
+	// rejects the result.
 	next := func() int64 {
 		v, n := binary.Varint(b)
 		bad = bad || n <= 0
@@ -169,6 +175,7 @@ func parseSummary(b []byte, now int64) *logSummary {
 	if len(x.segments) == 0 {
 		return nil
 	}
+	// Timestamps are stored only for the active segment. Other segments read them from their time index.
 	s := x.segments[len(x.segments)-1]
 	s.firstTime = next()
 	s.maxTime = next()
@@ -185,7 +192,8 @@ func parseSummary(b []byte, now int64) *logSummary {
 	return x
 }
 
-// restore opens the log from its summary, if it has one that agrees with .ottla_durable.
+// restore builds the log's state from its summary, and reports whether it did. The summary must agree with the offsets
+// in .ottla_durable.
 func (ld *loader) restore() bool {
 	l := ld.log
 	x := ld.options.summary
@@ -216,8 +224,9 @@ func (ld *loader) restore() bool {
 	return true
 }
 
-// countIndexes finds the number of entries in the active segment's index files, which a summary does
-// not have. The writer needs them to enforce segment.index.bytes. Errors are left to spill.
+// countIndexes finds the number of entries in the active segment's index files, which a summary does not have. The
+// writer needs them to enforce segment.index.bytes. Errors are ignored here, because the next write to the index
+// reports them.
 func (l *Log) countIndexes() {
 	s := l.active()
 	count := func(t *table, suffix string, size int) {
@@ -245,6 +254,7 @@ func (f *LogDir) writeSummary(logs []*Log, epoch model.BrokerEpoch) error {
 	b := binary.AppendVarint([]byte{summaryVersion}, int64(epoch))
 	for i, l := range logs {
 		name := filepath.Base(l.dir)
+		// Stay below the size that takeSummary reads. The remaining logs are opened from their files.
 		if all[i] != nil && len(b) < format.MaxCheckpoint-2*maxLogSummary {
 			b = append(binary.AppendUvarint(b, uint64(len(name))), name...)
 			b = append(binary.AppendUvarint(b, uint64(len(all[i]))), all[i]...)
@@ -268,7 +278,9 @@ func (f *LogDir) takeSummary(fsys vfs.FS) (map[string][]byte, error) {
 	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 		return nil, err
 	}
-	if err := removeFile(fsys, path); err != nil { // durable together with the removal of the marker
+	// The summary is out of date as soon as a log changes. Its removal becomes durable when the caller removes the
+	// clean shutdown marker and syncs the directory.
+	if err := removeFile(fsys, path); err != nil {
 		return nil, err
 	}
 	n := len(b) - crc32.Size

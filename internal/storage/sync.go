@@ -14,6 +14,15 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file makes a log's writes durable, with group commit. If each append waited for its own fdatasync of 2 ms, a
+// partition could take only 500 appends per second. An append therefore just requests a sync (wantSync). A worker of
+// the log directory's Syncer then runs a job that covers everything written before the job started, advances the
+// flushed offset, and notifies the broker, which acknowledges the records.
+//
+// Syncing the segment is not always enough. After a roll, for example, a power failure could still lose the new file's
+// directory entry, and all its records with it. The flags in syncState tell the next job which metadata to sync too.
+// doc.go lists the invariants that the comments cite.
+
 // syncState tracks how much of a log is durable. It is guarded by Log.mu.
 type syncState struct {
 	// synced is the offset below which all records are durable (invariant D1). INV: synced <= end.
@@ -23,8 +32,8 @@ type syncState struct {
 	// are not yet durable (invariant D2), or NoOffset if there is none.
 	rolled model.Offset
 
-	// requested counts sync requests, and served counts the completed ones. A job serves all requests
-	// made before it started (group commit).
+	// requested counts the sync requests, and each request's number is its ticket. completed is the highest ticket that
+	// has been served. A job serves all requests made before it started.
 	requested, completed uint64
 
 	sealed bool // the log was closed cleanly and is fully synced
@@ -33,20 +42,18 @@ type syncState struct {
 	again  bool // queue another job when a running one finishes
 	full   bool // the next job also syncs indexes and producer snapshots
 
-	// running is the number of jobs in progress. Jobs that sync only the active segment's data run
-	// concurrently, because the file system journal commits them together. A job that does more is
-	// heavy and runs alone.
+	// running is the number of jobs in progress. Jobs that sync only the active segment's data run concurrently,
+	// because the file system journal commits them together. A job that does more runs alone, and sets exclusive.
 	running   int
 	exclusive bool
 
 	// metadata means that a running job has yet to sync metadata that new records need (invariant D1).
 	metadata bool
 
-	// primary means that a job is using the writer's file descriptor. Concurrent jobs use spares,
-	// which are additional descriptors of the active segment. Each descriptor reports a disk error
-	// only once, so of two syncs on the same descriptor one could miss the error. Spares are opened
-	// while no sync is running, because a new descriptor does not report an error that was already
-	// reported through another.
+	// primary means that a job is using the writer's file descriptor. Concurrent jobs use spares, which are additional
+	// descriptors of the active segment. Each descriptor reports a disk error only once, so if two syncs shared a
+	// descriptor, one of them could miss the error. Spares are opened while no sync is running, because a new
+	// descriptor does not report an error that was already reported through another descriptor.
 	primary bool
 	spares  []vfs.File
 
@@ -54,8 +61,8 @@ type syncState struct {
 	dir    bool // the log's directory has unsynced entries
 	fresh  bool // the log's directory itself and partition.metadata are not yet durable
 
-	// trimmed means that the leader epoch checkpoint has entries below the log start offset. Unlike the
-	// flags above, it does not keep new records out of the journal.
+	// trimmed means that the leader epoch checkpoint has entries below the log start offset. No new record depends on
+	// their removal, so unlike the flags above, it does not keep writes out of the write-ahead journal.
 	trimmed bool
 
 	waiters chan struct{} // closed when the current job finishes; nil if there are no waiters
@@ -67,7 +74,7 @@ type syncState struct {
 
 const retryEvery = 200 * time.Millisecond
 
-// syncJob describes the files and offsets that one sync covers.
+// syncJob describes the files and offsets that a single sync covers.
 type syncJob struct {
 	gen    uint32
 	end    model.Offset
@@ -110,8 +117,8 @@ func (l *Log) wantSync(full bool) uint64 {
 	return ticket
 }
 
-// startLocked reports whether the caller must queue a job for a sync request. If no job can start
-// now, one is queued when a running job finishes.
+// startLocked reports whether the caller must queue a job for a sync request. If no job can start now, endJob queues
+// the job when a running job finishes.
 func (l *Log) startLocked() bool {
 	y := &l.sync
 	if y.queued {
@@ -144,6 +151,7 @@ func (l *Log) exclusiveLocked() bool {
 func (l *Log) await(ctx context.Context, ticket uint64) error {
 	for {
 		l.mu.Lock()
+		// A disk failure completes all tickets too, so a completed ticket alone does not mean success.
 		if l.sync.completed >= ticket {
 			l.mu.Unlock()
 			return l.disk.Failed()
@@ -196,6 +204,7 @@ func (l *Log) wakeLocked() {
 func (l *Log) runSync() {
 	job := l.disk.spare.Get().(*syncJob)
 	defer l.disk.spare.Put(job)
+	// Keep truncations out while the job syncs, so that it cannot make half a truncation durable.
 	l.jobs.RLock()
 	if !l.takeJob(job) {
 		l.jobs.RUnlock()
@@ -204,6 +213,8 @@ func (l *Log) runSync() {
 	start := time.Now()
 	err := l.disk.Failed()
 	if err == nil {
+		// A full disk or a removed partition directory only postpones the job. Any other error fails the log directory
+		// for good, because a repeated fdatasync can succeed although the data is lost (invariant D4).
 		if err = l.runJob(job); errors.Is(err, ErrFull) {
 			l.postpone(job, err)
 			l.jobs.RUnlock()
@@ -224,6 +235,7 @@ func (l *Log) runSync() {
 	}
 	raised := l.recordSync(job, err)
 	l.jobs.RUnlock()
+	// Acknowledge the records before the indexes are synced. Recovery can rebuild the indexes.
 	if raised && l.notify != nil {
 		l.disk.runBlocking(func() { l.notify.Flushed(l, l.FlushedOffset()) })
 	}
@@ -254,6 +266,8 @@ func (l *Log) takeJob(j *syncJob) bool {
 		y.again = true
 		return false
 	}
+
+	// Fix the offsets and sizes that the job covers now. A write that arrives during the sync may miss it.
 	y.running++
 	y.exclusive = exclusive
 	j.gen = l.gen
@@ -271,6 +285,8 @@ func (l *Log) takeJob(j *syncJob) bool {
 	if !exclusive && len(j.files) > 0 {
 		l.pickLocked(&j.files[0])
 	}
+
+	// Move the pending metadata work to the job. Changes from now on set the flags again for the next job.
 	y.metadata = y.epochs || y.dir || y.fresh
 	if y.epochs || y.trimmed {
 		j.epochs = append(make([]format.EpochStart, 0, len(l.epochs)), l.epochs.begun(j.end)...)
@@ -434,11 +450,13 @@ func (l *Log) recordSync(j *syncJob, err error) (raised bool) {
 		}
 		j.files[i].h.unpin()
 	}
+	// A successful sync does not count if another sync has failed in the meantime.
 	if err == nil && l.disk.failure.Load() == nil {
 		for _, f := range j.files {
 			synced := max(f.s.synced, min(f.size, f.s.size))
 			l.disk.meter.noteSynced(synced - f.s.synced)
 			f.s.synced = synced
+			// The file may be closed again only if nothing has been written to it since the job started.
 			if f.s.dirty != nil && f.s.synced == f.s.size && !f.s.writing {
 				f.s.dirty.unpin()
 				f.s.dirty = nil
@@ -448,6 +466,7 @@ func (l *Log) recordSync(j *syncJob, err error) (raised bool) {
 		l.sync.stuck = nil
 		l.sync.metadata = false
 		raised = l.cfg.FlushMessages == 1 && l.raiseLocked(j.end)
+		// Later records that are already durable in the write-ahead journal may have been waiting for this sync.
 		raised = l.releaseHeldLocked() || raised
 	}
 	l.mu.Unlock()
@@ -488,20 +507,21 @@ func (l *Log) postpone(j *syncJob, err error) {
 	l.disk.scheduler.after(retryEvery, func() { l.wantSync(false) })
 }
 
-// endJob completes the job and queues the next one if a request is pending.
+// endJob completes the job, and queues the next job if a request is pending.
 func (l *Log) endJob(j *syncJob, err error) {
 	for _, a := range j.aux {
 		a.h.unpin()
 	}
 	l.mu.Lock()
 	y := &l.sync
+	// After a full job, the recovery point may pass the segments that were rolled before the job started.
 	if j.full && err == nil && j.gen == l.gen {
 		y.rolled = model.NoOffset
 		if now := l.active().base; now != j.active {
 			y.rolled = j.active // the log rolled during the job
 		}
 	} else if j.full && err == nil {
-		// the segment list changed during the job
+		// The segment list changed during the job, so repeat the full sync before the recovery point advances.
 		y.full = true
 		y.again = true
 	}

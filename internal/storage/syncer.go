@@ -19,6 +19,15 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file holds the state that all logs on one disk share.
+//
+// If one goroutine synced 1,000 logs in turn, the last producer would wait for 999 other syncs. A goroutine for each
+// log would block 1,000 threads. Logs that need a sync therefore join a queue, which up to 32 workers serve by default.
+// The workers exist only while there is work. sync.go has the job that they run.
+//
+// The Syncer also classifies I/O errors. A full disk is temporary. A failed sync is permanent and stops all logs,
+// because the kernel may have dropped the data and a retry could succeed without writing it (invariant D4 in doc.go).
+
 const (
 	defaultSyncs = 32   // concurrent fdatasync calls, which the file system journal merges
 	defaultOpen  = 4096 // open files
@@ -56,9 +65,9 @@ type SyncerConfig struct {
 	Mark string
 }
 
-// Syncer manages the disk that a set of logs shares: the pool of sync workers, the open file cache,
-// free space accounting and the disk's failure state. Each LogDir owns one. Logs outside a LogDir
-// receive one from the caller.
+// Syncer manages the disk that a set of logs shares: the pool of sync workers, the open file cache, free space
+// accounting and the disk's failure state. Each LogDir owns a Syncer. A log outside a LogDir gets its Syncer from the
+// caller of OpenLog.
 type Syncer struct {
 	fs        vfs.FS
 	path      string
@@ -76,7 +85,7 @@ type Syncer struct {
 	mark    string // path of the failure marker file; empty if failures are not recorded
 	suspect bool   // the failure marker existed at startup; immutable
 
-	changed    atomic.Bool // the extent of a log may have changed since it was recorded
+	changed    atomic.Bool // a log's offsets or size may have changed since .ottla_durable was written
 	readChecks sync.Pool   // *readCheck
 
 	toScan atomic.Int64  // number of segments that recovery has yet to scan
@@ -110,7 +119,7 @@ type pool struct {
 	// Log.syncNext. mu is taken once per sync, not per append.
 	mu         sync.Mutex
 	head, tail *Log
-	running    int // number of workers, excluding those in runBlocking
+	running    int // number of workers that are not in runBlocking
 	workers    sync.WaitGroup
 }
 
@@ -223,6 +232,7 @@ func (s *Syncer) fail(cause error) error {
 		return s.Failed()
 	}
 	s.log.Error("log directory failed; taking its partitions offline", "log_dir", s.path, "error", cause)
+	// Copy the list, so that the callbacks run without the lock.
 	s.logsMu.Lock()
 	logs := make([]*Log, 0, len(s.logs))
 	for l := range s.logs {
@@ -407,6 +417,7 @@ func (s *Syncer) sweep() {
 		}
 	}
 	s.logsMu.Unlock()
+	// Releasing a log syncs it, so it happens without the lock.
 	for _, l := range idle {
 		switch err := l.releaseIdle(); {
 		case errors.Is(err, ErrFull): // retry at the next sweep, or its files and buffers would never be released
@@ -419,6 +430,8 @@ func (s *Syncer) sweep() {
 	if s.journal != nil && s.journal.sweep() {
 		more = true
 	}
+
+	// An idle directory needs no timer. The next append or opened file schedules a sweep again.
 	s.logsMu.Lock()
 	s.sweeping = more || len(s.active) > 0
 	again := s.sweeping

@@ -9,8 +9,13 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A tiered log loses its local segments soon after they are closed, while producers may still retry their
-// batches. It cannot replay them, so the snapshot at its first segment must have the whole producer state.
+// This file preserves the producer state of a tiered log, whose older segments are only in an object store.
+//
+// A producer may retry any of its last five batches. An ordinary snapshot stores only the last of them, and the log
+// finds the others in its segments. A tiered log may delete a local segment soon after closing it, so after a restart
+// it would not recognize such a retry. Its snapshots therefore store all recent batches, and the snapshot at its first
+// local segment is made durable before earlier segments are deleted. A replica that starts in the middle of the log
+// gets that state through RestartWith.
 
 // snapshotEntries returns the producer state as the log's snapshots store it.
 func (l *Log) snapshotEntries() []format.ProducerEntry {
@@ -20,8 +25,8 @@ func (l *Log) snapshotEntries() []format.ProducerEntry {
 	return l.producers.Snapshot()
 }
 
-// keepProducers makes the snapshot durable with which a tiered log will begin once the segments below its
-// start are deleted. A repair or a crash may have removed that snapshot.
+// keepProducers is called before the segments below the log start offset are deleted. For a tiered log, it makes sure
+// that there is a durable snapshot at the first segment that remains.
 func (l *Log) keepProducers() error {
 	if !l.cfg.Tiered {
 		return nil
@@ -38,6 +43,7 @@ func (l *Log) keepProducers() error {
 	if err != nil {
 		return err
 	}
+	// The roll that wrote the snapshot may not have been synced yet.
 	if valid {
 		file, err := l.disk.fs.OpenFile(name, os.O_RDWR, 0)
 		if err != nil {
@@ -45,6 +51,7 @@ func (l *Log) keepProducers() error {
 		}
 		return errors.Join(file.Sync(), file.Close(), l.disk.fs.SyncDir(l.dir))
 	}
+	// A repair or a crash has removed the snapshot. Rebuild it while the earlier segments still exist.
 	entries, err := l.ProducersAt(base)
 	if err != nil {
 		return err
@@ -52,8 +59,9 @@ func (l *Log) keepProducers() error {
 	return vfs.WriteFileSync(l.disk.fs, name, format.AppendSnapshot(nil, entries), 0o644)
 }
 
-// RestartWith is like Restart, for a log whose records below start still exist elsewhere. producers is the
-// producer state at that offset: without it, the log would not know the transactions that are open there.
+// RestartWith empties a follower's log and restarts it at the offset start, like Restart. It is for a log whose records
+// below start still exist elsewhere. producers is the producer state at start: without it, the log would not know the
+// transactions that are open there.
 //
 // Crash safety: the snapshot is durable before the log moves to start. Until then it lies above the log
 // end offset, so recovery removes it.

@@ -10,6 +10,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file finds offsets by timestamp, for ListOffsets. Producers choose the timestamps, so they need not ascend: in a
+// log with the timestamps 10, 50, 20 and 60, a search for 20 must return the second record, which is the first that is
+// not older. A binary search over the records would not work.
+//
+// The search instead skips every segment whose largest timestamp is too small. Within a segment, the time index stores
+// the running maximum, which does ascend, and gives a position to start from. From there only batch headers are read,
+// until a batch has a large enough timestamp.
+
 // OffsetTime is the result of an offset lookup by timestamp (ListOffsets).
 type OffsetTime struct {
 	Offset    model.Offset
@@ -56,6 +64,7 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 	var best view
 	bestTime := int64(noTime)
 	defer func() {
+		// After a move to another log directory or a repair, only the new Log's result is reliable.
 		if next := l.next.Load(); next != nil {
 			found, ok, err = next.MaxTimestamp(limit)
 		}
@@ -69,6 +78,8 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 		found = OffsetTime{}
 		ok = false
 	}
+	// Find the segment with the largest timestamp. The call for the last segment then looks up the record, so that both
+	// steps are repeated if the segments change.
 	err = l.search(begin, func(v view) error {
 		if v.s.base < limit {
 			maxTime, at, err := l.times(v.s)
@@ -141,7 +152,7 @@ func (l *Log) search(begin func(), f func(v view) error) error {
 			l.waitTruncation() // a truncation may be the cause
 		}
 		switch {
-		case l.changedSince(gen):
+		case l.changedSince(gen): // the segments changed during the search, so start over
 		case err == nil, errors.Is(err, errStop):
 			return nil
 		default:
@@ -152,8 +163,7 @@ func (l *Log) search(begin func(), f func(v view) error) error {
 	return fmt.Errorf("searching %s by time: %w", l.dir, errMoved)
 }
 
-// times returns a segment's largest timestamp and the last offset of the first batch with that
-// timestamp. If they are not cached, it reads them from the last time index entry.
+// times returns a segment's largest timestamp and the last offset of the first batch with that timestamp.
 func (l *Log) times(s *segment) (maxTime int64, at model.Offset, err error) {
 	l.mu.Lock()
 	if s.known {
@@ -162,6 +172,8 @@ func (l *Log) times(s *segment) (maxTime int64, at model.Offset, err error) {
 	}
 	n := s.times.count
 	l.mu.Unlock()
+
+	// The values are not cached yet. The time index of an inactive segment has them in its final entry.
 	h, err := l.acquire(&s.times.slot, s.base, format.TimeSuffix, 0)
 	if err != nil {
 		return noTime, s.base, err
@@ -184,6 +196,7 @@ func (l *Log) times(s *segment) (maxTime int64, at model.Offset, err error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// The segment may have become the active segment during the read. The writer's values are then newer.
 	if !s.known {
 		s.maxTime = maxTime
 		s.maxOffset = at
@@ -192,7 +205,7 @@ func (l *Log) times(s *segment) (maxTime int64, at model.Offset, err error) {
 	return maxTime, at, nil
 }
 
-// firstSince finds the segment's first visible record that is not older than ts.
+// firstSince finds the segment's first record between the log start offset and limit that is not older than ts.
 func (l *Log) firstSince(v view, ts int64, limit model.Offset) (found OffsetTime, ok bool, err error) {
 	h, err := l.acquire(&v.s.file, v.s.base, format.LogSuffix, 0)
 	if err != nil {
@@ -204,6 +217,8 @@ func (l *Log) firstSince(v view, ts int64, limit model.Offset) (found OffsetTime
 		return found, false, err
 	}
 	start := l.StartOffset()
+	// A batch whose header matches may still have no result, because its matching records can be below the log start
+	// offset. The search then continues after that batch.
 	for pos < v.size && !ok {
 		candidate := int64(-1)
 		next := v.size

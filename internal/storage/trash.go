@@ -18,14 +18,18 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A log directory keeps the logs of deleted topics, so that the topics can be undeleted. A kept log is
-// closed, and has the name of a deleted one, with the topic ID in place of the random part. Apache Kafka
-// and earlier releases therefore remove it when they start. Its note (trash_note.go) holds what the log
-// directory's checkpoints knew about it, because a new topic of the same name replaces their entries.
+// An operator who deletes the wrong topic can undo that with `ottla topic undelete`, because a log directory keeps the
+// logs of deleted topics for a while. The broker calls Keep when a topic is deleted, Revive when it is undeleted, and
+// Erase when the time is up. trash_space.go erases logs earlier if the disk fills up.
+//
+// A kept log is closed, and its directory is renamed from orders-0 to orders-0.TOPICID-delete. That is the usual name
+// of a deleted log, with the topic ID in place of the random part, so Apache Kafka and releases without this feature
+// simply remove it when they start. A new topic named orders would overwrite the log's checkpoint entries, so they are
+// saved in a file inside the directory, called its note (trash_note.go).
 
-// Trash holds the kept logs of a log directory. It takes a closed log out of the directory's lists with
-// LogDir.moveAside, and puts it back with LogDir.announce and LogDir.list. The directory only tells it what
-// startup has found (noteKept), and asks it for space (reclaim). It is safe for concurrent use.
+// Trash holds the kept logs of a log directory. It takes a closed log out of the LogDir with LogDir.moveAside, and puts
+// it back with LogDir.restoreCheckpoints and LogDir.list. The LogDir calls it only to register the kept logs found at
+// startup (noteKept), and to free space (reclaim). A Trash is safe for concurrent use.
 type Trash struct {
 	dir *LogDir
 
@@ -45,7 +49,7 @@ func (f *LogDir) Trash() *Trash { return &f.trash }
 // keptTopic holds the kept logs of one topic.
 type keptTopic struct {
 	logs      map[int32]keptLog
-	since     time.Time
+	since     time.Time // when the topic was deleted
 	heldUntil time.Time // until then, the logs are not erased to free space
 }
 
@@ -54,13 +58,14 @@ type keptLog struct {
 	note keptNote
 }
 
-// revival is the state of a revived log, which does not depend on how the log directory was shut down.
+// revival tells LogDir.Open whether an undeleted log needs recovery. For such a log, that does not depend on how the
+// log directory was shut down.
 type revival int8
 
 const (
 	notRevived    revival = iota
-	revivedClosed         // as Keep has closed it
-	revivedOpen           // in need of recovery
+	revivedClosed         // unchanged since Keep closed it cleanly
+	revivedOpen           // Apache Kafka has opened it since, so it needs recovery
 )
 
 // KeptLog describes the log of a deleted topic's partition.
@@ -88,6 +93,7 @@ func (tr *Trash) Keep(l *Log, high model.Offset, suspect bool) error {
 	l.mu.Lock()
 	sealed := l.sync.sealed
 	l.mu.Unlock()
+	// Close also succeeds for a log that was aborted or replaced before. Only a cleanly closed log can be kept.
 	if !sealed || l.Successor() != nil {
 		return ErrClosed
 	}
@@ -107,6 +113,7 @@ func (tr *Trash) Keep(l *Log, high model.Offset, suspect bool) error {
 		},
 	}
 	tr.eraseOlderCopy(l.id, l.tp.Partition)
+	// The note comes before the rename, because a start removes a -delete directory that has no note.
 	if err := vfs.WriteFileSync(f.disk.fs, filepath.Join(l.dir, keptNoteName), k.note.encode(), 0o644); err != nil {
 		return l.writeError(err)
 	}
@@ -124,7 +131,8 @@ func (tr *Trash) Keep(l *Log, high model.Offset, suspect bool) error {
 	return nil
 }
 
-// eraseOlderCopy removes what an earlier deletion of the same topic has left of a partition.
+// eraseOlderCopy removes a kept log of the partition that is left from an earlier deletion of the same topic. It has
+// the directory name that Keep needs.
 func (tr *Trash) eraseOlderCopy(topic model.UUID, partition int32) {
 	if tr.Keeps(topic, partition) {
 		tr.Erase(topic, func(p int32) bool { return p == partition })
@@ -220,8 +228,8 @@ func (tr *Trash) keptLogs(topic model.UUID) (logs []keptLog) {
 	return logs
 }
 
-// Kept describes the kept logs of a topic. It checks the sizes of their segments, and omits the logs that
-// someone has removed in whole or in part.
+// Kept describes the kept logs of a topic. It checks the sizes of their segments, and omits each log whose files were
+// removed in whole or in part, for example by an operator.
 func (tr *Trash) Kept(topic model.UUID) (logs []KeptLog) {
 	for _, k := range tr.keptLogs(topic) {
 		if size, err := segmentBytes(tr.dir.disk.fs, k.path); err != nil || size < k.note.size {
@@ -286,13 +294,14 @@ func (tr *Trash) Revive(topic model.UUID, name string, selected func(partition i
 		return f.disk.writeError(err)
 	}
 	for tp := range logs {
-		// A note that remains has no effect (noteKept).
+		// The error can be ignored: a note has no effect in a directory with a regular name (keptAt).
 		_ = removeFile(f.disk.fs, filepath.Join(f.path, tp.String(), keptNoteName))
 	}
 	return nil
 }
 
-// restoreCheckpoints enters a kept log in the checkpoints that are in memory, unless another log has the name.
+// restoreCheckpoints enters the offsets from a kept log's note in the checkpoints that are in memory. It returns false
+// if another log has the partition's name.
 func (f *LogDir) restoreCheckpoints(tp model.TopicPartition, note keptNote) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -317,11 +326,13 @@ func (f *LogDir) restoreCheckpoints(tp model.TopicPartition, note keptNote) bool
 	return true
 }
 
-// revive renames one kept log. If someone has removed it, LogDir.Open finds its extent and reports the loss.
+// revive renames one kept log. A missing directory is not an error here: LogDir.Open finds the log's entry in
+// .ottla_durable, and reports the records as lost.
 func (tr *Trash) revive(tp model.TopicPartition, k keptLog) error {
 	f := tr.dir
 	path := filepath.Join(f.path, tp.String())
-	// Apache Kafka opens deleted logs too, and may have been stopped before it removed this one.
+	// Apache Kafka opens deleted logs too, and may have been stopped before it removed this log. It then leaves
+	// preallocated indexes.
 	state := revivedClosed
 	if preallocated(f.disk.fs, k.path, k.note.extent.sealed) {
 		state = revivedOpen
@@ -352,8 +363,8 @@ func (tr *Trash) Erase(topic model.UUID, selected func(partition int32) bool) {
 	}
 }
 
-// eraseLaterLocked turns a large kept log into an ordinary deleted one, which is removed without delaying
-// syncs, and reports whether it did. The caller must hold tr.moving.
+// eraseLaterLocked turns a large kept log into an ordinary deleted log, and reports whether it did. Such a log is
+// removed gradually, so that it does not delay syncs (unlink.go). The caller must hold tr.moving.
 func (tr *Trash) eraseLaterLocked(k keptLog) bool {
 	f := tr.dir
 	if k.note.size <= largeSegment || !f.disk.mayShrink() || !tr.Keeps(k.note.topic, k.note.partition) {
@@ -381,7 +392,7 @@ func (tr *Trash) eraseLocked(k keptLog) {
 	tr.mu.Lock()
 	tr.removeKeptLocked(k)
 	tr.mu.Unlock()
-	// What a crash leaves without a note is removed at the next start.
+	// Remove the note first. If a crash interrupts the rest, the next start removes the directory.
 	err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
 	if err != nil {
 		f.disk.log.Warn("cannot remove a deleted log", "name", k.path, "error", err)

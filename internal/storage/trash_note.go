@@ -9,6 +9,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// The log of a deleted topic is kept for a while, so that the topic can be undeleted (trash.go). Part of a log's state
+// is not in its own directory but in the log directory's checkpoints, under a name such as orders-0 that a new topic
+// may reuse. Without its log start offset, for example, an undeleted log would show records again that DeleteRecords
+// had removed. This file encodes the note, a one-line file with a checksum that saves this state inside the kept log's
+// directory.
+
 // keptNoteName is the file in a kept log's directory that holds its keptNote (docs/formats/ottla.md).
 const keptNoteName = ".ottla_deleted"
 
@@ -21,11 +27,11 @@ type keptNote struct {
 	partition int32
 	time      int64 // of the deletion, in Unix milliseconds
 
-	start, end, high model.Offset
+	start, end, high model.Offset // log start offset, log end offset and high watermark
 	cleaned          model.Offset // where compaction resumes
 	size             int64        // of all segments
-	suspect          bool
-	extent           extent
+	suspect          bool         // the log may have lost records
+	extent           extent       // the log's entry in .ottla_durable, with which missing data is detected
 }
 
 func (n keptNote) encode() []byte {
@@ -35,6 +41,7 @@ func (n keptNote) encode() []byte {
 		e.start, e.synced, e.syncedEpoch, e.written, e.writtenEpoch, e.sealed, e.bytes, e.refill))
 }
 
+// readKeptNote reads the note in dir. The error is format.ErrCorrupt if the note is invalid.
 func readKeptNote(fsys vfs.FS, dir string) (n keptNote, err error) {
 	lines, err := readChecksummed(fsys, filepath.Join(dir, keptNoteName))
 	if err != nil {
@@ -51,7 +58,8 @@ func readKeptNote(fsys vfs.FS, dir string) (n keptNote, err error) {
 	if err != nil {
 		return n, fmt.Errorf("%w: line %q", format.ErrCorrupt, lines[0])
 	}
-	if n.extent != (extent{}) { // a log that never had records has no extent
+	// The line has the topic ID only once. The extent of a log that never had records must stay the zero value.
+	if n.extent != (extent{}) {
 		e.id = n.topic
 	}
 	return n, nil

@@ -6,9 +6,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Kept logs (trash.go) never cost a producer its space. They are erased, the topic that was deleted first
-// going first, when the free space comes near the reserve, and at the latest when an append would be
-// rejected.
+// The logs of deleted topics are kept for a while, so that the topics can be undeleted (trash.go). But an operator may
+// have deleted a 500 GB topic precisely to free space, and producers must not fail because its logs are still there.
+//
+// This file therefore erases kept logs early, one topic at a time, starting with the oldest deletion. A periodic check
+// does so when the free space approaches the disk's reserve. If the disk fills faster than that, an append calls
+// reclaim before it would be rejected (Syncer.admit).
 
 const (
 	// keptHeadroom is the free space above the reserve below which kept logs are erased. It is capped
@@ -48,6 +51,7 @@ func (tr *Trash) watchSpace() {
 	}
 }
 
+// checkSpace erases kept topics until there is enough free space, and schedules the next check.
 func (tr *Trash) checkSpace() {
 	for tr.shortOfSpace() {
 		if !tr.reclaim() {
@@ -60,7 +64,7 @@ func (tr *Trash) checkSpace() {
 	tr.watchSpace()
 }
 
-// shortOfSpace reports whether kept logs must give way.
+// shortOfSpace reports whether kept logs must be erased to free space.
 func (tr *Trash) shortOfSpace() bool {
 	f := tr.dir
 	if f.Full() && !f.disk.hasSpace() { // also an exhausted quota, or a lack of inodes
@@ -79,7 +83,9 @@ func (tr *Trash) reclaim() bool {
 	if _, ok := tr.oldestKept(); !ok {
 		return false
 	}
-	if !tr.moving.TryLock() { // someone else may be freeing enough
+	// Another goroutine is erasing or undeleting logs, and may free enough space. Wait for it and let the caller check
+	// again, so that concurrent appends do not erase one topic each.
+	if !tr.moving.TryLock() {
 		tr.moving.Lock()
 		defer tr.moving.Unlock()
 		return true
@@ -100,7 +106,7 @@ func (tr *Trash) reclaim() bool {
 	return true
 }
 
-// oldestKept returns the topic that was deleted first among those that are not held.
+// oldestKept returns the topic that was deleted first, ignoring the topics that Hold protects.
 func (tr *Trash) oldestKept() (oldest model.UUID, ok bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()

@@ -13,9 +13,19 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
-// TruncateTo removes the batch that contains off and all later batches. The log end offset becomes
-// off, or the start of the batch or leap that contained it. A follower uses it to remove records that
-// diverge from the leader, and Raft to remove conflicting entries.
+// This file removes records from the end of a log. Say that a former leader has the offsets up to 119, but the new
+// leader's log differs from 100 on. The replica truncates to 100 and fetches other records with the same offsets.
+// Everything that describes the removed records must go too: index entries, leader epochs, producer state, checkpoints
+// and entries in the write-ahead journal. A producer's retry of a removed batch would otherwise be dropped as a
+// duplicate, for example.
+//
+// A truncation runs on the log's writer, the goroutine that currently drains the append queue, and holds Log.jobs to
+// keep sync jobs out. Readers are not locked out: they see that Log.gen has changed, and retry. doc.go lists the
+// invariants that the comments cite.
+
+// TruncateTo removes the batch that contains off and all later batches. The log end offset becomes off, or the start of
+// the batch or of the skipped range (leap.go) that contained off. A follower uses it to remove records that diverge
+// from the leader, and Raft to remove conflicting entries.
 //
 // If off is at or beyond the log end offset, no batch is removed, but any leader epoch without
 // records at the end of the log is dropped. The leader's history lacks that epoch, so it would
@@ -65,10 +75,9 @@ func (l *Log) truncateAll(start model.Offset) error {
 	return l.truncationError(l.reset(start))
 }
 
-// truncationError handles an error that left a truncation incomplete. If the error reports corrupt or
-// missing data, and the log is in a LogDir and has a CorruptionNotify, finish records the
-// corruption so that Recover can repair the log. Any other error goes to Log.fail, and the
-// log is recovered the next time it is opened.
+// truncationError handles an error that left a truncation incomplete. If the error reports corrupt or missing data, and
+// the log is in a LogDir and has a CorruptionNotify, the corruption is recorded so that Recover can repair the log. Any
+// other error goes to Log.fail, and the log is recovered the next time it is opened.
 func (l *Log) truncationError(err error) error {
 	if err == nil || errors.Is(err, ErrFailed) {
 		return err
@@ -94,10 +103,11 @@ func (l *Log) truncate(off model.Offset) error {
 // truncateFiles durably removes the records from off on and returns the new log end offset. The
 // caller must hold l.jobs.
 func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
-	// Otherwise a replay of the journal would write the removed batches again (invariant J2).
+	// Revoke the log's journal entries, or a replay would write the removed batches again (invariant J2 in journal.go).
 	if err := l.revoke(true); err != nil {
 		return 0, err
 	}
+	// The spare descriptors for concurrent syncs belong to the active segment, which may be removed.
 	l.mu.Lock()
 	spares := l.dropSparesLocked()
 	l.mu.Unlock()
@@ -130,6 +140,7 @@ func (l *Log) truncateFiles(off model.Offset) (model.Offset, error) {
 		return 0, err
 	}
 
+	// Hide the records from readers first. Then remove them from the end backward, so that a crash leaves no gap.
 	gone := l.shorten(i, pos, end)
 	if err := l.unlink(gone, end); err != nil {
 		return 0, err
@@ -151,8 +162,8 @@ func (l *Log) setTruncating(end *model.Offset) {
 	l.truncating = end
 }
 
-// boundary returns the file position at which to truncate a segment so that only its batches below
-// off remain, and the offset that follows those batches.
+// boundary returns the file position at which to truncate a segment so that only its batches below off remain, and the
+// log end offset after that truncation.
 //
 // No checksum covers the offset index or a batch's base offset and length, so boundary verifies the
 // batches that lead up to that position. Otherwise one corrupt byte could remove a batch below off,
@@ -185,7 +196,9 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 			return min(off, b.BaseOffset()), pos, nil
 		}
 	}
-	if IsLeap(r.End(), v.next) { // no file could record an end inside the leap, so recovery would see a loss
+	// off is in a wide range of skipped offsets (leap.go). No file could record an end offset inside that range, so
+	// recovery would see a loss. End the log after the last batch instead.
+	if IsLeap(r.End(), v.next) {
 		return min(off, r.End()), r.Pos(), nil
 	}
 	return off, r.Pos(), nil
@@ -317,6 +330,7 @@ func (l *Log) cutTables(s *segment, end model.Offset) error {
 // cutTable truncates an index to the entries whose key is below end.
 func (l *Log) cutTable(s *segment, t *table, suffix string, size int, key func([]byte) int64, end int64) error {
 	h, err := l.acquire(&t.slot, s.base, suffix, 0)
+	// The index has not been written to a file yet, so all its entries are in memory.
 	if errors.Is(err, fs.ErrNotExist) {
 		l.mu.Lock()
 		for len(t.tail) >= size && key(t.tail[len(t.tail)-size:]) >= end {
@@ -335,6 +349,7 @@ func (l *Log) cutTable(s *segment, t *table, suffix string, size int, key func([
 		return err
 	}
 
+	// Search backward for the last entry of the file that stays.
 	keep := n
 	e := make([]byte, size)
 	for ; keep > 0; keep-- {
@@ -350,6 +365,7 @@ func (l *Log) cutTable(s *segment, t *table, suffix string, size int, key func([
 		t.tail = t.tail[:len(t.tail)-size]
 	}
 	t.count = keep
+	// The shortened file must be synced before the recovery point passes the segment (invariant D2).
 	if keep < n {
 		l.auxLocked(t, h)
 	}
@@ -402,6 +418,7 @@ func (l *Log) activate(s *segment) (end model.Offset, err error) {
 	buf := l.disk.bufs.Get().(*[]byte)
 	defer l.disk.bufs.Put(buf)
 	r := sequential{f: h.f, buf: *buf}
+	// The first batch's timestamp decides when the segment rolls by age.
 	err = r.scan(0, v.size, func(b batch.Batch, _ int64) bool {
 		first = b.MaxTimestamp()
 		return false

@@ -12,6 +12,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// The records of an aborted transaction stay in the log. Say that a read_committed consumer fetches the offsets 10 to
+// 19, and their abort marker is at 500. The consumer cannot know that yet, so the fetch response must list the aborted
+// transactions that overlap its records.
+//
+// This file writes and reads the transaction indexes from which that list comes (format.AbortedTxn). A transaction's
+// entry is in the segment of its marker, so a lookup may have to read the indexes of later segments too. Each entry
+// also has the last stable offset at the time of the abort, which tells the lookup when it can stop.
+
 // writeTxns appends entries to the active segment's transaction index. They become visible when the
 // write they belong to is published. It is called by the writer.
 func (l *Log) writeTxns(s *segment, txns []format.AbortedTxn) error {
@@ -29,6 +37,7 @@ func (l *Log) writeTxns(s *segment, txns []format.AbortedTxn) error {
 		b = format.AppendTxn(b, t)
 	}
 	if _, err := h.f.WriteAt(b, int64(n)*format.TxnEntrySize); err != nil {
+		// Remove any partial entry, because the append is rolled back.
 		return errors.Join(err, h.f.Truncate(int64(n)*format.TxnEntrySize))
 	}
 	l.mu.Lock()
@@ -57,6 +66,7 @@ func (l *Log) Aborted(from, to model.Offset) ([]format.AbortedTxn, error) {
 		if next := l.next.Load(); next != nil { // the log was replaced, so its indexes may have appeared empty
 			return next.Aborted(from, to)
 		}
+		// The result, even an error, counts only if no segment was truncated or replaced during the lookup.
 		if !l.changedSince(gen) {
 			if err != nil {
 				err = l.readError(bad, err)
@@ -76,6 +86,7 @@ func (l *Log) ReadCommitted(from, limit model.Offset, maxBytes int64, minOne boo
 		if next := l.next.Load(); next != nil {
 			return next.ReadCommitted(from, limit, maxBytes, minOne)
 		}
+		// If the log has lost records, stop before any transaction whose marker may be among them (undecided.go).
 		decided, err := l.undecided.decidedLimit(l, from, limit)
 		if err != nil && from >= l.StartOffset() { // below the start, Read reports the range
 			return Chunk{}, nil, err
@@ -110,6 +121,8 @@ func (l *Log) abortedOf(c *Chunk, from model.Offset) (txns []format.AbortedTxn, 
 	return txns, l.next.Load() == nil && !l.changedSince(c.gen), err
 }
 
+// abortedIn implements Aborted for a fixed list of segments. After an error, bad is the segment whose index could not
+// be read.
 func (l *Log) abortedIn(segments []*segment, from, to model.Offset) (
 	found []format.AbortedTxn, bad *segment, err error,
 ) {

@@ -9,17 +9,22 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// A transaction that is open where lost offsets begin may have its marker among them. The transaction
-// index, which is rebuilt without that marker, then gives it the outcome of the producer's next
-// transaction. So committed reads stop at such a transaction until the lost records are restored.
+// This file protects read_committed consumers of a log that has lost records to corruption. Say that a producer writes
+// the offsets 10 to 19 and aborts at 20, and that offset 20 is lost. Once the transaction index is rebuilt without that
+// marker, the records seem to belong to the producer's next transaction. If that transaction commits, consumers would
+// receive aborted records.
+//
+// Any transaction that is open at the start of a hole, a range of lost offsets, may have its marker in the hole.
+// Committed reads and uploads to an object store therefore stop at the oldest such transaction, here at offset 10,
+// until the hole is repaired or its loss is accepted.
 
-// undecided finds those transactions for the readers of one log. It is safe for concurrent use, and has no
-// lock: readers that race find the same answer.
+// undecided finds the transactions that are open at the holes of one log, and caches its latest result. It is safe for
+// concurrent use without a lock, because readers that race compute the same result.
 type undecided struct {
 	last atomic.Pointer[openAtHole]
 }
 
-// lossyLog is what undecided needs of a Log.
+// lossyLog lists the methods of Log that undecided uses.
 type lossyLog interface {
 	Dir() string
 	Loss() *Loss
@@ -40,6 +45,7 @@ func (u *undecided) decidedLimit(l lossyLog, from, limit model.Offset) (model.Of
 		return limit, nil
 	}
 	next := slices.IndexFunc(loss.Holes, func(h Hole) bool { return h.To > from })
+	// The reader is either past all holes, or inside a hole, for which readable returns the error.
 	if next < 0 || loss.Holes[next].From <= from {
 		return loss.readable(from, limit)
 	}
@@ -56,8 +62,8 @@ func (u *undecided) decidedLimit(l lossyLog, from, limit model.Offset) (model.Of
 	return min(limit, first), nil
 }
 
-// firstOpenAt returns the first offset of the oldest transaction that is open at the offset hole, or
-// else hole. The last answer is kept, because finding it can take a scan of a segment.
+// firstOpenAt returns the first offset of the oldest transaction that is open at the offset hole, or hole itself if no
+// transaction is open. The result is cached, because computing it can take a scan of a segment.
 func (u *undecided) firstOpenAt(l lossyLog, hole model.Offset) (model.Offset, error) {
 	if known := u.last.Load(); known != nil && known.hole == hole {
 		return known.first, nil
@@ -79,6 +85,7 @@ func (u *undecided) firstOpenAt(l lossyLog, hole model.Offset) (model.Offset, er
 // decidedIn returns ErrCorrupt if records in [from, to), or the outcomes of their transactions, are lost.
 func (u *undecided) decidedIn(l lossyLog, from, to model.Offset) error {
 	limit, err := u.decidedLimit(l, from, to)
+	// A reader at limit cannot advance, so the second call returns the error that explains why.
 	if err == nil && limit < to {
 		_, err = u.decidedLimit(l, limit, to)
 	}

@@ -11,9 +11,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Deleted segments and logs are removed in the background. On ext4, freeing all blocks of a large file
-// at once delays every sync on the disk, most of all if it is mounted with discard. So a large segment
-// is unlinked while it is open, and then truncated in steps.
+// This file removes deleted segments and logs in the background. On ext4, freeing all blocks of a 1 GB segment at once
+// delays every sync on the disk, most of all if it is mounted with discard, so producers would see a latency spike
+// whenever retention runs. A large segment is therefore unlinked while it is open, which keeps its blocks, and then
+// truncated in steps with pauses in between. If the disk is short of space or the node is stopping, the rest is freed
+// at once.
 
 const (
 	// unlinksAtOnce limits how many deleted segments or logs are unlinked concurrently.
@@ -25,11 +27,13 @@ const (
 	// shrinkPause is the time between two steps, in which syncs have the disk to themselves.
 	shrinkPause = 16 * time.Millisecond
 
-	// shrinkTime limits how long after it was due a removal may still pause, so that no backlog grows.
+	// A removal that has been due for longer than shrinkTime no longer pauses between its steps, so that removals keep
+	// up with new deletions.
 	shrinkTime = time.Minute
 
-	// Blocks are freed in steps only while 1/shrinkSpaceShare of the disk is free, beyond the reserve.
-	// That is more than keptHeadroom, so the delay does not cause a kept log to be erased.
+	// Blocks are freed in steps only while 1/shrinkSpaceShare of the disk is free, beyond the reserve. That is more
+	// than the free space at which the logs of deleted topics are erased early (trash_space.go), so a slow removal does
+	// not cost the chance to undelete a topic.
 	shrinkSpaceShare = 16
 )
 
@@ -60,7 +64,7 @@ func (s *Syncer) unlinkDir(delay time.Duration, name string, bytes int64) {
 	})
 }
 
-// eraseDir is like unlinkDir without a delay, except that the directory is gone when Close returns.
+// eraseDir is like unlinkDir without a delay, except that Close waits for the removal instead of dropping it.
 func (s *Syncer) eraseDir(name string) {
 	s.scheduler.unlinkBeforeStop(s.unlinkDirTask(0, name))
 }
@@ -80,7 +84,7 @@ func (s *Syncer) unlinkLog(dir string, deadline time.Time) error {
 	if err := s.fs.SyncDir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	// RemoveAll repeats and reports whatever fails here.
+	// Errors are ignored here, because RemoveAll tries the same files again and reports a failure.
 	entries, _ := s.fs.ReadDir(dir)
 	for _, entry := range entries {
 		if name := filepath.Join(dir, entry.Name()); s.isLargeSegment(name) {
@@ -116,10 +120,11 @@ func (s *Syncer) unlinkGradually(name string, deadline time.Time) error {
 	if err := removeFile(s.fs, name); err != nil {
 		return err
 	}
+	// Truncating would destroy the data for a fetch or another process that has the file open, and for a hard link.
 	if !vfs.Unreachable(f) {
 		return nil
 	}
-	// A crash must not bring the segment back with a part of its data.
+	// Make the unlink durable first. A crash must not bring the segment back with only a part of its data.
 	err := s.fs.SyncDir(filepath.Dir(name))
 	if err == nil {
 		err = s.shrink(f, step, deadline)
@@ -130,7 +135,8 @@ func (s *Syncer) unlinkGradually(name string, deadline time.Time) error {
 	return nil // other errors are harmless, because the file is gone
 }
 
-// openToShrink opens a file and returns its vfs.ShrinkStep, or nil if it must be removed at once.
+// openToShrink opens a file and returns the number of bytes to free in each step. f is nil if the file must be removed
+// at once.
 func (s *Syncer) openToShrink(name string) (f vfs.File, step int64) {
 	if !s.mayShrink() || s.files.scarce() {
 		return nil, 0
@@ -157,7 +163,7 @@ func (s *Syncer) shrink(f vfs.File, step int64, deadline time.Time) error {
 		if err := f.Truncate(steps * step); err != nil {
 			return err
 		}
-		// Otherwise the file system's journal would collect many steps, and discard their blocks together.
+		// Sync each step, or the file system's journal would collect many steps and discard their blocks together.
 		if err := f.Sync(); err != nil {
 			return err
 		}

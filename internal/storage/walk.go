@@ -11,12 +11,22 @@ import (
 	"ottla.dev/ottla/internal/storage/scan"
 )
 
+// This file scans one segment during recovery (recovery.go). After a power failure, a segment may end with half a
+// batch, and its indexes may lack entries or point to batches that never reached the disk. The scan therefore ignores
+// the old indexes. It verifies each batch, and derives the indexes, leader epochs and producer state from it as an
+// append would.
+//
+// At invalid bytes, recovery_table.go decides. An interrupted write, called a torn tail, is truncated here. Corruption
+// in a partition's log ends the scan with an error and truncates nothing, so that salvage.go can save the intact
+// batches after it.
+
 // noLimit is the upper offset bound of the last segment, which has no successor.
 const noLimit = scan.NoLimit
 
 // verifier returns a scanner for the i-th segment, whose file is h.
 func (q *recoveryCheck) verifier(l *Log, i int, h *handle, size int64) *scan.Scanner {
 	f := scan.File{Reader: h.f, Size: size, Base: l.segments[i].base, Limit: l.limit(i)}
+	// Only a partition's batches are compared with the offsets and leader epochs that other files record.
 	if q.partition {
 		f.Evidence = &q.Evidence
 	}
@@ -36,6 +46,9 @@ func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
 		return accept, 0, err
 	}
 	defer h.unpin()
+
+	// Reset the segment's state, which the loop rebuilds. Its bytes may be only in the page cache, so it also counts as
+	// unsynced.
 	size := s.size
 	s.size = 0
 	s.synced = 0
@@ -61,6 +74,8 @@ func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
 		if noted.contradicted(b) {
 			return accept, 0, errEpochs
 		}
+		// After a failed sync, the kernel treats unwritten pages as clean. Write the batch again, so that the next sync
+		// puts it on the disk (failure_marker.go).
 		if l.disk.suspect {
 			if _, err := h.f.WriteAt(b, s.size); err != nil {
 				return accept, 0, l.disk.writeError(err)
@@ -73,7 +88,7 @@ func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
 		if l.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) {
 			l.sync.epochs = true
 		}
-		l.producers.Begin()
+		l.producers.Begin() // keeps the undo list from growing
 		if t, kind, ended := l.applyProducer(b); ended && kind == batch.Abort {
 			txns = append(txns, l.producers.Aborted(b.Producer().ID, t))
 		}
@@ -89,6 +104,7 @@ func (ld *loader) walk(i int) (act action, end model.Offset, err error) {
 // endWalk returns the action for the error that ended the scan of the i-th segment.
 func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (action, error) {
 	l := ld.log
+	// Even a segment without invalid bytes may end too early.
 	if errors.Is(cause, io.EOF) {
 		return ld.check.actionFor(l, i, intactEnd(r.End()))
 	}
@@ -96,9 +112,11 @@ func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (actio
 	if !ok {
 		return accept, l.disk.readError(cause)
 	}
+	// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be truncated (adopt.go).
 	if err := oldMessage(h.f, d.Pos, d.Pos+d.Left); err != nil {
 		return accept, err
 	}
+	// Find out whether an intact batch follows the invalid bytes.
 	damaged, err := nextRange(r)
 	if err != nil {
 		return accept, err
@@ -162,6 +180,7 @@ func (ld *loader) rewriteTables(s *segment, txns []format.AbortedTxn, settled bo
 		}
 		s.txns.count = int32(len(txns))
 	}
+	// The other indexes must be durable before the offset index exists again.
 	if settled {
 		for _, x := range tables[1:] {
 			if err := syncFileByName(l.disk.fs, l.name(s.base, x.suffix)); err != nil {

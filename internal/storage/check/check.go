@@ -21,6 +21,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file drives `ottla log check`: New locks the log directory of a stopped node, Run checks it without changing its
+// data, and Repair applies the plans that Run has made.
+//
+// A list of faults alone would not tell an operator whether to act. Half a batch at the end of a log is normal after a
+// crash, and the next start removes it. A wrong index entry in an old segment is still there after a start. So checkLog
+// scans a log's files, runs the real recovery on an in-memory overlay of them, and scans again. A finding that has
+// disappeared is Recoverable, and a finding that remains is Corrupt.
+
 // Severity classifies a finding or a change.
 type Severity int8
 
@@ -170,6 +178,7 @@ func New(c Options) (*Checker, error) {
 	if k.Workers <= 0 {
 		k.Workers = 2
 	}
+	// A single log still needs the lock and the checkpoints of its log directory, unless it was copied elsewhere.
 	if k.isLog() {
 		k.only = k.Path
 		k.Path = filepath.Dir(k.Path)
@@ -312,6 +321,7 @@ func (k *Checker) checkLog(ctx context.Context, t checkTask) (*Log, error) {
 	c.Findings = now.findings
 	c.More = now.more
 
+	// Run the next start's recovery. Its writes go to memory, and its failure is a result, not an error of the check.
 	over := vfs.NewOverlay(k.FS)
 	s, err := k.start(ctx, over, t.dir, t.options)
 	if err != nil {
@@ -326,6 +336,7 @@ func (k *Checker) checkLog(ctx context.Context, t checkTask) (*Log, error) {
 			return nil, err
 		}
 	}
+	// Scan the recovered files to see which findings remain.
 	left := now
 	if len(c.Changes) > 0 && len(c.Findings) > 0 {
 		left = k.scanLog(ctx, over, t, false)

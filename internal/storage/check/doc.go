@@ -11,6 +11,6 @@
 // prediction therefore cannot differ from real recovery, and a repair is the same operation without
 // the overlay.
 //
-// If startup changes any file, the log is checked again on the overlay. Findings that disappear are
-// recoverable; those that remain are permanent corruption.
+// If startup changes any file, the log is checked again on the overlay. Findings that disappear are recoverable, and
+// findings that remain are permanent corruption.
 package check

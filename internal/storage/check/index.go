@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file checks a segment's offset, time and transaction indexes for `ottla log check`. Indexes have no checksums,
+// so an entry can be well formed and still wrong. If a flipped bit moves a position from 4096 to 4097, only the segment
+// shows that no batch starts there.
+//
+// Entries and batches are both in offset order. Each index therefore has a cursor that advances as log.go reads the
+// batches, so the segment is read once for all three indexes.
+
 // segmentTable verifies one index of a segment against the segment's batches. All indexes are
 // verified in a single pass.
 type segmentTable interface {
@@ -17,7 +24,7 @@ type segmentTable interface {
 	stop()
 }
 
-// tables opens the existing indexes of a segment.
+// tables opens the indexes of a segment.
 func (w *logWalk) tables(base model.Offset) (list []segmentTable) {
 	if name := format.SegmentName(base, format.IndexSuffix); w.names[name] {
 		path := w.path(name)
@@ -32,6 +39,9 @@ func (w *logWalk) tables(base model.Offset) (list []segmentTable) {
 			most:        batch.NoTimestamp,
 		})
 	}
+
+	// A missing transaction index is checked as an empty index, so that an aborted transaction without an entry is
+	// reported.
 	name := format.SegmentName(base, format.TxnSuffix)
 	path := w.path(name)
 	none := func(func(format.AbortedTxn, error) bool) {}
@@ -49,8 +59,8 @@ type entryCursor[E any] struct {
 	repair string
 	next   func() (E, error, bool)
 	halt   func()
-	e      E
-	ok     bool
+	e      E    // the current entry
+	ok     bool // false after the last entry
 }
 
 func openEntries[E any](w *logWalk, path, repair string, entries iter.Seq2[E, error]) entryCursor[E] {
@@ -76,6 +86,7 @@ func (c *entryCursor[E]) advance(w *logWalk) {
 	}
 }
 
+// bad reports a corrupt entry at the position at of the index file. means describes the consequence.
 func (c *entryCursor[E]) bad(w *logWalk, at int64, offset model.Offset, means, text string, args ...any) {
 	w.add(Corrupt, c.path, format.Corruptf(at, offset, means, text, args...), c.repair)
 }
@@ -98,6 +109,7 @@ func (t *indexTable) batch(w *logWalk, b *format.BatchAt) {
 	t.advance(w)
 }
 
+// lost reports that the current entry points to no batch, and moves on.
 func (t *indexTable) lost(w *logWalk) {
 	t.bad(w, t.e.At, t.e.Offset, format.MeansIndex, "no batch starts at position %d of the segment", t.e.Pos)
 	t.advance(w)
@@ -146,9 +158,9 @@ type txnTable struct {
 	at int64 // position of the entry
 }
 
-// marker verifies the index against an abort marker. begun is the offset of the transaction's first
-// batch in the log. ended is false if the log has no records of the transaction. sure is true if
-// the log is known to have all of them.
+// marker verifies the index against the abort marker at the segment position pos. x is the entry that the replayed
+// producer state expects. begun is the offset of the transaction's first batch in the log. ended is false if the log
+// has no records of the transaction. sure is true if no batch is missing from the replay.
 func (t *txnTable) marker(w *logWalk, pos int64, x format.AbortedTxn, begun model.Offset, ended, sure bool) {
 	t.before(w, x.Last)
 	if !t.ok || t.e.Last != x.Last || t.e.Producer != x.Producer {
@@ -167,6 +179,8 @@ func (t *txnTable) marker(w *logWalk, pos int64, x format.AbortedTxn, begun mode
 		}
 		return
 	}
+	// The offsets can be compared exactly only if they do not refer to deleted segments. In any case, the entry must
+	// not start after the transaction's first batch, or consumers would receive that batch.
 	sure = sure && min(t.e.First, t.e.Stable) >= w.state.from
 	switch {
 	case ended && (sure && (t.e.First != x.First || t.e.Stable != x.Stable) || t.e.First > begun):

@@ -17,6 +17,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file reads one log from start to end for `ottla log check`. Opening it as a storage.Log would not do: recovery
+// skips old segments, and repairs some faults instead of listing them. The scan here changes nothing, and goes on after
+// a fault for as long as it can find the next batch. It also decodes the records, so it finds a batch that has a valid
+// CRC but, say, 9 records where its header declares 10.
+//
+// Each batch is read once, and passed to the checks of the indexes (index.go) and of the leader epochs and producer
+// state (state.go).
+
 const (
 	// maxCheckBatch is the size of the largest batch whose records are checked, which requires
 	// loading it into memory. maxCheckBody limits its decompressed size.
@@ -36,7 +44,7 @@ type logWalk struct {
 	bytes            int64
 	batches, records int64
 	findings         []Finding
-	more             int
+	more             int // findings omitted after the first maxFindings
 
 	first, next model.Offset // base offset of the first segment; offset after the last batch
 	segment     string       // path of the current segment
@@ -70,6 +78,8 @@ func (k *Checker) scanLog(ctx context.Context, fsys vfs.FS, t checkTask, count b
 		w.next = bases[0]
 	}
 	w.topicID()
+
+	// The leader epochs and the producer state carry over from one segment to the next.
 	w.epochs.open(w)
 	w.state.open(w)
 	for i, base := range bases {
@@ -89,6 +99,7 @@ func (k *Checker) scanLog(ctx context.Context, fsys vfs.FS, t checkTask, count b
 			k.progress(w.bytes - size)
 		}
 	}
+	// Check the epochs and snapshots that lie after the last batch.
 	w.epochs.close(w)
 	w.state.close(w)
 	return w
@@ -116,7 +127,7 @@ func (w *logWalk) fault(file, repair string, err error) {
 	}
 }
 
-// Descriptions of the fix for each kind of corruption.
+// Descriptions of the fix for each kind of corruption. start.go also selects the repair by these values.
 const (
 	repairIndex    = "a repair rebuilds the segment's indexes"
 	repairEpochs   = "a repair rebuilds it from the log"
@@ -239,7 +250,7 @@ func (w *logWalk) walk(base model.Offset, i int) {
 // gap compares a segment's base offset with the end offset of the previous segment.
 func (w *logWalk) gap(base model.Offset, i int) {
 	switch {
-	case i == 0, storage.IsLeap(w.next, base):
+	case i == 0, storage.IsLeap(w.next, base): // a gap that is too wide for a segment is left on purpose, by a restore
 	case base < w.next:
 		w.add(
 			Corrupt,
@@ -286,6 +297,8 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 		w.state.lost()
 		return
 	}
+	// InspectBatches reports this batch itself. The index checks still get it, or they would also report the entries
+	// that point to it.
 	if h.LastOffsetDelta() < 0 || h.BaseOffset() < 0 || h.Count() < 0 || !b.GoodCRC {
 		w.state.lost()
 		for _, t := range tables {
@@ -360,6 +373,7 @@ func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 				"the batch's records cannot be decoded: %s", format.Reason(err))
 			return
 		}
+		// Compaction leaves gaps within a batch, so the offsets need only ascend.
 		if r.Offset < next || r.Offset > h.LastOffset() {
 			bad(r.Offset, "consumers may skip records or receive duplicates",
 				"a record has offset %d, expected %d to %d", r.Offset, next, h.LastOffset())
@@ -373,6 +387,7 @@ func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 		bad(h.BaseOffset(), "consumers fail to read the batch",
 			"the batch header has a record count of %d, but the batch contains %d", h.Count(), n)
 	}
+	// Only a header timestamp that is too low does harm: a lookup skips the batch because of it.
 	if newest > h.MaxTimestamp() {
 		bad(h.BaseOffset(), "a lookup by timestamp may miss records",
 			"the batch header has max timestamp %d, but a record has timestamp %d", h.MaxTimestamp(), newest)

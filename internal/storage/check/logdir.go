@@ -15,11 +15,16 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file checks the parts of a log directory other than its logs: meta.properties, the
-// checkpoints and stray files.
+// This file checks the parts of a log directory other than its logs, for `ottla log check`: meta.properties, the
+// write-ahead journal, the checkpoints and unexpected files.
+//
+// These files also determine how the next start opens each log, so the checker reads them first, as a start does. After
+// a power failure, for example, a segment may lack acknowledged batches that are safe in the journal. Checking the
+// segment alone would report a loss, so the journal is replayed on an in-memory overlay before any log is checked.
 
 // listLogs reads the log directory's top-level files and returns the logs to check.
 func (k *Checker) listLogs(r *LogDir) ([]checkTask, error) {
+	// A partition directory that was copied elsewhere has no checkpoints, so it is treated as after a crash.
 	if k.alone {
 		tp, _ := format.ParsePartition(filepath.Base(k.only))
 		return []checkTask{{dir: k.only, tp: tp, options: k.options(tp, false), scratch: true}}, nil
@@ -63,6 +68,7 @@ func (k *Checker) listLogs(r *LogDir) ([]checkTask, error) {
 			continue
 		}
 		tasks = append(tasks, checkTask{dir: path, tp: tp, options: k.options(tp, r.Clean)})
+		// A controller keeps its Raft log in a subdirectory of the metadata log.
 		if tp.Topic == model.MetadataTopic {
 			raft := filepath.Join(path, raftDir)
 			if _, err := k.FS.Stat(raft); err == nil {
@@ -76,6 +82,7 @@ func (k *Checker) listLogs(r *LogDir) ([]checkTask, error) {
 // previewJournal replays the log directory's journal on an overlay, as startup does before it opens
 // any log. The logs are then checked on that overlay.
 func (k *Checker) previewJournal(r *LogDir) error {
+	// Drop the overlay of an earlier Run.
 	k.FS = k.disk
 	if k.alone {
 		return nil
@@ -107,6 +114,7 @@ func (k *Checker) previewJournal(r *LogDir) error {
 			),
 		)
 	}
+	// A start restores these bytes. They are reported because a downgrade or a return to Kafka would not.
 	for _, s := range replay.Segments {
 		if k.only == "" || filepath.Dir(s.Path) == k.only {
 			d := format.Corruptf(
@@ -143,10 +151,11 @@ func (k *Checker) options(tp model.TopicPartition, clean bool) storage.LogOption
 	}
 	at, cleaned := k.points.cleaned[tp]
 	o.Cleaned = at
+	// The topic's configuration is unknown, but an entry in the cleaner checkpoint shows that it was compacted.
 	if k.Config == nil && cleaned {
 		o.Config.Compact = true
 	}
-	o.Config.DeleteDelayMs = -1
+	o.Config.DeleteDelayMs = -1 // no delay
 	return o
 }
 
@@ -197,6 +206,7 @@ func (k *Checker) identity(r *LogDir) error {
 	}
 	name = filepath.Join(k.Path, format.CleanName)
 	d := (*format.CorruptionError)(nil)
+	// The marker's existence alone means a clean shutdown, so invalid content is only a note.
 	if r.Clean {
 		if _, err := format.InspectClean(k.FS, name); errors.As(err, &d) {
 			r.add(Note, name, *d, "")
@@ -297,6 +307,7 @@ func (k *Checker) otherDir(r *LogDir, path string) {
 	}
 }
 
+// addNote adds an informational finding about the log directory, unless only one of its logs is being checked.
 func (k *Checker) addNote(r *LogDir, path, what string) {
 	if k.only == "" {
 		r.add(Note, path, format.CorruptionError{Pos: -1, Offset: model.NoOffset, What: what}, "")
@@ -307,7 +318,7 @@ func (k *Checker) addNote(r *LogDir, path, what string) {
 func (k *Checker) checkPoints(r *LogDir) {
 	logs := make(map[model.TopicPartition]*Log, len(r.Logs))
 	for _, c := range r.Logs {
-		if filepath.Base(c.Dir) == c.TopicPartition.String() {
+		if filepath.Base(c.Dir) == c.TopicPartition.String() { // excludes the Raft log, which is not a partition
 			logs[c.TopicPartition] = c
 		}
 	}
@@ -376,7 +387,8 @@ func (k *Checker) checkPoints(r *LogDir) {
 	}
 }
 
-// lowerPoints lowers each checkpointed offset that is above its log end offset (invariant D7).
+// lowerPoints lowers each checkpointed offset that is above its log end offset. Recovery would otherwise not verify the
+// records that are later appended below the old recovery point (invariant D7 of package storage).
 func (k *Checker) lowerPoints(r *LogDir) error {
 	if k.alone {
 		return nil

@@ -15,19 +15,28 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file predicts how the next start will change a log, and plans its repair, for `ottla log check`. Both run the
+// node's real recovery on a vfs.Overlay, which keeps all writes in memory, and then describe the files that differ.
+//
+// A repair has no code of its own for rebuilding files. To fix a wrong entry in 100.index, it removes that index and
+// makes recovery scan segment 100. Such a scan may find more corruption and remove data, so each plan is tried on an
+// overlay first, and is rejected if it keeps less than a normal start would. Only the separate plan for --cut gives up
+// records: it truncates the log at the first corrupt batch.
+
 // start opens a log as a node does, and closes it again.
 func (k *Checker) start(ctx context.Context, fsys vfs.FS, dir string, o storage.LogOptions) (storage.Recovered, error) {
 	return storage.RecoverOffline(ctx, fsys, dir, o, k.Codecs)
 }
 
-// changes describes the changes that a simulated startup made to an overlay, including those of
-// the repair r that preceded it.
+// changes describes the changes that the repair r and the simulated startup after it have made to an overlay. r is
+// empty for a startup without a repair.
 func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r *Repair) ([]Change, error) {
 	list, err := over.Changes(t.dir)
 	if err != nil {
 		return nil, err
 	}
 	var out []Change
+	// The old name of a renamed file is listed as removed, but must not be described as lost data.
 	renamed := make(map[string]bool)
 	for _, c := range list {
 		if c.From != "" && !strings.HasSuffix(c.Path, format.DeletedSuffix) {
@@ -217,6 +226,7 @@ func (r *Repair) prepare(fsys vfs.FS) error {
 // plan computes the repair plans for a log. s is the result of the simulated startup, and left
 // holds the corruption that remains after it.
 func (k *Checker) plan(ctx context.Context, c *Log, left *logWalk, s storage.Recovered) error {
+	// The simplest plan only runs the recovery that the next start would run.
 	if c.Fails == nil && slices.ContainsFunc(c.Changes, func(x Change) bool { return x.Severity > Note }) {
 		c.Repair = &Repair{Changes: c.Changes, Start: s.Start, End: s.End, options: c.task.options}
 	}
@@ -225,6 +235,7 @@ func (k *Checker) plan(ctx context.Context, c *Log, left *logWalk, s storage.Rec
 	if c.task.options.NoProducers { // never truncate the quorum's logs, which the quorum recovers itself
 		cut = nil
 	}
+	// A plan that also rebuilds the corrupt derived files is better, unless it ends up with less data.
 	if len(m.removes) > 0 {
 		r := &Repair{Removes: m.removes, options: c.task.options}
 		m.walkIn(&r.options)
@@ -241,6 +252,8 @@ func (k *Checker) plan(ctx context.Context, c *Log, left *logWalk, s storage.Rec
 	if cut == nil {
 		return nil
 	}
+
+	// A segment itself is still corrupt, so offer the truncation too.
 	r := &Repair{options: c.task.options}
 	r.cutHere(left, cut, m)
 	_, err := k.try(ctx, c, r)
@@ -286,6 +299,7 @@ func (r *Repair) cutHere(w *logWalk, at *Finding, m rebuildPlan) {
 	var bases []model.Offset
 	for name := range w.names {
 		b, suffix, ok := format.ParseName(name)
+		// A finding without a position concerns the whole segment, which is then removed too.
 		if ok && suffix == format.LogSuffix && (b > base || b == base && at.Pos < 0) {
 			bases = append(bases, b)
 		}
@@ -355,6 +369,7 @@ func (w *logWalk) planRebuild() rebuildPlan {
 		switch f.Repair {
 		case repairIndex:
 			add(f.File, base)
+			// Recovery scans a segment without an offset index, even if the repair is interrupted.
 			add(w.path(format.SegmentName(base, format.IndexSuffix)), base)
 		case repairEpochs:
 			add(f.File, 0)

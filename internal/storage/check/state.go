@@ -13,12 +13,20 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// This file checks the leader epoch checkpoint and the producer snapshots of a log, for `ottla log check`. Both are
+// derived from the batches, so the checker derives them again while log.go reads the log, and compares. If a snapshot
+// has a producer at sequence 7 while its last batch ends at 9, a node that loaded the snapshot would reject the
+// producer's next batch.
+//
+// The replayed producer state is right only if every batch is still there. After compaction, a gap or a corrupt batch,
+// a snapshot may rightly know more than the log, so only its format and checksum are checked.
+
 // epochWalk verifies leader-epoch-checkpoint against the leader epochs of the batches.
 type epochWalk struct {
 	path     string
 	have     []format.EpochStart
 	loaded   bool
-	reported map[[2]model.Epoch]bool // mismatches that were reported
+	reported map[[2]model.Epoch]bool // pairs of checkpoint epoch and batch epoch, so that each mismatch is reported once
 }
 
 func (e *epochWalk) open(w *logWalk) {
@@ -36,9 +44,11 @@ func (e *epochWalk) open(w *logWalk) {
 	e.loaded = true
 }
 
+// batch checks that the checkpoint has the batch's leader epoch at the batch's offset.
 func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
 	h := b.Header
 	at := max(h.BaseOffset(), w.task.options.Start)
+	// The checkpoint does not cover offsets below the log start offset. An unreadable checkpoint was reported by open.
 	if h.LeaderEpoch() < 0 || at > h.LastOffset() || !e.loaded && w.names[format.EpochName] {
 		return
 	}
@@ -71,6 +81,7 @@ func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
 	)
 }
 
+// close reports the epochs that start beyond the end of the log.
 func (e *epochWalk) close(w *logWalk) {
 	for _, x := range e.have {
 		if x.Start > max(w.next, w.task.options.Start) {
@@ -135,7 +146,7 @@ func (s *stateWalk) read(w *logWalk, at model.Offset) (list []format.ProducerEnt
 	return list, true
 }
 
-// lost records that a batch could not be read, which makes the replayed producer state unreliable.
+// lost records that a batch is missing or unreadable, which makes the replayed producer state unreliable.
 func (s *stateWalk) lost() { s.broken = true }
 
 // sure reports whether the replayed state reflects every batch that was ever written.
@@ -143,10 +154,12 @@ func (s *stateWalk) sure(w *logWalk) bool {
 	return !s.broken && !w.task.options.Config.Compact && w.task.options.Cleaned == 0
 }
 
+// batch applies a batch to the replayed state, and checks an abort marker against the transaction index.
 func (s *stateWalk) batch(w *logWalk, b batch.Batch) {
 	if s.off {
 		return
 	}
+	// A snapshot at offset N has the state before the batch at N, so compare before applying the batch.
 	s.compare(w, b.BaseOffset())
 	by := b.Producer()
 	if by.ID < 0 {
@@ -256,6 +269,7 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 				e.CoordinatorEpoch, id, p.CoordinatorEpoch)
 		}
 	}
+	// A producer with an open transaction never expires, so the snapshot must have it.
 	for _, p := range s.ps.Snapshot() {
 		if !seen[p.Producer.ID] && p.TxnStart >= s.from {
 			return fmt.Sprintf("the snapshot lacks the open transaction of producer %d that starts at offset %d",

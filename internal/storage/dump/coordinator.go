@@ -15,6 +15,14 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file decodes the records of __consumer_offsets, __transaction_state and __share_group_state for `ottla dump`.
+// Their keys and values are binary, so an operator could not otherwise read that a record means "OffsetCommit
+// group=billing topic=orders partition=0: offset=42".
+//
+// A key starts with a 16-bit record type, which selects the schemas of the key and the value. A value starts with its
+// 16-bit version. An unknown type or version is not corruption, because a newer broker may have written it. Such a
+// record is printed as raw bytes instead.
+
 // coordinatorTopic returns the name of the coordinator's topic that the segment at path belongs to,
 // or "" for any other topic.
 func coordinatorTopic(path string) string {
@@ -104,6 +112,7 @@ func decodeTxnKey(kind int16, key []byte) (name, text string, read valueDecoder)
 	}
 	return "TransactionLog", "transactionalId=" + quoteIfNeeded(k.TransactionalID), func(b []byte) (string, bool) {
 		v := kmsg.NewTxnMetadataValue()
+		// The first two bytes are the version. Only versions 0 and 1 are known.
 		if b[0] != 0 || b[1] > 1 || v.ReadFrom(b) != nil {
 			return "", false
 		}
@@ -133,14 +142,13 @@ type message interface {
 	String() string
 }
 
-// groupMessages returns an empty key and value for a record type of those groups, or nil for any other
-// type. ConsumerGroupPartitionMetadata (type 4) has a nil value, because only its tombstones are
-// still written.
+// groupMessages returns an empty key and value for a record type of consumer, share or streams groups, or nil for any
+// other type.
 func groupMessages(kind int16) (key, value message) {
 	switch kind {
 	case 3:
 		return record.NewConsumerGroupMetadataKey(), record.NewConsumerGroupMetadataValue()
-	case 4:
+	case 4: // only tombstones of this type are still written, so it needs no value
 		return record.NewConsumerGroupPartitionMetadataKey(), nil
 	case 5:
 		return record.NewConsumerGroupMemberMetadataKey(), record.NewConsumerGroupMemberMetadataValue()
@@ -220,6 +228,7 @@ func decodeMessageKey(key []byte, k, v message) (name, text string, read valueDe
 	if k == nil || k.Read(key[2:], 0) != nil {
 		return "", "", nil
 	}
+	// A message prints as its type name, a space and its fields.
 	name, text, _ = strings.Cut(k.String(), " ")
 	if v != nil { // several record types may have the same type of key
 		name, _, _ = strings.Cut(v.String(), " ")
@@ -237,6 +246,7 @@ func decodeMessageKey(key []byte, k, v message) (name, text string, read valueDe
 	}
 }
 
+// formatOffsetValue is the valueDecoder for a committed offset, in versions 0 to 4.
 func formatOffsetValue(b []byte) (string, bool) {
 	v := kmsg.NewOffsetCommitValue()
 	if b[0] != 0 || b[1] > 4 || v.ReadFrom(b) != nil {
@@ -257,6 +267,7 @@ func formatOffsetValue(b []byte) (string, bool) {
 	return out.String(), true
 }
 
+// formatGroupValue is the valueDecoder for the metadata of a classic group, in versions 0 to 3.
 func formatGroupValue(b []byte) (string, bool) {
 	v := kmsg.NewGroupMetadataValue()
 	if b[0] != 0 || b[1] > 3 || v.ReadFrom(b) != nil {
@@ -284,6 +295,7 @@ func formatGroupValue(b []byte) (string, bool) {
 		if id := deref(m.InstanceID); id != "" {
 			fmt.Fprintf(&out, " instance=%s", quoteIfNeeded(id))
 		}
+		// The format of an assignment depends on the protocol type. Only the consumer protocol's format is decoded.
 		var assigned kmsg.ConsumerMemberAssignment
 		if v.ProtocolType == "consumer" && assigned.ReadFrom(m.Assignment) == nil {
 			ps := make(map[string][]int32)

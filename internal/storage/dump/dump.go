@@ -15,6 +15,10 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file is the entry point of `ottla dump`. It walks the given paths, and chooses a printer for each file by its
+// name, because most of Kafka's file formats have no magic number. Operators use the dump on damaged disks, so a
+// corrupt file is printed as far as possible and listed in the Result, and the dump goes on with the next file.
+
 // Options selects what Files prints, and how.
 type Options struct {
 	Records  bool   // print the records of each batch
@@ -73,6 +77,7 @@ func (d *dumper) all(paths []string) error {
 			}
 			continue
 		}
+		// A pattern such as data/__consumer_offsets-* matches many empty logs, which would bury the others.
 		if len(paths) > 1 && !d.opts.Verify && d.emptyLog(path) {
 			d.skipped++
 			continue
@@ -106,8 +111,7 @@ func (d *dumper) emptyLog(dir string) bool {
 	return err == nil && segments > 0
 }
 
-// directory prints the known files in dir and below it. It skips those that a running node
-// deletes in the meantime.
+// directory prints the known files in dir and below it. It skips files that a running node deletes in the meantime.
 func (d *dumper) directory(dir string) error {
 	entries, err := d.fs.ReadDir(dir)
 	if err != nil {
@@ -130,7 +134,7 @@ func (d *dumper) directory(dir string) error {
 	return nil
 }
 
-// known reports whether the file name is that of a supported file type.
+// known reports whether the dump supports a file, judging by its name.
 func known(path string) bool {
 	name := filepath.Base(path)
 	return format.KindOf(path) != format.OtherFile || name == quorumFile || name == raftStateFile
@@ -160,6 +164,7 @@ func (d *dumper) file(path string, size int64) error {
 	return nil
 }
 
+// content prints a file with the printer for its type.
 func (d *dumper) content(path string, size int64) error {
 	base, hasBase := format.BaseOf(path)
 	switch kind := format.KindOf(path); kind {

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file prints a segment's offset, time and transaction indexes for `ottla dump`. Indexes have no checksums, so
+// reading an index alone reveals only entries that are malformed or out of order. With Options.Verify, the entries are
+// also compared with the segment, which finds an entry that points into the middle of a batch, for example.
+
 // index prints one of a segment's three indexes.
 func (d *dumper) index(path string, size int64, kind format.FileKind, base model.Offset) error {
 	segment := segmentOf(path)
@@ -43,7 +47,8 @@ func (d *dumper) index(path string, size int64, kind format.FileKind, base model
 	)
 }
 
-// segmentOf returns the path of the segment that an index file belongs to.
+// segmentOf returns the path of the segment that an index file belongs to. It keeps a further suffix, so
+// 0.index.deleted belongs to 0.log.deleted.
 func segmentOf(index string) string {
 	for _, s := range []string{".index", ".timeindex", ".txnindex"} {
 		if at := strings.LastIndex(index, s); at >= 0 {
@@ -69,8 +74,8 @@ func toRows[E any](seq iter.Seq2[E, error], f func(E) row) iter.Seq2[row, error]
 	}
 }
 
-// table prints an index file with fixed-size entries and, if Verify is set, checks it against its
-// segment.
+// table prints an index file of size bytes, whose entries have entry bytes each. what is the file's type for the
+// heading. verify yields the differences from the segment, and runs only with Options.Verify.
 func (d *dumper) table(what, path string, size, entry int64, rows iter.Seq2[row, error], verify iter.Seq[error]) error {
 	if err := d.heading(what, size); err != nil {
 		return err
@@ -90,6 +95,7 @@ func (d *dumper) table(what, path string, size, entry int64, rows iter.Seq2[row,
 			return err
 		}
 	}
+	// Apache Kafka pads the indexes of an active segment with zeros, which are not corruption.
 	if n*entry < size && !d.corrupt {
 		if err := d.note("position %d to %d: zeros, reserved", n*entry, size); err != nil {
 			return err
@@ -98,6 +104,7 @@ func (d *dumper) table(what, path string, size, entry int64, rows iter.Seq2[row,
 	if !d.opts.Verify {
 		return nil
 	}
+	// An index may have been copied without its segment.
 	if segment := segmentOf(path); !d.exists(segment) {
 		return d.note(d.opts.Wording.Pick("not verified: %s does not exist", "not verified: %s is not there"), segment)
 	}

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file prints a log directory's write-ahead journal for `ottla dump`. Each entry of the journal is a copy of one
+// write to a segment, which a start writes there again after a crash. The output shows an operator which partitions and
+// offsets a journal file holds, for example after a start has set the file aside as corrupt.
+
 // journal prints the entries of a journal file.
 func (d *dumper) journal(path string, size int64) error {
 	if err := d.heading("write-ahead journal", size); err != nil {
@@ -19,6 +23,8 @@ func (d *dumper) journal(path string, size int64) error {
 		return format.ScanJournal(f, func(e format.JournalEntry, batches []byte, at int64) error {
 			entries++
 			r := newJournalRow(e, batches, at)
+			// A start replays an entry only if the guard file that it names is in the partition's directory. A log
+			// removes that file to revoke its entries, for example before a truncation.
 			r.Valid = d.exists(filepath.Join(filepath.Dir(path), r.Partition, format.GuardName(e.Guard)))
 			return d.emit(1, "journal_entry", r)
 		})
@@ -29,6 +35,7 @@ func (d *dumper) journal(path string, size int64) error {
 	return d.reportCorruption(err)
 }
 
+// journalRow is one entry. Position is where its batches are in the journal file.
 type journalRow struct {
 	Position        int64  `json:"position"`
 	Partition       string `json:"partition"`
@@ -47,6 +54,7 @@ func newJournalRow(e format.JournalEntry, batches []byte, at int64) journalRow {
 		Position: at, Partition: e.TopicPartition.String(), TopicID: e.TopicID.String(), LeaderEpoch: int32(e.Epoch),
 		FirstOffset: -1, LastOffset: -1, Bytes: e.Size, Segment: int64(e.Segment), SegmentPosition: e.Pos,
 	}
+	// An entry does not store its offsets, so take them from its batches.
 	for b, err := range batch.All(batches) {
 		if err != nil {
 			break

@@ -14,6 +14,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file prints a controller's Raft log and its election state for `ottla dump`.
+//
+// The Raft log uses the segment format, with one record for each Raft entry. The value of such a record holds whole
+// batches of metadata records, so printing it as an ordinary record would show only binary data. The printer decodes
+// the nested batches too. The election state comes in two formats: Kafka's quorum-state is JSON, and ottla-quorum-state
+// has two binary slots with checksums.
+
 // The quorum state files, which are in the metadata log's directory.
 const (
 	quorumFile    = "quorum-state"       // Apache Kafka's format
@@ -35,6 +42,7 @@ func (r raftRow) text() string {
 
 // raftEntry prints a Raft entry and the metadata records that it contains.
 func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error {
+	// Raft indexes start at 1 and offsets at 0. The term is stored as the batch's leader epoch.
 	row := raftRow{Index: int64(r.Offset) + 1, Term: int32(h.LeaderEpoch()), Bytes: len(r.Value)}
 	switch {
 	case len(r.Key) > 0:
@@ -49,6 +57,7 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 			return err
 		}
 	}
+	// A record with a key is a change of the voters, whose value does not consist of batches.
 	if len(r.Key) > 0 {
 		return nil
 	}
@@ -132,6 +141,7 @@ func (r quorumRow) text() string {
 	return b.String()
 }
 
+// quorumState prints Apache Kafka's quorum-state file.
 func (d *dumper) quorumState(path string, size int64) error {
 	if err := d.heading("state of the metadata quorum", size); err != nil {
 		return err
@@ -200,10 +210,11 @@ func (d *dumper) raftState(path string, size int64) error {
 	})
 }
 
+// raftSlot decodes b, the i-th slot of ottla-quorum-state.
 func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
 	const (
-		head    = 20
-		numbers = 24
+		head    = 20 // bytes of the magic, length, CRC and sequence number
+		numbers = 24 // bytes of the term, vote and commit index
 	)
 	be := binary.BigEndian
 	switch {

@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file prints single records for `ottla dump`. Control records and metadata records have known schemas, so they
+// are decoded into their fields, and a failure to decode them is corruption. Users' keys and values can be any bytes,
+// so they are quoted or encoded. A value with a newline or an escape sequence would otherwise break the format of one
+// record per line, or control the operator's terminal.
+
 // record decodes one record according to the kind of log, and prints it if show is set.
 func (p *logPrinter) record(h batch.Batch, r *batch.Record, show bool) error {
 	switch {
@@ -87,6 +92,7 @@ func (c content) text() string {
 			return compact
 		}
 	}
+	// Backquotes keep text such as JSON readable, because its quotation marks need no escapes.
 	if s := string(c.b); strings.Contains(s, `"`) && strconv.CanBackquote(s) {
 		return "`" + s + "`"
 	}
@@ -141,8 +147,9 @@ type metadataRow struct {
 
 func (r metadataRow) text() string { return fmt.Sprintf("%d %s", r.Offset, r.decoded) }
 
+// metadata decodes a record of the metadata log, and prints it if show is set.
 func (p *logPrinter) metadata(r *batch.Record, show bool) error {
-	p.footer = false
+	p.footer = false // a snapshot's footer must be its last record
 	m, version, err := record.DecodeFramed(r.Value)
 	if err != nil {
 		return &format.CorruptionError{
@@ -159,7 +166,8 @@ func (p *logPrinter) metadata(r *batch.Record, show bool) error {
 	return p.emit(2, "metadata", metadataRow{int64(r.Offset), record.AppendJSON(nil, m, version), m.String()})
 }
 
-// hideStandby replaces the definition of a standby (docs/formats/standby.md), which has the passwords for its source.
+// hideStandby masks the value of a config record that defines a standby cluster (docs/formats/standby.md), because the
+// value contains the passwords for the source cluster.
 func hideStandby(m record.Metadata) {
 	c, ok := m.(*record.ConfigRecord)
 	if !ok || c.Value == nil {
@@ -181,6 +189,7 @@ func (r controlRow) text() string {
 	return strings.TrimSpace(fmt.Sprintf("%d %s %s", r.Offset, r.Type, r.Text))
 }
 
+// control decodes a control record, such as a transaction marker, and prints it if show is set.
 func (p *logPrinter) control(r *batch.Record, show bool) error {
 	kind, err := batch.ParseControlKey(r.Key)
 	var decoded string
@@ -195,6 +204,7 @@ func (p *logPrinter) control(r *batch.Record, show bool) error {
 			Means:  "reading the log fails at this record",
 		}
 	}
+	// finish checks that a metadata snapshot starts with a header and ends with a footer.
 	p.header = p.header || p.seen == 1 && kind == batch.SnapshotHeader
 	p.footer = kind == batch.SnapshotFooter
 	if !show {

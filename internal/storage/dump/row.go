@@ -8,6 +8,10 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// All output of `ottla dump` goes through this file. A printer builds a row for each line, and emit writes it as text
+// or as JSON, so the printers need not know the output format. Every JSON line repeats the file's path and the row's
+// type, so that it still makes sense after a filter such as grep or jq.
+
 // row is one line of output. Its exported fields are its JSON representation.
 type row interface{ text() string }
 
@@ -26,6 +30,7 @@ func (d *dumper) emit(depth int, is string, r row) error {
 		if err != nil {
 			return err
 		}
+		// Join the two objects into one flat object: {"file":…,"is":…} and {"a":1} become {"file":…,"is":…,"a":1}.
 		line := head
 		if len(body) > 2 { // the row has at least one field
 			line = append(append(head[:len(head)-1], ','), body[1:]...)
@@ -61,8 +66,8 @@ type noteRow struct {
 
 func (r noteRow) text() string { return r.Note }
 
-// reportCorruption prints err and marks the file as corrupt if err is a *format.CorruptionError. It
-// returns any other error unchanged.
+// reportCorruption prints err and marks the file as corrupt if err is a *format.CorruptionError. It then returns nil
+// unless the output fails, so that the dump continues. It returns any other error unchanged.
 func (d *dumper) reportCorruption(err error) error {
 	var corruption *format.CorruptionError
 	if err == nil || !errors.As(err, &corruption) {
@@ -70,6 +75,7 @@ func (d *dumper) reportCorruption(err error) error {
 	}
 	d.corrupt = true
 	r := corruptionRow{What: corruption.What, Means: corruption.Means, corruption: corruption}
+	// An unknown position or offset is left out of the JSON. The fields are pointers because 0 is a valid value.
 	if corruption.Pos >= 0 {
 		r.Position = &corruption.Pos
 	}

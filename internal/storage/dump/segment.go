@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file prints a segment or a metadata snapshot for `ottla dump`, with one line for each batch. Nothing in such a
+// file states what its records are, so the path decides how they are decoded: a segment in __cluster_metadata-0 holds
+// metadata records, for example.
+//
+// The printer also reports faults that no CRC shows, such as a segment 200.log whose first batch has the offset 150, or
+// segments that overlap. A gap between segments is only a note, because compaction leaves gaps too.
+
 const (
 	// maxDumpBatch is the size of the largest batch whose records are decoded, which requires
 	// loading the whole batch into memory.
@@ -108,6 +115,7 @@ type logPrinter struct {
 	header, footer   bool  // the first record is a snapshot header; the latest is a snapshot footer
 }
 
+// batch prints a batch's header, and decodes its records if they are to be shown or verified.
 func (p *logPrinter) batch(b *format.BatchAt) error {
 	h := b.Header
 	if p.batches == 0 {
@@ -123,6 +131,7 @@ func (p *logPrinter) batch(b *format.BatchAt) error {
 	if err := p.emit(1, "batch", newBatchRow(b)); err != nil {
 		return err
 	}
+	// Users' records are printed only on request. Metadata and control records are always printed.
 	show := p.opts.Records || p.kind != plainLog || h.Control()
 	if !show && !p.opts.Verify {
 		return nil
@@ -323,6 +332,7 @@ func newBatchRow(b *format.BatchAt) batchRow {
 	if p := h.Producer(); p.ID >= 0 {
 		r.Producer = &producedRow{p.ID, p.Epoch, h.BaseSequence(), h.LastSequence()}
 	}
+	// Compaction stores the delete horizon in place of the base timestamp.
 	if h.HasHorizon() {
 		at := h.BaseTimestamp()
 		r.DeleteHorizon = &at
@@ -338,7 +348,7 @@ func (r batchRow) text() string {
 	)
 	if p := r.Producer; p != nil {
 		fmt.Fprintf(&b, ", producer %d epoch %d", p.ID, p.Epoch)
-		if p.FirstSequence >= 0 {
+		if p.FirstSequence >= 0 { // markers and a coordinator's records have no sequence numbers
 			fmt.Fprintf(&b, " sequence %s", formatRange(int64(p.FirstSequence), int64(p.LastSequence)))
 		}
 	}

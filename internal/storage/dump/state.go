@@ -9,6 +9,14 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file prints the small state files of a log directory for `ottla dump`: producer snapshots, checkpoints,
+// partition.metadata, meta.properties and the clean shutdown marker. Most of them are text, but they are parsed by
+// package format instead of being copied to the output, so that a file which a node could not read is reported as
+// corrupt.
+//
+// Wording.Pick chooses between two wordings of a line. The second is for piped output, which stays the same across
+// releases because scripts may match it.
+
 // producers prints a producer snapshot.
 func (d *dumper) producers(path string, size int64) error {
 	what := "producers"
@@ -100,6 +108,7 @@ func (r epochRow) text() string { return fmt.Sprintf("epoch %d begins at offset 
 
 // offsets prints one of the offset checkpoint files of a log directory.
 func (d *dumper) offsets(path string, size int64) error {
+	// The four checkpoints have the same format, so only the file name tells what the offsets mean.
 	what := map[string]string{
 		"recovery-point-offset-checkpoint": d.opts.Wording.Pick(
 			"recovery points: records below these offsets are flushed to disk",

@@ -15,7 +15,9 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Checkpoints are text files, so that an operator can read them:
+// This file encodes and parses Kafka's checkpoint files, and partition.metadata. A log directory's checkpoints store
+// one offset for each partition, such as its high watermark. A partition's leader-epoch-checkpoint stores the first
+// offset of each leader epoch. Both are text files, so that an operator can read them:
 //
 //	0                     version
 //	2                     number of entries
@@ -134,6 +136,8 @@ func parseLines(text []byte, line func(fields []string) error) error {
 	want := int64(math.MinInt64)
 	for raw := range bytes.Lines(text) {
 		n++
+		// There is no checksum. Without this check and the entry count, a file that was cut off in the middle of "4711"
+		// would yield the offset 47.
 		if raw[len(raw)-1] != '\n' {
 			return fmt.Errorf("%w: checkpoint line %d has no trailing newline", ErrCorrupt, n)
 		}

@@ -4,6 +4,11 @@ import (
 	"encoding/binary"
 )
 
+// This file decodes the entries of a segment's indexes, in Kafka's format. The offset index maps offsets to byte
+// positions in the segment, and the time index maps timestamps to offsets. Entries have a fixed size, so an index can
+// be searched without parsing all of it. They store offsets in four bytes, relative to the segment: in the segment
+// 1000, the offset 1042 is stored as 42. All accessors return int64, so that any of them can be the key of a search.
+
 // Sizes of index entries in bytes. All fields are big endian, and a relative offset is the
 // offset minus the segment's base offset.
 const (

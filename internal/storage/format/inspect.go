@@ -14,10 +14,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// The Inspect functions read a log directory's files without opening the directory, to display them
-// or to find corruption. They lock, modify and retain nothing, so they work on a running node, on
-// Apache Kafka's files and on a corrupt disk. Files are streamed: memory use depends neither on a
-// file's size nor on a length field in it.
+// The Inspect functions read a log directory's files for `ottla dump` and `ottla log check`. This file reads segments.
+// Where a node would truncate or repair, these tools must show everything: after a batch with a wrong CRC,
+// InspectBatches reports the position and the consequence, and goes on with the next batch.
+//
+// The functions lock, modify and retain nothing, so they work on a running node, on Apache Kafka's files and on a
+// corrupt disk. Segments and indexes are streamed, so a corrupt length field that claims 2 GB costs no memory.
 
 // CorruptionError describes invalid data at a position in a file.
 type CorruptionError struct {
@@ -146,12 +148,11 @@ func section(f vfs.File, from, to int64) *bufio.Reader {
 	return bufio.NewReaderSize(io.NewSectionReader(f, from, to-from), int(min(to-from, inspectBuffer)))
 }
 
-// inspect yields the batches in [pos, size) of a file, each followed by its corruption. It returns the error that
-// ends the iteration, if any.
-//
-// The scanner gets no evidence, so it does not judge gaps or leader epochs. That leaves the offline check its own
-// opinion of them.
+// inspect yields the batches in [pos, size) of a file. A corrupt batch is followed by an error that describes it.
+// inspect returns the error that ends the iteration, if any.
 func inspect(f vfs.File, pos, size int64, yield func(BatchAt, error) bool) error {
+	// Without scan.Evidence, the scanner accepts any gap and leader epoch. The offline check applies its own rules to
+	// both, so that it does not depend on the rules of recovery.
 	s := scan.New(scan.File{
 		Reader:      f,
 		Size:        size,
@@ -168,7 +169,7 @@ func inspect(f vfs.File, pos, size int64, yield func(BatchAt, error) bool) error
 		switch {
 		case err == io.EOF, damaged && d.Kind == scan.Zeros:
 			return nil
-		case damaged && !d.Framed():
+		case damaged && !d.Framed(): // without a usable length, the position of the next batch is unknown
 			return corruption(d)
 		case damaged:
 			h = d.Header
@@ -193,7 +194,7 @@ func inspect(f vfs.File, pos, size int64, yield func(BatchAt, error) bool) error
 	}
 }
 
-// corruption describes damage in the words of the tools.
+// corruption converts the scanner's damage to the description and consequence that the tools print.
 func corruption(d *scan.Damage) *CorruptionError {
 	h := d.Header
 	if _, err := batch.Peek(h); err != nil && !errors.Is(err, batch.ErrShort) {

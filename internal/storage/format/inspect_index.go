@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file reads a segment's three indexes for `ottla dump` and `ottla log check`. Indexes have no checksums, so there
+// are two levels of checking. The Inspect functions read only the index, and find entries that are incomplete, zeroed
+// or out of order. The Verify functions read the segment alongside it, and also find an entry that looks plausible but
+// is wrong, such as the position 4097 for a batch that starts at 4096.
+
 // Consequences of corruption in an index, for CorruptionError.Means.
 const (
 	MeansIndex = "reads by offset may miss records; delete the file while the node is stopped, and the next start rebuilds it"
@@ -45,6 +50,7 @@ func entries(fsys vfs.FS, path string, size int, f func(at int64, e []byte) erro
 			if _, err := io.ReadFull(in, e); err != nil {
 				return fmt.Errorf("reading at position %d: %w", at, err)
 			}
+			// Whether zeros are padding or corruption depends on whether an entry follows, so only count them for now.
 			if blank(e) && total > int64(size) {
 				zeros++
 				continue
@@ -81,8 +87,8 @@ func blank(e []byte) bool {
 	return true
 }
 
-// walkEntries is the common implementation of the index Inspect functions. parse decodes an entry,
-// and returns an error if it is inconsistent with the previous one.
+// walkEntries is the common implementation of the index Inspect functions. parse decodes an entry, and returns an error
+// if it is inconsistent with the previous entry. means is the consequence to report for zeroed entries.
 func walkEntries[E any](
 	fsys vfs.FS, path string, size int, means string, parse func(at int64, e []byte) (E, error),
 ) iter.Seq2[E, error] {
@@ -242,7 +248,8 @@ func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 		w := openWalk(fsys, segment)
 		defer w.stop()
 		codecs := batch.NewCodecs()
-		// passed reports the abort markers below an offset as missing from the transaction index.
+		// passed advances the segment to an offset, and reports the abort markers on the way as missing from the
+		// transaction index. It returns false if the iteration must end.
 		passed := func(below model.Offset) bool {
 			for ; w.ok && w.b.Header.LastOffset() < below; w.advance() {
 				if !isAbort(codecs, &w.b) {
@@ -256,7 +263,7 @@ func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 					return false
 				}
 			}
-			return w.err == nil || yield(w.err) && false
+			return w.err == nil || yield(w.err) && false // an I/O error is yielded, and always ends the iteration
 		}
 		at := int64(-TxnEntrySize)
 		for t, err := range InspectTxns(fsys, path) {

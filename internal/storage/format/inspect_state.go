@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file reads producer snapshots, checkpoints and the other small state files for `ottla dump` and `ottla log
+// check`. A parse error alone would not tell an operator how serious it is: a node rebuilds a corrupt
+// leader-epoch-checkpoint, but cannot use a directory with a corrupt meta.properties. Each function therefore returns a
+// CorruptionError that includes the consequence. I/O errors are returned unchanged.
+
 const meansSnapshot = "the next start replays the log from an older snapshot, or from the log start offset"
 
 // InspectProducers iterates over a .snapshot file. A corrupt snapshot yields no entries, because it
@@ -21,6 +26,7 @@ const meansSnapshot = "the next start replays the log from an older snapshot, or
 func InspectProducers(fsys vfs.FS, path string) iter.Seq2[ProducerEntry, error] {
 	return func(yield func(ProducerEntry, error) bool) {
 		err := WithFile(fsys, path, func(f vfs.File, size int64) error {
+			// The file is read twice, first for its checksum, so that it never has to be in memory as a whole.
 			if err := checkProducers(f, size); err != nil {
 				return err
 			}
@@ -57,6 +63,7 @@ func checkProducers(f vfs.File, size int64) error {
 	if v := int16(binary.BigEndian.Uint16(head[:])); v != 1 {
 		return Corruptf(0, model.NoOffset, meansSnapshot, "unsupported snapshot version %d, expected 1", v)
 	}
+	// The CRC covers everything after the version (2 bytes) and the CRC itself (4 bytes).
 	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	if _, err := io.Copy(sum, io.NewSectionReader(f, 6, size-6)); err != nil {
 		return err

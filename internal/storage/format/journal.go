@@ -12,9 +12,14 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file encodes the write-ahead journal of a log directory; see docs/formats/journal.md. A
-// journal file has a header in its first block, followed by frames that each start at a block
-// boundary. A frame is one synced write, and holds entries: copies of writes to segments.
+// This file encodes the write-ahead journal of a log directory, which lets small writes to many partitions share one
+// sync; see docs/formats/journal.md. A journal file has a header in its first block, followed by frames. A frame is one
+// synced write, and holds entries, which are copies of writes to segments. Each frame starts at a block boundary, so
+// that a power failure during its write cannot damage the acknowledged frame before it.
+//
+// A file is reused without being erased. If its previous use wrote 100 frames and the current use only 3, old frames
+// with valid CRCs follow the third. Every frame therefore repeats the file's current header, and frames with another
+// header are ignored.
 
 const (
 	// JournalFiles is the number of files in a journal.
@@ -36,20 +41,21 @@ const (
 	entryHeaderSize   = 53
 )
 
-// QuarantinedJournal and a number follow the name of a journal file that is kept only for inspection.
+// QuarantinedJournal is appended, with a number, to the name of a journal file that could not be replayed in full and
+// is kept only for inspection.
 const QuarantinedJournal = ".quarantine-"
 
 // JournalName returns the name of the i-th journal file in a log directory.
 func JournalName(i int) string { return fmt.Sprint(journalPrefix, i) }
 
-// GuardName returns the name of the empty file in a partition's directory that makes the journal
-// entries with this guard valid. Apache Kafka and every release of Ottla remove files with its suffix
-// when they open the log, before they change anything else.
+// GuardName returns the name of a guard: an empty file in a partition's directory. The journal entries that name the
+// guard are valid only while this file exists. Its suffix is .deleted, because Apache Kafka and every release of Ottla
+// remove such files when they open the log, before they change anything else.
 func GuardName(guard uint64) string {
 	return fmt.Sprintf("%s%016x%s", guardPrefix, guard, DeletedSuffix)
 }
 
-// IsGuard reports whether a file name is that of a guard file.
+// IsGuard reports whether name is the name of a guard file.
 func IsGuard(name string) bool {
 	return strings.HasPrefix(name, guardPrefix) && strings.HasSuffix(name, DeletedSuffix)
 }
@@ -140,6 +146,7 @@ func parseJournalEntry(b []byte) (e JournalEntry, ok bool) {
 	e.Synced = int64(u32(44))
 	e.Size = int64(u32(48))
 	e.Topic = string(b[entryHeaderSize:][:b[entryHeaderSize-1]])
+	// Replay uses the topic in a file path, so it must not contain a separator.
 	return e, e.Size <= MaxFrame && e.Space() <= len(b) && e.Synced <= e.Pos && e.Segment >= 0 && e.Partition >= 0 &&
 		e.Topic != "" && !strings.ContainsAny(e.Topic, "/\x00")
 }
@@ -176,6 +183,7 @@ func ScanJournal(f vfs.File, visit func(e JournalEntry, batches []byte, at int64
 	var corrupt error
 	var frame []byte
 	var retried int64
+	// next is where the next frame should start. pos moves beyond it, block by block, while there is no valid frame.
 	for pos, next := int64(JournalBlock), int64(JournalBlock); pos+FrameHeaderSize <= size; {
 		if frame, err = h.readFrame(f, frame, pos, size); err != nil {
 			return err
@@ -184,7 +192,9 @@ func ScanJournal(f vfs.File, visit func(e JournalEntry, batches []byte, at int64
 			pos += JournalBlock
 			continue
 		}
-		if pos != next && retried != next { // a running node may have written both frames since the first was read
+		// A valid frame follows an invalid frame. Read the invalid frame once more before reporting it, because a
+		// running node may have written both since the first read.
+		if pos != next && retried != next {
 			pos = next
 			retried = next
 			continue

@@ -16,13 +16,19 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file reads and writes two files that describe a whole log directory. meta.properties names the cluster and the
+// node that own the directory, so that a node rejects a disk that was mounted in the wrong place. .kafka_cleanshutdown
+// exists only after a clean shutdown, and lets the next start skip recovery. Both have Apache Kafka's formats, so that
+// a directory can move between Kafka and Ottla.
+
 // Meta is a log directory's identity, from meta.properties.
 type Meta struct {
 	Version     int // format version of meta.properties: 1
 	ClusterID   model.ClusterID
 	NodeID      model.NodeID
 	DirectoryID model.UUID
-	// Fenced keeps Apache Kafka from starting on the directory, because it cannot parse the version.
+	// Fenced keeps Apache Kafka from starting on a directory that Ottla has taken over in a migration. It is stored as
+	// a version that Kafka cannot parse.
 	Fenced bool
 }
 

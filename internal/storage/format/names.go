@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file lists the names of the files in a log directory, and builds and parses them. There is no manifest, so the
+// names themselves carry state. For example, orders-3/00000000000000000100.log.deleted is a segment of partition 3 of
+// the topic orders, starts at offset 100, and is waiting to be removed. As in Kafka, offsets are padded to 20 digits,
+// so that the names sort in offset order.
+
 // Suffixes of a segment's files. The name before the suffix is the base offset in 20 digits.
 const (
 	LogSuffix      = ".log"
@@ -113,12 +118,14 @@ func ParseName(name string) (base model.Offset, suffix string, ok bool) {
 
 // ParsePartition parses a directory name of the form topic-partition.
 func ParsePartition(name string) (tp model.TopicPartition, ok bool) {
+	// A topic name may contain hyphens itself.
 	i := strings.LastIndexByte(name, '-')
 	if i <= 0 {
 		return tp, false
 	}
 	n, err := strconv.ParseInt(name[i+1:], 10, 32)
 	tp = model.TopicPartition{Topic: name[:i], Partition: int32(n)}
+	// The last condition rejects other spellings of the same partition, such as orders-03.
 	return tp, err == nil && n >= 0 && model.CheckTopicName(tp.Topic) == nil && tp.String() == name
 }
 
@@ -176,6 +183,7 @@ func KindOf(path string) FileKind {
 	if strings.HasPrefix(name, journalPrefix) {
 		return JournalFile
 	}
+	// Kafka's suffixes are easy to confuse: .checkpoint is a metadata snapshot, and .snapshot a producer snapshot.
 	switch filepath.Ext(name) {
 	case LogSuffix:
 		return SegmentFile
@@ -199,14 +207,15 @@ func BaseOf(path string) (model.Offset, bool) {
 	return base, ok
 }
 
-// IsClutter reports whether a name in a log directory is one that file systems, desktops and version
-// control add, such as lost+found or .gitkeep. Such an entry is not data, and is left alone.
+// IsClutter reports whether an entry of a log directory was probably added by a file system, a desktop or version
+// control, such as lost+found or .gitkeep. Such an entry is not data, and is left alone.
 func IsClutter(name string) bool {
 	switch strings.ToLower(name) {
 	case "lost+found", "thumbs.db", "desktop.ini", "@eadir", "$recycle.bin", "system volume information", "readme",
 		"readme.md", "readme.txt":
 		return true
 	}
+	// All hidden files count, except the files of Ottla and Kafka.
 	return strings.HasPrefix(name, ".") && name != LockName && !strings.HasPrefix(name, MarkerName) &&
 		!strings.HasPrefix(name, ".kafka")
 }

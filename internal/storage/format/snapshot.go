@@ -8,8 +8,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A producer snapshot (NNN.snapshot) holds the state of all producers after the records below
-// offset NNN, so that opening a log need not replay it from the start. All fields are big endian:
+// To recognize a retried batch after a restart, a log needs the last sequence number of each producer. A producer
+// snapshot (NNN.snapshot) holds the state of all producers after the records below offset NNN, so that opening a log
+// need only replay the batches from there on. The format is Kafka's. All fields are big endian:
 //
 //	 0  version int16 = 1
 //	 2  crc     uint32  CRC-32C of all that follows
@@ -24,12 +25,13 @@ import (
 //	   34  coordinatorEpoch int32   -1 = no marker
 //	   38  txnFirstOffset   int64   -1 = no open transaction
 //
-// A snapshot has only the last batch of each producer. A retry of an older batch is recognized as a
-// duplicate only if more of the log is replayed (see replay.go in package storage), and is rejected
-// otherwise. A tiered log has too little to replay, so its snapshots precede a producer's entry with
-// one for each of its earlier recent batches. A snapshot is not synced until the recovery point is
-// about to pass it (invariant D2).
-// A torn snapshot fails its checksum, and an older one is used instead.
+// A snapshot normally has only the last batch of each producer. A retry of an older batch is recognized as a duplicate
+// only if more of the log is replayed (see replay.go in package storage), and is rejected otherwise. A tiered log may
+// no longer have these batches locally, so its snapshots have an entry for each recent batch of a producer, oldest
+// first.
+//
+// A snapshot is not synced until the recovery point is about to pass it (invariant D2 of package storage). If a crash
+// leaves it half written, it fails its checksum, and an older snapshot is used instead.
 const (
 	snapshotHeader = 10
 	snapshotEntry  = 46
@@ -41,7 +43,7 @@ const (
 // AppendSnapshot encodes a producer snapshot.
 func AppendSnapshot(dst []byte, producers []ProducerEntry) []byte {
 	at := len(dst)
-	dst = append(dst, 0, 1, 0, 0, 0, 0)
+	dst = append(dst, 0, 1, 0, 0, 0, 0) // version 1, and space for the CRC
 	dst = binary.BigEndian.AppendUint32(dst, uint32(len(producers)))
 	for _, e := range producers {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(e.Producer.ID))

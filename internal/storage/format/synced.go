@@ -7,10 +7,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file defines the name of a marker such as ottla-synced-500.deleted: an empty file in a partition's directory
+// which records that the segments were synced up to offset 500. A log creates it when a directly synced write follows
+// writes that went through the write-ahead journal. If a faulty disk loses all these writes, the journal restores the
+// earlier writes, and only the marker shows that the log was longer. See journal_mark.go in package storage.
+
 const syncedPrefix = "ottla-synced-"
 
-// SyncedName returns the name of the empty file in a partition's directory which records that the segments were
-// synced up to an offset. It has a guard's suffix, so that a program that does not maintain it removes it.
+// SyncedName returns the name of the marker for the offset end. The suffix .deleted makes Apache Kafka, and releases
+// that do not know the marker, remove it when they open the log. They might otherwise truncate the log and leave a
+// marker that wrongly shows a loss.
 func SyncedName(end model.Offset) string {
 	return syncedPrefix + strconv.FormatInt(int64(end), 10) + DeletedSuffix
 }

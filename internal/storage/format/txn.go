@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file encodes the entries of a segment's transaction index, and parses transaction markers. The records of an
+// aborted transaction stay in the log. A consumer that fetches the offsets 10 to 19 cannot see that their abort marker
+// is at 500, so the broker looks that up in the index and includes it in the response. Committed transactions need no
+// entry.
+
 // AbortedTxn is a transaction whose records a read_committed consumer skips. It is stored, big
 // endian, in the .txnindex of the segment that contains the abort marker:
 //
@@ -47,6 +52,7 @@ func ParseTxn(e []byte) (AbortedTxn, error) {
 		Last:     model.Offset(binary.BigEndian.Uint64(e[18:])),
 		Stable:   model.Offset(binary.BigEndian.Uint64(e[26:])),
 	}
+	// The index has no checksum, so impossible values are the only sign of corruption here.
 	if t.First < 0 || t.Last < t.First || t.Stable < 0 {
 		return t, fmt.Errorf("%w: invalid transaction index entry: offsets %d to %d, last stable offset %d",
 			ErrCorrupt, t.First, t.Last, t.Stable)
@@ -85,6 +91,7 @@ const MaxControl = 64 << 10
 // ParseMarker parses the control record of a batch. coordinatorEpoch is set for a transaction
 // marker. ok is false if the batch has no valid control record.
 func ParseMarker(codecs *batch.Codecs, b batch.Batch) (kind batch.ControlType, coordinatorEpoch int32, ok bool) {
+	// Only the first record counts. The types up to Commit are the two transaction markers, Abort and Commit.
 	for r, err := range codecs.Records(b, MaxControl) {
 		if err != nil {
 			return 0, 0, false

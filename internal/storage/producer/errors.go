@@ -4,7 +4,9 @@ import (
 	"errors"
 )
 
-// Errors with which a batch is rejected. internal/broker/api maps them to Kafka error codes.
+// These are the errors with which State rejects a batch of an idempotent or transactional producer. They are distinct
+// because the client reacts differently to each: internal/broker/api maps them to the Kafka error codes given below. A
+// retry of a recent batch is not an error (State.Duplicate).
 var (
 	// ErrSequence means that the batch's sequence number does not follow the producer's last one
 	// (OUT_OF_ORDER_SEQUENCE_NUMBER).

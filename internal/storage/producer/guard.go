@@ -8,18 +8,20 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Transaction verification (KIP-890). The first records of a transaction are appended to a log only
-// after the coordinator has confirmed that the partition belongs to the transaction. Otherwise a
-// delayed request could cause a hanging transaction.
+// This file implements a partition's side of transaction verification (KIP-890). Say that a Produce request is delayed
+// until its transaction has timed out and the abort marker has been written. Appending it would open a transaction that
+// no coordinator will ever end, and read_committed consumers would stop there for ever. The first records of a
+// transaction are therefore appended only after the coordinator has confirmed that the partition belongs to the
+// transaction:
 //
 //	append without an open transaction ─▶ ErrUnverified and a Guard
 //	  the caller verifies the transaction with the coordinator
 //	append with the Guard ─▶ accepted, or ErrUnverified again if a marker came in between
 //
-// The guard protects against a stale response from the coordinator. It is invalidated by a marker,
-// or by the records that open the transaction, after which the open transaction itself is the
-// proof. An intervening marker is normal: a producer does not wait for the markers of its previous
-// transaction.
+// The Guard is a token that protects against a stale confirmation, since the transaction may end while the
+// coordinator's response is on its way. A marker invalidates the token. So do the records that open the transaction,
+// after which no further verification is needed. A marker during a verification is normal, because a producer does not
+// wait for the markers of its previous transaction.
 
 // Guard identifies one verification of a producer's transaction on a log. 0 means none.
 type Guard uint64
@@ -33,7 +35,7 @@ const Unchecked Guard = math.MaxUint64
 type guard struct {
 	token  Guard
 	epoch  int16
-	lowest int32 // the lowest sequence number seen in this epoch; a higher one may not open the transaction
+	lowest int32 // the lowest sequence number seen in this epoch, with which the transaction must open
 	bumps  bool  // the producer's epoch is bumped for each transaction (transaction.version 2)
 	since  int64 // milliseconds
 }
@@ -61,7 +63,8 @@ func (ps *State) IsOpen(by model.Producer) bool {
 	return p != nil && p.txn != model.NoOffset && p.epoch == by.Epoch
 }
 
-// Verify starts a verification, or joins the one in progress, and returns its Guard.
+// Verify returns the Guard of the producer's verification, and starts a verification if none is in progress. first is
+// the batch's first sequence number, and now is in Unix milliseconds.
 func (ps *State) Verify(by model.Producer, first int32, bumps bool, now int64) Guard {
 	g := ps.guards[by.ID]
 	if g == nil {
@@ -96,10 +99,13 @@ func (ps *State) CheckGuard(b batch.Batch, token *Guard, bumps bool, now int64) 
 		*token = ps.Verify(by, first, bumps, now)
 		return ErrUnverified
 	}
+	// With transaction.version 2, each transaction has a new producer epoch, whose sequence numbers start at 0.
 	if p := ps.byID[by.ID]; g.bumps && first != 0 && (p == nil || p.count == 0) {
 		return fmt.Errorf("%w: producer %d started its transaction with sequence %d, expected 0",
 			ErrSequence, by.ID, first)
 	}
+	// Several batches may have waited for the verification. A later batch must not overtake an earlier batch that is
+	// being retried.
 	if first > g.lowest {
 		return fmt.Errorf("%w: producer %d must start its transaction with sequence %d, got %d",
 			ErrSequence, by.ID, g.lowest, first)
@@ -117,6 +123,7 @@ func (ps *State) CheckEpoch(by model.Producer) error {
 
 // Unverify invalidates the token of a verification that the coordinator has rejected.
 func (ps *State) Unverify(id int64, g Guard) {
+	// Replace only the token. The entry stays, so that its lowest sequence number still keeps the batches in order.
 	if have := ps.guards[id]; have != nil && have.token == g {
 		ps.token++
 		have.token = ps.token

@@ -9,6 +9,14 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// This file converts a State to and from the entries of a producer snapshot, from which a log restores it after a
+// restart.
+//
+// A State knows the last five batches of each producer, but Kafka's snapshot format stores only the last. If a producer
+// had the sequences 5 to 9 in flight and retries them all after the restart, 5 would be rejected as out of order. There
+// are two remedies. Backfill reads the earlier batches from the log. FullSnapshot stores them as additional entries,
+// for tiered logs, which may no longer have the batches locally.
+
 // Entry returns a producer's state as a snapshot stores it, and whether the producer is known.
 func (ps *State) Entry(id int64) (format.ProducerEntry, bool) {
 	p := ps.byID[id]
@@ -40,8 +48,8 @@ func (ps *State) Snapshot() []format.ProducerEntry {
 	return entries
 }
 
-// FullSnapshot is like Snapshot, but precedes the entry of each producer with one for each of its earlier
-// recent batches, oldest first. A reader that keeps only the last entry of a producer gets Snapshot's.
+// FullSnapshot is like Snapshot, but has an entry for each recent batch of a producer, oldest first. A reader that
+// keeps only the last entry of each producer gets the same state as from Snapshot.
 func (ps *State) FullSnapshot() []format.ProducerEntry {
 	var entries []format.ProducerEntry
 	for _, last := range ps.Snapshot() {
@@ -87,9 +95,8 @@ func (ps *State) Restore(entries []format.ProducerEntry) {
 	ps.reopen()
 }
 
-// Backfill restores the batches before each producer's last one, which snapshots omit. scan must
-// call add with the headers of the log's latest batches, in offset order. If scan fails, the state
-// is unchanged.
+// Backfill restores each producer's recent batches, of which a snapshot has only the last. scan must call add with the
+// headers of the log's latest batches, in offset order. If scan fails, the state is unchanged.
 func (ps *State) Backfill(scan func(add func(batch.Batch)) error) error {
 	found := make(map[int64]*producer)
 	err := scan(func(b batch.Batch) {
@@ -106,7 +113,9 @@ func (ps *State) Backfill(scan func(add func(batch.Batch)) error) error {
 		return err
 	}
 	for id, f := range found {
-		p := ps.byID[id] // compaction may have removed its last batch
+		// Use the scanned batches only if they end with the producer's last batch. Compaction may have removed that
+		// batch, and the producer's sequence number must not go back.
+		p := ps.byID[id]
 		if p.count > 0 && f.count > p.count && f.lastSpan().last == p.lastSpan().last {
 			p.batches = f.batches
 			p.count = f.count

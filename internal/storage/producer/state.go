@@ -11,6 +11,15 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// A producer that gets no response sends its batch again, although the first attempt may have been written. State
+// remembers the sequence numbers of each producer's last five batches. If the last batch had the sequences 10 to 19,
+// another batch with 10 to 19 is a duplicate and gets the original's offsets, a batch from 20 on is accepted, and a
+// batch from 30 on is rejected because records are missing. State also tracks the open transactions, the oldest of
+// which limits the last stable offset.
+//
+// The log writes several batches with one system call, and each must be checked against the batches before it. It
+// therefore calls Apply before the write, and Rollback if the write fails.
+
 // window is the number of recent batches kept per producer to detect duplicates. An idempotent
 // producer has at most five requests in flight.
 const window = 5
@@ -86,6 +95,7 @@ func (p *producer) find(epoch int16, firstSeq, lastSeq int32) *span {
 	return nil
 }
 
+// setEpoch forgets the recent batches if the epoch changes, because sequence numbers restart in each epoch.
 func (p *producer) setEpoch(epoch int16) {
 	if epoch != p.epoch {
 		p.epoch = epoch
@@ -184,6 +194,7 @@ func (ps *State) save(id int64) *producer {
 		ps.undo = append(ps.undo, undoProducer{id: id, new: true})
 		return p
 	}
+	// Save a producer only before its first change in this write.
 	if p.stamp != ps.stamp {
 		p.stamp = ps.stamp
 		ps.undo = append(ps.undo, undoProducer{id: id, was: *p})
@@ -217,7 +228,7 @@ func (ps *State) Check(b batch.Batch) error {
 	by := b.Producer()
 	p := ps.byID[by.ID]
 	if p == nil {
-		return nil // an unknown producer may start with any sequence number
+		return nil // the producer may have expired, so an unknown producer may start with any sequence number
 	}
 	first := b.BaseSequence()
 	switch {
@@ -251,6 +262,8 @@ func (ps *State) CheckMarker(by model.Producer, coordinatorEpoch int32, txnVersi
 	switch {
 	case p == nil:
 		return nil
+	// With transaction.version 2, a marker has a higher epoch than its transaction's records. If its epoch already has
+	// records, it is a late marker of the previous transaction, and must not end the current transaction (KIP-1228).
 	case by.Epoch < p.epoch, txnVersion >= 2 && by.Epoch == p.epoch && p.count > 0:
 		return fmt.Errorf("%w: producer %d has current epoch %d, but the marker has epoch %d",
 			ErrProducerEpoch, by.ID, p.epoch, by.Epoch)

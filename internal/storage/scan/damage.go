@@ -9,19 +9,25 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file defines the error that a Scanner returns for bytes that are not an intact batch. Callers need more than the
+// fact that they are invalid. A file that ends in the middle of a batch is the normal result of a crash, while a batch
+// of full length with a wrong CRC may have been acknowledged and corrupted later. A Damage carries such details, and
+// the caller decides whether to truncate, repair or just print it.
+
 // ErrCorrupt matches every Damage.
 var ErrCorrupt = errors.New("corrupt file")
 
 // Kind is a kind of damage.
 type Kind int8
 
-// From BadCRC on, the bytes have the shape of a batch. From Malformed on, they also have a valid CRC.
+// The order of the kinds matters. From BadCRC on, the bytes have the shape of a batch (see Framed). From Malformed on,
+// they also have a valid CRC.
 const (
 	intact       Kind = iota
 	Zeros             // the rest of the file is zeros: preallocated space, or a write lost in a crash
 	Truncated         // the file ends within the batch
 	NoBatch           // the magic or the length is impossible
-	BadCRC            // the bytes differ from those written, or the length is wrong
+	BadCRC            // the bytes have changed since they were written, or the length is wrong
 	Malformed         // the offsets or the record count are impossible in any log
 	WrongOffset       // the base offset contradicts the neighbours or the evidence
 	ZeroedOffset      // the zeros of a lost sector may extend into the base offset
@@ -48,7 +54,7 @@ type Damage struct {
 	WholeLast model.Offset
 }
 
-// describe returns the Damage at pos, or the error that prevents reading it.
+// describe returns a *Damage for the bytes at the scanner's position, or the error that prevents reading them.
 func (s *Scanner) describe(kind Kind) error {
 	left := s.file.Size - s.pos
 	head, err := s.at(s.pos, int(min(left, batch.HeaderSize)))
@@ -69,6 +75,8 @@ func (s *Scanner) describe(kind Kind) error {
 		d.Size = sizeOf(h)
 		return d
 	}
+
+	// There is no header here. If only zeros follow, report the more specific kind.
 	zeros, err := s.allZeros(s.pos, s.file.Size)
 	if err != nil {
 		return err
@@ -85,7 +93,7 @@ func (s *Scanner) WholeLast() model.Offset {
 	if h == nil || h.BaseOffset() != s.end || s.pos+sizeOf(h) != s.file.Size {
 		return 0
 	}
-	// Either field may be the corrupt one, so take the smaller.
+	// Either the offset delta or the record count may be corrupt, so take the smaller.
 	return max(1, model.Offset(min(int64(h.LastOffsetDelta())+1, int64(h.Count()))))
 }
 

@@ -9,6 +9,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file checks the two header fields that a broker assigns and that the CRC therefore does not cover: the base
+// offset and the leader epoch.
+//
+// Say that three batches of ten records have the base offsets 100, 622 and 120, because a bit has flipped in 110. The
+// gap before 622 alone proves nothing, since compaction leaves gaps too. But a scanner that accepted 622 would serve
+// records at wrong offsets, and reject the intact batches after them. So when a batch follows a gap or changes the
+// epoch, the scanner looks at the next headers, and at the Evidence from other files, to decide which batch is wrong.
+
 // Evidence holds the offsets and leader epochs that a log is known to have from files other than its segments. With
 // the zero value, batches are compared only with their neighbours.
 type Evidence struct {
@@ -50,7 +58,9 @@ func (s *Scanner) checkOrder(b batch.Batch) (Kind, error) {
 		return WrongOffset, nil
 	case judged && b.LeaderEpoch() != s.epoch && s.wrongEpoch(b):
 		return WrongEpoch, nil
-	case s.damageAt == noPosition || base == s.declaredNext: // no zeros precede it, or a header confirms its offset
+	// The remaining check is only for the first batch after damage, and is not needed if the header of the damaged
+	// batch confirms the offset.
+	case s.damageAt == noPosition || base == s.declaredNext:
 		return intact, nil
 	}
 	if zeroed, err := s.zeroed(b); zeroed || err != nil {
@@ -68,7 +78,8 @@ func (s *Scanner) misplaced(b batch.Batch) bool {
 	active := s.file.Limit == NoLimit
 	unread := !s.adjacent && s.pos > 0 // the bytes before b may have held the missing offsets
 
-	// A batch ended at the durable offset, so none leaps over it, unless that batch is among the unread bytes.
+	// Some batch ended exactly at the durable offset. So b cannot be the next batch and end beyond that offset, unless
+	// the batch that ended there is among the unread bytes.
 	leaps := s.end < known.Durable && b.NextOffset() > known.Durable
 	if active && leaps && (!unread || known.Exact) {
 		return true
@@ -83,10 +94,11 @@ func (s *Scanner) misplaced(b batch.Batch) bool {
 // lookahead is the number of batches that are compared with a batch that follows a gap.
 const lookahead = 4
 
-// contradictedLater reports whether one of the batches after b starts before the end of b, and leaves enough
-// offsets for b and the batches in between. Those may have corrupt base offsets too. Because the later
-// batch could be the corrupt one instead, any but the first must leave no gap or agree with its successor.
+// contradictedLater reports whether the batches after b show that b's base offset is too high. That is so if one of
+// them starts before the end of b, and still leaves enough offsets for b and the batches in between, whose base offsets
+// may be corrupt too.
 func (s *Scanner) contradictedLater(b batch.Batch) bool {
+	// least is the base offset that the batch at pos would have if there were no gaps since the last intact batch.
 	least := s.end + b.NextOffset() - b.BaseOffset()
 	pos := s.pos + sizeOf(b)
 	confirm := model.NoOffset // end offset of the previous batch, if that needs confirmation
@@ -98,6 +110,8 @@ func (s *Scanner) contradictedLater(b batch.Batch) bool {
 		base := h.BaseOffset()
 		early := base >= least && base < b.NextOffset()
 		confirms := confirm != model.NoOffset && base == confirm
+		// The later batch could itself be corrupt. Unless it directly follows b, it counts only if it leaves no gap, or
+		// if its successor continues from it.
 		if confirms || (early && (i == 0 || base == least)) {
 			return true
 		}
@@ -147,9 +161,9 @@ const (
 	sectorSize     = 512 // the smallest unit that a disk loses
 )
 
-// zeroed reports whether the zeros of a lost sector may extend into the base offset of b, the first batch after
-// damage. The batch would then claim lost offsets. It is trusted if there is no room for it at the higher offset that
-// it would have had.
+// zeroed reports whether the zeros of a lost sector may extend into the base offset of b, the first batch after damage.
+// Zeros in the leading bytes would turn 0x0164 into 0x64, for example, so b would have a valid CRC but claim offsets of
+// the lost records. b is trusted if it would not fit at a higher offset.
 func (s *Scanner) zeroed(b batch.Batch) (bool, error) {
 	base := b.BaseOffset()
 	room := s.roomAfter(b)
@@ -160,11 +174,14 @@ func (s *Scanner) zeroed(b batch.Batch) (bool, error) {
 	if inSector >= baseOffsetSize { // the sector holds the whole base offset, which is not zero
 		return false, nil
 	}
-	lostUnit := model.Offset(1) << ((baseOffsetSize - inSector) * bitsPerByte) // the least that the zeros can take away
+	// The sector covers only the leading bytes of the base offset. Zeroing them lowers it by a multiple of lostUnit,
+	// and leaves a value below lostUnit.
+	lostUnit := model.Offset(1) << ((baseOffsetSize - inSector) * bitsPerByte)
 	if base >= lostUnit || room < lostUnit {
 		return false, nil
 	}
-	// A sector that was not written still has the intact bytes that preceded the write.
+	// Check that the sector really is zeros, but only from the start of the damage on. A sector whose latest write was
+	// lost still has the intact bytes from before that write.
 	sectorEnd := s.pos + inSector
 	from := max(s.damageAt, sectorEnd-sectorSize)
 	sector := make([]byte, sectorEnd-from) // the scanner's buffer holds b

@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 )
 
+// This file is the Scanner's access to the file. It reads through one reusable buffer, and checks the length and CRC of
+// a batch; order.go checks the offsets.
+//
+// No length in the file can be trusted. One flipped bit can turn a batch of 1 KB into a batch of 1 GB, and loading that
+// could exhaust the memory of a node during recovery. The CRC of a large batch is therefore computed piece by piece
+// first, and the buffer grows only if it matches.
+
 const (
 	defaultWindow = 1 << 20
 
@@ -46,6 +53,7 @@ func (s *Scanner) read(pos int64) (batch.Batch, Kind, error) {
 	case size > left:
 		return nil, Truncated, nil
 	case s.file.HeadersOnly || size > max(maxUnproven, int64(cap(s.buf))):
+		// Copy the header, because computing the checksum overwrites the buffer.
 		b = append(s.head[:0], b...)
 		if s.computed, err = s.checksum(0, pos+crcStart, pos+size); err != nil {
 			return nil, intact, err
@@ -90,8 +98,9 @@ func shortRead(pos int64, err error) error {
 	return err
 }
 
-// header returns the unverified header at pos, or nil if there is none. It leaves the buffer alone, so that a batch
-// can be compared with those after it. The result is valid until the next call of header or at.
+// header returns the unverified header at pos, or nil if there is none. It does not change the buffer, so that the
+// current batch stays valid while it is compared with later batches. The result is valid until the next call of header
+// or at.
 func (s *Scanner) header(pos int64) batch.Batch {
 	if s.file.Size-pos < batch.HeaderSize {
 		return nil

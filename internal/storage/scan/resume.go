@@ -5,20 +5,26 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file finds the next intact batch after damaged bytes, so that one bad sector does not cost the rest of a
+// segment.
+//
+// Searching for the next bytes with a valid CRC is not enough. An application may store Kafka batches as record values,
+// and if the batch around such a value is damaged, the search would take the value for a batch of the log. The scanner
+// therefore first tries to find the end of the damaged batch, from its length or from its CRC. Only if both fail does
+// it search byte by byte, and it then tests whether each batch that it finds is inside a record.
+
 // maxEnclosing limits how far the scanner reads ahead for the end of a damaged batch, so that each damaged range has
 // a bounded cost.
 const maxEnclosing = 16 << 20
 
-// Skip moves to the first intact batch at or after Pos, and reports whether there is one. Otherwise it moves to the
-// end of the file.
-//
-// A record's value may contain batches with valid CRCs. Skip therefore steps over whole damaged batches for as long as
-// it can tell where they end, and only then searches byte by byte.
+// Skip moves to the first intact batch at or after Pos, and reports whether there is such a batch. Otherwise it moves
+// to the end of the file.
 func (s *Scanner) Skip() (found bool, err error) {
 	pos := s.pos
 	if found, err = s.resumesAt(pos); found || err != nil {
 		return found, err
 	}
+	// Step over whole damaged batches for as long as their ends are certain.
 	for {
 		claimed := s.noteDamage(pos)
 		end, certain, err := s.endOf(pos)
@@ -37,10 +43,11 @@ func (s *Scanner) Skip() (found bool, err error) {
 	}
 }
 
-// StepOver moves past a framed batch that Next has rejected, by the length in its header. It is for tools that show
-// every batch. If only the batch's offsets were out of order, its successor must follow those, so that a log that
-// continues from there is reported once.
+// StepOver moves past a batch that Next has rejected, by the length in its header. d.Framed must be true. It is for
+// tools that show every batch.
 func (s *Scanner) StepOver(d *Damage) {
+	// Expect the next batch to follow this batch's offsets. A log that jumps back and continues from there is then
+	// reported once, and not at every later batch.
 	if d.Kind == WrongOffset {
 		s.accept(d.Header)
 		return
@@ -49,8 +56,9 @@ func (s *Scanner) StepOver(d *Damage) {
 	s.pos = d.Pos + d.Size
 }
 
-// noteDamage notes that the bytes at pos are damaged. If they start with a header that continues the log, that header is
-// probably intact, and pass returns the position at which it says that the batch ends.
+// noteDamage records that the bytes at pos are damaged. If they start with a header whose base offset continues the
+// log, that header is probably intact, and noteDamage returns the end position that it declares. Otherwise it returns
+// noPosition.
 func (s *Scanner) noteDamage(pos int64) (claimed int64) {
 	s.adjacent = false
 	expected := s.declaredNext
@@ -91,7 +99,8 @@ func (s *Scanner) endOf(pos int64) (end int64, certain bool, err error) {
 	if matched, err := s.matchCRC(pos); matched != noPosition || err != nil {
 		return matched, true, err
 	}
-	// The damage is in the bytes that the CRC covers. A wrong length as well would hardly lead to a header.
+	// The CRC matches nowhere, so the damage is in the bytes that it covers. The length is trusted if it leads to
+	// another header, which a corrupt length would hardly do.
 	return end, followed, nil
 }
 
@@ -109,6 +118,8 @@ func (s *Scanner) matchCRC(pos int64) (int64, error) {
 	sum := uint32(0)
 	summed := pos + crcStart
 	horizon := min(s.file.Size, pos+maxEnclosing)
+	// The batch can end only where another header starts, or at the horizon. Extend the CRC from each such position to
+	// the next.
 	for end := pos + batch.HeaderSize; end <= horizon; end++ {
 		if end, err = s.findHeader(end, horizon); err != nil {
 			return noPosition, err
@@ -124,8 +135,8 @@ func (s *Scanner) matchCRC(pos int64) (int64, error) {
 	return noPosition, nil
 }
 
-// search moves to the first intact batch from pos on, or to the end of the file. claimed is the result of pass for
-// the damaged batch that pos is in.
+// search moves to the first intact batch from pos on, or to the end of the file. claimed is the end position that the
+// damaged batch around pos declares, or noPosition.
 func (s *Scanner) search(pos, claimed int64) (found bool, err error) {
 	for ; ; pos++ {
 		if pos, err = s.findHeader(pos, s.file.Size); err != nil {
@@ -135,8 +146,8 @@ func (s *Scanner) search(pos, claimed int64) (found bool, err error) {
 			s.pos = pos
 			return false, nil
 		}
-		// Within the length that the damaged batch declares, a batch is a record value, unless the length is the
-		// corrupt part. The next batch then continues at the promised offset.
+		// A batch within the declared length of the damaged batch is a record value, unless that length is corrupt. In
+		// that case the real next batch has the base offset that the damaged header leads to.
 		if h := s.header(pos); h == nil || (pos < claimed && h.BaseOffset() != s.declaredNext) {
 			continue
 		}
@@ -159,6 +170,7 @@ func (s *Scanner) search(pos, claimed int64) (found bool, err error) {
 //
 // A record continues after its value, so no header follows the batches in a value.
 func (s *Scanner) enclosed(pos int64) (last int64, err error) {
+	// With a known batch boundary the test is simple: the lengths of real batches lead exactly there.
 	if s.file.Boundary > 0 {
 		for h := s.header(pos); h != nil; h = s.header(pos) {
 			last = pos
@@ -169,6 +181,8 @@ func (s *Scanner) enclosed(pos int64) (last int64, err error) {
 		}
 		return last, nil
 	}
+
+	// Follow the adjacent batches to the first bytes that are not a header, and then find the next valid batch.
 	horizon := min(s.file.Size, pos+maxEnclosing)
 	end := model.NoOffset
 	for h := s.header(pos); h != nil; h = s.header(pos) {
@@ -187,8 +201,9 @@ func (s *Scanner) enclosed(pos int64) (last int64, err error) {
 	if at-pos < batch.HeaderSize { // too few bytes for a damaged batch, so they are the rest of the record
 		return last, nil
 	}
-	// More damage would end the batches in the same way, so they count as a value only if the log continues below their
-	// end. The batch that shows this may be corrupt itself, so its successor must agree with it.
+	// The adjacent batches could also be real, and be followed by more damage. They count as a value only if the log
+	// continues at an offset below their end. The batch that shows this may be corrupt itself, so its successor must
+	// agree with it.
 	if b.BaseOffset() <= s.end || b.BaseOffset() >= end {
 		return noPosition, nil
 	}

@@ -2,11 +2,12 @@
 // that decides whether a stored batch is intact, and where the batches continue after damage. Its callers decide what
 // to do about it: recovery, the scrub, verified reads, the metadata quorum, backups and the tools that print files.
 //
-// A batch's CRC covers neither its base offset, its length nor its leader epoch. The scanner therefore compares those
-// with the neighbouring batches, and with the [Evidence] that the caller has from other files (order.go). After
-// damage it must also tell the next batch from a record value that looks like one (resume.go).
+// A batch's CRC covers neither its base offset, its length nor its leader epoch. One flipped bit can thus move a batch
+// from offset 110 to 622 and leave its CRC valid. The scanner therefore compares these fields with the neighbouring
+// batches, and with the [Evidence] that the caller has from other files (order.go). After damage it must also tell the
+// next batch from a record value that looks like a batch (resume.go).
 //
-// A caller that stops at the first damage calls [Scanner.Next]. One that wants all that is intact iterates over
+// A caller that stops at the first damage calls [Scanner.Next]. A caller that wants every intact batch iterates over
 // [Scanner.Ranges]:
 //
 //	for r, err := range scan.New(scan.File{Reader: f, Size: size, Base: base}).Ranges() {
@@ -51,8 +52,9 @@ type File struct {
 	// Unordered disables all rules for offsets and leader epochs, for a caller that ignores them or confirms them itself.
 	Unordered bool
 
-	// Boundary, if not 0, is a position at which a batch is known to end. A search then accepts only a batch from which
-	// the lengths lead there. That rules out record values, but gives up the batches between two destroyed headers.
+	// Boundary, if not 0, is a position at which a batch is known to end. After damage, the scanner then resumes its
+	// search result only if following the batch lengths from there leads exactly to Boundary. That rules out batches
+	// inside record values, but gives up the intact batches between two destroyed headers.
 	Boundary int64
 
 	// HeadersOnly makes the scanner return only the header of each batch, so that its buffer never grows.
@@ -69,8 +71,8 @@ type Scanner struct {
 	epoch    model.Epoch
 	adjacent bool
 
-	// damageAt is the start of the damaged bytes that end at pos, or noPosition. promised is the offset at which the
-	// headers in those bytes say that the log continues, or NoOffset.
+	// damageAt is the start of the damaged bytes that end at pos, or noPosition. declaredNext is the offset at which
+	// the log continues according to the headers of the damaged batches, or NoOffset.
 	damageAt     int64
 	declaredNext model.Offset
 
@@ -140,7 +142,7 @@ func (s *Scanner) examine() (b batch.Batch, kind Kind, err error) {
 	return b, kind, err
 }
 
-// accept moves past the batch at pos, and makes it the one that its successor must follow.
+// accept moves past the batch at pos, and records its end offset and leader epoch for the check of the next batch.
 func (s *Scanner) accept(h batch.Batch) {
 	s.pos += sizeOf(h)
 	s.end = h.NextOffset()
@@ -154,8 +156,9 @@ func (s *Scanner) accept(h batch.Batch) {
 type Range struct {
 	Pos, Size int64
 
-	// From and To delimit the offsets of an intact batch. For a damaged range they are the end offset of the intact
-	// batch before it and the base offset of the one after it. To is NoOffset if the damage extends to the file's end.
+	// From and To delimit the offsets of an intact batch. For a damaged range, From is the end offset of the previous
+	// intact batch, and To is the base offset of the next intact batch. To is NoOffset if the damage extends to the
+	// file's end.
 	From, To model.Offset
 
 	Batch  batch.Batch // nil if the range is damaged; valid until the scanner's next call
