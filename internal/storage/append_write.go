@@ -89,7 +89,7 @@ func (l *Log) write() error {
 	if l.disk.Failed() != nil {
 		return err
 	}
-	// The file may contain a part of the failed write. Truncate it durably, so that a crash cannot mix those bytes with
+	// The file may contain a part of the failed write. Truncate it durably, so that a crash cannot mix these bytes with
 	// the next write (invariant D6 in doc.go).
 	if cut := h.f.Truncate(s.size); cut != nil {
 		return l.disk.fail(cut)

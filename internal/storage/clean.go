@@ -33,10 +33,10 @@ import (
 // rewrites the segments up to that offset (see cleanrule.go for the rules), merging adjacent
 // segments (cleanswap.go). Then firstDirty advances in the log directory's cleaner checkpoint.
 //
-// Crash safety (invariant D9): before the second pass, the recovery point is made durable above the
-// whole range, so recovery never mistakes the gaps for data loss. An interrupted pass has compacted
-// older groups of segments but not newer ones, never the reverse, so a tombstone is never removed
-// before the records it deletes. The pass is then repeated, because firstDirty has not moved.
+// Crash safety (invariant D9): before the second pass, the recovery point is made durable above the whole range, so
+// recovery never mistakes the gaps for data loss. An interrupted pass has compacted older groups of segments but not
+// newer groups, never the reverse, so a tombstone is never removed before the records it deletes. The pass is then
+// repeated, because firstDirty has not moved.
 
 // CleanerConfig sets the resource limits of a Cleaner. The zero value uses Kafka's defaults.
 type CleanerConfig struct {
@@ -272,10 +272,9 @@ func (l *Log) firstTimeOf(s *segment) (ts int64, err error) {
 	return ts, err
 }
 
-// Clean compacts a log that Inspect found due, and reports whether it made progress. It is not an
-// error if the log is closed or changes during compaction; a changed log becomes due again. A full
-// disk returns ErrFull, and compaction is retried later. A corrupt log is not retried until the
-// next restart, as the error states.
+// Clean compacts a log that Inspect found due, and reports whether it made progress. It is not an error if the log is
+// closed or changes during compaction; a changed log becomes due again. A full disk returns ErrFull, and compaction is
+// retried later. A corrupt log is not retried until the next restart, or until a repair has replaced the Log.
 func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now time.Time) (more bool, err error) {
 	began := time.Now()
 	run := &cleaning{c: c, l: l, p: p, now: now, gen: d.gen, from: d.first, to: d.uncleanable, replicas: d.replicas}

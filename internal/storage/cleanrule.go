@@ -149,7 +149,7 @@ func (r *rules) needed(b batch.Batch) bool {
 	return b.Control() && by.Epoch == last.epoch // fences older epochs
 }
 
-// rebuild builds a batch from the records that judge kept. The result is valid until the next call.
+// rebuild builds a batch from the records that decideBatch kept. The result is valid until the next call.
 func (r *rules) rebuild(w *batch.Builder, b batch.Batch, v batchAction, newHorizon bool) (batch.Batch, error) {
 	o := batch.Like(b)
 	if v == emptyBatch {
@@ -239,8 +239,8 @@ func (t *txnRules) marker(c *batch.Codecs, b batch.Batch, id int64) (obsolete bo
 	case batch.Abort:
 		a := t.open[id]
 		delete(t.open, id)
-		// A reader may still hold the aborted records that this compaction removes, so the marker and its index entry
-		// stay for now.
+		// This compaction still found data of the transaction. The marker and its index entry stay until a later
+		// compaction finds none.
 		if a != nil && a.data {
 			if t.index != nil {
 				t.index(a.AbortedTxn)

@@ -107,7 +107,7 @@ func (l *Log) writeOut(final bool) error {
 // retire closes the log's files and unregisters the log. No sync job accesses it afterwards.
 func (l *Log) retire() {
 	l.alive.Store(false)
-	l.jobs.Lock()   // wait for running jobs; later ones see that the log is closed
+	l.jobs.Lock()   // wait for running jobs; later jobs see that the log is closed
 	l.jobs.Unlock() //nolint:staticcheck // SA2001: there is nothing to do but to wait
 	l.disk.unregister(l)
 	l.mu.Lock()

@@ -1,11 +1,10 @@
 // Package storage stores partition logs on disk in Apache Kafka's formats, and manages the log
 // directories (log.dirs) that contain them.
 //
-// A log has exactly one writer at a time. An append is added to the log's queue. The caller that
-// finds the queue idle becomes the writer and drains it, writing all batches queued in the meantime
-// with one pwritev (flat combining). Structural changes (truncation, a new leader epoch, closing)
-// are operations in the same queue, so they need no locks against appends and no lock is ever held
-// across disk I/O.
+// A log has exactly one writer at a time. An append is added to the log's queue. The caller that finds the queue idle
+// becomes the writer and drains it, writing all batches queued in the meantime with one pwritev (flat combining).
+// Structural changes (truncation, a new leader epoch, closing) are operations in the same queue, so they need no locks
+// against appends, and an append holds no lock while it writes.
 //
 //	Append ─▶ queue ─▶ drain: check, stamp, one WriteVec ─▶ Done, Notify.Appended
 //	                                     │
@@ -27,7 +26,7 @@
 //	    afterwards. A failed write is durably truncated before the next write.
 //	D5  A descriptor with unsynced data is pinned: it cannot be evicted.
 //	D6  A truncation is durable before anything is written at the same position;
-//	    otherwise a crash could mix old batches with new ones.
+//	    otherwise a crash could mix old batches with new batches.
 //	D7  The offsets in the log directory's checkpoints never exceed the log: they are
 //	    rewritten before a truncated or new log accepts its first append.
 //	D8  The log start offset is checkpointed before the first segment below it is
@@ -37,8 +36,9 @@
 //	D10 The extent that the log directory records for a log never exceeds the log, so
 //	    a log that opens with less has lost data (durable.go, lost.go).
 //
-// A loader opens a log (recovery.go). Repair deals with corruption in an open log, a Cleaner compacts it, a
-// Future moves it to another log directory, and Trash keeps it after its topic is deleted.
+// A log's extent is its offset range and size. A loader opens a log (recovery.go). Repair deals with corruption in an
+// open log, a Cleaner compacts it, a Future moves it to another log directory, and Trash keeps it after its topic is
+// deleted.
 //
 // An idle partition costs a Log of under 1 KB, with no goroutine, timer, open file or buffer.
 // Descriptors are opened on use and evicted with the clock algorithm. The log directory's

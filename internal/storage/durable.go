@@ -276,9 +276,8 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 	return errors.Join(removeFile(c.FS, filepath.Join(c.Path, format.DurableName)), c.FS.SyncDir(c.Path))
 }
 
-// surviving returns the part of a log's recorded offset range that is guaranteed to exist after a
-// restart.
-// After a reboot, only the synced records are certain to exist.
+// surviving returns the part of a log's recorded offset range that is guaranteed to exist after a restart. If the
+// machine has rebooted, that is only the synced records.
 func (e extent) surviving(sameBoot bool) extent {
 	if !sameBoot {
 		e.written = e.synced

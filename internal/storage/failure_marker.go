@@ -15,6 +15,7 @@ import (
 // batch that it scans before syncing. The next clean shutdown, when all logs are known to be on
 // disk, removes the marker.
 
+// suspectFile is the name of the disk failure marker in a log directory.
 const suspectFile = ".ottla_disk_failed"
 
 // writeFailureMarker creates the disk failure marker file, if the disk still allows it.

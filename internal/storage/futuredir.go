@@ -17,7 +17,7 @@ import (
 // requested. Opening the log directory lists it in LogDir.found, and the broker then resumes or drops it.
 //
 // Checkpoints identify a log only by topic and partition. Before a new log or copy is created, forget therefore removes
-// the entries of an earlier log with that name. An old log start offset of 500 would otherwise hide the first 500
+// the entries of an earlier log with that name. An old log start offset of 500 could otherwise hide the first 500
 // records of the new log after a crash.
 
 // noteFuture registers a future replica found while opening the log directory.

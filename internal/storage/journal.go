@@ -33,7 +33,7 @@ import (
 //	    only in the journal.
 //	J5  A frame is written only after the previous one has been synced, and to other blocks.
 //	J6  A record that follows journal entries and is not in the journal counts as flushed
-//	    only after a mark above those entries is durable, unless the last mark is
+//	    only after a mark above these entries is durable, unless the last mark is
 //	    very recent (journal_mark.go).
 //
 // Nothing waits for the journal: whenever it is off, starting, full or out of disk space, the log
@@ -121,8 +121,8 @@ func (f *frame) reserve(size int) {
 type journaledWrite struct {
 	l        *Log
 	guard    uint64
-	from, to model.Offset // offsets
-	raised   bool         // the entry advanced the log's flushed offset
+	from, to model.Offset
+	raised   bool // the entry advanced the log's flushed offset
 }
 
 // demand estimates how many logs receive small writes, without a clock: it counts the distinct logs

@@ -15,7 +15,7 @@ import (
 // This file keeps the replay of the write-ahead journal from hiding data loss. Say that a segment had the acknowledged
 // batches A, B and C. Only B is in the journal; A and C were synced directly. A faulty disk then loses the end of the
 // segment, from A on. Replay restores B, so recovery sees corruption at A in a log whose end looks intact. After A was
-// repaired, the replica would count as complete without C.
+// repaired, the replica could count as complete without C.
 //
 // Before replay writes an entry after missing bytes, it therefore marks the position as a gap, and recovery then treats
 // the end of the log as unknown. The marker is an empty file, because the node may stop again between the replay and

@@ -13,7 +13,7 @@ import (
 // This file keeps the replay of the write-ahead journal from hiding data loss. Say that a small batch A goes through
 // the journal, and a large batch B then syncs the segment directly and is acknowledged. If a faulty disk loses both,
 // replay restores A. The result looks exactly like a harmless power failure just after A, and the loss of B would go
-// unnoticed.
+// unnoticed unless .ottla_durable, the periodic record of each log's end offset, already included B.
 //
 // Before it acknowledges B, the sync job therefore leaves a mark: an empty file whose name has the synced offset
 // (format.SyncedName, invariant J6 in journal.go). A log that ends below its mark has lost records.

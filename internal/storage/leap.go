@@ -10,8 +10,8 @@ import (
 )
 
 // This file lets a log skip offsets. A restore from a backup, for example, continues far above the last restored
-// offset, so that new records do not reuse offsets that consumers have already seen. Recovery would report such a gap
-// as lost records, so the gap is covered with placeholders: empty batches that only occupy offsets.
+// offset, so that new records do not reuse offsets that other systems remember from the lost cluster. Recovery would
+// report such a gap as lost records, so the gap is covered with placeholders: empty batches that only occupy offsets.
 //
 // A segment can span only 2^31 offsets, so covering a gap of 2^40 would take 512 segments. A gap that is too wide for a
 // segment is called a leap, and is left open between two segments. It gets a placeholder of one offset on each side, by

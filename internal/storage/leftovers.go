@@ -144,8 +144,8 @@ func (x *leftovers) swap(swaps []string) error {
 		return err
 	}
 
-	// Durably rename the log first. After another crash, renamed indexes next to a .log.swap would
-	// be mistaken for old ones and removed.
+	// Durably rename the log first. After another crash, renamed indexes next to a .log.swap would be mistaken for the
+	// old segment's indexes and removed.
 	isLog := func(name string) bool { return strings.HasSuffix(name, format.LogSuffix+format.SwapSuffix) }
 	for _, logs := range []bool{true, false} {
 		for _, name := range swaps {

@@ -13,8 +13,8 @@ import (
 // position a little before the offset, and the batch headers are read from there.
 //
 // No checksum covers the index or a batch's base offset. If a flipped bit turned the base offset 100 into 612, a search
-// for offset 105 would stop at the wrong batch. The search therefore checks that the offsets which it reads ascend, and
-// reports corruption if they do not.
+// for offset 150 could stop at that batch, which is too early. The search therefore checks that the offsets which it
+// reads ascend, and reports corruption if they do not.
 
 // locate returns the position of the batch that contains offset, or of the first batch after it. If
 // there is none, it returns the segment's size.

@@ -22,7 +22,7 @@ import (
 // goroutine that is draining it, called the writer, changes the log (append.go, Log.do). That also orders the changes:
 // once SetFollowerEpoch(5) has returned, no append from epoch 4 can reach the log.
 //
-// The fields fall into three groups. The offsets are atomic, so any goroutine can read them. The fields in guarded are
+// Most fields fall into three groups. The offsets are atomic, so any goroutine can read them. The fields in guarded are
 // shared with readers under Log.mu. The fields in owned belong to the writer alone. doc.go lists the invariants D1 to
 // D10.
 

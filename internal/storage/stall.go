@@ -15,9 +15,9 @@ import (
 //
 // A detached network volume may return no error at all: its system calls just hang. The broker would keep sending
 // heartbeats and stay the leader of partitions that it cannot write. The directory's I/O therefore goes through a
-// vfs.Watch, which notices when no operation completes. Before it reports a stall, the Watch has a small file written,
-// which tells a hung disk from a single slow operation. The broker and the node poll Stalled. Unlike a failure, a stall
-// ends when the disk responds again.
+// vfs.Watch, which notices when an operation hangs and no sync completes. Before it reports a stall, the Watch has a
+// small file synced, which tells a hung disk from a single slow operation. The broker and the node poll Stalled. Unlike
+// a failure, a stall ends when the disk responds again.
 
 // Stalled returns how long the directory's I/O has made no progress, once that exceeds
 // LogDirConfig.StallTimeout, and otherwise 0. It never blocks.
@@ -51,7 +51,7 @@ func (f *LogDir) newWatch(c LogDirConfig) *vfs.Watch {
 			if c.Probing != nil {
 				c.Probing()
 			}
-			_ = f.disk.probe() // even an error shows the Watch that the disk responds
+			_ = f.disk.probe() // the Watch observes the I/O itself, so the result is not needed
 		},
 		Changed: func(stalled bool) {
 			if !stalled {

@@ -31,10 +31,10 @@ import (
 // records at the end of the log is dropped. The leader's history lacks that epoch, so it would
 // otherwise report a divergence forever.
 //
-// Crash safety: later segments are first removed durably, newest first. Then the file is truncated
-// and synced before any further append (invariant D6), and the checkpointed recovery point is
-// lowered (invariant D7). A crash in between keeps every batch below off. The file system may have
-// zeroed only some of the later ones, which recovery then reports as lost.
+// Crash safety: later segments are first removed durably, newest first. Then the file is truncated and synced before
+// any further append (invariant D6), and the checkpointed recovery point is lowered (invariant D7). A crash in between
+// keeps every batch below off. The file system may have zeroed only some of the later batches, which recovery then
+// reports as lost.
 func (l *Log) TruncateTo(off model.Offset) error {
 	return l.do(func(l *Log) error { return l.truncateTo(off) })
 }

@@ -9,10 +9,10 @@ import (
 )
 
 // This file implements a partition's side of transaction verification (KIP-890). Say that a Produce request is delayed
-// until its transaction has timed out and the abort marker has been written. Appending it would open a transaction that
-// no coordinator will ever end, and read_committed consumers would stop there for ever. The first records of a
-// transaction are therefore appended only after the coordinator has confirmed that the partition belongs to the
-// transaction:
+// until its producer has aborted the transaction and the abort marker has been written. Appending it would open a
+// transaction that no coordinator will ever end, and read_committed consumers would stop there for ever. The first
+// records of a transaction are therefore appended only after the coordinator has confirmed that the partition belongs
+// to the transaction:
 //
 //	append without an open transaction ─▶ ErrUnverified and a Guard
 //	  the caller verifies the transaction with the coordinator

@@ -52,8 +52,8 @@ type File struct {
 	// Unordered disables all rules for offsets and leader epochs, for a caller that ignores them or confirms them itself.
 	Unordered bool
 
-	// Boundary, if not 0, is a position at which a batch is known to end. After damage, the scanner then resumes its
-	// search result only if following the batch lengths from there leads exactly to Boundary. That rules out batches
+	// Boundary, if not 0, is a position at which a batch is known to end. A search for the next batch after damage then
+	// accepts a batch only if following the batch lengths from there leads exactly to Boundary. That rules out batches
 	// inside record values, but gives up the intact batches between two destroyed headers.
 	Boundary int64
 
