@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/text/human"
@@ -85,7 +86,7 @@ func newConsume(h command.Host) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.registry = registry(args[0])
-			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), command.RegistryURLEnv)
+			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), local.RegistryURLEnv)
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
 			}

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -62,7 +63,7 @@ func registryFlag(
 	return func(topic string) registryCoding {
 		return func(format, subject, part string) (found coding, err error) {
 			found.kind = "schema"
-			registry := c.Endpoint(*url, command.RegistryURLEnv)
+			registry := c.Endpoint(*url, local.RegistryURLEnv)
 			switch {
 			case h.Services == nil:
 				err = command.CoreBuildError(format)

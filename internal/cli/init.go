@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -288,7 +289,7 @@ func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
 	}
 	fmt.Fprint(c.Out, "\nThen check the cluster:\n\n")
 	for _, name := range []string{
-		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, command.RegistryURLEnv, command.ConnectURLEnv,
+		command.ServersEnv, command.ConfigEnv, command.ProfileEnv, local.RegistryURLEnv, local.ConnectURLEnv,
 	} {
 		if os.Getenv(name) != "" { // it would override the profile
 			fmt.Fprintf(c.Out, "  unset %s\n", name)

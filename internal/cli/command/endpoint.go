@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -24,12 +25,6 @@ var ErrDefaultAddress = errors.New("cannot use the default address")
 
 // ErrReportedAddress is added to the error of a service that the cluster has, but that the command cannot reach.
 var ErrReportedAddress = errors.New("the address is the one that the cluster reports")
-
-// The environment variables with the URLs of the services. They also identify a service to Connection.Endpoint.
-const (
-	RegistryURLEnv = "OTTLA_REGISTRY_URL"
-	ConnectURLEnv  = "OTTLA_CONNECT_URL"
-)
 
 // The properties with which Confluent's serializers find a registry and log in.
 const (
@@ -146,7 +141,7 @@ func (c *Cluster) Endpoint(flag, variable string) Endpoint {
 		Timeout:    c.Timeout,
 		Cluster:    c.WithClient,
 		Locate:     WithCluster(c.WithClient).Locate,
-		isRegistry: variable == RegistryURLEnv,
+		isRegistry: variable == local.RegistryURLEnv,
 		profile:    c.selectedProfile(),
 	}
 	if c.isSet != nil && c.isSet("command-config") {

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -18,10 +19,10 @@ type action struct {
 	done    string
 }
 
-func (a action) apply(ctx context.Context, h command.Host, c *rest, names []string) error {
+func (a action) apply(ctx context.Context, h command.Host, c *rest.Client, names []string) error {
 	var errs []error
 	for _, name := range names {
-		notice, err := c.connect().Act(ctx, name, a.request)
+		notice, err := c.Connect().Act(ctx, name, a.request)
 		errs = append(errs, err)
 		if err != nil && !restclient.IsNotFound(err) {
 			break // the other requests would fail in the same way
@@ -30,7 +31,7 @@ func (a action) apply(ctx context.Context, h command.Host, c *rest, names []stri
 			fmt.Fprintln(h.Out, a.done, output.Escape(name))
 		}
 		if notice != "" {
-			h.Warn("%s", escapeLines(notice))
+			h.Warn("%s", rest.EscapeLines(notice))
 		}
 	}
 	return errors.Join(errs...)
@@ -44,7 +45,7 @@ func newActions(h command.Host) []*cobra.Command {
 			Example: "  ottla connect " + name + " orders",
 			Args:    command.Arguments(1, -1),
 		}
-		c := restFlags(cmd)
+		c := rest.WorkerFlags(cmd)
 		cmd.RunE = func(cmd *cobra.Command, names []string) error { return a.apply(cmd.Context(), h, c, names) }
 		return cmd
 	}
@@ -65,7 +66,7 @@ func newRestart(h command.Host) *cobra.Command {
 		Use: "restart NAME…", Short: "Restart connectors and their tasks", Args: command.Arguments(1, -1),
 		Example: "  ottla connect restart orders\n  ottla connect restart orders --failed\n  ottla connect restart orders --task 0",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	onlyFailed := cmd.Flags().Bool("failed", false, "restart only what has failed")
 	task := cmd.Flags().Uint("task", 0, "restart only the task with this `ID`")
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/sql"
@@ -24,10 +25,10 @@ const minWorkerTimeout = 100 * time.Second
 
 // AddServices implements command.ApplyServices.
 func (services) AddServices(cluster *apply.Cluster, e command.ApplyEndpoints) {
-	worker := workerPeer("--connect").client(e.Connect)
-	worker.timeout = max(worker.timeout, minWorkerTimeout)
-	cluster.Connect = worker.do
-	cluster.Registry = registryClient(e.Registry).do
+	worker := rest.WorkerPeer("--connect").Client(e.Connect)
+	worker.Timeout = max(worker.Timeout, minWorkerTimeout)
+	cluster.Connect = worker.Do
+	cluster.Registry = rest.RegistryClient(e.Registry).Do
 	cluster.SQL = views{
 		session:   &session.Session{Connect: e.Client, Timeout: cluster.Timeout, Owner: cluster.Login.User},
 		endpoints: e,
@@ -145,7 +146,7 @@ func (v views) run(ctx context.Context, text string) error {
 	if err != nil {
 		return err
 	}
-	options := sql.Options{Registry: lazyRegistry(ctx, v.endpoints.Registry)}
+	options := sql.Options{Registry: rest.LazyRegistry(ctx, v.endpoints.Registry)}
 	if !statement.Explain { // the same warnings come when the view is created
 		options.Warn = v.endpoints.Warn
 	}

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -316,13 +317,15 @@ func invalid(faults []string) error {
 	if len(faults) == 0 {
 		return nil
 	}
-	return command.ExitError(exitInvalid, errors.New(escapeLines(strings.Join(faults, "\n")+"\nNothing was changed")))
+	return command.ExitError(exitInvalid, errors.New(rest.EscapeLines(
+		strings.Join(faults, "\n")+"\nNothing was changed",
+	)))
 }
 
 // warnOnce prints a warning, which the status of a connector then does not repeat.
 func (c *captureCommand) warnOnce(text string) {
 	c.warnings = append(c.warnings, text)
-	c.h.Warn("%s", escapeLines(text))
+	c.h.Warn("%s", rest.EscapeLines(text))
 }
 
 // store creates or updates a connector. beforeStart may be nil, and is called only for a new connector.
@@ -333,10 +336,10 @@ func (c *captureCommand) store(
 	switch {
 	case existing == nil:
 		// The offsets of a deleted connector with this name would leave out the first copy.
-		err = c.worker.createPrepared(ctx, name, config, beforeStart)
+		err = createPrepared(ctx, c.worker, name, config, beforeStart)
 		outcome = "created connector %s\n"
 	case !maps.Equal(existing, config):
-		err = c.worker.connect().PutConfig(ctx, name, config)
+		err = c.worker.Connect().PutConfig(ctx, name, config)
 		outcome = "updated connector %s\n"
 	}
 	if err == nil {

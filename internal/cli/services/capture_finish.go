@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
@@ -61,7 +62,7 @@ func (c *captureCommand) finishCopy(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("%s not copied completely:\n%s",
-		human.Count(len(stuck), "table is", "tables are"), escapeLines(strings.Join(stuck, "\n")))
+		human.Count(len(stuck), "table is", "tables are"), rest.EscapeLines(strings.Join(stuck, "\n")))
 }
 
 func (w *targetWait) run(ctx context.Context) error {
@@ -78,7 +79,7 @@ func (w *targetWait) run(ctx context.Context) error {
 			failingSince = time.Time{}
 		case failingSince.IsZero():
 			failingSince = time.Now()
-			fmt.Fprintf(w.progress, "ottla: warning: still waiting, although %s\n", escapeLines(err.Error()))
+			fmt.Fprintf(w.progress, "ottla: warning: still waiting, although %s\n", rest.EscapeLines(err.Error()))
 		case time.Since(failingSince) > copyPatience:
 			return err
 		}
@@ -106,7 +107,7 @@ func (w *targetWait) poll(ctx context.Context) (done bool, err error) {
 	if isRead {
 		w.goal = state.ends
 	}
-	sink, err := w.worker.readSink(ctx, w.sink.name, w.sink.config)
+	sink, err := readSink(ctx, w.worker, w.sink.name, w.sink.config)
 	if err != nil {
 		return false, err
 	}
@@ -147,8 +148,10 @@ func (w *targetWait) hasEnded(rows []progressRow) bool {
 
 func (w *targetWait) checkSinkRuns(status worker.Status) error {
 	if failure := failureOf(status); failure != nil {
-		return errors.New(escapeLines(failure.Error()) + "\nThe target is incomplete. The connector tries again by " +
-			"itself; to change it, repeat this command with --set-target")
+		return errors.New(
+			rest.EscapeLines(failure.Error()) + "\nThe target is incomplete. The connector tries again by " +
+				"itself; to change it, repeat this command with --set-target",
+		)
 	}
 	return w.checkNotPaused(status, time.Since(w.started) < statusDelay)
 }

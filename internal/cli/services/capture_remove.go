@@ -22,7 +22,7 @@ func (c *captureCommand) checkRemoved(ctx context.Context, topics []string) erro
 		return nil
 	}
 	unfiltered := overridden(c.config, map[string]string{removedProperty: "", skipUnfitProperty: "true"})
-	_, found, err := c.worker.validateWith(ctx, connectorFile{Name: c.name, Config: unfiltered}, true)
+	_, found, err := validateWith(ctx, c.worker, connectorFile{Name: c.name, Config: unfiltered}, true)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,7 @@ func (c *captureCommand) updateOtherSinks(ctx context.Context, topics []string) 
 	if topics == nil {
 		return nil
 	}
-	sinks, err := c.worker.sinksOf(ctx, c.name)
+	sinks, err := sinksOf(ctx, c.worker, c.name)
 	if c.sink != nil {
 		delete(sinks, c.sink.name)
 	}

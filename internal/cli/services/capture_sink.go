@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -52,8 +53,8 @@ func (c *captureCommand) configureSink(hide bool) {
 }
 
 // sinksOf returns the configs of the sinks that copy a source connector or a view, by their names.
-func (c *rest) sinksOf(ctx context.Context, source string) (map[string]map[string]string, error) {
-	configs, err := c.connect().Configs(ctx)
+func sinksOf(ctx context.Context, c *rest.Client, source string) (map[string]map[string]string, error) {
+	configs, err := c.Connect().Configs(ctx)
 	maps.DeleteFunc(configs, func(_ string, config map[string]string) bool { return config[copyOfProperty] != source })
 	return configs, err
 }
@@ -61,7 +62,7 @@ func (c *rest) sinksOf(ctx context.Context, source string) (map[string]map[strin
 // findSink chooses the sink's name, reads its config if it exists, and completes the target's URL.
 func (c *captureCommand) findSink(ctx context.Context) error {
 	s := c.sink
-	configs, err := c.worker.connect().Configs(ctx)
+	configs, err := c.worker.Connect().Configs(ctx)
 	if err != nil {
 		return err
 	}
@@ -90,7 +91,7 @@ func (c *captureCommand) validateSink(ctx context.Context) error {
 	if err := checkSameTables(s.existing, s.config); err != nil {
 		return invalid([]string{err.Error()})
 	}
-	problems, err := c.worker.validate(ctx, connectorFile{Name: s.name, Config: s.config})
+	problems, err := validate(ctx, c.worker, connectorFile{Name: s.name, Config: s.config})
 	if err != nil {
 		return err
 	}
@@ -130,7 +131,7 @@ func (c *captureCommand) createTargetTables(ctx context.Context) error {
 	if s.url == nil && s.config[icebergNameProperty] == "" { // an appending sink creates its table at the first row
 		return nil
 	}
-	committed, err := c.worker.committedByTopic(ctx, s.name)
+	committed, err := committedByTopic(ctx, c.worker, s.name)
 	if err != nil {
 		return err
 	}
@@ -138,7 +139,7 @@ func (c *captureCommand) createTargetTables(ctx context.Context) error {
 	for rest := c.tables; len(rest) > 0; {
 		batch := rest[:batchLength(rest)]
 		rest = rest[len(batch):]
-		created, err := c.worker.connect().CreateTables(ctx, s.name, batch)
+		created, err := c.worker.Connect().CreateTables(ctx, s.name, batch)
 		if restclient.IsNotFound(err) || (err == nil && len(created) != len(batch)) {
 			return errors.New("the worker cannot create the tables of a target; upgrade it")
 		}
@@ -163,17 +164,17 @@ func (c *captureCommand) reportTargetTables(results []restclient.CreatedTable, c
 		switch {
 		case result.Error != "":
 			s.unfit[t.Topic] = true
-			c.h.Warn("%s", escapeLines(t.Name+" cannot be copied yet: "+result.Error))
+			c.h.Warn("%s", rest.EscapeLines(t.Name+" cannot be copied yet: "+result.Error))
 		case s.existing != nil: // it has written the rows of its tables itself
 		case result.About == restclient.AboutSource && !c.shared:
-			return command.ExitError(exitInvalid, errors.New(escapeLines(t.Name+": "+result.Warning)+
+			return command.ExitError(exitInvalid, errors.New(rest.EscapeLines(t.Name+": "+result.Warning)+
 				"\nNo rows were written. Name another target, or if the sources are meant to share it, add --shared"))
 		case result.Warning != "" && result.About != restclient.AboutTable:
 			tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], t.Name)
 		}
 	}
 	for _, warning := range slices.Sorted(maps.Keys(tablesByWarning)) {
-		c.h.Warn("%s: %s", listTables(tablesByWarning[warning]), escapeLines(warning))
+		c.h.Warn("%s: %s", listTables(tablesByWarning[warning]), rest.EscapeLines(warning))
 	}
 	return nil
 }

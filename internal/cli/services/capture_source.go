@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -53,7 +54,7 @@ func (c *captureCommand) findConnector(ctx context.Context) error {
 		return err
 	}
 	c.clusterID = cluster.Cluster
-	c.existing, err = c.worker.connect().Config(ctx, c.name)
+	c.existing, err = c.worker.Connect().Config(ctx, c.name)
 	if restclient.IsNotFound(err) {
 		return c.askPassword(ctx)
 	}
@@ -90,7 +91,7 @@ func (c *captureCommand) askPassword(ctx context.Context) (err error) {
 // validate has the worker check the config and the database, and sets c.config, c.found and c.tableChoice.
 func (c *captureCommand) validate(ctx context.Context) error {
 	c.config = c.newConfig(false)
-	problems, found, err := c.worker.validateWith(ctx, connectorFile{Name: c.name, Config: c.config}, true)
+	problems, found, err := validateWith(ctx, c.worker, connectorFile{Name: c.name, Config: c.config}, true)
 	if err != nil {
 		return err
 	}
@@ -125,7 +126,7 @@ func (c *captureCommand) validate(ctx context.Context) error {
 	}
 	for _, t := range c.skipped {
 		c.warnings = append(c.warnings, t.Skipped)
-		c.h.Warn("%s", escapeLines(t.Name+" is not captured: "+t.Skipped))
+		c.h.Warn("%s", rest.EscapeLines(t.Name+" is not captured: "+t.Skipped))
 	}
 	for _, s := range c.unused {
 		c.h.Warn("no table matches %s yet", output.Escape(s.String()))

@@ -10,7 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
@@ -34,7 +36,7 @@ func (c *captureCommand) createSQLTables(ctx context.Context) (names []string) {
 		taken, err = s.Names(ctx)
 	}
 	if err != nil {
-		c.h.Warn("no SQL tables were created: %s", escapeLines(err.Error()))
+		c.h.Warn("no SQL tables were created: %s", rest.EscapeLines(err.Error()))
 		return nil
 	}
 	for _, e := range entries {
@@ -79,12 +81,14 @@ func (c *captureCommand) declare(ctx context.Context, s *session.Session, tables
 	for batch := range slices.Chunk(tables, batchSize) {
 		results, err := c.execute(ctx, s, batch)
 		if err != nil {
-			c.h.Warn("cannot create SQL tables: %s", escapeLines(err.Error()))
+			c.h.Warn("cannot create SQL tables: %s", rest.EscapeLines(err.Error()))
 			break
 		}
 		for i, t := range batch {
 			if results[i] != nil {
-				c.h.Warn("cannot run %s: %s", createTableStatement(t.name, t.source), escapeLines(results[i].Error()))
+				c.h.Warn(
+					"cannot run %s: %s", createTableStatement(t.name, t.source), rest.EscapeLines(results[i].Error()),
+				)
 				continue
 			}
 			created.add(t.name)
@@ -129,7 +133,7 @@ func (c *captureCommand) execute(ctx context.Context, s *session.Session, tables
 		schemas[t.source.Topic+"-value"] = t.source.Row
 	}
 	return s.CreateTables(ctx, statements, sql.Options{
-		Registry: withLatestSchemas(schemas, lazyRegistry(ctx, c.connection.Endpoint("", registryURLEnv))),
+		Registry: withLatestSchemas(schemas, rest.LazyRegistry(ctx, c.connection.Endpoint("", local.RegistryURLEnv))),
 		Warn:     func(text string) { c.h.Warn("%s", text) },
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -108,7 +109,7 @@ func (t target) connection(hide bool) map[string]string {
 		return nil
 	}
 	parameters := url.Values{}
-	for name, value := range properties(t.url.properties).under("database.") {
+	for name, value := range host.Properties(t.url.properties).Under("database.") {
 		switch name {
 		case "ssl.mode":
 			parameters.Set("sslMode", strings.ToUpper(value))

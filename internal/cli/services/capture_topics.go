@@ -10,7 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -88,7 +90,8 @@ func (c *captureCommand) warnOfRetention(ctx context.Context, topic string) {
 // createTopics does not leave that to the connector, because the SQL table of an empty table needs a topic too.
 func (c *captureCommand) createTopics(ctx context.Context, tables []worker.CapturedTable) error {
 	// An existing connector need not have settings for its topics.
-	settings := properties(overridden(captureDefaults(c.url.class, c.name, ""), c.config)).under(topicCreationPrefix)
+	settings := host.Properties(overridden(captureDefaults(c.url.class, c.name, ""), c.config)).
+		Under(topicCreationPrefix)
 	// The worker has validated both numbers.
 	partitions, _ := strconv.ParseInt(take(settings, "partitions"), 10, 32)
 	replicas, _ := strconv.ParseInt(take(settings, "replication.factor"), 10, 16)
@@ -102,7 +105,7 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 		if t.KeepHistory != "" {
 			configs["cleanup.policy"] = new("delete")
 			c.h.Warn("topic %s keeps all records instead of being compacted, because %s",
-				t.Topic, escapeLines(t.KeepHistory))
+				t.Topic, rest.EscapeLines(t.KeepHistory))
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 		resp, err := c.admin.CreateTopic(requestCtx, int32(partitions), int16(replicas), configs, t.Topic)

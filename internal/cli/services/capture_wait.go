@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -60,7 +61,7 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 	if err != nil {
 		return false, err
 	}
-	status, err := w.worker.connect().Status(ctx, w.name)
+	status, err := w.worker.Connect().Status(ctx, w.name)
 	if restclient.IsNotFound(err) && settling {
 		return false, nil
 	}
@@ -109,8 +110,10 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
 	w.stuck = nil
 	if failure := failureOf(status); failure != nil && (w.existing == nil || !settling) {
-		return errors.New(escapeLines(failure.Error()) + "\nThe topics are incomplete. The connector tries again by " +
-			"itself; to change it, repeat this command with --set")
+		return errors.New(
+			rest.EscapeLines(failure.Error()) + "\nThe topics are incomplete. The connector tries again by " +
+				"itself; to change it, repeat this command with --set",
+		)
 	}
 	if err := w.checkNotPaused(status, settling); err != nil {
 		return err
@@ -122,7 +125,7 @@ func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
 				continue
 			}
 			if !settling && w.sink == nil { // finishCopy reports the table after the others have reached the target
-				return errors.New(escapeLines(t.String()))
+				return errors.New(rest.EscapeLines(t.String()))
 			}
 			w.stuck = append(w.stuck, t.Table)
 		}

@@ -14,7 +14,9 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -68,13 +70,14 @@ type copyClient struct {
 	connection *command.Connection
 	workerURL  *string // the flag
 
-	worker *rest
+	worker *rest.Client
 	admin  *kadm.Client
 }
 
 func newCopyClient(h command.Host, cmd *cobra.Command) copyClient {
 	workerURL := cmd.Flags().String("url", "",
-		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+urlEnv+")")
+		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+
+			local.ConnectURLEnv+")")
 	return copyClient{h: h, connection: command.ConnectionFlags(cmd), workerURL: workerURL}
 }
 
@@ -86,14 +89,14 @@ func (c *copyClient) with(run func() error) error {
 	}
 	defer client.Close()
 	c.admin = kadm.NewClient(client)
-	c.worker = workerPeer("--url").client(c.connection.Endpoint(*c.workerURL, urlEnv))
-	c.worker.timeout = workerTimeout
+	c.worker = rest.WorkerPeer("--url").Client(c.connection.Endpoint(*c.workerURL, local.ConnectURLEnv))
+	c.worker.Timeout = workerTimeout
 	return c.connection.Explain(run())
 }
 
 // readCopy returns the state of the copy of a source connector or a view, and prints its connectors' warnings.
 func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState, _ error) {
-	sinks, err := c.worker.sinksOf(ctx, name)
+	sinks, err := sinksOf(ctx, c.worker, name)
 	if err != nil {
 		return state, err
 	}
@@ -110,7 +113,7 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 		return state, err
 	}
 	for _, sinkName := range slices.Sorted(maps.Keys(sinks)) {
-		sink, err := c.worker.readSink(ctx, sinkName, sinks[sinkName])
+		sink, err := readSink(ctx, c.worker, sinkName, sinks[sinkName])
 		if err != nil {
 			return state, err
 		}
@@ -132,12 +135,12 @@ func viewTopic(sinks map[string]map[string]string) (topic string, isView bool) {
 }
 
 func (c *copyClient) readSource(ctx context.Context, name string) (copyState, error) {
-	status, err := c.worker.connect().Status(ctx, name)
+	status, err := c.worker.Connect().Status(ctx, name)
 	if err != nil {
 		return copyState{}, err
 	}
 	c.warnOf(status)
-	tables, err := c.worker.connect().Tables(ctx, name)
+	tables, err := c.worker.Connect().Tables(ctx, name)
 	if restclient.Status(err) == http.StatusBadGateway { // the database is out of reach, so no table is being copied
 		err = command.ExitError(exitNotInOrder, err)
 	}
@@ -147,22 +150,22 @@ func (c *copyClient) readSource(ctx context.Context, name string) (copyState, er
 
 func (c *copyClient) warnOf(status worker.Status) {
 	for _, warning := range status.Total().Warnings {
-		c.h.Warn("%s", escapeLines("connector "+status.Name+": "+warning))
+		c.h.Warn("%s", rest.EscapeLines("connector "+status.Name+": "+warning))
 	}
 }
 
-func (c *rest) readSink(ctx context.Context, name string, config map[string]string) (sinkState, error) {
-	committed, err := c.committedByTopic(ctx, name)
+func readSink(ctx context.Context, c *rest.Client, name string, config map[string]string) (sinkState, error) {
+	committed, err := committedByTopic(ctx, c, name)
 	if err != nil {
 		return sinkState{}, err
 	}
-	status, err := c.connect().Status(ctx, name)
+	status, err := c.Connect().Status(ctx, name)
 	return sinkState{status: status, reads: subscriptionOf(config), committed: committed}, err
 }
 
 // committedByTopic returns the sum of a sink's offsets for each topic.
-func (c *rest) committedByTopic(ctx context.Context, name string) (map[string]int64, error) {
-	offsets, err := c.sinkOffsets(ctx, name)
+func committedByTopic(ctx context.Context, c *rest.Client, name string) (map[string]int64, error) {
+	offsets, err := sinkOffsets(ctx, c, name)
 	committed := map[string]int64{}
 	for _, o := range offsets {
 		committed[o.Topic] += o.Next
@@ -177,8 +180,8 @@ type sinkOffset struct {
 	Next      int64  `json:"kafka_offset"`
 }
 
-func (c *rest) sinkOffsets(ctx context.Context, name string) ([]sinkOffset, error) {
-	stored, err := c.connect().Offsets(ctx, name)
+func sinkOffsets(ctx context.Context, c *rest.Client, name string) ([]sinkOffset, error) {
+	stored, err := c.Connect().Offsets(ctx, name)
 	offsets := make([]sinkOffset, len(stored))
 	for i, o := range stored {
 		err := errors.Join(json.Unmarshal(o.Partition, &offsets[i]), json.Unmarshal(o.Offset, &offsets[i]))

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
@@ -22,7 +23,7 @@ func newCreate(h command.Host) *cobra.Command {
 		Long:    "Validates a connector's config and starts the connector on the workers of a group.\n\n" + fileHelp,
 		Example: "  ottla connect create orders.json\n  ottla connect create orders.json --replace",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	name := nameFlag(cmd)
 	replace := cmd.Flags().Bool(
 		"replace", false, "replace the config if the connector exists; its offsets and state stay",
@@ -32,31 +33,31 @@ func newCreate(h command.Host) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return c.create(cmd.Context(), h, file, *replace)
+		return create(cmd.Context(), c, h, file, *replace)
 	}
 	return cmd
 }
 
-func (c *rest) create(ctx context.Context, h command.Host, file connectorFile, replace bool) error {
+func create(ctx context.Context, c *rest.Client, h command.Host, file connectorFile, replace bool) error {
 	// Only validation returns warnings. Errors are left to the request that stores the config.
-	problems, err := c.validate(ctx, file)
+	problems, err := validate(ctx, c, file)
 	if err != nil {
 		return err
 	}
 	for _, p := range problems {
 		if p.Level == "warning" {
-			h.Warn("%s", escapeLines(p.Property+": "+p.Message))
+			h.Warn("%s", rest.EscapeLines(p.Property+": "+p.Message))
 		}
 	}
-	exists, err := c.connect().Exists(ctx, file.Name)
+	exists, err := c.Connect().Exists(ctx, file.Name)
 	verb := "created"
 	switch {
 	case err != nil:
 	case !exists:
-		err = c.connect().Create(ctx, file.Name, file.Config, file.InitialState)
+		err = c.Connect().Create(ctx, file.Name, file.Config, file.InitialState)
 	case replace:
 		verb = "updated"
-		err = c.connect().PutConfig(ctx, file.Name, file.Config)
+		err = c.Connect().PutConfig(ctx, file.Name, file.Config)
 	default:
 		err = fmt.Errorf("connector %s already exists; add --replace to change its config", output.Escape(file.Name))
 	}
@@ -67,14 +68,16 @@ func (c *rest) create(ctx context.Context, h command.Host, file connectorFile, r
 }
 
 // createAfresh creates a connector without the offsets that a deleted one of the same name has left.
-func (c *rest) createAfresh(ctx context.Context, name string, config map[string]string) error {
-	return c.createPrepared(ctx, name, config, nil)
+func createAfresh(ctx context.Context, c *rest.Client, name string, config map[string]string) error {
+	return createPrepared(ctx, c, name, config, nil)
 }
 
 // createPrepared is createAfresh with a step before the connector starts, which may be nil. If the step fails, the
 // connector is deleted again.
-func (c *rest) createPrepared(ctx context.Context, name string, config map[string]string, prepare func() error) error {
-	client := c.connect()
+func createPrepared(
+	ctx context.Context, c *rest.Client, name string, config map[string]string, prepare func() error,
+) error {
+	client := c.Connect()
 	if err := client.Create(ctx, name, config, "STOPPED"); err != nil {
 		return err
 	}
@@ -103,16 +106,16 @@ type problemRow struct {
 	Message  string `json:"message"`
 }
 
-func (c *rest) validate(ctx context.Context, file connectorFile) ([]problemRow, error) {
-	problems, _, err := c.validateWith(ctx, file, false)
+func validate(ctx context.Context, c *rest.Client, file connectorFile) ([]problemRow, error) {
+	problems, _, err := validateWith(ctx, c, file, false)
 	return problems, err
 }
 
 // validateWith also returns the tables that the config captures, if withTables is set.
-func (c *rest) validateWith(
-	ctx context.Context, file connectorFile, withTables bool,
+func validateWith(
+	ctx context.Context, c *rest.Client, file connectorFile, withTables bool,
 ) (problems []problemRow, tables []worker.CapturedTable, err error) {
-	result, err := c.connect().Validate(ctx, file.Config, withTables)
+	result, err := c.Connect().Validate(ctx, file.Config, withTables)
 	// The class is unknown or ambiguous.
 	if restclient.Status(err) == http.StatusBadRequest && strings.Contains(err.Error(), "class") {
 		return []problemRow{{"error", "connector.class", err.Error()}}, nil, nil
@@ -140,7 +143,7 @@ func newValidate(h command.Host) *cobra.Command {
 		Use: "validate FILE", Short: "Check a connector's config", Long: validateLong, Args: command.Arguments(1, 1),
 		Example: "  ottla connect validate orders.json",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	name := nameFlag(cmd)
 	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -150,7 +153,7 @@ func newValidate(h command.Host) *cobra.Command {
 		} else if err != nil {
 			return err
 		}
-		problems, err := c.validate(cmd.Context(), file)
+		problems, err := validate(cmd.Context(), c, file)
 		if err == nil && !format.IsText() {
 			err = format.Print(h.Out, problems)
 		}
@@ -160,7 +163,7 @@ func newValidate(h command.Host) *cobra.Command {
 		invalid := 0
 		for _, p := range problems {
 			if format.IsText() { // not a table, because a fix may be several lines of SQL
-				fmt.Fprintln(h.Out, escapeLines(p.Level+": "+p.Property+": "+p.Message))
+				fmt.Fprintln(h.Out, rest.EscapeLines(p.Level+": "+p.Property+": "+p.Message))
 			}
 			if p.Level == "error" {
 				invalid++

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
@@ -70,11 +71,11 @@ func (services) Demo(ctx context.Context, d command.Demo, ready func()) error {
 }
 
 func setUpDemo(ctx context.Context, d command.Demo) error {
-	worker := &rest{url: d.Connect, peer: workerPeer(""), timeout: demoTimeout}
-	registry := &rest{url: d.Registry, peer: peer{name: "schema registry"}, timeout: demoTimeout}
+	worker := &rest.Client{URL: d.Connect, Peer: rest.WorkerPeer(""), Timeout: demoTimeout}
+	registry := &rest.Client{URL: d.Registry, Peer: rest.Peer{Name: "schema registry"}, Timeout: demoTimeout}
 	err := errors.Join(
-		awaitList(ctx, func() ([]string, error) { return worker.connect().Names(ctx) }),
-		awaitList(ctx, func() ([]string, error) { return registry.registry().Subjects(ctx, false) }),
+		awaitList(ctx, func() ([]string, error) { return worker.Connect().Names(ctx) }),
+		awaitList(ctx, func() ([]string, error) { return registry.Registry().Subjects(ctx, false) }),
 	)
 	if err != nil {
 		return err
@@ -94,7 +95,7 @@ func setUpDemo(ctx context.Context, d command.Demo) error {
 			all["value.converter.schema.registry.url"] = "http://" + d.Registry
 		}
 		maps.Copy(all, config)
-		return worker.connect().PutConfig(ctx, name, all)
+		return worker.Connect().PutConfig(ctx, name, all)
 	}
 	const (
 		avro     = "io.confluent.connect.avro.AvroConverter"
@@ -132,7 +133,7 @@ func setUpDemo(ctx context.Context, d command.Demo) error {
 	); err != nil {
 		return err
 	}
-	versions := func() ([]int, error) { return registry.registry().Versions(ctx, "orders-value", false) }
+	versions := func() ([]int, error) { return registry.Registry().Versions(ctx, "orders-value", false) }
 	if err := awaitList(ctx, versions); err != nil {
 		return err
 	}

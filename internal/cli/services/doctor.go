@@ -13,10 +13,12 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
-	"ottla.dev/ottla/internal/cli/services/workcheck"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/host"
+	"ottla.dev/ottla/internal/host/workcheck"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
@@ -28,9 +30,9 @@ func (services) Diagnose(
 	ctx context.Context, e command.Endpoint, cluster []admin.Problem, reported []condition.Entry,
 ) []admin.Problem {
 	found := slices.Clone(cluster)
-	c := workerPeer("--connect-url").client(e)
-	all, outage, err := c.statuses(ctx, nil)
-	if err != nil && strings.Contains(err.Error(), pausedPrefix) { // another cluster runs the connectors
+	c := rest.WorkerPeer("--connect-url").Client(e)
+	all, outage, err := statuses(ctx, c, nil)
+	if err != nil && strings.Contains(err.Error(), host.PausedPrefix) { // another cluster runs the connectors
 		return found
 	}
 	if status := restclient.Status(err); status == http.StatusUnauthorized || status == http.StatusForbidden {
@@ -46,7 +48,7 @@ func (services) Diagnose(
 	if outage != "" {
 		found = append(found, javaOutage(outage, all))
 	}
-	configs, _ := c.connect().Configs(ctx) // none if the user may not read them
+	configs, _ := c.Connect().Configs(ctx) // none if the user may not read them
 	for _, s := range all {
 		if s.Type != "source" {
 			explainSinkGroup(found, s.Name, configs[s.Name])

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/sql/filter"
@@ -29,7 +30,7 @@ func (services) Filter(ctx context.Context, f command.Filtering) (command.Record
 	return &recordFilter{
 		Filter:   parsed,
 		formats:  payload.Formats{Key: payload.Format(f.KeyFormat), Value: payload.Format(f.ValueFormat)},
-		registry: lazyRegistry(ctx, f.Registry),
+		registry: rest.LazyRegistry(ctx, f.Registry),
 		decoders: map[string]*payload.Decoder{},
 	}, nil
 }

@@ -16,9 +16,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker"
@@ -42,7 +44,7 @@ invalid, or if a flow is failing when the command stops.`
 // mirrorStartTimeout limits one attempt to start the worker of a flow.
 const mirrorStartTimeout = 2 * time.Minute
 
-func (s services) newMirror(h command.Host) *cobra.Command {
+func newMirror(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "mirror FILE",
 		Short:   "Mirror topics between clusters, as MirrorMaker 2 does",
@@ -62,7 +64,7 @@ func (s services) newMirror(h command.Host) *cobra.Command {
 		if len(args) > 1 && len(*targets) == 0 {
 			return command.UsageErrorf("unexpected argument %q: select target clusters with --clusters", args[1])
 		}
-		props, err := readProperties(args[0])
+		props, err := host.ReadProperties(args[0])
 		if err != nil {
 			return err
 		}
@@ -73,7 +75,7 @@ func (s services) newMirror(h command.Host) *cobra.Command {
 			}
 			props[strings.TrimSpace(key)] = strings.TrimSpace(value)
 		}
-		file, err := parseMirrorFile(props, s.plugins())
+		file, err := parseMirrorFile(props, plugins())
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
@@ -160,7 +162,7 @@ type mirrorRunner struct {
 
 // run returns when ctx ends or the flow's config is rejected.
 func (r *mirrorRunner) run(ctx context.Context) error {
-	backoff := retry.Backoff{First: time.Second, Max: maxBackoff}
+	backoff := retry.Backoff{First: time.Second, Max: host.MaxBackoff}
 	for {
 		err := r.attempt(ctx)
 		if errors.As(err, &invalidFlow{}) {
@@ -189,13 +191,13 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 		return fmt.Errorf("cannot start the worker on %s: %w", r.servers, err)
 	}
 	defer func() {
-		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), host.CloseTimeout)
 		defer cancel()
 		if err := w.Close(closing); err != nil {
 			r.failure = errors.Join(r.failure, fmt.Errorf("stopping: %w", err))
 		}
 	}()
-	client := restclient.Connect{Call: restclient.Endpoint{Transport: inProcess{w.Handler()}}.Call}
+	client := restclient.Connect{Call: restclient.Endpoint{Transport: host.InProcess{Handler: w.Handler()}}.Call}
 	for _, name := range slices.Sorted(maps.Keys(r.connectors)) {
 		err := client.PutConfig(ctx, name, r.connectors[name])
 		if restclient.Status(err) == http.StatusBadRequest {

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -25,27 +26,27 @@ type mirrorFlow struct {
 	name       string // such as "a->b"
 	enabled    bool   // otherwise it only writes heartbeats
 	servers    string // of the target cluster
-	worker     properties
-	connectors map[string]properties // by name
+	worker     host.Properties
+	connectors map[string]host.Properties // by name
 }
 
 // mirrorFile is a MirrorMaker 2 properties file. The flows get its raw values, so that a reference
 // to a secret is stored in the config topic, and not the secret.
 type mirrorFile struct {
-	raw, resolved properties
+	raw, resolved host.Properties
 	clusters      []string
 	plugins       connect.Plugins // with only MirrorMaker's connectors
 }
 
-func parseMirrorFile(raw properties, plugins connect.Plugins) (*mirrorFile, error) {
-	resolved, err := raw.resolved()
+func parseMirrorFile(raw host.Properties, plugins connect.Plugins) (*mirrorFile, error) {
+	resolved, err := raw.Resolved()
 	if err != nil {
 		return nil, err
 	}
 	m := &mirrorFile{
 		raw:      raw,
 		resolved: resolved,
-		clusters: slices.Compact(slices.Sorted(slices.Values(resolved.list("clusters")))),
+		clusters: slices.Compact(slices.Sorted(slices.Values(resolved.List("clusters")))),
 		plugins:  plugins,
 	}
 	if len(m.clusters) < 2 {
@@ -111,9 +112,9 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 			f := mirrorFlow{
 				name:       name,
 				enabled:    m.enabled(source, target),
-				servers:    m.resolved.cluster(target)["bootstrap.servers"],
+				servers:    cluster(m.resolved, target)["bootstrap.servers"],
 				worker:     m.workerProperties(source, target),
-				connectors: map[string]properties{},
+				connectors: map[string]host.Properties{},
 			}
 			for _, class := range m.plugins.Connectors {
 				props := m.connectorProperties(source, target, class)
@@ -146,14 +147,14 @@ func hasAnyPrefix(name string, prefixes ...string) bool {
 }
 
 // cluster returns the properties with a cluster's prefix, and the connection properties without one.
-func (p properties) cluster(alias string) properties {
-	props := properties{}
+func cluster(p host.Properties, alias string) host.Properties {
+	props := host.Properties{}
 	for name, value := range p {
 		if isConnectionProperty(name) {
 			props[name] = value
 		}
 	}
-	maps.Copy(props, p.under(alias+"."))
+	maps.Copy(props, p.Under(alias+"."))
 	return props
 }
 
@@ -184,9 +185,9 @@ func (m *mirrorFile) forEveryConnector(name string) bool {
 	return known && !strings.Contains(p.Name, "*") && !isConnectionProperty(name)
 }
 
-func (m *mirrorFile) workerProperties(source, target string) properties {
+func (m *mirrorFile) workerProperties(source, target string) host.Properties {
 	const bytes = "org.apache.kafka.connect.converters.ByteArrayConverter"
-	props := properties{
+	props := host.Properties{
 		"client.id": source + "->" + target, "group.id": source + "-mm2",
 		"config.storage.topic": "mm2-configs." + source + ".internal",
 		"offset.storage.topic": "mm2-offsets." + source + ".internal",
@@ -195,7 +196,7 @@ func (m *mirrorFile) workerProperties(source, target string) properties {
 		"value.converter":      bytes,
 		"header.converter":     bytes,
 	}
-	maps.Copy(props, m.raw.cluster(target))
+	maps.Copy(props, cluster(m.raw, target))
 	delete(props, "alias")
 	for name, value := range m.raw {
 		if forEveryWorker(name) {
@@ -207,16 +208,16 @@ func (m *mirrorFile) workerProperties(source, target string) properties {
 
 // connectorProperties returns the config of one connector of a flow. It is stored in the target
 // cluster, so it has the source cluster's credentials only if the connector needs them.
-func (m *mirrorFile) connectorProperties(source, target string, class connect.Connector) properties {
+func (m *mirrorFile) connectorProperties(source, target string, class connect.Connector) host.Properties {
 	own := class.Class[strings.LastIndexByte(class.Class, '.')+1:]
-	props := properties{"source.cluster.alias": source, "target.cluster.alias": target, "enabled": "false"}
+	props := host.Properties{"source.cluster.alias": source, "target.cluster.alias": target, "enabled": "false"}
 	for name, value := range m.raw {
 		if m.forEveryConnector(name) {
 			props[name] = value
 		}
 	}
 	for side, alias := range map[string]string{"source": source, "target": target} {
-		for name, value := range m.raw.cluster(alias) {
+		for name, value := range cluster(m.raw, alias) {
 			if isConnectionProperty(name) || name == "alias" {
 				props[side+".cluster."+name] = value
 			} else if hasAnyPrefix(name, "producer.", "consumer.", "admin.") {
@@ -224,7 +225,7 @@ func (m *mirrorFile) connectorProperties(source, target string, class connect.Co
 			}
 		}
 	}
-	maps.Copy(props, m.raw.under(source+"->"+target+"."))
+	maps.Copy(props, m.raw.Under(source+"->"+target+"."))
 	idle := own != mirrorHeartbeat && !m.enabled(source, target)
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		if name == "enabled" || strings.HasSuffix(name, ".cluster.alias") {
@@ -240,18 +241,18 @@ func (m *mirrorFile) connectorProperties(source, target string, class connect.Co
 // check finds the errors of a flow that need no cluster.
 func (m *mirrorFile) check(f mirrorFlow, source, target string) error {
 	for _, alias := range []string{source, target} {
-		if m.resolved.cluster(alias)["bootstrap.servers"] == "" && (alias == target || f.enabled) {
+		if cluster(m.resolved, alias)["bootstrap.servers"] == "" && (alias == target || f.enabled) {
 			return fmt.Errorf("flow %s: %s.bootstrap.servers is missing", f.name, alias)
 		}
 	}
-	resolve := func(props properties) properties {
+	resolve := func(props host.Properties) host.Properties {
 		all := maps.Clone(props)
 		for name, value := range f.worker {
 			if strings.HasPrefix(name, "config.providers") {
 				all[name] = value
 			}
 		}
-		if resolved, err := all.resolved(); err == nil {
+		if resolved, err := all.Resolved(); err == nil {
 			return resolved
 		}
 		return all // the worker reports the reference

@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 )
@@ -30,7 +31,7 @@ func newMove(h command.Host) *cobra.Command {
 		Example: `  ottla connect move orders --to ottla
   ottla connect move orders --to java --config orders.json`,
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	var body restclient.Move
 	flags := cmd.Flags()
 	flags.StringVar(&body.To, "to", "", "destination `runtime`: ottla or java")
@@ -49,7 +50,7 @@ func newMove(h command.Host) *cobra.Command {
 			}
 			body.Config = connector.Config
 		}
-		message, err := c.connect().Move(cmd.Context(), args[0], body)
+		message, err := c.Connect().Move(cmd.Context(), args[0], body)
 		if err == nil {
 			fmt.Fprintln(h.Out, output.Escape(message))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -65,21 +66,21 @@ func newOffsets(h command.Host) *cobra.Command {
   ottla connect offsets orders --set offsets.json --execute
   ottla connect offsets orders --reset --execute`,
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	f := offsetsFlags{format: command.OutputFlag(cmd)}
 	cmd.Flags().StringVar(&f.set, "set", "", "set the offsets in this JSON `file`")
 	cmd.Flags().BoolVar(&f.reset, "reset", false, "delete all offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply --set or --reset")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.offsets(cmd.Context(), h, args[0], f) }
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return offsets(cmd.Context(), c, h, args[0], f) }
 	return cmd
 }
 
-func (c *rest) offsets(ctx context.Context, h command.Host, name string, f offsetsFlags) error {
+func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f offsetsFlags) error {
 	changes := f.reset || f.set != ""
 	if f.reset && f.set != "" || f.execute && !changes {
 		return command.UsageErrorf("specify either --set or --reset")
 	}
-	stored, err := c.connect().Offsets(ctx, name)
+	stored, err := c.Connect().Offsets(ctx, name)
 	if restclient.IsNotFound(err) {
 		return fmt.Errorf(
 			"%w\nFor a connector without a worker, `ottla connect run FILE` shows the offsets, and its --reset-offsets deletes them",
@@ -105,9 +106,9 @@ func (c *rest) offsets(ctx context.Context, h command.Host, name string, f offse
 	}
 	var message string
 	if f.reset {
-		message, err = c.connect().ResetOffsets(ctx, name)
+		message, err = c.Connect().ResetOffsets(ctx, name)
 	} else {
-		message, err = c.connect().SetOffsets(ctx, name, list.request())
+		message, err = c.Connect().SetOffsets(ctx, name, list.request())
 	}
 	if err != nil && strings.Contains(err.Error(), "STOPPED state") { // also the words of Kafka Connect
 		return fmt.Errorf(

@@ -12,8 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/hostcmd"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -29,12 +33,12 @@ The connector can use every file and environment variable that you can. A task t
 restarted with back-off; the exit code is 1 if it is still failing when the command stops.
 --worker-config and --set take worker properties, such as the default converters.`
 
-func (s services) newRun(h command.Host) *cobra.Command {
+func newRun(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "run FILE", Short: "Run one connector in the foreground", Long: runLong, Args: command.Arguments(1, 1),
 		Example: "  ottla connect run orders.json\n  ottla connect run orders.json -b kafka1:9092 --set exactly.once.source.support=enabled",
 	}
-	f := addServiceFlags(cmd, slog.LevelWarn)
+	f := hostcmd.AddFlags(cmd, slog.LevelWarn)
 	name := nameFlag(cmd)
 	file := cmd.Flags().String("worker-config", "", "`file` with worker properties")
 	reset := cmd.Flags().Bool(
@@ -45,11 +49,11 @@ func (s services) newRun(h command.Host) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		props, err := f.load(*file, "")
+		props, err := f.Load(*file, "")
 		if err != nil {
 			return err
 		}
-		return s.run(cmd.Context(), h, f, props, c, *reset)
+		return runConnector(cmd.Context(), plugins, h, f, props, c, *reset)
 	}
 	return cmd
 }
@@ -58,37 +62,38 @@ func nameFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("name", "", "`name` of the connector, instead of the one in FILE")
 }
 
-func (s services) run(
-	ctx context.Context, h command.Host, f *serviceFlags, props properties, c connectorFile, reset bool,
+func runConnector(
+	ctx context.Context, plugins func() connect.Plugins, h command.Host, f *hostcmd.Flags, props host.Properties,
+	c connectorFile, reset bool,
 ) error {
-	resolved, err := props.resolved()
+	resolved, err := props.Resolved()
 	if err != nil {
 		return err
 	}
-	if _, err := f.reach(ctx, h, resolved); err != nil {
+	if _, err := f.Reach(ctx, h, resolved); err != nil {
 		return err
 	}
 	p := &progress{w: h.Err, terminal: output.IsTerminal(h.Err), now: time.Now}
-	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.level}))
+	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.Level}))
 	command.LimitMemory(log)
 	cfg := worker.Config{
 		Properties: props,
-		Plugins:    s.plugins(),
+		Plugins:    plugins(),
 		Log:        log,
 		Version:    build.Name(),
 		Access:     worker.Access{Unrestricted: true},
 	}
-	l := launch{log: log, s3: h.S3}
+	l := host.Launch{Log: log, S3: h.S3}
 	_, offsets := worker.StateTopics(resolved)
-	if err := l.pauser(resolved, offsets.Name).checkNotPaused(ctx); err != nil {
+	if err := l.CheckNotPaused(ctx, resolved, offsets.Name); err != nil {
 		return fmt.Errorf("cannot run a connector in this cluster: %w", err)
 	}
-	tables, err := startOwnCatalog(ctx, resolved, cfg.Access, l)
+	tables, err := host.StartOwnCatalog(ctx, resolved, cfg.Access, l)
 	if err != nil {
 		return err
 	}
-	defer tables.close(context.WithoutCancel(ctx))
-	cfg.Iceberg = supervisedCatalog{tables}
+	defer tables.Close(context.WithoutCancel(ctx))
+	cfg.Iceberg = host.SupervisedCatalog{Server: tables}
 	cfg.ResetOffsets = reset
 	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
 	var last worker.Status
@@ -122,7 +127,7 @@ func resuming(name string, offsets []worker.Offset) string {
 	if len(offsets) > most {
 		text += fmt.Sprintf("  and %d more\n", len(offsets)-most)
 	}
-	return escapeLines(text)
+	return rest.EscapeLines(text)
 }
 
 func failureOf(status worker.Status) error {
@@ -186,7 +191,7 @@ func (p *progress) show(status worker.Status) {
 	for _, w := range t.Warnings {
 		if !slices.Contains(p.warned, w) {
 			p.erase()
-			fmt.Fprintf(p.w, "ottla: warning: %s\n", escapeLines(w))
+			fmt.Fprintf(p.w, "ottla: warning: %s\n", rest.EscapeLines(w))
 		}
 	}
 	p.warned = t.Warnings

@@ -4,18 +4,13 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
-)
-
-const (
-	registryURLEnv = command.RegistryURLEnv
-	schemaTimeout  = 30 * time.Second
 )
 
 const schemaLong = `Manages the schemas in a schema registry: Ottla's, or another with Confluent's REST interface.
@@ -38,25 +33,10 @@ func newSchema(h command.Host) *cobra.Command {
 }
 
 // schemaClient is a client of a schema registry for the commands of `ottla schema`.
-type schemaClient struct{ *rest }
+type schemaClient struct{ *rest.Client }
 
 // schemaFlags adds the flags that select a registry to cmd.
-func schemaFlags(cmd *cobra.Command) schemaClient {
-	c := registryClient(command.Endpoint{})
-	flags := cmd.Flags()
-	// The variable is not the flag's default, because the help would print a password in it.
-	flags.Func(
-		"registry",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryURLEnv+")",
-		func(url string) error {
-			c.url = url
-			return nil
-		},
-	)
-	c.clusterFlags(cmd)
-	flags.DurationVar(&c.timeout, "timeout", schemaTimeout, "maximum `time` for a request")
-	return schemaClient{c}
-}
+func schemaFlags(cmd *cobra.Command) schemaClient { return schemaClient{rest.RegistryFlags(cmd)} }
 
 // versionNumber is the number of a version, or latestVersion. It is also the value of a flag, which is 0 if unset.
 type versionNumber int
@@ -101,14 +81,14 @@ func subjectArguments(least, most int) cobra.PositionalArgs {
 func (c schemaClient) version(
 	ctx context.Context, subject string, v versionNumber, deleted bool,
 ) (restclient.Version, error) {
-	return c.registry().Version(ctx, subject, int(v), deleted)
+	return c.Registry().Version(ctx, subject, int(v), deleted)
 }
 
 // versionNumbers returns the versions of a subject in ascending order.
 func (c schemaClient) versionNumbers(
 	ctx context.Context, subject string, deleted bool,
 ) (numbers []versionNumber, err error) {
-	all, err := c.registry().Versions(ctx, subject, deleted)
+	all, err := c.Registry().Versions(ctx, subject, deleted)
 	for _, n := range all {
 		numbers = append(numbers, versionNumber(n))
 	}

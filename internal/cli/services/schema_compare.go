@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/schema/schematext"
@@ -186,6 +187,6 @@ func (r comparison) print(w io.Writer) {
 	}
 	fmt.Fprintf(w, "--- %s\n+++ %s\n", output.Escape(r.From), output.Escape(r.To))
 	for _, line := range r.Lines {
-		fmt.Fprintln(w, escapeLines(line))
+		fmt.Fprintln(w, rest.EscapeLines(line))
 	}
 }

@@ -114,14 +114,14 @@ func (c schemaClient) planDeletion(ctx context.Context, subject string, number v
 // delete returns the words for what it has done. A registry removes only what is soft-deleted.
 func (c schemaClient) delete(ctx context.Context, d schemaDeletion, permanent bool) (string, error) {
 	if d.live {
-		if err := c.registry().Delete(ctx, d.subject, d.version, false); err != nil {
+		if err := c.Registry().Delete(ctx, d.subject, d.version, false); err != nil {
 			return "", fmt.Errorf("cannot delete %s: %w", d.what, err)
 		}
 	}
 	if !permanent {
 		return "deleted", nil
 	}
-	if err := c.registry().Delete(ctx, d.subject, d.version, true); err != nil {
+	if err := c.Registry().Delete(ctx, d.subject, d.version, true); err != nil {
 		return "", fmt.Errorf("%s is soft-deleted, but cannot be removed: %w", d.what, err)
 	}
 	return "permanently deleted", nil

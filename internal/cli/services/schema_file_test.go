@@ -40,7 +40,9 @@ func TestSchemaFilesAsUsersSaveThem(t *testing.T) {
 func TestReferenceFlags(t *testing.T) {
 	var f schemaFile
 	for _, text := range []string{"a.proto=a:2", "https://example.com/b=b", "C=:.eu:c", "D=:.eu:d:latest"} {
-		noError(t, f.addReference(text))
+		if err := f.addReference(text); err != nil {
+			t.Fatal(err)
+		}
 	}
 	want := []restclient.Reference{
 		{Name: "a.proto", Subject: "a", Version: 2},
@@ -70,7 +72,9 @@ func TestSchemaFileWithAGuessedEncodingGetsAWarning(t *testing.T) {
 		var said strings.Builder
 		h := command.Host{In: strings.NewReader(c.file), Err: &said}
 		_, err := new(schemaFile).read(t.Context(), h, schemaClient{}, "s", "-")
-		noError(t, err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if (said.Len() > 0) != c.warns || c.warns && !strings.Contains(said.String(), "line 2 is not UTF-8") {
 			t.Errorf("%s: the warning is %q", name, said.String())
 		}

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/schematext"
 )
@@ -61,7 +62,7 @@ type checkResult struct {
 
 // check compares the schema with one version or, for 0, with those that the compatibility level names.
 func (s *submission) check(ctx context.Context, against versionNumber) (checkResult, error) {
-	response, err := s.client.registry().Check(ctx, s.request(), int(against))
+	response, err := s.client.Registry().Check(ctx, s.request(), int(against))
 	reasons := append([]string{}, schematext.Reasons(response.Messages)...) // an array in JSON, also if it is empty
 	return checkResult{Subject: s.subject, Compatible: response.Compatible, Reasons: reasons}, s.explain(err)
 }
@@ -75,7 +76,7 @@ func (r checkResult) failure(file string) error {
 	for _, reason := range r.Reasons {
 		text += "\n  " + reason
 	}
-	return command.ExitError(exitIncompatible, errors.New(escapeLines(text)))
+	return command.ExitError(exitIncompatible, errors.New(rest.EscapeLines(text)))
 }
 
 const schemaCheckLong = `Checks that a schema is valid and meets the compatibility level of a subject, as register does, but
@@ -188,7 +189,7 @@ func (s *submission) register(ctx context.Context) (registration, error) {
 		return r, err
 	}
 
-	registered, err := s.client.registry().Register(ctx, s.request())
+	registered, err := s.client.Registry().Register(ctx, s.request())
 	if restclient.Status(err) == http.StatusConflict {
 		// The message of the conflict buries the reasons between copies of the schemas.
 		if result, checkErr := s.check(ctx, 0); checkErr == nil && !result.Compatible {
@@ -200,7 +201,7 @@ func (s *submission) register(ctx context.Context) (registration, error) {
 		return r, s.explain(err)
 	}
 	if registered.Version == 0 { // older registries respond only with the ID
-		found, err := s.client.registry().LookUp(ctx, s.request())
+		found, err := s.client.Registry().LookUp(ctx, s.request())
 		if err != nil {
 			return r, fmt.Errorf("the schema is registered with ID %d, but its version is unknown: %w",
 				registered.ID, s.explain(err))

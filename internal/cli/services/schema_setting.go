@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -95,7 +96,7 @@ func newSchemaSetting(h command.Host, s schemaSetting) *cobra.Command {
 		case *reset:
 			err = s.reset(ctx, c, subject)
 		case value != "":
-			err = c.registry().PutSettings(ctx, s.group, subject, map[string]any{s.writeKey: value})
+			err = c.Registry().PutSettings(ctx, s.group, subject, map[string]any{s.writeKey: value})
 		}
 		if err != nil {
 			return err
@@ -111,10 +112,10 @@ func newSchemaSetting(h command.Host, s schemaSetting) *cobra.Command {
 
 func (s schemaSetting) read(ctx context.Context, c schemaClient, subject string) (settingRow, error) {
 	row := settingRow{Subject: subject}
-	members, err := c.registry().Settings(ctx, s.group, subject, false)
+	members, err := c.Registry().Settings(ctx, s.group, subject, false)
 	if restclient.IsNotFound(err) && subject != "" {
 		row.Inherited = true
-		members, err = c.registry().Settings(ctx, s.group, subject, true)
+		members, err = c.Registry().Settings(ctx, s.group, subject, true)
 	}
 	row.Value, _ = members[s.readKey].(string)
 	return row, err
@@ -122,7 +123,7 @@ func (s schemaSetting) read(ctx context.Context, c schemaClient, subject string)
 
 // reset deletes a subject's own value. That deletes its whole config, so it fails if there is more in it.
 func (s schemaSetting) reset(ctx context.Context, c schemaClient, subject string) error {
-	members, err := c.registry().Settings(ctx, s.group, subject, false)
+	members, err := c.Registry().Settings(ctx, s.group, subject, false)
 	if restclient.IsNotFound(err) { // it already inherits the value
 		return nil
 	}
@@ -138,7 +139,7 @@ func (s schemaSetting) reset(ctx context.Context, c schemaClient, subject string
 	if len(others) > 0 {
 		slices.Sort(others)
 		return fmt.Errorf("--reset would also delete these settings of the subject: %s; use --set instead",
-			escapeLines(strings.Join(others, ", ")))
+			rest.EscapeLines(strings.Join(others, ", ")))
 	}
-	return c.registry().DeleteSettings(ctx, s.group, subject)
+	return c.Registry().DeleteSettings(ctx, s.group, subject)
 }

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/internal/data/schema/schematext"
@@ -53,7 +54,7 @@ func (c schemaClient) list(ctx context.Context, subjects []string, deleted bool)
 	named := len(subjects) > 0
 	if !named {
 		var err error
-		if subjects, err = c.registry().Subjects(ctx, deleted); err != nil {
+		if subjects, err = c.Registry().Subjects(ctx, deleted); err != nil {
 			return nil, err
 		}
 		slices.Sort(subjects)
@@ -171,7 +172,7 @@ func newSchemaShow(h command.Host) *cobra.Command {
 
 // versionWithID returns a version that has a schema ID, in the given subject if possible. The subject may be empty.
 func (c schemaClient) versionWithID(ctx context.Context, id int, subject string) (restclient.Version, error) {
-	holders, err := c.registry().VersionsWithID(ctx, id, subject)
+	holders, err := c.Registry().VersionsWithID(ctx, id, subject)
 	if err != nil {
 		return restclient.Version{}, err
 	}
@@ -197,7 +198,7 @@ func (c schemaClient) details(ctx context.Context, v restclient.Version) (schema
 		RuleSet:      v.RuleSet,
 		Schema:       v.Schema,
 	}
-	users, err := c.registry().ReferencedBy(ctx, v.Subject, v.Version)
+	users, err := c.Registry().ReferencedBy(ctx, v.Subject, v.Version)
 	d.ReferencedBy = append(d.ReferencedBy, users...)
 	if restclient.IsNotFound(err) { // some registries have no result for a deleted version
 		return d, nil
@@ -213,5 +214,5 @@ func (d schemaDetails) print(w io.Writer) {
 	for _, id := range d.ReferencedBy {
 		fmt.Fprintf(w, "imported by the schema with ID %d\n", id)
 	}
-	fmt.Fprintf(w, "\n%s\n", escapeLines(schematext.Pretty(d.Schema)))
+	fmt.Fprintf(w, "\n%s\n", rest.EscapeLines(schematext.Pretty(d.Schema)))
 }

@@ -5,52 +5,24 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/lookup"
-	"ottla.dev/ottla/internal/host/local"
-	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // This file lets produce and consume use the schemas in a registry.
 
-func registryClient(e command.Endpoint) *rest {
-	return peer{
-		name:     "schema registry",
-		service:  "registry",
-		address:  local.DefaultRegistryAddress,
-		flag:     "--registry",
-		variable: registryURLEnv,
-		start:    "ottla registry serve",
-		isShared: lacksRegistry,
-		clusterID: func(ctx context.Context, call restclient.Call) (string, error) {
-			return restclient.Registry{Call: call}.ClusterID(ctx)
-		},
-	}.client(e)
-}
-
-func (c *rest) getSchema(ctx context.Context, path string, into any) error {
-	err := c.registry().Call.Get(ctx, path, into)
-	if err != nil && !lookup.Rejected(restclient.Status(err)) {
-		return decode.Unavailable(err)
-	}
-	return err
-}
-
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject.
 func (services) Encoder(ctx context.Context, e command.Endpoint, subject string) (
 	func([]byte) ([]byte, error), map[string]textfile.Type, error,
 ) {
-	return lookup.Registry(registryClient(e).getSchema).Encoder(ctx, subject)
+	return lookup.Registry(rest.RegistryClient(e).GetSchema).Encoder(ctx, subject)
 }
 
 // Decoder returns the decoder for a format of consume.
@@ -67,7 +39,7 @@ func (s services) Decoder(ctx context.Context, d command.Decoding) (command.Reco
 	case "msgpack", "cbor":
 		return packedDecoder(payload.Format(d.Format), part), nil
 	case "auto":
-		decoderFor := topicDecoders(lazyRegistry(ctx, d.Registry), d.Subject)
+		decoderFor := topicDecoders(rest.LazyRegistry(ctx, d.Registry), d.Subject)
 		return func(r *kgo.Record) ([]byte, error) { return detectedJSON(decoderFor(r.Topic), r, part) }, nil
 	}
 	registry, err := s.SchemaRegistry(ctx, d.Registry)
@@ -130,35 +102,5 @@ func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, e
 
 // SchemaRegistry connects to a registry, so that a command fails before its first record.
 func (services) SchemaRegistry(ctx context.Context, e command.Endpoint) (decode.Registry, error) {
-	c := registryClient(e)
-	if _, err := c.registry().Types(ctx); err != nil {
-		return nil, err
-	}
-	return lookup.Registry(c.getSchema).Codecs(ctx), nil
-}
-
-// lazyRegistry connects to the registry when a record needs it. If a registry that was named is unavailable, or the
-// default one is of another cluster, the error is temporary. Otherwise such a record may just be binary data.
-func lazyRegistry(ctx context.Context, e command.Endpoint) decode.Registry {
-	var mu sync.Mutex
-	var registry decode.Registry
-	var err error
-	var tried time.Time
-	isNamed := sync.OnceValue(func() bool { return len(e.NamedURLs()) > 0 })
-	return func(request decode.Lookup) (*decode.Codec, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if registry == nil && time.Since(tried) > registryRetryAfter {
-			registry, err = services{}.SchemaRegistry(ctx, e)
-			tried = time.Now()
-		}
-		switch {
-		case registry != nil:
-			return registry(request)
-		case isNamed(), ctx.Err() != nil, errors.Is(err, command.ErrDefaultAddress),
-			errors.Is(err, command.ErrReportedAddress):
-			return nil, decode.Unavailable(err)
-		}
-		return nil, sql.NoRegistry(err)
-	}
+	return rest.OpenRegistry(ctx, e)
 }

@@ -7,10 +7,16 @@
 package services
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/hostcmd"
+	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/host"
+	"ottla.dev/ottla/internal/host/local"
 )
 
 type services struct{ plugins func() connect.Plugins }
@@ -32,19 +38,35 @@ The commands other than run and worker are clients of a worker's REST interface.
 capture, move, progress, skip, snapshot and verify, they also work with Kafka Connect.`
 
 func (s services) Commands(h command.Host) []*cobra.Command {
+	registry := command.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
+	registry.AddCommand(hostcmd.NewRegistryServe(h))
+	return []*cobra.Command{newConnect(h, s.plugins), hostcmd.NewConsole(h), registry, newSchema(h)}
+}
+
+func (services) SQLServe(h command.Host) *cobra.Command { return hostcmd.NewSQLServe(h) }
+
+func (services) TopicTable(h command.Host, c *command.Connection) *cobra.Command {
+	return newTable(h, c)
+}
+
+func (s services) Embed(ctx context.Context, n local.Node) (local.Embedded, error) {
+	return host.Program{Plugins: s.plugins, Registry: rest.NodeRegistry}.Embed(ctx, n)
+}
+
+// newConnect returns `ottla connect`. It calls plugins only for a subcommand that runs connectors.
+func newConnect(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 	connectors := command.Group(&cobra.Command{
 		Use:   "connect",
 		Short: "Capture databases, and run connectors to other systems",
 		Long:  connectLong,
 	})
 	connectors.AddCommand(
-		s.newWorker(h), s.newRun(h), newCreate(h), newValidate(h), newList(h), newStatus(h), newRestart(h),
+		hostcmd.NewWorker(h, plugins), newRun(h, plugins), newCreate(h), newValidate(h), newList(h), newStatus(h),
+		newRestart(h),
 		newOffsets(h), newMove(h), newSnapshot(h), newSkip(h), newVerify(h),
 	)
 	connectors.AddCommand(newCapture(h), newProgress(h))
 	connectors.AddCommand(newActions(h)...)
-	connectors.AddCommand(s.newMirror(h))
-	registry := command.Group(&cobra.Command{Use: "registry", Short: "Run a schema registry"})
-	registry.AddCommand(newRegistryServe(h))
-	return []*cobra.Command{connectors, newConsole(h), registry, newSchema(h)}
+	connectors.AddCommand(newMirror(h, plugins))
+	return connectors
 }

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
@@ -27,23 +28,23 @@ func newSkip(h command.Host) *cobra.Command {
 		Args:    command.Arguments(1, 2),
 		Example: "  ottla connect skip replica\n  ottla connect skip replica shop.public.orders --all",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	all := cmd.Flags().Bool("all", false, "skip every record that cannot be written, up to the topic's current end")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		topic := ""
 		if len(args) > 1 {
 			topic = args[1]
 		}
-		return c.skip(cmd.Context(), h, args[0], topic, *all)
+		return skip(cmd.Context(), c, h, args[0], topic, *all)
 	}
 	return cmd
 }
 
-func (c *rest) skip(ctx context.Context, h command.Host, name, topic string, all bool) error {
-	skipped, err := c.connect().Skip(ctx, name, topic, all)
+func skip(ctx context.Context, c *rest.Client, h command.Host, name, topic string, all bool) error {
+	skipped, err := c.Connect().Skip(ctx, name, topic, all)
 	// The message for a missing connector names it.
 	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
-		return fmt.Errorf("%s cannot skip records: it is Kafka Connect, or an earlier release", c.base)
+		return fmt.Errorf("%s cannot skip records: it is Kafka Connect, or an earlier release", c.Base)
 	}
 	if err != nil {
 		return err
@@ -55,10 +56,10 @@ func (c *rest) skip(ctx context.Context, h command.Host, name, topic string, all
 	if all {
 		fmt.Fprintln(h.Out, "the sink also skips the other records that it cannot write, up to the topic's current end")
 	}
-	status, err := c.connect().Status(ctx, name)
+	status, err := c.Connect().Status(ctx, name)
 	for _, held := range status.Held() {
 		if held.Table == topic {
-			h.Warn("%s", escapeLines(held.String()+". With --all, the command skips all such records"))
+			h.Warn("%s", rest.EscapeLines(held.String()+". With --all, the command skips all such records"))
 		}
 	}
 	return err

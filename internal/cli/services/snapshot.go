@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -40,10 +41,10 @@ func newSnapshot(h command.Host) *cobra.Command {
 		Args:    command.Arguments(1, -1),
 		Example: "  ottla connect snapshot shop public.orders\n  ottla connect snapshot shop --no-wait",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	noWait := cmd.Flags().Bool("no-wait", false, "return as soon as the connector has stored the request")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		request, err := c.connect().Snapshot(cmd.Context(), args[0], args[1:])
+		request, err := c.Connect().Snapshot(cmd.Context(), args[0], args[1:])
 		s := snapshotWatch{host: h, client: c, connector: args[0], request: request}
 		switch {
 		case restclient.IsNotFound(err):
@@ -62,7 +63,7 @@ func newSnapshot(h command.Host) *cobra.Command {
 // snapshotWatch follows a request for a snapshot.
 type snapshotWatch struct {
 	host      command.Host
-	client    *rest
+	client    *rest.Client
 	connector string
 	request   connectstatus.Request
 
@@ -82,7 +83,7 @@ func (s *snapshotWatch) subject() string {
 
 // explainNotFound tells an unknown connector from an unknown route.
 func (s *snapshotWatch) explainNotFound(ctx context.Context) error {
-	if _, _, err := s.client.statuses(ctx, []string{s.connector}); err != nil {
+	if _, _, err := statuses(ctx, s.client, []string{s.connector}); err != nil {
 		return err
 	}
 	return errors.New("the worker cannot read tables again on request, because it is Kafka Connect or an earlier " +
@@ -91,7 +92,7 @@ func (s *snapshotWatch) explainNotFound(ctx context.Context) error {
 
 func (s *snapshotWatch) wait(ctx context.Context) error {
 	for {
-		all, _, err := s.client.statuses(ctx, []string{s.connector})
+		all, _, err := statuses(ctx, s.client, []string{s.connector})
 		if err != nil {
 			return err
 		}
@@ -111,7 +112,7 @@ func (s *snapshotWatch) observe(status worker.Status) (done bool, _ error) {
 		return true, fmt.Errorf("the connector is %s; the snapshot continues when it is resumed", total.State)
 	case store.Failed:
 		return true, fmt.Errorf("the connector has failed; the snapshot continues when it recovers: %s",
-			escapeLines(total.Detail))
+			rest.EscapeLines(total.Detail))
 	}
 	// A task that is starting lists neither tables nor requests.
 	if len(status.Tasks) == 0 || len(status.Tasks[0].Details.Requests) == 0 {
@@ -126,7 +127,7 @@ func (s *snapshotWatch) observe(status worker.Status) (done bool, _ error) {
 		if t.Requested {
 			pending = append(pending, t)
 		} else if t.Stuck() {
-			problems = append(problems, errors.New(escapeLines(t.String())))
+			problems = append(problems, errors.New(rest.EscapeLines(t.String())))
 		}
 	}
 	if len(pending) > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
@@ -87,12 +88,12 @@ func counts(t connectstatus.Total) string {
 
 // statuses returns the status of the named connectors, or of all. In the latter case, outage is the
 // worker's message if its Java cluster is unreachable.
-func (c *rest) statuses(ctx context.Context, names []string) (all []worker.Status, outage string, err error) {
+func statuses(ctx context.Context, c *rest.Client, names []string) (all []worker.Status, outage string, err error) {
 	if len(names) == 0 {
-		return c.connect().Statuses(ctx)
+		return c.Connect().Statuses(ctx)
 	}
 	for _, name := range names {
-		s, err := c.connect().Status(ctx, name)
+		s, err := c.Connect().Status(ctx, name)
 		if err != nil {
 			return all, "", err
 		}
@@ -121,12 +122,12 @@ func newList(h command.Host) *cobra.Command {
 		Long:    listLong,
 		Example: "  ottla connect list\n  ottla connect list --url https://connect1:8443 -o json",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		all, outage, err := c.statuses(cmd.Context(), nil)
+		all, outage, err := statuses(cmd.Context(), c, nil)
 		if outage != "" {
-			h.Warn("%s", escapeLines(outage))
+			h.Warn("%s", rest.EscapeLines(outage))
 		}
 		var rows []listRow
 		for _, s := range all {
@@ -153,12 +154,12 @@ func newStatus(h command.Host) *cobra.Command {
 		Args:    command.Arguments(0, -1),
 		Example: "  ottla connect status\n  ottla connect status orders -o json",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	format := command.OutputFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, names []string) error {
-		all, outage, err := c.statuses(cmd.Context(), names)
+		all, outage, err := statuses(cmd.Context(), c, names)
 		if outage != "" {
-			h.Warn("%s", escapeLines(outage))
+			h.Warn("%s", rest.EscapeLines(outage))
 		}
 		var rows []statusRow
 		for _, s := range all {
@@ -169,7 +170,7 @@ func newStatus(h command.Host) *cobra.Command {
 		}
 		for _, r := range rows {
 			for _, w := range r.Warnings {
-				h.Warn("%s", escapeLines(r.unit()+": "+w))
+				h.Warn("%s", rest.EscapeLines(r.unit()+": "+w))
 			}
 			if r.State == failed && err == nil {
 				err = command.ExitError(3, fmt.Errorf("%s has failed", output.Escape(r.unit())))

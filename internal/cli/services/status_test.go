@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -54,7 +55,7 @@ func TestProgressInAPipe(t *testing.T) {
 
 func TestSQLInAMessageCanBePasted(t *testing.T) {
 	const message = "run:\n\tALTER TABLE \"t\" REPLICA IDENTITY FULL"
-	if got := escapeLines(message + "\x1b"); got != message+`\x1b` {
+	if got := rest.EscapeLines(message + "\x1b"); got != message+`\x1b` {
 		t.Errorf("got %q", got)
 	}
 	if got := connectstatus.Cause(message); got != `run: ALTER TABLE "t" REPLICA IDENTITY FULL` {

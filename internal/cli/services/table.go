@@ -16,7 +16,10 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/host"
+	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/catalog"
 	"ottla.dev/ottla/internal/text/human"
@@ -50,10 +53,6 @@ const (
 const (
 	appendMode = "append"
 	upsertMode = "upsert"
-
-	defaultCommitInterval = 5 * time.Second
-	// workerTimeout limits a request to the worker. Validating a config can take long.
-	workerTimeout = 100 * time.Second
 )
 
 // tableCommand is one run of `ottla topic table`.
@@ -70,13 +69,13 @@ type tableCommand struct {
 
 	topic     string
 	connector string
-	worker    *rest
+	worker    *rest.Client
 	// config is the connector's, once it exists.
 	config map[string]string
 }
 
-// TopicTable returns the subcommand table of the command topic, whose connection flags it shares.
-func (services) TopicTable(h command.Host, connection *command.Connection) *cobra.Command {
+// newTable returns the subcommand table of the command topic, whose connection flags it shares.
+func newTable(h command.Host, connection *command.Connection) *cobra.Command {
 	c := &tableCommand{h: h, connection: connection}
 	cmd := &cobra.Command{
 		Use:   "table TOPIC",
@@ -99,9 +98,9 @@ func (services) TopicTable(h command.Host, connection *command.Connection) *cobr
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
 	flags.StringVar(&c.workerURL, "connect-url", "",
-		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+urlEnv+")")
+		"`URL` of a Connect worker (default: the profile's or the cluster's; environment: "+local.ConnectURLEnv+")")
 	flags.StringVar(&c.registryURL, "registry", "",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryURLEnv+")")
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+")")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.topic = args[0]
 		chosen, err := c.parseFlags(flags.Changed("commit-interval"))
@@ -164,15 +163,15 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 		return err
 	}
 	defer cl.Close()
-	registry := c.connection.Endpoint(c.registryURL, registryURLEnv)
+	registry := c.connection.Endpoint(c.registryURL, local.RegistryURLEnv)
 	source, err := openTableSource(ctx, cl, c.topic, registry, c.connection.Timeout())
 	if err != nil {
 		return c.connection.Explain(err)
 	}
-	c.worker = workerPeer("--connect-url").client(c.connection.Endpoint(c.workerURL, urlEnv))
-	c.worker.timeout = workerTimeout
+	c.worker = rest.WorkerPeer("--connect-url").Client(c.connection.Endpoint(c.workerURL, local.ConnectURLEnv))
+	c.worker.Timeout = workerTimeout
 	wait := backfill{tableCommand: c, source: source}
-	c.config, err = c.worker.connect().Config(ctx, c.connector)
+	c.config, err = c.worker.Connect().Config(ctx, c.connector)
 	switch {
 	case restclient.IsNotFound(err):
 		err = c.create(ctx, source, chosen)
@@ -213,12 +212,12 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 			"event. If a record replaces the earlier one of its key, use --mode upsert, with a new --table")
 	}
 	if plan.setsRegistry(chosen) { // the sample of an empty topic has not used it
-		registry := registryClient(source.registry)
-		if err := registry.checkDefault(ctx); errors.Is(err, command.ErrDefaultAddress) {
+		registry := rest.RegistryClient(source.registry)
+		if err := registry.CheckDefault(ctx); errors.Is(err, command.ErrDefaultAddress) {
 			return err
 		}
 		// With the URLs of all nodes, a task finds its own node's registry, which it uses without a password.
-		plan.registryURL = withScheme(cmp.Or(strings.Join(registry.urls, ","), registry.peer.address))
+		plan.registryURL = local.WithScheme(cmp.Or(strings.Join(registry.URLs, ","), registry.Peer.Address))
 	}
 	c.config = map[string]string{
 		"name":                                 c.connector,
@@ -232,7 +231,7 @@ func (c *tableCommand) create(ctx context.Context, source *tableSource, chosen m
 	maps.Copy(c.config, plan.properties())
 	maps.Copy(c.config, chosen)
 	// Old offsets would make it skip records that a new table lacks, whereas a table that remains knows which it has.
-	if err := c.worker.createAfresh(ctx, c.connector, c.config); err != nil {
+	if err := createAfresh(ctx, c.worker, c.connector, c.config); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.h.Out, "created connector %s: %s\n", output.Escape(c.connector), output.Escape(plan.String()))
@@ -267,7 +266,7 @@ func (c *tableCommand) update(ctx context.Context, chosen map[string]string) (ch
 	if err := c.checkSameDestination(ctx, changes); err != nil {
 		return false, err
 	}
-	if err := c.worker.connect().PatchConfig(ctx, c.connector, changes); err != nil {
+	if err := c.worker.Connect().PatchConfig(ctx, c.connector, changes); err != nil {
 		return false, err
 	}
 	maps.Copy(c.config, changes)
@@ -296,7 +295,7 @@ func (c *tableCommand) checkSameDestination(ctx context.Context, changes map[str
 
 // offsets returns the offsets that the connector has committed for the topic, by partition.
 func (c *tableCommand) offsets(ctx context.Context) (map[int32]int64, error) {
-	stored, err := c.worker.sinkOffsets(ctx, c.connector)
+	stored, err := sinkOffsets(ctx, c.worker, c.connector)
 	offsets := map[int32]int64{}
 	for _, o := range stored {
 		if o.Topic == c.topic {
@@ -307,13 +306,13 @@ func (c *tableCommand) offsets(ctx context.Context) (map[int32]int64, error) {
 }
 
 func (c *tableCommand) usesOwnCatalog() bool {
-	return len(properties(c.config).under(catalogPrefix)) == 0
+	return len(host.Properties(c.config).Under(catalogPrefix)) == 0
 }
 
 // report describes the connector's catalog. Only that of the cluster also lists the topic's tables.
 func (c *tableCommand) report(ctx context.Context) (report catalog.Report, _ error) {
 	if !c.usesOwnCatalog() {
-		other := properties(c.config).under(catalogPrefix)
+		other := host.Properties(c.config).Under(catalogPrefix)
 		if uri, err := url.Parse(other["uri"]); err == nil {
 			uri.User = nil
 			report.URI = uri.String()
@@ -322,7 +321,7 @@ func (c *tableCommand) report(ctx context.Context) (report catalog.Report, _ err
 		report.Authenticates = other["credential"]+other["token"] != ""
 		return report, nil
 	}
-	err := c.worker.connect().IcebergReport(ctx, c.topic, &report)
+	err := c.worker.Connect().IcebergReport(ctx, c.topic, &report)
 	return report, err
 }
 
@@ -356,8 +355,13 @@ func (c *tableCommand) printResult(ctx context.Context, source *tableSource) err
 		return nil
 	}
 	for _, example := range report.Examples(c.table) {
-		text := strings.ReplaceAll(escapeLines(example.Text), "\n", "\n  ")
+		text := strings.ReplaceAll(rest.EscapeLines(example.Text), "\n", "\n  ")
 		fmt.Fprintf(c.h.Out, "\n%s:\n  %s\n", example.Engine, text)
 	}
 	return nil
 }
+
+const defaultCommitInterval = 5 * time.Second
+
+// workerTimeout limits a request to the worker. Validating a config can take long.
+const workerTimeout = 100 * time.Second

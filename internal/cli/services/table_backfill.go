@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/decode"
@@ -64,7 +65,7 @@ func (b *backfill) poll(ctx context.Context) (status worker.Status, done bool, _
 		return status, false, err
 	}
 	settling := time.Since(b.started) < statusDelay
-	status, err = b.worker.connect().Status(ctx, b.connector)
+	status, err = b.worker.Connect().Status(ctx, b.connector)
 	if restclient.IsNotFound(err) && settling {
 		return status, false, nil
 	}
@@ -98,7 +99,7 @@ func explainFailure(failure error, status worker.Status) error {
 	if slices.ContainsFunc(status.Tasks, func(t worker.TaskStatus) bool { return t.Details.FailedRecord != "" }) {
 		remedy += ". --set errors.tolerance=all skips such records"
 	}
-	return errors.New(escapeLines(failure.Error()) + "\n" + remedy)
+	return errors.New(rest.EscapeLines(failure.Error()) + "\n" + remedy)
 }
 
 // show adds the share of the topic that is in the table to the connector's status line.
@@ -118,7 +119,7 @@ func (b *backfill) marks(ctx context.Context) (map[int32]catalog.Source, catalog
 	report, err := b.report(ctx)
 	table, _ := b.tableIn(report)
 	if err == nil && table.Error != "" {
-		err = errors.New(escapeLines(table.Error))
+		err = errors.New(rest.EscapeLines(table.Error))
 	}
 	id := b.source.topic.Metadata().ID
 	marks := map[int32]catalog.Source{}
@@ -157,7 +158,7 @@ func (b *backfill) checkComplete(ctx context.Context, status worker.Status) erro
 	for _, task := range status.Tasks {
 		if task.Details.Skipped > 0 {
 			return fmt.Errorf("table %s lacks %s that the connector has skipped; the last error was: %s", b.table,
-				human.Count(status.Total().Skipped, "record", "records"), escapeLines(task.Details.LastError))
+				human.Count(status.Total().Skipped, "record", "records"), rest.EscapeLines(task.Details.LastError))
 		}
 	}
 	// The offsets come first, because the sink marks a table before they pass its gap.
@@ -196,7 +197,7 @@ func (b *backfill) checkMarked(table catalog.TableReport, marks map[int32]catalo
 		writer += "/" + branch
 	}
 	if causes := table.Incomplete[writer]; len(causes) > 0 {
-		return fmt.Errorf("table %s is marked, because %s", b.table, escapeLines(strings.Join(causes, "\nAlso, ")))
+		return fmt.Errorf("table %s is marked, because %s", b.table, rest.EscapeLines(strings.Join(causes, "\nAlso, ")))
 	}
 	for _, p := range b.source.partitions {
 		if marks[p.partition].RolledBack {
@@ -212,7 +213,7 @@ func (b *backfill) checkMarked(table catalog.TableReport, marks map[int32]catalo
 func (b *backfill) checkWarnings(status worker.Status) error {
 	for _, warning := range status.Total().Warnings {
 		if strings.Contains(warning, iceberg.IncompletePhrase) || strings.Contains(warning, "was rolled back") {
-			return errors.New(escapeLines(warning))
+			return errors.New(rest.EscapeLines(warning))
 		}
 	}
 	return nil

@@ -21,7 +21,6 @@ import (
 
 const (
 	transformPackage = "org.apache.kafka.connect.transforms."
-	jsonConverter    = "org.apache.kafka.connect.json.JsonConverter"
 	// sqlKindsHeader marks a record of Ottla's SQL, whose types the sink reads from that header.
 	sqlKindsHeader = "ottla.kinds"
 	// sqlViewHeader marks a record of a materialized view with changing rows.
@@ -431,3 +430,5 @@ func (p *tablePlan) String() string {
 	}
 	return text
 }
+
+const jsonConverter = "org.apache.kafka.connect.json.JsonConverter"

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
@@ -57,7 +58,7 @@ func openTableSource(
 		admin:    kadm.NewClient(cl),
 		topic:    fetch.NewTopic(fetch.Via(cl), name),
 		registry: registry,
-		decoder:  decode.New(lazyRegistry(ctx, registry), name),
+		decoder:  decode.New(rest.LazyRegistry(ctx, registry), name),
 		timeout:  timeout,
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -171,7 +172,7 @@ func (s *tableSource) checkWhole(ctx context.Context, hasEvents bool) error {
 		Timeout:       s.timeout,
 		Accept:        "add --partial",
 		ExpectsEvents: hasEvents,
-		Registry:      lazyRegistry(ctx, s.registry),
+		Registry:      rest.LazyRegistry(ctx, s.registry),
 	}
 	err := reader.Check(ctx, s.name)
 	if errors.Is(err, changetopic.ErrNoValues) {

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -98,7 +99,7 @@ func newVerify(h command.Host) *cobra.Command {
 		Args:    command.Arguments(1, 1),
 		Example: "  ottla connect verify shop\n  ottla connect verify warehouse --repair",
 	}
-	c := restFlags(cmd)
+	c := rest.WorkerFlags(cmd)
 	format := command.OutputFlag(cmd)
 	repair := cmd.Flags().Bool("repair", false, "correct the keys that differ")
 	cancel := cmd.Flags().Bool("cancel", false, "stop a verification that another command has started")
@@ -109,7 +110,7 @@ func newVerify(h command.Host) *cobra.Command {
 		if err := format.Check(reflect.TypeFor[verifyRow]()); err != nil {
 			return err
 		}
-		steps, err := c.verifySteps(cmd.Context(), args[0])
+		steps, err := verifySteps(cmd.Context(), c, args[0])
 		if err != nil && *cancel {
 			return err
 		}
@@ -117,9 +118,9 @@ func newVerify(h command.Host) *cobra.Command {
 			return command.ExitError(exitUnverified, err)
 		}
 		if *cancel {
-			return c.cancelSteps(cmd.Context(), steps)
+			return cancelSteps(cmd.Context(), c, steps)
 		}
-		c.runSteps(cmd.Context(), h, steps, *repair)
+		runSteps(cmd.Context(), c, h, steps, *repair)
 		if len(steps) == 1 && steps[0].err != nil {
 			return command.ExitError(exitUnverified, steps[0].err)
 		}
@@ -132,20 +133,20 @@ func newVerify(h command.Host) *cobra.Command {
 }
 
 // startStep starts the verification of a step's connector.
-func (c *rest) startStep(ctx context.Context, step *verifyStep, repair bool) {
-	started, err := c.connect().StartVerification(ctx, step.connector, repair)
+func startStep(ctx context.Context, c *rest.Client, step *verifyStep, repair bool) {
+	started, err := c.Connect().StartVerification(ctx, step.connector, repair)
 	// The message for a missing connector names it.
 	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
-		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.base)
+		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.Base)
 	}
 	step.id = started.ID
 	step.err = err
 }
 
 // finishStep waits for the result of a step that startStep has started. An interrupt cancels the verification.
-func (c *rest) finishStep(ctx context.Context, h command.Host, step *verifyStep) {
+func finishStep(ctx context.Context, c *rest.Client, h command.Host, step *verifyStep) {
 	if step.err == nil {
-		step.result, step.err = c.awaitVerification(ctx, h, step.connector, step.id)
+		step.result, step.err = awaitVerification(ctx, c, h, step.connector, step.id)
 	}
 	if step.err == nil || ctx.Err() == nil {
 		return
@@ -153,13 +154,13 @@ func (c *rest) finishStep(ctx context.Context, h command.Host, step *verifyStep)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
 	step.err = errors.New("interrupted; the verification was canceled")
-	if err := c.connect().CancelVerification(ctx, step.connector); err != nil {
+	if err := c.Connect().CancelVerification(ctx, step.connector); err != nil {
 		step.err = fmt.Errorf("interrupted; the verification may still be running: %w", err)
 	}
 }
 
-func (c *rest) awaitVerification(
-	ctx context.Context, h command.Host, name, id string,
+func awaitVerification(
+	ctx context.Context, c *rest.Client, h command.Host, name, id string,
 ) (*connectstatus.Verification, error) {
 	onTerminal := output.IsTerminal(h.Err)
 	if onTerminal {
@@ -167,7 +168,7 @@ func (c *rest) awaitVerification(
 	}
 	loggedAt := time.Now()
 	for {
-		all, err := c.connect().Verifications(ctx, name)
+		all, err := c.Connect().Verifications(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -179,7 +180,7 @@ func (c *rest) awaitVerification(
 		case latest.State == connectstatus.VerifyCanceled:
 			return nil, errors.New("the verification was canceled")
 		case latest.State == connectstatus.VerifyFailed:
-			return nil, fmt.Errorf("cannot verify the connector: %s", escapeLines(latest.Error))
+			return nil, fmt.Errorf("cannot verify the connector: %s", rest.EscapeLines(latest.Error))
 		case onTerminal:
 			fmt.Fprint(h.Err, output.ClearLine, output.Escape(latest.Progress()))
 		case time.Since(loggedAt) >= verifyLogInterval:
@@ -196,10 +197,10 @@ func (c *rest) awaitVerification(
 func verdict(h command.Host, name string, v *connectstatus.Verification) error {
 	for _, t := range v.Tables {
 		for _, limit := range t.Limits {
-			h.Warn("%s", escapeLines(t.Name()+" was not compared completely: "+limit))
+			h.Warn("%s", rest.EscapeLines(t.Name()+" was not compared completely: "+limit))
 		}
 		for _, advice := range t.Advice {
-			h.Warn("%s", escapeLines(t.Name()+": "+advice))
+			h.Warn("%s", rest.EscapeLines(t.Name()+": "+advice))
 		}
 	}
 	if v.MoreTables > 0 {

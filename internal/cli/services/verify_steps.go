@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 )
@@ -24,8 +25,8 @@ type verifyStep struct {
 }
 
 // verifySteps returns the steps for a name: its connector, unless it is a view, and then the sinks that copy it.
-func (c *rest) verifySteps(ctx context.Context, name string) (steps []*verifyStep, _ error) {
-	sinks, err := c.sinksOf(ctx, name)
+func verifySteps(ctx context.Context, c *rest.Client, name string) (steps []*verifyStep, _ error) {
+	sinks, err := sinksOf(ctx, c, name)
 	if err != nil && !restclient.IsNotFound(err) { // startStep explains a server that is no worker
 		return nil, err
 	}
@@ -38,15 +39,15 @@ func (c *rest) verifySteps(ctx context.Context, name string) (steps []*verifySte
 	return steps, nil
 }
 
-func (c *rest) cancelSteps(ctx context.Context, steps []*verifyStep) (err error) {
+func cancelSteps(ctx context.Context, c *rest.Client, steps []*verifyStep) (err error) {
 	for _, step := range steps {
-		err = errors.Join(err, c.connect().CancelVerification(ctx, step.connector))
+		err = errors.Join(err, c.Connect().CancelVerification(ctx, step.connector))
 	}
 	return err
 }
 
 // runSteps runs comparisons at the same time. Repairs run in order, because a sink is repaired from the topics.
-func (c *rest) runSteps(ctx context.Context, h command.Host, steps []*verifyStep, repair bool) {
+func runSteps(ctx context.Context, c *rest.Client, h command.Host, steps []*verifyStep, repair bool) {
 	together := len(steps)
 	if repair {
 		together = 1
@@ -58,10 +59,10 @@ func (c *rest) runSteps(ctx context.Context, h command.Host, steps []*verifyStep
 			continue
 		}
 		for _, step := range group {
-			c.startStep(ctx, step, repair)
+			startStep(ctx, c, step, repair)
 		}
 		for _, step := range group {
-			c.finishStep(ctx, h, step)
+			finishStep(ctx, c, h, step)
 		}
 		// During the first copy, a sink's repair would delete the rows that the topics do not have yet.
 		if steps[0].err != nil {

@@ -3,6 +3,7 @@ package local
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -35,4 +36,18 @@ func MovedListener(name string, key config.StringKey, taken, url string) conditi
 // PrintProblem prints a part that is not working as a warning of the startup summary.
 func PrintProblem(w io.Writer, part condition.Part) {
 	fmt.Fprintf(w, "\nWARNING: %s %s: %s; %s.\n", part.Kind, part.Name, part.Cause, part.Fix)
+}
+
+// The environment variables with the URLs of the services. They also identify a service to command.Cluster.Endpoint.
+const (
+	RegistryURLEnv = "OTTLA_REGISTRY_URL"
+	ConnectURLEnv  = "OTTLA_CONNECT_URL"
+)
+
+// WithScheme adds http:// to an address that has no scheme.
+func WithScheme(address string) string {
+	if strings.Contains(address, "://") {
+		return address
+	}
+	return "http://" + address
 }

@@ -1,0 +1,4 @@
+// Package hostcmd implements the commands that run one service as a process of its own: `ottla connect worker`,
+// `ottla registry serve`, `ottla sql serve` and `ottla console`. It turns flags and files into properties, and waits
+// for the cluster. Package host then runs the worker, the registry or the SQL runner.
+package hostcmd

@@ -1,0 +1,277 @@
+package host
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
+
+	"ottla.dev/ottla/internal/broker/api"
+	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/sql/pgwire"
+	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/sys/vfs"
+)
+
+const (
+	SQLListenerKey = string(config.OttlaSQLListener)
+
+	scramLogin    = "scram-sha-256"
+	passwordLogin = "password"
+
+	observerTimeout = 15 * time.Second
+)
+
+// sqlListenerProperties returns the names under ottla.sql. that configure the listener for PostgreSQL clients.
+func sqlListenerProperties() []string {
+	return []string{
+		"listener", "listener.authentication", "listener.max.connections", "listener.memory.bytes",
+		"listener.index.disk.bytes", "listener.index.memory.bytes",
+		"listener.query.memory.bytes", "listener.query.timeout.ms",
+		"listener.ssl.key.password", "listener.ssl.keystore.location", "listener.ssl.keystore.password",
+		"listener.ssl.keystore.type", "listener.ssl.required",
+	}
+}
+
+// sqlListener accepts PostgreSQL clients. Its methods are safe to call on nil.
+type sqlListener struct {
+	server   *pgwire.Server
+	indexes  *index.Store
+	observer *session.Session
+	warning  string
+}
+
+// listenSQL starts the listener, or returns nil if props have none.
+func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, error) {
+	if props[SQLListenerKey] == "" {
+		return nil, nil //nolint:nilnil // no listener is a valid setting
+	}
+	host, port, err := net.SplitHostPort(props[SQLListenerKey])
+	if err != nil {
+		return nil, fmt.Errorf("invalid address %q: expected host:port", props[SQLListenerKey])
+	}
+	certificates, err := sqlCertificates(props, l.node, l.Log)
+	if err != nil {
+		return nil, err
+	}
+	cfg, err := sqlListenerConfig(props, l, certificates)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Registry = run.Registry
+	cfg.Metrics = run.Metrics
+	cfg.SpillDir = filepath.Join(run.StateDir, "spill")
+	cfg.Indexes, err = sqlIndexes(props, run.StateDir)
+	if err != nil {
+		return nil, err
+	}
+	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
+	if err != nil {
+		return nil, err
+	}
+	// With the runner's rights, it tells every user that a view has failed.
+	cfg.Observer = session.New(run.Client, observerTimeout)
+	cfg.Observer.KeepClient = true
+	s := &sqlListener{server: serveWatched(listener, cfg, l, certificates), indexes: cfg.Indexes}
+	s.observer = cfg.Observer
+	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
+	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
+		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
+			"the listener has no login, because the cluster has no authentication", at)
+		l.Log.Warn(s.warning)
+	}
+	return s, nil
+}
+
+// serveWatched starts the server, and makes the node report when it rejects clients for their number.
+func serveWatched(socket net.Listener, cfg pgwire.Config, l Launch, certificates *cert.Store) *pgwire.Server {
+	var started atomic.Pointer[pgwire.Server] // the server needs the watched socket, so the watch comes first
+	usage := func() (open, limit int) {
+		if server := started.Load(); server != nil {
+			return server.Usage()
+		}
+		return 0, 0
+	}
+	watched := l.watch(socket, node.Watch{Name: "postgres", Certificates: certificates, Usage: usage})
+	started.Store(pgwire.Serve(watched, cfg))
+	return started.Load()
+}
+
+// sqlIndexes returns a store that holds nothing before the first lookup.
+func sqlIndexes(props Properties, stateDir string) (_ *index.Store, err error) {
+	number := props.numbers(&err)
+	cfg := index.Config{
+		Dir:    filepath.Join(stateDir, "indexes"),
+		Memory: number(SQLListenerKey+".index.memory.bytes", index.DefaultMemory, 1<<20, 1<<50),
+		Disk:   number(SQLListenerKey+".index.disk.bytes", index.DefaultDisk, 1<<20, 1<<50),
+	}
+	return index.NewStore(cfg), err
+}
+
+// defaultSQLMemory leaves most of a small process to the broker and the garbage collector.
+func defaultSQLMemory() int64 {
+	const least = 64 << 20
+	limit := debug.SetMemoryLimit(-1) // only reads it
+	return min(max(limit/4, least), pgwire.DefaultMemory)
+}
+
+func sqlListenerConfig(props Properties, l Launch, certificates *cert.Store) (cfg pgwire.Config, err error) {
+	number := props.numbers(&err)
+	timeout := number(SQLListenerKey+".query.timeout.ms", pgwire.DefaultQueryTimeout.Milliseconds(), 1, math.MaxInt32)
+	cfg = pgwire.Config{
+		MaxConnections: int(number(SQLListenerKey+".max.connections", pgwire.DefaultMaxConnections, 1, 100_000)),
+		Memory:         number(SQLListenerKey+".memory.bytes", defaultSQLMemory(), 8<<20, 1<<50),
+		QueryMemory:    number(SQLListenerKey+".query.memory.bytes", pgwire.DefaultQueryMemory, 1<<20, 1<<50),
+		QueryTimeout:   time.Duration(timeout) * time.Millisecond,
+		Log:            l.Log,
+	}
+	if err != nil {
+		return cfg, err
+	}
+	switch required := cmp.Or(props[SQLListenerKey+".ssl.required"], "false"); required {
+	case "true", "false":
+		cfg.RequireTLS = required == "true"
+	default:
+		return cfg, fmt.Errorf("invalid %s.ssl.required %q: expected true or false", SQLListenerKey, required)
+	}
+	if certificates != nil {
+		cfg.TLS = certificates.Server().GetConfigForClient
+	}
+	cfg.Cluster, err = sqlCluster(props, l.node)
+	if err != nil {
+		return cfg, err
+	}
+	const keystoreKey = SQLListenerKey + ".ssl.keystore.location"
+	if cfg.TLS == nil && cfg.RequireTLS {
+		return cfg, errors.New("TLS is required, but there is no certificate: set " + keystoreKey)
+	}
+	if cfg.TLS == nil && cfg.Cluster.Passwords != nil {
+		return cfg, errors.New("passwords are accepted only over TLS: set " + keystoreKey +
+			" or, in a node, add SCRAM-SHA-256 to sasl.enabled.mechanisms")
+	}
+	return cfg, nil
+}
+
+// sqlCertificates uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil
+// if there is neither.
+func sqlCertificates(props Properties, n *local.Node, log *slog.Logger) (*cert.Store, error) {
+	own := props.Under(SQLListenerKey + ".")
+	if own["ssl.keystore.location"] == "" {
+		if n == nil {
+			return nil, nil
+		}
+		if l, ok := listenerWith(n.Settings, "SASL_SSL"); ok {
+			return n.Running.Certificates(l.Name), nil
+		}
+		return nil, nil
+	}
+	delete(own, "ssl.required")
+	settings, err := config.ClientSSL(own)
+	if err != nil {
+		return nil, err
+	}
+	return cert.Follow(vfs.OS(), settings, "postgres", log)
+}
+
+// sqlCluster returns how the listener's users reach the brokers. They never get the runner's credentials, so they must
+// log in if the runner does. n is nil outside a node.
+func sqlCluster(props Properties, n *local.Node) (c pgwire.Cluster, err error) {
+	method := strings.ToLower(props[SQLListenerKey+".authentication"])
+	wantsLogin := method != "" || props["ottla.sql.authentication.security.protocol"] != ""
+	needsLogin := wantsLogin || RestrictionOf(n, props) >= byCredentials
+	if needsLogin {
+		c, err = sqlLogin(props, n, method)
+	} else {
+		c.Options, err = transportOf(props)
+	}
+	clientID := kgo.ClientID("ottla-sql-listener")
+	c.Options = append(c.Options, clientID)
+	if n == nil {
+		return c, err
+	}
+	principal := func(user string) model.Principal {
+		if !needsLogin {
+			return model.Anonymous()
+		}
+		return model.Principal{Type: model.UserPrincipal, Name: user}
+	}
+	c.ByHost = func(user string) bool { return n.Running.HasHostACLs(principal(user)) }
+	c.Assume = func(user string, host netip.Addr) []kgo.Opt {
+		return append(assume(*n, principal(user), host), clientID)
+	}
+	return c, err
+}
+
+// sqlLogin prefers SCRAM, which only a node can offer, because it needs the users' stored keys.
+func sqlLogin(props Properties, n *local.Node, method string) (c pgwire.Cluster, _ error) {
+	if method != "" && method != scramLogin && method != passwordLogin {
+		return c, fmt.Errorf("invalid %s.authentication %q: expected %s or %s",
+			SQLListenerKey, method, scramLogin, passwordLogin)
+	}
+	users, err := SQLKind().usersConfig(props)
+	if err != nil {
+		return c, err
+	}
+	if _, err := httpauth.NewUsers(users); err != nil { // checks the names of the mechanisms
+		return c, err
+	}
+	c.Options = append(users.Options, kgo.SeedBrokers(users.Servers...))
+	hasScram := n != nil && slices.Contains(users.Mechanisms, config.ScramSHA256)
+	switch {
+	case hasScram && method != passwordLogin:
+		c.Scram = sasl.NewScramProxy(&api.Users{Image: n.Running.Image})
+	case method == scramLogin:
+		return c, errors.New(
+			"SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin,
+		)
+	default:
+		c.Passwords = func(user, password string) (mechanisms []kafkasasl.Mechanism) {
+			for _, name := range users.Mechanisms {
+				mechanisms = append(mechanisms, httpauth.Mechanism(name, user, password))
+			}
+			return mechanisms
+		}
+	}
+	return c, nil
+}
+
+func (s *sqlListener) printAddress(w io.Writer) {
+	if s != nil {
+		fmt.Fprintf(w, "  postgres    postgres://%s/%s\n", s.server.Addr(), pgwire.Database)
+	}
+}
+
+func (s *sqlListener) printWarning(w io.Writer) {
+	if s != nil && s.warning != "" {
+		fmt.Fprintf(w, "\nWARNING: %s.\n", s.warning)
+	}
+}
+
+func (s *sqlListener) close() error {
+	if s == nil {
+		return nil
+	}
+	defer s.observer.Close()
+	return errors.Join(s.server.Close(), s.indexes.Close())
+}

@@ -1,0 +1,33 @@
+package host
+
+import (
+	"context"
+
+	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/session"
+)
+
+// serveSQLStates makes the broker of a node serve session.StatesOperation, also if the node has no runner.
+func serveSQLStates(n local.Node) {
+	if !n.Settings.IsBroker() {
+		return
+	}
+	observer := session.New(n.SelfOptions(), observerTimeout)
+	serve := func(ctx context.Context, caller operation.Caller, _ struct{}) (map[string]session.InputState, error) {
+		visible := map[string]session.InputState{}
+		if _, usesSQL := n.Running.Image().Topic(catalog.Topic); !usesSQL {
+			return visible, nil
+		}
+		all, err := observer.States(ctx)
+		for topic, state := range all {
+			if caller.MaySee(acl.Read, acl.Topic, topic) {
+				visible[topic] = state
+			}
+		}
+		return visible, err
+	}
+	operation.Handle(n.Running.Operations(), session.StatesOperation, operation.CheckedByHandler, serve)
+}
