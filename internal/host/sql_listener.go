@@ -35,6 +35,7 @@ import (
 )
 
 const (
+	// SQLListenerKey is the property with the address for PostgreSQL clients.
 	SQLListenerKey = string(config.OttlaSQLListener)
 
 	scramLogin    = "scram-sha-256"

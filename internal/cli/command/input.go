@@ -2,7 +2,9 @@ package command
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"os"
 )
 
 // CancelableReader returns a reader of in that fails with ctx's error once ctx is canceled. It does not return
@@ -20,3 +22,26 @@ func CancelableReader(ctx context.Context, in io.Reader) io.Reader {
 
 // inputBuffer is the size of the input read buffer, in bytes.
 const inputBuffer = 64 << 10
+
+const maxInputFile = 4 << 20
+
+// ReadInput reads a user's small file, or standard input for "-".
+func ReadInput(h Host, name string) ([]byte, error) {
+	in := h.In
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = f
+	}
+	text, err := io.ReadAll(io.LimitReader(in, maxInputFile+1))
+	if len(text) > maxInputFile {
+		err = fmt.Errorf("the file is larger than %d MiB", maxInputFile>>20)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
+}

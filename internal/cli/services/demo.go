@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/connectcmd"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/sql"
@@ -123,12 +124,14 @@ func setUpDemo(ctx context.Context, d command.Demo) error {
 			"file":            filepath.Join(d.Export, "orders.txt"),
 		}),
 		put("iceberg-default.orders", avro, map[string]string{
-			"connector.class":                      icebergSinkClass,
+			"connector.class":                      connectcmd.IcebergSinkClass,
 			"topics":                               "orders",
 			"iceberg.tables":                       "default.orders",
 			"iceberg.tables.auto-create-enabled":   "true",
 			"iceberg.tables.evolve-schema-enabled": "true",
-			intervalProperty:                       strconv.FormatInt(defaultCommitInterval.Milliseconds(), 10),
+			connectcmd.IntervalProperty: strconv.FormatInt(
+				connectcmd.DefaultCommitInterval.Milliseconds(), 10,
+			),
 		}),
 	); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/connectcmd"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
@@ -31,7 +32,7 @@ func (services) Diagnose(
 ) []admin.Problem {
 	found := slices.Clone(cluster)
 	c := rest.WorkerPeer("--connect-url").Client(e)
-	all, outage, err := statuses(ctx, c, nil)
+	all, outage, err := connectcmd.Statuses(ctx, c, nil)
 	if err != nil && strings.Contains(err.Error(), host.PausedPrefix) { // another cluster runs the connectors
 		return found
 	}

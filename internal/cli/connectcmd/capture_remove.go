@@ -1,0 +1,99 @@
+package connectcmd
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/worker"
+)
+
+// This file handles `ottla connect capture --remove`. The topic of a removed table stays, and still matches the pattern
+// of a sink. Each sink must exclude the topic, or else a record that it cannot write would go on waiting, and verify
+// would go on comparing the table.
+
+// checkRemoved rejects a name that selects nothing. After a typing error, the user would believe that a table with
+// secrets is left out. A table that has been dropped is known by its topic.
+func (c *captureCommand) checkRemoved(ctx context.Context, topics []string) error {
+	if len(c.removed) == 0 {
+		return nil
+	}
+	unfiltered := overridden(c.config, map[string]string{removedProperty: "", skipUnfitProperty: "true"})
+	_, found, err := validateWith(ctx, c.worker, connectorFile{Name: c.name, Config: unfiltered}, true)
+	if err != nil {
+		return err
+	}
+	var faults []string
+	for _, s := range c.removed {
+		hasTopic := func(topic string) bool { return matchesWhole(s.topicExpression(c.config), topic) }
+		wasRemoved := slices.ContainsFunc(splitList(c.existing[removedProperty]), s.isWrittenAs)
+		if !s.isPattern() && !wasRemoved && len(s.filter(found)) == 0 && !slices.ContainsFunc(topics, hasTopic) {
+			faults = append(faults, fmt.Sprintf("--remove: %s is not a table of connector %s", s, c.name))
+		}
+	}
+	return invalid(faults)
+}
+
+// topicNames lists the cluster's topics, if the source has or had removed tables.
+func (c *captureCommand) topicNames(ctx context.Context) ([]string, error) {
+	if c.existing[removedProperty]+c.config[removedProperty] == "" {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
+	defer cancel()
+	topics, err := c.admin.ListTopics(ctx)
+	return topics.Names(), err
+}
+
+// excludeRemoved makes a sink's config exclude the topics of the tables that are removed, and no others of the source.
+func (c *captureCommand) excludeRemoved(sink map[string]string, topics []string) {
+	excluded := splitList(sink[excludedTopicsProperty])
+	reads := subscriptionOf(sink)
+	for _, topic := range topics {
+		if reads(topic) && c.isOfRemovedTable(topic) {
+			excluded = append(excluded, topic)
+		}
+	}
+	excluded = slices.DeleteFunc(excluded, func(topic string) bool {
+		return slices.ContainsFunc(c.found, func(t worker.CapturedTable) bool { return t.Topic == topic })
+	})
+	setList(sink, excludedTopicsProperty, excluded)
+}
+
+func (c *captureCommand) isOfRemovedTable(topic string) bool {
+	isRemovedNow := func(s selector) bool { return matchesWhole(s.topicExpression(c.config), topic) }
+	// Of an earlier --remove, the config has only the expression for the table's name.
+	table := strings.TrimPrefix(topic, c.config["topic.prefix"]+".")
+	return slices.ContainsFunc(c.removed, isRemovedNow) || filterMatches(c.config[removedProperty], table)
+}
+
+// updateOtherSinks applies excludeRemoved to the source's sinks that the command does not name.
+func (c *captureCommand) updateOtherSinks(ctx context.Context, topics []string) error {
+	if topics == nil {
+		return nil
+	}
+	sinks, err := sinksOf(ctx, c.worker, c.name)
+	if c.sink != nil {
+		delete(sinks, c.sink.name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(sinks)) {
+		config := maps.Clone(sinks[name])
+		c.excludeRemoved(config, topics)
+		if err == nil && !maps.Equal(config, sinks[name]) {
+			err = c.store(ctx, name, sinks[name], config, nil)
+		}
+	}
+	return err
+}
+
+func (c *captureCommand) printRemoved() {
+	for _, s := range c.removed {
+		if c.existing != nil && !slices.ContainsFunc(splitList(c.existing[removedProperty]), s.isWrittenAs) {
+			fmt.Fprintf(c.h.Out, "removed %s; its topic, SQL table and copies stay, and no longer follow it\n",
+				output.Escape(s.String()))
+		}
+	}
+}

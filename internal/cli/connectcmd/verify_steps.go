@@ -1,0 +1,130 @@
+package connectcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/restclient"
+)
+
+// This file verifies a copy from end to end: the database against its topics, and the topics against each target.
+
+// A verifyStep is the verification of one connector. It ends with a result or an error.
+type verifyStep struct {
+	connector string
+	id        string
+	result    *connectstatus.Verification
+	err       error
+}
+
+// verifySteps returns the steps for a name: its connector, unless it is a view, and then the sinks that copy it.
+func verifySteps(ctx context.Context, c *rest.Client, name string) (steps []*verifyStep, _ error) {
+	sinks, err := sinksOf(ctx, c, name)
+	if err != nil && !restclient.IsNotFound(err) { // startStep explains a server that is no worker
+		return nil, err
+	}
+	if _, isView := viewTopic(sinks); !isView {
+		steps = append(steps, &verifyStep{connector: name})
+	}
+	for _, sink := range slices.Sorted(maps.Keys(sinks)) {
+		steps = append(steps, &verifyStep{connector: sink})
+	}
+	return steps, nil
+}
+
+func cancelSteps(ctx context.Context, c *rest.Client, steps []*verifyStep) (err error) {
+	for _, step := range steps {
+		err = errors.Join(err, c.Connect().CancelVerification(ctx, step.connector))
+	}
+	return err
+}
+
+// runSteps runs comparisons at the same time. Repairs run in order, because a sink is repaired from the topics.
+func runSteps(ctx context.Context, c *rest.Client, h command.Host, steps []*verifyStep, repair bool) {
+	together := len(steps)
+	if repair {
+		together = 1
+	}
+	var failed error
+	for group := range slices.Chunk(steps, together) {
+		if failed != nil {
+			group[0].err = failed
+			continue
+		}
+		for _, step := range group {
+			startStep(ctx, c, step, repair)
+		}
+		for _, step := range group {
+			finishStep(ctx, c, h, step)
+		}
+		// During the first copy, a sink's repair would delete the rows that the topics do not have yet.
+		if steps[0].err != nil {
+			failed = fmt.Errorf("it was not repaired, because %s could not be verified", steps[0].connector)
+		}
+	}
+}
+
+func rowsOfSteps(steps []*verifyStep) (rows []verifyRow) {
+	for _, step := range steps {
+		if step.result == nil {
+			continue
+		}
+		for _, row := range verifyRows(step.result) {
+			if len(steps) > 1 {
+				row.Connector = step.connector
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// verdictOfSteps is verdict for all steps. A difference decides the exit code, even if another step has no result.
+func verdictOfSteps(h command.Host, steps []*verifyStep) error {
+	if names := tablesWithoutTarget(steps); len(names) > 0 {
+		h.Warn("no target gets %s; to add them, repeat `%s connect capture` with --to", listTables(names), h.Name())
+	}
+	code := exitUnverified
+	var faults []error
+	for _, step := range steps {
+		if step.err != nil {
+			faults = append(faults, fmt.Errorf("connector %s: %w", output.Escape(step.connector), step.err))
+			continue
+		}
+		faults = append(faults, verdict(h, step.connector, step.result))
+		if step.result.State == connectstatus.VerifyDiffers {
+			code = exitDiffers
+		}
+	}
+	if err := errors.Join(faults...); err != nil {
+		return command.ExitError(code, err)
+	}
+	return nil
+}
+
+// tablesWithoutTarget returns the tables with rows that the first step has compared, but no later step.
+func tablesWithoutTarget(steps []*verifyStep) (names []string) {
+	isIncomplete := func(step *verifyStep) bool { return step.result == nil || step.result.MoreTables > 0 }
+	if len(steps) == 1 || slices.ContainsFunc(steps, isIncomplete) {
+		return nil
+	}
+	compared := map[string]bool{}
+	for _, row := range rowsOfSteps(steps[1:]) {
+		for _, topic := range row.Topics {
+			compared[topic] = true
+		}
+	}
+	for _, t := range steps[0].result.Tables {
+		if t.Equal > 0 && !slices.ContainsFunc(t.Topics, func(topic string) bool { return compared[topic] }) {
+			names = append(names, t.Name())
+		}
+	}
+	return names
+}

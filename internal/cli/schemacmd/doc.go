@@ -1,0 +1,3 @@
+// Package schemacmd implements `ottla schema`, which registers, shows, compares and deletes the schemas of a
+// registry. It uses only the registry's REST interface.
+package schemacmd
