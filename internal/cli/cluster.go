@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/restorecmd"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -25,8 +26,8 @@ func newCluster(h command.Host) *cobra.Command {
 		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c),
 	)
 	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c))
-	cmd.AddCommand(secondName(backupCommand(h, c), "backup"))
-	cmd.AddCommand(secondName(newEndRehearsal(h, c), "restore end-rehearsal"))
+	cmd.AddCommand(secondName(restorecmd.BackupCommand(h, c), "backup"))
+	cmd.AddCommand(secondName(restorecmd.NewEndRehearsal(h, c), "restore end-rehearsal"))
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/servecmd"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -34,7 +35,8 @@ func newConfig(h command.Host) *cobra.Command {
 	})
 	c.AddFlags(cmd)
 	cmd.AddCommand(
-		newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c), newConfigValidate(h),
+		newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c),
+		servecmd.NewConfigValidate(h),
 	)
 	return cmd
 }

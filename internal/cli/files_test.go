@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/servecmd"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -105,7 +106,7 @@ func TestServerPropertiesInUTF16LogNoPassword(t *testing.T) {
 		asUTF16("process.roles=broker,controller\r\nnode.id=7\r\ncontroller.listener.names=CONTROLLER\r\n"+
 			"listeners=PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0\r\nssl.key.password=hunter2\r\n"),
 	)
-	s, err := (&settingsSource{file: file}).load(slog.New(slog.NewTextHandler(&log, nil)))
+	s, err := (&servecmd.SettingsSource{File: file}).Load(slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil || s.NodeID() != 7 {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/kafkatool"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/servecmd"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -114,11 +115,11 @@ func readProperties(file string) (map[string]string, error) {
 }
 
 func describeLogDirs(file string) (dirs []kafkatool.LogDir, err error) {
-	s, err := storageSettings(&settingsSource{file: file, env: inContainer()})
+	s, err := servecmd.StorageSettings(&servecmd.SettingsSource{File: file, Env: servecmd.InContainer()})
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range logDirPaths(s) {
+	for _, path := range servecmd.LogDirPaths(s) {
 		_, err := os.Stat(path)
 		d := kafkatool.LogDir{Path: path, Exists: err == nil, Metadata: path == s.MetadataLogDir()}
 		if meta, err := format.PeekMeta(vfs.OS(), path); err == nil {

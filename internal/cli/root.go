@@ -7,6 +7,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/migratecmd"
+	"ottla.dev/ottla/internal/cli/recordcmd"
+	"ottla.dev/ottla/internal/cli/restorecmd"
+	"ottla.dev/ottla/internal/cli/servecmd"
+	"ottla.dev/ottla/internal/cli/standbycmd"
 )
 
 const rootLong = `Ottla is an event streaming platform that is compatible with Kafka clients and tools.
@@ -49,14 +54,17 @@ func newRoot(h command.Host) *cobra.Command {
 		SilenceErrors: true,
 	})
 	root.SetFlagErrorFunc(flagError)
-	storage := newStorage(h)
-	storage.AddCommand(secondName(NewStorageRestore(h), "restore"))
+	storage := servecmd.NewStorage(h)
+	storage.AddCommand(secondName(restorecmd.NewStorageRestore(h), "restore"))
 	root.AddCommand(
-		newServe(h), newDev(h), newTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h), newCluster(h),
-		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), newProduce(h),
-		newConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), newMigrate(h), newApply(h),
-		newExport(h), newBackup(h), newRestore(h), newStandby(h), storage, newDump(h), newLog(h), newVersion(h),
-		newMan(h), newInit(h), newApp(h),
+		servecmd.New(h), servecmd.NewDev(h), servecmd.NewTLS(h), newTopic(h), newConfig(h), newGroup(h), newTxn(h),
+		newCluster(h),
+		newBroker(h), newTop(h), newDoctor(h), newUser(h), newACL(h), newQuota(h), newToken(h), recordcmd.NewProduce(h),
+		recordcmd.NewConsume(h), sqlCommand(h), streamsCommand(h), newBench(h), newProfile(h), migratecmd.New(h),
+		newApply(h),
+		newExport(h), restorecmd.NewBackup(h), restorecmd.New(h), standbycmd.New(h), storage, newDump(h), newLog(h),
+		newVersion(h),
+		newMan(h), servecmd.NewInit(h), newApp(h),
 	)
 	root.AddCommand(serviceCommands(h)...)
 

@@ -1,0 +1,4 @@
+// Package migratecmd implements `ottla migrate`, which replaces the nodes of a running Apache Kafka cluster with
+// Ottla nodes, one at a time. The commands observe the cluster (observe.go), ask package migrate for the next step,
+// and carry it out (steps.go). Package baseline verifies that nothing was lost.
+package migratecmd

@@ -1,6 +1,0 @@
-package cli
-
-import "os/exec"
-
-// exitWithParent does nothing: macOS has no parent-death signal.
-func exitWithParent(*exec.Cmd) {}

@@ -1,0 +1,176 @@
+package restorecmd
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// NewBackup returns `ottla backup`.
+func NewBackup(h command.Host) *cobra.Command {
+	c := new(command.Cluster)
+	cmd := BackupCommand(h, c)
+	c.AddFlags(cmd)
+	return cmd
+}
+
+// BackupCommand returns the command without the flags that fill c, which `cluster backup` inherits.
+func BackupCommand(h command.Host, c *command.Cluster) *cobra.Command {
+	var f command.Output
+	var list bool
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "Back up a cluster to its object store, or list the restore points",
+		Long: `Writes a restore point with everything that is committed so far to the brokers' object store
+(ottla.tier.url), and returns when it is stored. Only records that the previous point lacks are
+copied. Producers wait for one round trip between the brokers; open transactions delay nothing.
+
+A point is complete or it does not exist: if a partition has no leader or the store fails, the
+command fails. An interrupted command does not stop the backup. --timeout applies to each
+request, not to the backup.
+
+Set the store with: ottla config set cluster ottla.tier.url=file:///path, or s3://bucket/prefix.
+With ottla.backup.interval.ms the cluster writes points by itself. ottla restore reads them.`,
+		Example: "  ottla backup\n  ottla backup --list -o json",
+		Args:    command.Arguments(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			client, err := c.Client()
+			if err != nil {
+				return err
+			}
+			defer client.Close()
+			to := timedRequestor{client: client, timeout: c.Timeout}
+			if list {
+				return c.Explain(listPoints(cmd.Context(), h, f, to))
+			}
+			return c.Explain(writePoint(cmd.Context(), h, f, to))
+		},
+	}
+	cmd.Flags().BoolVar(&list, "list", false, "list the restore points, newest first, instead of writing one")
+	f.AddFlag(cmd)
+	return cmd
+}
+
+// timedRequestor applies a timeout to each request.
+type timedRequestor struct {
+	client  *kgo.Client
+	timeout time.Duration
+}
+
+func (r timedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.timeout)
+	defer cancel()
+	return r.client.Request(ctx, req)
+}
+
+// backupRow is a restore point as it is printed.
+type backupRow struct {
+	ID          string       `json:"id"`
+	Time        time.Time    `json:"time"`
+	Cluster     string       `json:"cluster" show:"wide"`
+	Topics      int          `json:"topics"`
+	Excluded    int          `json:"excluded_topics" head:"excluded" show:"wide"`
+	Partitions  int          `json:"partitions"`
+	Bytes       output.Bytes `json:"bytes" head:"size"`
+	NewBytes    output.Bytes `json:"new_bytes" head:"new"`
+	TieredBytes output.Bytes `json:"tiered_bytes" head:"tiered"`
+	Secrets     string       `json:"secrets"`
+	PinnedBy    []string     `json:"pinned_by,omitempty" head:"pinned by" show:"wide"`
+}
+
+func printBackups(h command.Host, f command.Output, points ...backupop.Point) error {
+	rows := make([]backupRow, len(points))
+	for i, p := range points {
+		rows[i] = backupRow{
+			ID:          p.ID,
+			Time:        p.Time,
+			Cluster:     p.Cluster,
+			Topics:      p.Topics,
+			Excluded:    p.Excluded,
+			Partitions:  p.Partitions,
+			Bytes:       output.Bytes(p.Bytes),
+			NewBytes:    output.Bytes(p.NewBytes),
+			TieredBytes: output.Bytes(p.TieredBytes),
+			Secrets:     p.Secrets,
+			PinnedBy:    p.PinnedBy,
+		}
+	}
+	return f.Print(h.Out, rows)
+}
+
+func listPoints(ctx context.Context, h command.Host, f command.Output, to kmsg.Requestor) error {
+	all, err := backupop.Points(ctx, to)
+	if err != nil {
+		return err
+	}
+	for _, problem := range all.Unreadable {
+		command.Warning(h.Err, "%s", problem)
+	}
+	for _, p := range all.Points {
+		if loss := p.Loss(); loss != "" {
+			command.Warning(h.Err, "%s", loss)
+		}
+		for _, by := range p.PinnedBy {
+			fmt.Fprintf(h.Err, "point %s does not expire, because the restored cluster %s reads its tiered records; "+
+				"see --release of `%s restore`\n", p.ID, by, h.Name())
+		}
+	}
+	if len(all.Points) == 0 && f.IsText() {
+		fmt.Fprintln(h.Err, "the cluster has no restore points")
+		return nil
+	}
+	return printBackups(h, f, all.Points...)
+}
+
+func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.Requestor) error {
+	bar := output.NewBar(h.Err)
+	var shown backupop.Progress
+	p, err := backupop.Run(ctx, to, func(now backupop.Progress) {
+		if now.Queued && !shown.Queued {
+			fmt.Fprintln(h.Err, "waiting for an earlier backup to end")
+		}
+		if now.Retry != shown.Retry {
+			bar.End()
+			fmt.Fprintln(h.Err, "trying again:", now.Retry)
+		}
+		if now.Partitions > 0 {
+			bar.Show(now.Copied, now.Partitions, fmt.Sprintf(
+				"%d of %d partitions, %v copied", now.Copied, now.Partitions, output.Bytes(now.Bytes)))
+		}
+		shown = now
+	})
+	if err == nil && shown.Partitions > 0 {
+		bar.Show(p.Partitions, p.Partitions, fmt.Sprintf(
+			"%d of %d partitions, %v copied", p.Partitions, p.Partitions, output.Bytes(p.NewBytes)))
+	}
+	bar.End()
+	if err != nil {
+		return err
+	}
+	if p.Excluded > 0 {
+		command.Warning(h.Err, "the point lacks the records of %s with ottla.backup.enable=false",
+			human.Count(p.Excluded, "topic", "topics"))
+	}
+	if p.Secrets == backupop.SecretsLeftOut {
+		command.Warning(
+			h.Err,
+			"the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
+				"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
+			human.Count(p.SecretCount, "secret", "secrets"),
+		)
+	}
+	if err := printBackups(h, f, p); err != nil || p.LostSegments == 0 {
+		return err
+	}
+	return fmt.Errorf("%s; `%s doctor` names the objects: put them back, or give the records up with "+
+		"`%[2]s topic delete-records`", p.Loss(), h.Name())
+}

@@ -1,0 +1,4 @@
+// Package standbycmd implements `ottla standby`, which manages a cluster's copy of another cluster: creating it, its
+// status, failover and failback. The commands parse flags and print plans. Package standbyctl sends their requests,
+// and package standby copies the records inside the brokers.
+package standbycmd
