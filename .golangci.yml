@@ -123,7 +123,7 @@ linters:
         linters: [gosec]
         text: G101
       # run the nodes that they try or measure
-      - path: ^(bench/|internal/test/(process|testbed)/|internal/cli/dev\.go)
+      - path: ^(bench/|internal/test/(process|testbed)/|internal/cli/servecmd/dev\.go)
         linters: [gosec]
         text: G204|G404
       - path: ^(cmd|internal/cli|internal/kafka/record/gen|bench)/

@@ -36,9 +36,9 @@ var proxyRules = map[string]string{
 	"internal/sys/objstore/s3": "FromEnvironment",
 	"internal/sys/awskeys":     "Direct FromEnvironment",
 	// The commands act like curl. The console shares their transport, and also calls an OIDC provider.
-	"internal/cli":          "FromEnvironment",
-	"internal/cli/services": "FromEnvironment",
-	"internal/console/web":  "Direct FromEnvironment",
+	"internal/cli":         "FromEnvironment",
+	"internal/cli/rest":    "FromEnvironment",
+	"internal/console/web": "Direct FromEnvironment",
 	// These connectors have a proxy in their config, or none.
 	"connect/internal/httpclient": "Through",
 	"connect/s3":                  "Through",

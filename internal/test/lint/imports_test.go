@@ -43,6 +43,10 @@ const kafkaClients = "internal/client/admin internal/client internal/client/http
 	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +
 	"internal/standby/... internal/test/... connect/... compat bench/..."
 
+// serviceCommands lists the commands and the host of the services, which the core build does not link.
+const serviceCommands = "internal/host internal/host/workcheck internal/cli/services internal/cli/rest " +
+	"internal/cli/hostcmd internal/cli/connectcmd internal/cli/schemacmd internal/cli/tablecmd"
+
 var fences = []fence{
 	{
 		"go.etcd.io/raft/...", "internal/metadata/quorum",
@@ -85,8 +89,8 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/data/schema/...",
-		"internal/data/schema/... internal/registry/... internal/console/... internal/cli/services connect/... cmd/... " +
-			"streams/formats",
+		"internal/data/schema/... internal/registry/... internal/console/... connect/... cmd/... " +
+			"streams/formats " + serviceCommands,
 		"its libraries are too large for the core build",
 	},
 	{
@@ -120,19 +124,19 @@ var fences = []fence{
 	},
 	{
 		module + "/internal/sql/...",
-		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services/... internal/test/sqlsuite",
+		"internal/sql/... internal/console/... internal/cli/sqlcmd internal/test/sqlsuite " + serviceCommands,
 		"SQL is not part of the core build",
 	},
 	{
 		module + "/internal/data/value",
-		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
+		"internal/data/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/tablecmd " +
 			"streams/formats connect/sqlview internal/test/sqlsuite",
 		"SQL is not part of the core build",
 	},
 	{
 		module + "/internal/data/decode",
-		"internal/data/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd internal/cli/services " +
-			"streams/formats internal/data/changetopic",
+		"internal/data/schema/... internal/sql/... internal/console/... internal/cli/sqlcmd " +
+			"streams/formats internal/data/changetopic " + serviceCommands,
 		"it imports the values of SQL, which is not part of the core build",
 	},
 	{
@@ -140,6 +144,7 @@ var fences = []fence{
 		"internal/sys/pebbledisk internal/sys/tempstore internal/engine/runtime",
 		"it is too large for the core build",
 	},
+	{module + "/internal/host", serviceCommands, "the services are not part of the core build"},
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{
 		"testing/...",
@@ -150,8 +155,9 @@ var fences = []fence{
 
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
-const directDiskAccess = "internal/sys/vfs internal/cli internal/cli/services internal/cli/sqlcmd internal/test/... " +
-	"internal/cli/command examples/... " +
+const directDiskAccess = "internal/sys/vfs internal/cli internal/host internal/cli/sqlcmd internal/test/... " +
+	"internal/cli/command internal/cli/hostcmd internal/cli/migratecmd internal/cli/recordcmd " +
+	"internal/cli/servecmd internal/cli/standbycmd examples/... " +
 	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
 
 // diskCalls lists the functions of package os that access the disk. Any package may use the types,

@@ -20,7 +20,9 @@ var innerLayers = map[string]string{
 	"internal/standby": "copier instant settings < checkpoint < .",
 	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
-	"internal/cli":     "output kafkatool < command < . < services sqlcmd streamscmd",
+	"internal/host":    "local workcheck < .",
+	"internal/cli": "output kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < . < rest < " +
+		"hostcmd schemacmd < connectcmd < tablecmd < services sqlcmd streamscmd",
 }
 
 // groups returns the directories in the tables of ARCHITECTURE.md, whose order is that of the imports.

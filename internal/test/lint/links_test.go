@@ -10,7 +10,7 @@ import (
 // notEmbedded lists the packages that must not be linked into a program that embeds a node.
 const notEmbedded = `
 connect/... streams/... internal/worker/... internal/sql/... internal/console/...
-internal/registry/... internal/data/schema/... internal/cli/... internal/sys/objstore/s3
+internal/registry/... internal/data/schema/... internal/cli/... internal/host/... internal/sys/objstore/s3
 `
 
 // server lists the packages that a program must not link if it is only a client of a cluster.

@@ -70,7 +70,7 @@ func (m *module) addServiceProperties(s *surface) {
 	m.addRegistryProperties(s)
 
 	// No table defines the properties of the listeners, so each is listed while the source names it.
-	named := m.only("internal/cli/services").literals(`.`)
+	named := m.only("internal/host").literals(`.`)
 	both := []string{
 		"listeners", "listeners.https.", "access.control.allow.origin", "access.control.allow.methods",
 		"authentication.method",
