@@ -13,6 +13,11 @@ import (
 )
 
 // This file has the part of a CreateRequest that makes a former source the standby of the cluster that has taken over.
+//
+// After a failover from east to west, east still has almost all records, and copying them back could take days. So east
+// adopts its own topics. The command finds, for each partition, the offset below which both clusters agree. East
+// truncates its log there, and continues it as a mirror of west. A partition that cannot be truncated to that offset is
+// copied again from the start (rewind.go).
 
 // adoptable returns the topics of the request's Adopt that exist here.
 func (c *creation) adoptable() (topics []topic) {
@@ -24,12 +29,14 @@ func (c *creation) adoptable() (topics []topic) {
 	return topics
 }
 
-// adopt plans the adoption of a topic, and returns the offset at which each partition's copy continues.
+// adopt plans the adoption of a topic. It returns the offset at which each partition's copy continues, or why the topic
+// cannot be adopted.
 func (c *creation) adopt(
 	planned *standbyop.PlannedTopic, ours topic, theirs sourceTopic, source bounds, all polled,
 ) (from []model.Offset, problem string) {
 	agreed := c.req.Adopt[ours.name]
 	atSource := c.sourceStates.Topics[ours.name]
+	// The other cluster has kept its own, longer retention while it was the standby, so it may have older records.
 	if atSource.OwnRetention {
 		agreed = withHistory(ours, agreed, source, all)
 	}
@@ -44,10 +51,14 @@ func (c *creation) adopt(
 			planned.Recopied = append(planned.Recopied, r.Partition)
 		}
 	}
+	// The other cluster has a shorter retention, from the --topic-config of its time as the standby. Following its log
+	// start offsets would delete older records here, so this mirror keeps its own retention.
 	if settings.Shortens(c.effectiveConfigs(ours.name), atSource.OwnConfigs) {
 		c.adopted.OwnRetention = append(c.adopted.OwnRetention, ours.id)
 		c.plan.Losses = append(c.plan.Losses, lostByRestart(ours, rewinds, all)...)
 	}
+	// A dry run may precede making the topic read-only. An execution may not, because it would truncate records that
+	// were written after the comparison.
 	switch {
 	case ours.State == mirror.ReadOnly:
 		c.adopted.Adopt = append(c.adopted.Adopt, ours.id)
@@ -58,8 +69,9 @@ func (c *creation) adopt(
 	return from, ""
 }
 
-// withHistory returns agreed offsets that make a partition be copied again if it starts later than the source's. It is
-// for a topic that has had a shorter retention here. A copy only appends, so it would lack the older records for good.
+// withHistory returns a copy of agreed with model.NoOffset for each partition whose log starts later than the source's,
+// so that the partition is copied again. It is for a topic that has had a shorter retention here. A copy only appends,
+// so the mirror would otherwise lack the older records for good.
 func withHistory(t topic, agreed []model.Offset, source bounds, all polled) []model.Offset {
 	agreed = slices.Clone(agreed)
 	for i, p := range t.partitions[:min(len(agreed), len(t.partitions))] {
@@ -70,7 +82,8 @@ func withHistory(t topic, agreed []model.Offset, source bounds, all polled) []mo
 	return agreed
 }
 
-// lostByRestart returns what the partitions that are copied again have here, and the source has already deleted.
+// lostByRestart returns the records that are lost when partitions are copied again: this cluster has them, and the
+// source has already deleted them.
 func lostByRestart(t topic, rewinds []mirror.PartitionRewind, all polled) (losses []standbyop.Loss) {
 	for _, r := range rewinds {
 		leader := all.leaders[r.TopicIDPartition]
@@ -95,8 +108,8 @@ func (s *Service) ownership(ctx context.Context, req standbyop.OwnershipRequest)
 	return settings.OwnershipIn(ctx, current.store.Settings(req.Name))
 }
 
-// executeInheriting stores the request's Ownership before the definition, and lets no copy of the settings run in
-// between. A copy without the Ownership would bring the other cluster's own settings here.
+// executeInheriting executes a request that has an Ownership, which lists the ACLs, quotas and group configs that the
+// other cluster had only for itself. It stores the Ownership before the definition.
 func (c *creation) executeInheriting(ctx context.Context) error {
 	store := c.store
 	if current := c.session.Load(); current != nil {
@@ -109,6 +122,9 @@ func (c *creation) executeInheriting(ctx context.Context) error {
 		}
 		defer store.Close()
 	}
+
+	// Let no synchronization of the settings run until both are stored. Without the Ownership, it would copy the other
+	// cluster's own settings here.
 	c.interrupt()
 	if err := c.syncing.lock(ctx); err != nil {
 		return err

@@ -13,11 +13,15 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file finds the topics that an earlier promotion has set apart from those that are promoted now. Neither their
-// records nor the offsets in them have followed the source since, but the state of the work that uses them has.
+// This file warns when the topics of a standby are promoted in parts that do not agree with each other.
+//
+// Say "orders" fails over at 10:00 while the source keeps running, and "totals", which a SQL view computes from it,
+// fails over at 10:05. Then "totals" counts five minutes of orders that this cluster lacks. The second plan reports
+// "orders" as apart: promoted earlier, in what may be another state of the source. It also names the views and
+// connectors that are affected, and no longer claims that the result is the source's state at one instant.
 
 // promotedEarlier returns the topics that a standby has promoted, in the order of their names. Unlike topicsOf, it
-// includes those that a switch-over in the other direction has made read-only since.
+// includes the topics that a switch-over in the other direction has made read-only since.
 func promotedEarlier(img *image.Image, standby string) (topics []topic) {
 	for t := range img.Topics() {
 		if m := mirror.OfTopic(img, t.ID); m.Standby == standby && m.State != mirror.Mirroring {
@@ -27,25 +31,29 @@ func promotedEarlier(img *image.Image, standby string) (topics []topic) {
 	return topics
 }
 
-// isApart reports whether a promoted topic may be in another state of the source than the checkpoint that other topics
-// get now. The source's groups may have read on in it even if it has no new records, and nothing here shows that.
+// isApart reports whether a topic that was promoted earlier may disagree with cp, the state of the source that other
+// topics get now.
 func (p *promotion) isApart(t topic, cp *checkpoint.Checkpoint) bool {
 	switch {
 	case t.Failover && p.req.Failover:
+		// It is not enough that the source has no new records in the topic. The source's groups may have consumed more
+		// of it, and this cluster cannot see that.
 		return !t.hasFailedOverTo(cp)
 	case t.Failover || p.req.Failover:
-		// A failover goes back to a checkpoint, and a switch-over on to the source's latest state.
+		// A failover goes back to a checkpoint, whereas a switch-over waits for the source's latest state.
 		return true
 	}
-	// The first switch-over has waited until the source had finished with the topic, and the second has just surveyed it.
-	// A survey leaves out a read-only topic, which the source may have taken back.
+	// Both are switch-overs. The first waited until the source had finished with the topic, so only later writes
+	// matter, which this request has just counted (later.go). There is no count for a read-only topic, which the source
+	// may have taken back.
 	use, isChecked := p.observed().later[t.id]
 	return !isChecked || use.unknown != nil || use.writes > 0 || use.third != ""
 }
 
-// hasFailedOverTo reports whether a topic that has failed over has got the state of the standby's last checkpoint.
+// hasFailedOverTo reports whether an earlier failover has given a topic the state of the standby's last checkpoint.
 func (t topic) hasFailedOverTo(last *checkpoint.Checkpoint) bool {
-	// Each checkpoint after its promotion lacks the topic. So if this one has it, its groups have got these offsets.
+	// Every checkpoint after a topic's promotion lacks the topic. So if the last checkpoint has it, the failover has
+	// given the topic's groups this checkpoint's offsets.
 	if _, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id}); !isCovered {
 		return false
 	}
@@ -53,12 +61,13 @@ func (t topic) hasFailedOverTo(last *checkpoint.Checkpoint) bool {
 		return true // all topics keep what was copied, whenever they fail over
 	}
 	return !slices.ContainsFunc(t.partitions, func(p partition) bool {
-		saved, _ := entryOf(last, p.id) // it ends at 0 if it was added after the instant
+		saved, _ := entryOf(last, p.id) // End is 0 for a partition that was added after the instant
 		return p.Handover != nil && (p.Handover.End != saved.End || p.Handover.Inexact)
 	})
 }
 
-// noteApart adds to a plan what follows if some mirrors get the state of a checkpoint, which may be nil.
+// noteApart adds the topics that are apart, and the warnings about them, to a plan. going has the mirrors that get the
+// state cp now. cp may be nil.
 func (p *promotion) noteApart(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, going []topic,
 ) {
@@ -69,6 +78,8 @@ func (p *promotion) noteApart(
 	if len(apart) == 0 {
 		return
 	}
+
+	// Report only the services that this promotion starts, by promoting their own topics.
 	names := namesOf(going)
 	staysPaused := func(s servicetopic.Service) bool { return len(among(s.Topics, names)) == 0 }
 	starting := slices.DeleteFunc(p.findServices(ctx), staysPaused)
@@ -78,7 +89,7 @@ func (p *promotion) noteApart(
 	plan.Warnings = append(plan.Warnings, apartWarnings(plan.Apart, starting)...)
 }
 
-// apartWarnings names the topics that are apart, and the work that they affect in some services.
+// apartWarnings names the topics that are apart, and the views and connectors that use them.
 func apartWarnings(apart []string, services []servicetopic.Service) []string {
 	const text = "the result is not one instant: these topics were promoted earlier, in what may be another state of " +
 		"the source, so a transaction with them can be torn, and the others can have the effects of records that " +
@@ -86,7 +97,8 @@ func apartWarnings(apart []string, services []servicetopic.Service) []string {
 	return append(naming(text, apart), jobWarnings(apart, services)...)
 }
 
-// jobWarnings names the views and connectors that use some topics, which do not agree with the other topics.
+// jobWarnings names the views and connectors that depend on the given topics, whose state disagrees with the other
+// topics.
 func jobWarnings(topics []string, services []servicetopic.Service) []string {
 	var jobs []servicetopic.Job
 	var unread []string
@@ -104,9 +116,10 @@ func jobWarnings(topics []string, services []servicetopic.Service) []string {
 	)
 }
 
-// affectedJobs returns the names of the jobs that use some topics, or the output of a query that does.
+// affectedJobs returns the views and connectors that use the topics, directly or through other views.
 func affectedJobs(jobs []servicetopic.Job, topics []string) (views, connectors []string) {
 	topics = slices.Clone(topics)
+	// The list grows during the loop, because the output of an affected view is affected too.
 	for i := 0; i < len(topics); i++ {
 		for _, job := range jobs {
 			switch {

@@ -13,13 +13,17 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file names the applications that keep state outside the cluster. A failover returns their topics to the last
-// checkpoint, but not the state directory of Kafka Streams, or the replication slot of a PostgreSQL connector.
+// This file adds warnings to the plan of a failover about applications that keep state outside the cluster.
+//
+// A failover returns the topics to the last checkpoint, and loses the source's later records. But the state directory
+// of a Kafka Streams instance may have counted these records, and a PostgreSQL connector may have confirmed them to its
+// replication slot. Some applications notice that by the gap that a failover leaves in the offsets, and repair
+// themselves. The warnings name the applications, and the step that the others need.
 
 // connectorsTimeout is short, because a failover must not wait long for what is only a warning.
 const connectorsTimeout = 2 * time.Second
 
-// applicationWarnings returns what the applications of some topics need after a failover. last may be nil.
+// applicationWarnings returns the warnings for the topics that fail over now. last may be nil.
 func (p *promotion) applicationWarnings(ctx context.Context, last *checkpoint.Checkpoint, going []topic) []string {
 	names := namesOf(going)
 	applications := streamsApplications(names, last.GroupsOf(idsOf(p.topics())))
@@ -36,20 +40,22 @@ func (p *promotion) applicationWarnings(ctx context.Context, last *checkpoint.Ch
 }
 
 // streamsApplications finds Kafka Streams applications by their internal topics, which are named APPLICATION-NAME-KIND.
-// Both names may contain hyphens, so it takes the application's group to tell where the first ends.
 func streamsApplications(topics, groups []string) (found []string) {
 	for _, name := range topics {
 		isChangelog := strings.HasSuffix(name, "-changelog")
 		isInternal := isChangelog || strings.HasSuffix(name, "-repartition")
-		if !isInternal || strings.HasPrefix(name, viewGroupPrefix) { // a view checks its own stores
+		if !isInternal || strings.HasPrefix(name, viewGroupPrefix) { // a SQL view checks its own stores
 			continue
 		}
+		// Both APPLICATION and NAME may contain hyphens. An application's ID is also the name of its group, which shows
+		// where it ends.
 		before := len(found)
 		for _, group := range groups {
 			if strings.HasPrefix(name, group) && strings.HasPrefix(name[len(group):], "-") {
 				found = append(found, group)
 			}
 		}
+		// No copied group matches, but the name has the form of a store's changelog.
 		if len(found) == before && isChangelog && strings.Count(name, "-") > 1 {
 			found = append(found, "the owner of "+name)
 		}
@@ -57,8 +63,9 @@ func streamsApplications(topics, groups []string) (found []string) {
 	return distinctNames(found)
 }
 
-// streamsWarnings gives the step for the stores that OFFSET_OUT_OF_RANGE does not repair. No topic shows which kinds of
-// stores an application has.
+// streamsWarnings asks the user to delete the applications' state directories. Streams rebuilds some kinds of stores by
+// itself, when a fetch inside the gap gets OFFSET_OUT_OF_RANGE. But no topic shows which kinds an application has, so
+// the warning explains the exception.
 func streamsWarnings(applications []string, reusesOffsets bool) []string {
 	if len(applications) == 0 {
 		return nil
@@ -72,14 +79,15 @@ func streamsWarnings(applications []string, reusesOffsets bool) []string {
 		"(a global store has none): it then rebuilds its state by itself"}
 }
 
-// slotWarnings names the PostgreSQL connectors. Each has confirmed changes to its slot that the checkpoint may lack, and
-// the server does not send them again. MySQL and MongoDB keep their logs whatever a connector has read.
+// slotWarnings names the PostgreSQL connectors. Each may have confirmed changes to its slot that the checkpoint lacks,
+// and the server does not send them again. MySQL and MongoDB need no warning, because they keep their logs whatever a
+// connector has read.
 func slotWarnings(connectors []servicetopic.Connector, reusesOffsets bool) (warnings []string) {
 	var automatic, manual []string
 	for _, c := range connectors {
 		mode := strings.ToLower(strings.TrimSpace(c.Config["snapshot.mode"]))
 		isPostgres := strings.TrimSuffix(connecttopic.ClassName(c.Config), "Connector") == "Postgres"
-		if !isPostgres || mode == "initial_only" { // which has no slot
+		if !isPostgres || mode == "initial_only" { // this mode uses no slot
 			continue
 		}
 		obstacle := repair.RewindObstacle(c.Config)

@@ -10,11 +10,15 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// spareTime is how long a client waits for the next request of a switch-over.
+// spareTime is how long an unused client stays open for the next request of a switch-over.
 const spareTime = 20 * time.Second
 
-// A borrowedSource is the client with which one request of a switch-over reads the source. It is passed on to the next
-// request, because connecting and finding the leaders and coordinators takes about as many round trips as a reading.
+// A borrowedSource is the client with which one request of a switch-over reads the source cluster.
+//
+// `ottla standby promote` repeats its request until the source is idle and fully copied, and the applications are
+// stopped all that time. With a distant source, connecting and finding the leaders and group coordinators takes about
+// as many round trips as the read itself. So the coordinator keeps one spare client, which each request borrows and
+// returns.
 type borrowedSource struct {
 	def         mirror.Standby
 	client      *kgo.Client
@@ -23,12 +27,14 @@ type borrowedSource struct {
 
 	// detach keeps the end of the request from closing the client. It reports false if that is too late.
 	detach func() bool
-	expiry *time.Timer // of a spare one
+	expiry *time.Timer // closes the client while it is the spare
 }
 
-// borrowSource returns a client that is closed if ctx ends before returnSource.
+// borrowSource returns the spare client or a new client. The client is closed if ctx ends before returnSource, which
+// ends any request that hangs.
 func (c *coordinator) borrowSource(ctx context.Context, def mirror.Standby) (*borrowedSource, error) {
 	s := c.spareSource.Swap(nil)
+	// The timer is stopped last, so that it still closes a spare client with an outdated definition.
 	if s == nil || !sameDefinition(s.def, def) || !s.expiry.Stop() {
 		client, closeClient, err := c.connectUntil(c.ctx, def)
 		if err != nil {
@@ -41,7 +47,8 @@ func (c *coordinator) borrowSource(ctx context.Context, def mirror.Standby) (*bo
 	return s, nil
 }
 
-// returnSource keeps a client that has worked for spareTime, and closes any other.
+// returnSource keeps a client as the spare for spareTime. It closes the client instead if the request has failed or has
+// been canceled.
 func (c *coordinator) returnSource(s *borrowedSource, hasWorked bool) {
 	if !s.detach() || !hasWorked {
 		s.close()

@@ -18,19 +18,22 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// A standby is usually created with one address of its source. If that broker is down when a broker of the standby
-// restarts, the copy must go on through the others. So the coordinator stores the addresses that the source advertises,
-// and every client of the source has them as further bootstrap servers.
+// This file remembers the addresses of the source's brokers. A standby is usually created with one address, say
+// kafka-1:9092. If kafka-1 is down when a broker of the standby restarts, the copy must go on through kafka-2 and
+// kafka-3. So the coordinator stores the addresses that the source advertises, and every client of the source uses them
+// as further bootstrap servers.
 
 // storedBrokers is the JSON of the document "brokers" (docs/formats/standby.md).
 type storedBrokers struct {
-	// SourceID and Servers are from the definition. Other bootstrap servers may lead to another listener or network.
+	// SourceID and Servers are from the standby's definition, and the addresses apply only while both are unchanged.
+	// Other bootstrap servers may lead to another listener or network.
 	SourceID  model.ClusterID  `json:"source_id"`
 	Servers   string           `json:"servers"`
 	Addresses map[int32]string `json:"addresses"`
 }
 
-// brokersIn returns the addresses of a source's brokers by ID. A broker that is down, but has a replica, has "".
+// brokersIn returns the addresses of a source's brokers by ID. The address is "" for a broker that is down but still
+// has a replica.
 func brokersIn(resp *kmsg.MetadataResponse) map[int32]string {
 	brokers := map[int32]string{}
 	for _, t := range resp.Topics {
@@ -55,7 +58,7 @@ func (s *Service) knownBrokers(def mirror.Standby) map[int32]string {
 	var stored storedBrokers
 	err := json.Unmarshal(current.store.Brokers(def.Name).Last(), &stored)
 	if err != nil || stored.SourceID != def.SourceID || stored.Servers != def.Client[serversKey] {
-		return nil // the next survey stores them
+		return nil // the next syncTopics stores the addresses
 	}
 	return stored.Addresses
 }
@@ -67,17 +70,19 @@ func (s *Service) furtherServers(def mirror.Standby) []string {
 	return slices.DeleteFunc(known, func(addr string) bool { return slices.Contains(configured, addr) })
 }
 
-// serversOf returns all addresses at which a client tries to reach a source, the configured ones first.
+// serversOf returns all addresses at which a client tries to reach a source, starting with the configured addresses.
 func (s *Service) serversOf(def mirror.Standby) []string {
 	return append(client.Servers(def.Client[serversKey]), s.furtherServers(def)...)
 }
 
-// rememberBrokers stores the result of brokersIn if it has changed. The next survey repeats an attempt that fails.
+// rememberBrokers stores the result of brokersIn if it has changed. It only logs a failure, because syncTopics calls it
+// again every few seconds.
 func (w *work) rememberBrokers(ctx context.Context, brokers map[int32]string) {
 	configured := client.Servers(w.def.Client[serversKey])
 	known := w.knownBrokers(w.def)
 	next := storedBrokers{SourceID: w.def.SourceID, Servers: w.def.Client[serversKey], Addresses: map[int32]string{}}
 	for id, addr := range brokers {
+		// A broker that is down keeps its last address. It is forgotten only when it has no replica either.
 		if addr == "" {
 			addr = known[id]
 		}
@@ -88,7 +93,7 @@ func (w *work) rememberBrokers(ctx context.Context, brokers map[int32]string) {
 	if maps.Equal(next.Addresses, known) {
 		return
 	}
-	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the turn
+	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the write lock
 	defer cancel()
 	err := w.writeFor(ctx, w.def, func(ctx context.Context) error {
 		data, err := json.Marshal(next)
@@ -102,8 +107,9 @@ func (w *work) rememberBrokers(ctx context.Context, brokers map[int32]string) {
 	}
 }
 
-// A reseeder is a hook that updates a client's bootstrap servers when one of them fails. The copier creates its clients
-// before any address is stored, and may first use one of them hours later, when a partition has caught up.
+// A reseeder is a franz-go hook that gives a client the currently known bootstrap servers when a connection to a
+// bootstrap server fails. The copier creates its clients before any address is stored, and may first use a client hours
+// later, when a partition has caught up.
 type reseeder struct {
 	current func() []string
 
@@ -112,7 +118,8 @@ type reseeder struct {
 	servers []string
 }
 
-// OnNewClient implements kgo.HookNewClient. It ignores the clients that are made from the options of the first.
+// OnNewClient implements kgo.HookNewClient. It keeps the first client, and ignores later clients that are made from
+// that client's options.
 func (r *reseeder) OnNewClient(cl *kgo.Client) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

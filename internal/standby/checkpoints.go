@@ -19,16 +19,26 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file takes a standby's checkpoints, the states of the source to which a failover can return.
+//
+// Partitions are copied independently, and some lag. Say an application has committed offset 100 of "orders", and its
+// output in "invoices" has not been copied yet. If the standby copied that group offset at once, a failover would skip
+// orders that have no invoice. So every few seconds the coordinator reads the source's group offsets and partition
+// ends, waits until all mirrors have reached these ends, and only then saves the checkpoint and commits its group
+// offsets.
+
 const (
-	// retryInterval is the least time between the starts of two attempts at a checkpoint, unless one is interrupted.
+	// retryInterval is the time from the start of a failed attempt at a checkpoint to the next attempt. An operation
+	// can start the next attempt sooner.
 	retryInterval = time.Second
-	// renewInterval is how often the offsets of a checkpoint are applied again while no later one comes.
+	// renewInterval is how often the offsets of the last checkpoint are applied again while there is no new checkpoint.
 	renewInterval = time.Minute
 )
 
-// takeCheckpoints takes a checkpoint at every interval, and after each interrupt, until ctx ends.
+// takeCheckpoints takes a checkpoint at every checkpointInterval, and after each startOver, until ctx ends.
 func (w *work) takeCheckpoints(ctx context.Context) {
-	source, closeSource, err := w.connectUntil(ctx, w.def) // its fetches wait, and would delay those of a survey
+	// Use a separate client if possible, because the reader's fetches would delay the fetches of syncTopics.
+	source, closeSource, err := w.connectUntil(ctx, w.def)
 	if err != nil {
 		source = w.source
 	} else {
@@ -44,6 +54,7 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 		if round.Err() == nil {
 			w.holdBack(textOf(err))
 		}
+		// A checkpoint that events have overtaken is routine, and is not logged.
 		isOvertaken := errclass.Is(err, checkpoint.ErrStale, checkpoint.ErrTopicChanged, checkpoint.ErrOtherHistory)
 		if !errors.As(err, new(outdated)) && !isOvertaken {
 			failures.note(round, err)
@@ -69,21 +80,26 @@ func (c *coordinator) newReader(source *kgo.Client) *checkpoint.Reader {
 	return reader
 }
 
-// outdated is the reason why a checkpoint that has been read can never be completed.
+// outdated is an error with the reason why a checkpoint that has been read can never be completed. The next attempt
+// reads a new checkpoint.
 type outdated string
 
 func (o outdated) Error() string { return string(o) }
 
-// holdBack records what the next checkpoint waits for.
+// holdBack records, for the status, what the next checkpoint waits for.
 func (c *coordinator) holdBack(reason string) {
 	c.observe(func(o *observations) { o.heldBy = reason })
 }
 
+// takeCheckpoint makes one attempt to read, complete, save and apply a checkpoint.
 func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) error {
 	following := where(w.topics(), topic.isFollowing)
+	// After a failback, this must happen before anything waits for the source (members.go).
 	if err := w.claimOffsets(ctx, following); err != nil {
 		return err
 	}
+
+	// Read the source's state, without the topics that are stopped or unavailable (leftout.go).
 	unavailable := w.observed().unavailable
 	if reason := whyNoCheckpoints(following, unavailable); reason != "" || len(following) == 0 {
 		return errorOf(reason)
@@ -95,6 +111,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	}
 	cp, err := reader.Read(ctx, forCheckpoint(topics), groups, w.holdBack)
 	if errors.Is(err, checkpoint.ErrTopicChanged) || errclass.Denied(err) {
+		// confirm updates the mirrors, so that the next attempt has the right topics.
 		return cmp.Or(w.confirm(ctx, following, nil), err)
 	}
 	if err != nil {
@@ -105,6 +122,9 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	}
 	cp.LeftOut = leftOut
 	cp.Uncopied = uncopied(w.observed().skipped)
+
+	// Wait for the records. Then make sure that they are the checkpoint's records, and not others that the source has
+	// written at the same offsets after an unclean election.
 	all, err := w.awaitCopy(ctx, cp, topics)
 	if err != nil {
 		return err
@@ -117,6 +137,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
 			return outdated(reason)
 		}
+		// The status keeps showing the previous checkpoint until the new offsets are committed.
 		w.observe(func(o *observations) {
 			if !o.saving {
 				o.applied = cmp.Or(o.applied, w.store.Last(w.name))
@@ -124,6 +145,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 			o.saving = true
 		})
 		cp.CarryOver(w.store.Last(w.name), groups)
+		// Save before committing, so that the groups are never ahead of the checkpoint to which a failover returns.
 		if err := w.store.Save(ctx, w.name, cp); err != nil {
 			return err
 		}
@@ -138,9 +160,9 @@ func errorOf(text string) error {
 	return errors.New(text)
 }
 
-// confirm checks that what has just been read of some topics came from the right cluster and the right topics, and that
-// the source had no other topic or partition that the standby copies. A transaction may have written to that one too.
-// Only the topics that match some patterns count, unless there are none.
+// confirm is called after the state of some topics has been read. It checks that the state came from the right cluster
+// and the right topics, and that the source has no further topic or partition to copy. A transaction in that state may
+// have written to a new topic too. If there are patterns, only the topics that match them count.
 func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) error {
 	if err := w.syncTopics(ctx); err != nil {
 		return err
@@ -160,7 +182,8 @@ func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) e
 	return nil
 }
 
-// reread returns the current state of some topics, without the partitions that they have gained.
+// reread returns the topics as the current metadata has them, without partitions that were added since. A deleted topic
+// has no state and no partitions.
 func (c *coordinator) reread(topics []topic) (now []topic) {
 	img := c.broker.Image()
 	for _, before := range topics {
@@ -174,7 +197,7 @@ func (c *coordinator) reread(topics []topic) (now []topic) {
 	return now
 }
 
-// awaitCopy waits until the standby has committed all records of a checkpoint.
+// awaitCopy polls the brokers until this cluster has committed all records of a checkpoint, and returns the last poll.
 func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) (polled, error) {
 	req := holdsFor(cp, w.store.Last(w.name))
 	began := time.Now()
@@ -183,7 +206,8 @@ func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics 
 		all := w.pollReports(ctx, req)
 		now := w.reread(topics)
 		reason, never := lacking(cp, now, all)
-		// By now the copier has seen an end of the source that is newer than the checkpoint's.
+		// A source that has lost records may never reach the checkpoint's end again. Judge that only after some time,
+		// when the copier has seen an end of the source that is newer than the checkpoint.
 		if time.Since(began) > checkpointInterval && reason != "" && !never && hasShrunk(cp, all) {
 			return all, outdated("the source has lost records of the checkpoint")
 		}
@@ -200,9 +224,11 @@ func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics 
 	}
 }
 
-// holdsFor returns the poll that keeps the replicas able to return to the next checkpoint. Where the last one sets a
-// limit, it does that already.
+// holdsFor returns a poll request that stops the replicas from compacting or uploading beyond the next checkpoint,
+// before that is saved (limits.go). It skips the partitions for which the last checkpoint already sets a limit that is
+// low enough.
 func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
+	// An empty list, unlike nil, removes the limits of earlier polls.
 	req := pollRequest{Holds: []hold{}}
 	for id := range next.Partitions {
 		limit := rewindLimit(next, id)
@@ -215,7 +241,8 @@ func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
 	return req
 }
 
-// lacking returns why a checkpoint is not complete in this cluster, or "", and whether it never will be.
+// lacking returns why this cluster does not have all records of a checkpoint, or "". never means that waiting will not
+// help.
 func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason string, never bool) {
 	var problem string
 	var offsets int64
@@ -227,6 +254,7 @@ func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason stri
 			want := cp.Partitions[p.id]
 			got, reported := all.report(p)
 			missing := p.gaps.Count(int64(max(got.High, want.Start)), int64(want.End))
+			// The first four cases are final. The others collect the reasons to wait.
 			switch {
 			case p.Stop != nil:
 				return firstStop([]topic{t}), true
@@ -239,7 +267,7 @@ func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason stri
 				return fmt.Sprintf("a replica of %v can no longer return to the checkpoint", p), true
 			case !reported:
 				problem = fmt.Sprintf("%v is not being copied: %s", p, all.whyAbsent(p))
-			case got.Validated && got.High >= want.End:
+			case got.Validated && got.High >= want.End: // this partition is complete
 			case got.Problem != "":
 				problem = fmt.Sprintf("%v is not being copied: %s", p, got.Problem)
 			case reason == "":
@@ -250,12 +278,16 @@ func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason stri
 			}
 		}
 	}
+
+	// A partition with a problem explains the delay better than a partition that only lags.
 	switch {
 	case problem != "" || reason == "":
 		return problem, false
 	case offsets == 0:
 		return fmt.Sprintf("the copy of %s has yet to be confirmed", reason), false
-	case offsets >= gap.MinSize: // a mirror learns of a gap only when its copy gets there, so the number may include one
+	// A restored source skips billions of offsets. A mirror learns of such a gap only when the copy gets there, so the
+	// count may include it, and would mislead.
+	case offsets >= gap.MinSize:
 		return "records have yet to be copied, for example of " + reason, false
 	}
 	return fmt.Sprintf("%d offsets have yet to be copied, for example of %s", offsets, reason), false
@@ -271,7 +303,8 @@ func hasShrunk(cp *checkpoint.Checkpoint, all polled) bool {
 	return false
 }
 
-// completed adds the positions of the copy to a checkpoint.
+// completed adds each partition's position and leader epoch from a poll to a checkpoint, and returns the checkpoint.
+// Later leaders validate their logs with them.
 func completed(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
 	for id, p := range cp.Partitions {
 		p.Position = all.reports[id].Position
@@ -281,8 +314,9 @@ func completed(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
 	return cp
 }
 
-// renewOffsets applies the stored checkpoint at once, because the previous coordinator may have stopped after saving it,
-// and again whenever it has become old, so that its offsets do not expire.
+// renewOffsets applies the stored checkpoint at once, because the previous coordinator may have stopped between saving
+// and applying it. It applies it again whenever it has become old, as while the source is down, so that its offsets do
+// not expire.
 func (w *work) renewOffsets(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "a standby cannot apply its last checkpoint"}
 	for {
@@ -324,7 +358,8 @@ func (w *work) apply(ctx context.Context, cp *checkpoint.Checkpoint) error {
 	return err
 }
 
-// commitOffsets leaves out the topics that are no mirrors. The caller has the turn.
+// commitOffsets commits a checkpoint's group offsets in the given topics, skipping any that is not a mirror. The caller
+// holds the write lock.
 func (w *work) commitOffsets(
 	ctx context.Context, cp *checkpoint.Checkpoint, topics []topic,
 ) ([]standbyop.GroupStatus, error) {
@@ -335,7 +370,8 @@ func (w *work) commitOffsets(
 	return groups, nil
 }
 
-// withOffsetsBelow returns a copy of a checkpoint whose group offsets are not beyond the ends of some partitions.
+// withOffsetsBelow returns a copy of a checkpoint in which each group offset is lowered to its partition's entry in
+// ends, if it is beyond that.
 func withOffsetsBelow(cp *checkpoint.Checkpoint, ends map[model.TopicIDPartition]model.Offset) *checkpoint.Checkpoint {
 	limited := *cp
 	limited.Groups = make(map[string]checkpoint.Group, len(cp.Groups))

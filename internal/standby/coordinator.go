@@ -25,58 +25,66 @@ const (
 	settingsInterval   = 30 * time.Second
 	// settingsTimeout bounds one synchronization of the settings.
 	settingsTimeout = 5 * time.Minute
-	// writeTimeout bounds the turn of background work.
+	// writeTimeout bounds how long the write lock is held.
 	writeTimeout = 20 * time.Second
 )
 
-// A coordinator is the only writer of one standby's state: its metadata, its checkpoint and its groups' offsets.
+// A coordinator is the only writer of one standby's state: its metadata, its checkpoint and its groups' offsets. It is
+// active on one broker of the cluster.
 //
-// Its background work and the operations take turns at writing (see write), and none of them contacts the source during
-// its turn. So a source that hangs never delays a failover.
+// Two kinds of work change that state: background loops that follow the source (see run), and the operations that users
+// request. Say a loop has read a checkpoint, and an operator fails over just then. If the loop went on, it would save
+// that checkpoint and move the groups beyond the records that the failover has kept. So all changes are made under one
+// lock (see write), and an operation also cancels the loops' current rounds (see preempt).
+//
+// No code contacts the source while it holds that lock. So a source that hangs never delays a failover.
 type coordinator struct {
 	*Service
 
 	name string
 	log  *slog.Logger
 
-	writing ctxMutex
-	// syncing orders the synchronizations of the settings, which do contact the source.
+	writing ctxMutex // the write lock
+	// syncing serializes the synchronizations of the settings. It is a separate lock because they do contact the
+	// source. It is taken before writing.
 	syncing ctxMutex
 
 	checkpointDue, settingsDue wakeup.Signal
 
-	// spareSource is nil, or the one that the last request of a switch-over has returned.
+	// spareSource is the client that the last request of a switch-over has returned, or nil (borrow.go).
 	spareSource atomic.Pointer[borrowedSource]
 
-	// claimed has the adoptions whose offsets have been claimed, each with the groups that have hidden their topics so
-	// far. Nothing outdates that.
+	// claimed maps each adoption whose group offsets the standby has taken over to the groups that have yet to be
+	// examined, as a []string (members.go). Unlike seen, it stays valid when the definition or the coordinating broker
+	// changes.
 	claimed sync.Map
 
 	// seenGroups is shared by the readers of checkpoints and of switch-overs.
 	seenGroups checkpoint.SeenGroups
 
-	state sync.Mutex
-	// epoch ends when an operation outdates what the background work has read so far.
+	state sync.Mutex // guards the fields below
+	// generation ends, and is replaced, when an operation outdates what the background work has read so far.
 	generation    context.Context
 	endGeneration context.CancelFunc
 	seen          observations
 }
 
-// observations is what a coordinator has found out. Its maps and slices are replaced, and never changed.
+// observations has the latest findings of a coordinator. Its maps and slices are replaced and never modified, so a copy
+// of the struct can be read without a lock.
 type observations struct {
 	since time.Time // when the background work has started; zero if it does not run
 
-	topicsSyncedAt time.Time // when the source has last responded to a survey
-	sourceErr      error     // why the last survey has failed
+	topicsSyncedAt time.Time // when syncTopics last succeeded
+	sourceErr      error     // why the last syncTopics failed, or nil
 	// skipped has the reasons why selected topics are not copied, by name.
 	skipped map[string]string
-	// unavailable has the reasons why the standby cannot read the topics of some mirrors.
+	// unavailable has, by mirror, the reason why the standby cannot read the source's topic.
 	unavailable map[model.UUID]string
-	// offlineSince has, for the mirrors of which the source has a partition without a leader, when that was first seen.
+	// offlineSince has, by mirror, when the source's topic was first seen with a partition that has no leader.
 	offlineSince map[model.UUID]time.Time
-	// doubts has, for the mirrors whose topic the source seems to have lost, when that was first seen.
+	// missingSince has, by mirror, when the source's topic was first seen to be deleted or recreated.
 	missingSince map[model.UUID]time.Time
-	// later has what the source has done with the promoted topics since their handovers.
+	// later has, by promoted topic, the source's use of the topic since the promotion (later.go).
 	later map[model.UUID]laterUse
 
 	polled   polled
@@ -84,18 +92,19 @@ type observations struct {
 
 	// applied is the last checkpoint whose group offsets have been committed.
 	applied *checkpoint.Checkpoint
-	// saving means that this coordinator has begun to save a checkpoint. The stored one may then be one whose offsets are
-	// yet to be committed.
+	// saving means that this coordinator has begun to save checkpoints. The stored checkpoint's offsets may then not be
+	// committed yet, so the status shows applied instead.
 	saving bool
 	groups []standbyop.GroupStatus
-	heldBy string
+	heldBy string // what the next checkpoint waits for
 
-	synced      bool
+	synced      bool // a synchronization of the settings has ended
 	settings    settings.Summary
 	settingsErr error
 	syncs       syncs
 
-	// quiet is the first of the equal states of the source that promotions have read.
+	// quietState is the earliest read of the source that later reads of a switch-over have found unchanged (see
+	// readFinal).
 	quietState *checkpoint.Checkpoint
 }
 
@@ -132,7 +141,7 @@ func (c *coordinator) observed() observations {
 	return c.seen
 }
 
-// forget drops what another coordinator, or another definition, can outdate.
+// forget drops the state in memory that another coordinator, or another definition, can outdate.
 func (c *coordinator) forget() {
 	c.observe(func(o *observations) { *o = observations{} })
 	if current := c.session.Load(); current != nil {
@@ -154,7 +163,8 @@ func (c *coordinator) untilInterrupted(ctx context.Context) (context.Context, co
 	}
 }
 
-// interruptible has an error as soon as its epoch has ended, whereas context.AfterFunc runs a little later.
+// An interruptible is a context whose Err is set as soon as its generation has ended. context.AfterFunc alone cancels a
+// little later, and outdated work could take the write lock in between.
 type interruptible struct {
 	context.Context
 	generation context.Context
@@ -167,7 +177,7 @@ func (i interruptible) Err() error {
 	return i.Context.Err()
 }
 
-// interrupt ends what the background work is doing.
+// interrupt cancels the current rounds of the background work.
 func (c *coordinator) interrupt() {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -175,14 +185,15 @@ func (c *coordinator) interrupt() {
 	c.generation, c.endGeneration = context.WithCancel(context.Background())
 }
 
-// startOver makes the background work start again now, with what is then the state.
+// startOver cancels the current rounds of the background work, and starts the next rounds at once.
 func (c *coordinator) startOver() {
 	c.interrupt()
 	c.checkpointDue.Raise()
 	c.settingsDue.Raise()
 }
 
-// write calls change in its turn, with all metadata that is committed, if this broker is still the coordinator.
+// write calls change with the write lock held. It first waits until this broker has applied all committed metadata, and
+// fails if another broker is the coordinator by then.
 func (c *coordinator) write(ctx context.Context, change func(context.Context) error) error {
 	if err := c.writing.lock(ctx); err != nil {
 		return awaiting("another change of the standby to end", err)
@@ -196,7 +207,8 @@ func (c *coordinator) write(ctx context.Context, change func(context.Context) er
 	return change(ctx)
 }
 
-// writeFor is write for a change that was planned with a definition, which must still be the standby's.
+// writeFor is like write, for a change that was planned with the definition def. It fails with a retriable error if the
+// standby's definition has changed since.
 func (c *coordinator) writeFor(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
 	return c.write(ctx, func(ctx context.Context) error {
 		if now, _ := mirror.Find(c.broker.Image(), c.name); !sameDefinition(now, def) {
@@ -206,10 +218,12 @@ func (c *coordinator) writeFor(ctx context.Context, def mirror.Standby, change f
 	})
 }
 
-// intervene is writeFor for an operation, which comes before the background work and outdates it.
+// preempt is like writeFor, for an operation that takes priority over the background work.
 func (c *coordinator) preempt(ctx context.Context, def mirror.Standby, change func(context.Context) error) error {
+	// Make the background work give up the lock.
 	c.interrupt()
 	return c.writeFor(ctx, def, func(ctx context.Context) error {
+		// Rounds that have started meanwhile have read the old state. Cancel them before the lock is released.
 		defer c.startOver()
 		return change(ctx)
 	})
@@ -223,22 +237,24 @@ func (c *coordinator) change(ctx context.Context, change mirror.Change) error {
 	return c.awaitMetadata(ctx)
 }
 
-// changeLast is change for one that completes an operation. That has succeeded however long this broker takes to apply
-// it, and a repetition would not find what it has done.
+// changeLast is like change, for the change that completes an operation. It succeeds once the controller has committed
+// the change, however long this broker takes to apply it. A timeout would make the client repeat the request, and a
+// repeated deletion, for example, would find no standby.
 func (c *coordinator) changeLast(ctx context.Context, change mirror.Change) error {
 	if err := c.commit(ctx, change); err != nil {
 		return err
 	}
-	_ = c.awaitMetadata(ctx) // the next operation or turn waits for the rest
+	_ = c.awaitMetadata(ctx) // the next operation or write waits for the rest
 	return nil
 }
 
+// commit has the controller apply a change, without waiting until this broker has it.
 func (c *coordinator) commit(ctx context.Context, change mirror.Change) error {
 	change.Standby = c.name
 	return awaiting("the controller to change the standby", c.broker.ChangeMirror(ctx, change))
 }
 
-// work is what an operation, or the background work, needs for one definition.
+// work has the clients and the store that an operation, or the background work, uses for one definition of a standby.
 type work struct {
 	*coordinator
 
@@ -264,7 +280,8 @@ func (c *coordinator) open(ctx context.Context, def mirror.Standby) (*work, erro
 	return w, nil
 }
 
-// openLocally is open without a client of the source, whose properties may name files that are gone.
+// openLocally is like open, but creates no client of the source. A failover must work even if the client's properties
+// name files that no longer exist.
 func (c *coordinator) openLocally(ctx context.Context, def mirror.Standby) (*work, error) {
 	current, err := c.awaitSession(ctx)
 	if err != nil {
@@ -295,6 +312,7 @@ func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
 	defer w.close()
 	var running sync.WaitGroup
 	defer running.Wait()
+	// A standby that has promoted all its topics takes no checkpoints, but still watches the source for later writes.
 	if !def.Ended {
 		running.Go(func() { w.takeCheckpoints(ctx) })
 		running.Go(func() { w.renewOffsets(ctx) })
@@ -303,7 +321,8 @@ func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
 	w.watch(ctx)
 }
 
-// watch keeps the observations recent, also while a checkpoint waits.
+// watch polls the brokers and compares the topics whenever takeCheckpoints has not done so recently. That keeps the
+// status current while a checkpoint waits.
 func (w *work) watch(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "cannot check the source of a standby"}
 	for {
@@ -322,7 +341,7 @@ func (w *work) watch(ctx context.Context) {
 	}
 }
 
-// pollReports is poll for the reports of this standby, which it remembers for the status.
+// pollReports polls the brokers for this standby's reports, and remembers the result for the status.
 func (c *coordinator) pollReports(ctx context.Context, req pollRequest) polled {
 	req.Standby = c.name
 	req.known = c.observed().polled.known
@@ -336,6 +355,7 @@ func (c *coordinator) pollReports(ctx context.Context, req pollRequest) polled {
 	return all
 }
 
+// followSettings copies the settings at every settingsInterval, and on request, until ctx ends.
 func (w *work) followSettings(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "cannot copy the settings of a standby's source"}
 	for ctx.Err() == nil {
@@ -361,6 +381,7 @@ func (w *work) syncSettings(ctx context.Context) error {
 	defer cancel()
 	w.observe(func(o *observations) { o.syncs.begin() })
 	summary, err := w.copySettings(bounded)
+	// An interrupted run has no result, and a switch-over must not count it as ended.
 	if ctx.Err() == nil {
 		w.observe(func(o *observations) {
 			o.synced = true
@@ -375,7 +396,8 @@ func (w *work) syncSettings(ctx context.Context) error {
 }
 
 func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
-	// A broker that is no longer the coordinator must not undo what has followed a failover.
+	// This empty write checks that the broker is still the coordinator. A former coordinator must not undo changes that
+	// were made after a failover.
 	if err := w.writeFor(ctx, w.def, func(context.Context) error { return nil }); err != nil {
 		return settings.Summary{}, err
 	}
@@ -384,6 +406,9 @@ func (w *work) copySettings(ctx context.Context) (settings.Summary, error) {
 	cfg.Progress = w.noteProgress
 	cfg.Registry = w.registryRound()
 	summary, err := settings.Sync(ctx, cfg)
+
+	// Store which topics the source may compact although their mirrors' configs do not show it. The copier needs that
+	// to interpret missing records.
 	var change mirror.Change
 	for _, t := range mirrors {
 		if own, compared := summary.OwnPolicy[t.id]; compared && own != t.OwnPolicy {
@@ -425,7 +450,8 @@ func (w *work) finishSchemas(ctx context.Context) error {
 	defer cancel()
 	cfg := w.settingsConfig(nil)
 	if err := w.syncing.lock(bounded); err != nil {
-		// The background work may have done it, and now be waiting for a source that is lost.
+		// The background work may have ended IMPORT mode already, and now hold the lock while it waits for a source
+		// that is lost.
 		if importing, unknown := settings.IsImporting(ctx, cfg); unknown == nil && !importing {
 			return nil
 		}

@@ -18,6 +18,13 @@ import (
 	"ottla.dev/ottla/internal/standby/settings"
 )
 
+// This file serves `ottla standby create`, which defines a standby or changes its definition.
+//
+// A mistyped pattern or a missing right would otherwise show only in a failover, as a topic or a group that was never
+// copied. So each request first builds a plan: it checks the source, the filters and the rights, and has the controller
+// validate the changes. It collects the problems, so that the user sees them together, and executes only a plan that
+// has none.
+
 // A creation checks a CreateRequest, and collects its plan and the changes that carry it out.
 type creation struct {
 	*work
@@ -27,12 +34,12 @@ type creation struct {
 
 	// stored is the definition that the request replaces, or zero.
 	stored mirror.Standby
-	// adopted is the part of the change that adopts topics.
+	// adopted is the part of the change that turns this cluster's own topics into mirrors, in a failback (adopt.go).
 	adopted mirror.Change
 	created []mirror.NewTopic
 	// sourceStates has the states that the topics to adopt have in the source.
 	sourceStates standbyop.StatesResponse
-	// problems has those of single topics, by name.
+	// problems has the problems of single topics, by name.
 	problems map[string]string
 }
 
@@ -60,6 +67,8 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 		problems: map[string]string{},
 	}
 	defer local.Close()
+	// Brokers open the store of checkpoints only while the cluster has a standby, so a new standby must not wait for
+	// it.
 	if exists {
 		current, err := s.awaitSession(ctx)
 		if err != nil {
@@ -68,7 +77,9 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 		c.current = current
 		c.store = current.store
 	}
-	if err := c.check(ctx); isClusterTimeout(err) { // it says nothing about the request
+	// An error of the check becomes a problem in the plan. A timeout in this cluster is no fault of the request, so it
+	// is returned for the client to retry.
+	if err := c.check(ctx); isClusterTimeout(err) {
 		return c.plan, err
 	} else if err != nil {
 		c.problemf("%v", err)
@@ -91,13 +102,16 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	return c.plan, withTransientCode(err)
 }
 
-// executeWithoutRegistry ends IMPORT mode while the registry's address is still stored, and keeps the background work
-// from starting that again before the definition has changed.
+// executeWithoutRegistry executes a request that stops copying the source's schema registry. It takes this cluster's
+// registry out of IMPORT mode first, while the registry's address is still stored.
 func (c *creation) executeWithoutRegistry(ctx context.Context) error {
-	// Unlike the end of IMPORT mode, this must not fail, and is needed also if the import has never begun.
+	// New schemas must not get the source's IDs. Unlike the end of IMPORT mode, this step must succeed, and it is
+	// needed even if the import has never begun.
 	if err := c.skipSourceIDs(ctx); err != nil {
 		return err
 	}
+
+	// Hold the lock until the definition has changed, or the background work would start IMPORT mode again.
 	c.interrupt()
 	if err := c.syncing.lock(ctx); err != nil {
 		return err
@@ -114,7 +128,8 @@ func (c *creation) executeWithoutRegistry(ctx context.Context) error {
 	return c.preempt(ctx, c.stored, c.execute)
 }
 
-// definitionOf returns the definition that a request asks for, without the source's ID. stored may be zero.
+// definitionOf returns the definition that a request asks for, without the source's ID. The connection properties that
+// the request omits are taken from stored, which may be zero.
 func definitionOf(req standbyop.CreateRequest, stored mirror.Standby, now time.Time) mirror.Standby {
 	def := req.Standby
 	def.Ended = false
@@ -136,7 +151,8 @@ func (c *creation) problemf(format string, args ...any) {
 	c.plan.Problems = append(c.plan.Problems, fmt.Sprintf(format, args...))
 }
 
-// noteCause takes the error behind a problem. Until the source has responded, a wrong address is the likely cause.
+// noteCause marks the plan as worth retrying if the error behind a problem is transient. It does not before the source
+// has responded once, because a wrong address is then the likely cause.
 func (c *creation) noteCause(err error) {
 	if c.plan.SourceID != "" && isTransient(err) {
 		c.plan.Transient = true
@@ -147,7 +163,8 @@ func (c *creation) warnf(format string, args ...any) {
 	c.plan.Warnings = append(c.plan.Warnings, fmt.Sprintf(format, args...))
 }
 
-// reportTopics moves the problems of single topics to the plan. It skips those topics if they are optional.
+// reportTopics moves the problems of single topics to the plan. If the request marks a topic as optional, its problem
+// is only a warning, and the topic is skipped.
 func (c *creation) reportTopics() {
 	for _, name := range slices.Sorted(maps.Keys(c.problems)) {
 		if !slices.Contains(c.req.Optional, name) {
@@ -163,7 +180,7 @@ func (c *creation) reportTopics() {
 	clear(c.problems)
 }
 
-// check fills in the plan. Its error is a problem after which it cannot go on.
+// check fills in the plan. It returns an error for a problem that prevents the remaining checks.
 func (c *creation) check(ctx context.Context) error {
 	source, err := describeSource(ctx, c.source)
 	if err != nil {
@@ -174,12 +191,15 @@ func (c *creation) check(ctx context.Context) error {
 	if source.id == c.cfg.Node.ClusterID() {
 		return fmt.Errorf("the source has the ID of this cluster, %s; a standby copies another one", source.id)
 	}
+
+	// Any broker may come to lead a mirror, so each must respond and support standbys.
 	all := c.poll(ctx, pollRequest{Replicas: idsOf(c.adoptable())})
 	for _, id := range slices.Sorted(maps.Keys(all.failed)) {
 		c.problemf("%s", brokerProblem(id, all.failed[id]))
 		c.noteCause(all.failed[id])
 	}
-	// A mirror goes on when the filter stops selecting it, so its failback must not depend on that either.
+	// The topics to adopt count as selected. A mirror is still copied when the filter stops selecting it, so its
+	// failback must not depend on the filter either.
 	selected, err := selection(source, c.def.Topics, slices.Collect(maps.Keys(c.req.Adopt))...)
 	if err != nil {
 		return fmt.Errorf("the filter of topics: %w", err)
@@ -209,8 +229,9 @@ func sourceNames(topics []sourceTopic) (names []string) {
 	return names
 }
 
-// noteUnused reports a pattern that selects nothing. A new one is probably a mistake. One that was stored, or that a
-// failback has taken from the other cluster, may only have outlived its topics or groups.
+// noteUnused reports a pattern that selects nothing. A new pattern is probably a mistake, and is a problem. A pattern
+// that was stored, or that a failback has taken from the other cluster, may only have outlived its topics or groups,
+// and gets a warning.
 func (c *creation) noteUnused(pattern string, stored mirror.Filter, what string) {
 	note := c.problemf
 	if len(c.req.Adopt) > 0 || slices.Contains(stored.Include, pattern) {
@@ -236,7 +257,8 @@ func (c *creation) checkFilter(selected []sourceTopic) {
 	}
 }
 
-// checkSkipped explains why promoted topics are not copied. A standby does not start with only those.
+// checkSkipped explains why promoted topics are not copied. That is a problem, instead of a warning, if a standby would
+// start with nothing else to copy.
 func (c *creation) checkSkipped() {
 	var skipped []string
 	for _, t := range c.plan.Topics {
@@ -257,6 +279,8 @@ func (c *creation) checkSkipped() {
 		"--login-only changes the login and nothing else", listed(skipped))
 }
 
+// planTopics decides for each selected topic whether it is created, kept, adopted or skipped, and counts the offsets to
+// copy.
 func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all polled) error {
 	img := c.broker.Image()
 	offsets := listBounds(ctx, c.source, sourceNames(selected))
@@ -279,7 +303,8 @@ func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all p
 		}
 		switch {
 		case problem != "" && ours.isMirror() && ours.Standby == c.name:
-			c.warnf("topic %s: %s", theirs.name, problem) // it does not keep a user from changing the definition
+			// A problem of an existing mirror must not keep the user from changing the definition.
+			c.warnf("topic %s: %s", theirs.name, problem)
 			continue
 		case problem != "":
 			c.problems[theirs.name] = problem
@@ -294,6 +319,9 @@ func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all p
 		}
 		c.plan.Topics = append(c.plan.Topics, planned)
 	}
+
+	// The login may have changed, so check the right Read on the existing topics too. prepareTopics checks it on the
+	// new topics.
 	denied, err := unreadable(ctx, c.source, existing)
 	if err != nil {
 		return err
@@ -350,6 +378,8 @@ func (c *creation) planGroups(ctx context.Context) error {
 	return nil
 }
 
+// planSettings adds to the plan whether a failover will keep transactions whole, and the result of a dry run of copying
+// the settings.
 func (c *creation) planSettings(ctx context.Context) error {
 	reader := checkpoint.NewReader(c.source, c.cfg.Node.Codecs())
 	defer reader.Close()
@@ -374,7 +404,8 @@ func (c *creation) planSettings(ctx context.Context) error {
 	}
 	summary, err := settings.Plan(ctx, cfg)
 	c.plan.Rights = summary.Effects.Rights
-	// A topic that is a mirror already follows the source's deletions, whatever its configs are.
+	// Only a topic that is adopted can lose records by new configs. A topic that is a mirror already follows the
+	// source's deletions, whatever its configs are.
 	isOfMirror := func(l standbyop.Loss) bool { return !adopts[l.Topic] }
 	c.plan.Losses = append(c.plan.Losses, slices.DeleteFunc(summary.Effects.Losses, isOfMirror)...)
 	if len(c.plan.Losses) > 0 && !c.req.AcceptLoss {
@@ -399,6 +430,7 @@ func distinct(lists ...[]string) (joined []string) {
 	return joined
 }
 
+// execute carries out the plan. The caller holds the write lock.
 func (c *creation) execute(ctx context.Context) error {
 	// An old checkpoint would describe the logs that the topics had when they last were mirrors.
 	isOutdated := len(c.adopted.Adopt) > 0 || c.stored.Ended || c.stored.SourceID != c.def.SourceID
@@ -407,6 +439,9 @@ func (c *creation) execute(ctx context.Context) error {
 			return during("deleting the old checkpoint", err)
 		}
 	}
+
+	// Move the group offsets back before the adopted logs are truncated, so that no offset is ever ahead of the
+	// records.
 	groups, err := c.def.Groups.Selector()
 	if err != nil {
 		return err
@@ -424,6 +459,7 @@ func (c *creation) execute(ctx context.Context) error {
 	if len(c.created) == 0 {
 		return nil
 	}
+	// New topics may take several changes. If that is interrupted, the background work creates the rest.
 	err = c.createTopics(ctx, mirror.Change{}, c.created, c.problems)
 	c.reportTopics()
 	return err

@@ -12,7 +12,14 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file undoes a rehearsal, or a failover that has turned out to be a false alarm.
+// This file undoes a failover: a rehearsal, or a real failover that has turned out to be a false alarm.
+//
+// Say a partition was copied up to offset 100, failed over, and then got test records. A discard moves the group
+// offsets back, truncates the log to 100, which is the end stored in the partition's handover, and makes the topic a
+// mirror again. The copy continues from there.
+//
+// A rehearsal suspends compaction and retention, so it can be discarded without the source. After a real failover, a
+// log may no longer be able to return to that offset, and must then be copied again.
 
 // discard is the handler of standbyop.DiscardFailover.
 func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (plan standbyop.DiscardPlan, _ error) {
@@ -20,6 +27,7 @@ func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (pl
 	if err != nil {
 		return plan, err
 	}
+	// The end of a rehearsal must not touch topics that had really failed over before it.
 	hasFailedOver := func(t topic) bool { return t.isPromoted() && t.Failover && t.Rehearsal == def.Rehearsal }
 	topics := where(c.topics(), hasFailedOver)
 	all := c.poll(ctx, pollRequest{Replicas: idsOf(topics)})
@@ -50,6 +58,8 @@ func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (pl
 	return plan, c.preempt(ctx, def, func(ctx context.Context) error { return w.resume(ctx, topics, change) })
 }
 
+// describeWritten counts the offsets that were written to a topic after its failover. The count is nil if a partition's
+// leader has not responded.
 func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {
 	described := standbyop.DiscardedTopic{Name: t.name, Partitions: int32(len(t.partitions))}
 	var written int64
@@ -64,7 +74,8 @@ func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {
 	return described
 }
 
-// handover returns zero for a partition that was added after a failover without a gap.
+// handover returns where the partition's copy has ended. It returns zero for a partition that was added after a
+// failover with --reuse-offsets.
 func (p partition) handover() (h mirror.Handover) {
 	if p.Handover != nil {
 		h = *p.Handover
@@ -72,10 +83,11 @@ func (p partition) handover() (h mirror.Handover) {
 	return h
 }
 
-// rewindsToHandovers returns the orders that leave exactly what was copied before a rehearsal.
+// rewindsToHandovers returns the truncations that leave exactly the records that were copied before a rehearsal.
 func rewindsToHandovers(topics []topic) (rewinds []mirror.PartitionRewind) {
 	for _, t := range topics {
 		for _, p := range t.partitions {
+			// This is the handover's end, unless an unclean election has lost copied records since.
 			copied := p.handover().LostRange().First
 			rewinds = append(rewinds, mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: copied})
 		}
@@ -83,8 +95,8 @@ func rewindsToHandovers(topics []topic) (rewinds []mirror.PartitionRewind) {
 	return rewinds
 }
 
-// rewindsToSource returns the orders for a real failover. Compaction and retention have changed the logs since, so the
-// source must be there to copy from.
+// rewindsToSource returns the truncations that undo a real failover. Compaction and retention have changed the logs
+// since, so the source must be there to copy from.
 func (w *work) rewindsToSource(
 	ctx context.Context, topics []topic, all polled,
 ) (rewinds []mirror.PartitionRewind, _ error) {
@@ -116,18 +128,23 @@ func (w *work) rewindsToSource(
 	return rewinds, nil
 }
 
+// planDiscard returns the truncations for one topic. It plans them as for a failback, in which an ordinary topic also
+// becomes a mirror.
 func planDiscard(t topic, theirs sourceTopic, source bounds, all polled) ([]mirror.PartitionRewind, error) {
 	if theirs.isDeleted() {
 		return nil, invalidf("the source has deleted it")
 	}
+	// The source had no topic IDs, so skip planAdoption's comparison of the IDs.
 	if t.OwnID {
 		theirs.id = t.id
 	}
 	var agreed []model.Offset
 	for _, p := range t.partitions {
-		// The failover has ended the transactions that were open, and compaction may have relied on their outcome.
+		// Go back to the last stable offset. The failover has ended the transactions that were open, perhaps
+		// differently from the source, and compaction may have relied on that outcome.
 		agreed = append(agreed, min(p.handover().Stable, p.handover().LostRange().First))
 	}
+	// A shorter retention from --topic-config may have deleted older records since the failover.
 	if len(t.OwnConfigs) > 0 {
 		agreed = withHistory(t, agreed, source, all)
 	}
@@ -136,8 +153,9 @@ func planDiscard(t topic, theirs sourceTopic, source bounds, all polled) ([]mirr
 
 func anyGroup(string) bool { return true }
 
-// localMembers returns what to wait for while consumers read some topics here. Such a consumer would commit its position
-// beyond the gap again, and its group would skip records after the next failover.
+// localMembers returns the reasons to wait while consumers read the topics in this cluster. Such a consumer would
+// commit its position again, which is far beyond the source's offsets, and its group would skip records after the next
+// failover.
 func (w *work) localMembers(ctx context.Context, topics []topic) (waiting []string) {
 	groups, err := checkpoint.UsersInTime(ctx, w.local, forCheckpoint(topics), anyGroup)
 	if err == nil {
@@ -152,7 +170,7 @@ func (w *work) localMembers(ctx context.Context, topics []topic) (waiting []stri
 	return nil
 }
 
-// resume moves the offsets of groups back, and then makes topics mirrors again. The caller has the turn.
+// resume moves the offsets of groups back, and then makes the topics mirrors again. The caller holds the write lock.
 func (w *work) resume(ctx context.Context, topics []topic, change mirror.Change) error {
 	if err := w.lowerOffsets(ctx, topics, anyGroup, change); err != nil {
 		return err
@@ -161,12 +179,14 @@ func (w *work) resume(ctx context.Context, topics []topic, change mirror.Change)
 		return err
 	}
 	if last := w.store.Last(w.name); last != nil {
-		// A copied group must also lose the offsets that it has committed in partitions where the source has none.
+		// A copied group must also lose the offsets that it has committed here in partitions where the source has none.
+		// After Claim, the next checkpoint deletes them.
 		isCopied := func(group string) bool { return len(last.Groups[group].Offsets) > 0 }
 		if _, err := w.current.applier(w.name).Claim(ctx, forCheckpoint(topics), isCopied); err != nil {
 			return during("claiming the offsets of groups", err)
 		}
 	}
+	// After a rehearsal the logs still have the checkpoint's records, and a real failover may need it at once.
 	if !w.def.Rehearsal {
 		if err := w.discardCheckpoint(ctx); err != nil {
 			return during("deleting the old checkpoint", err)
@@ -179,12 +199,13 @@ func (w *work) resume(ctx context.Context, topics []topic, change mirror.Change)
 	return w.changeLast(ctx, change)
 }
 
-// lowerOffsets keeps the offsets of groups from being ahead of what a change leaves of some topics' records.
+// lowerOffsets moves back each group offset that is beyond the end to which a change truncates its partition.
 func (w *work) lowerOffsets(ctx context.Context, topics []topic, groups func(string) bool, change mirror.Change) error {
 	if len(topics) == 0 {
 		return nil
 	}
-	// The group coordinator accepts the offsets of the usual client only for mirrors.
+	// The topics are not mirrors yet, and the group coordinator accepts commits with the client ID of w.local only for
+	// mirrors. So use an ordinary client.
 	local, err := kgo.NewClient(w.localOptions()...)
 	if err != nil {
 		return err

@@ -10,21 +10,27 @@ import (
 	"ottla.dev/ottla/internal/standby/settings"
 )
 
-// A mirror has no retention of its own, so `--topic-config retention.ms=...` deletes nothing until the promotion, which
-// may be months later. This file adds such losses to the plan of a promotion, with the rights that change.
+// This file adds two effects to the plan of a promotion: records that this cluster will delete sooner than the source,
+// and rights that clients gain or lose here.
+//
+// Say the source keeps a week, and the standby was created with `--topic-config retention.ms=3600000`. A mirror applies
+// no retention of its own, so nothing happens until the promotion, perhaps months later, which would delete all but the
+// last hour. Such a promotion is rejected unless the user accepts the loss.
 
-// previewEffects is for the first plan of a switch-over, which decides whether the source's writes are stopped at all.
+// previewEffects computes the effects from the source's current settings. It is for the first plan of a switch-over, by
+// which the command decides whether to stop the source's writes at all.
 func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromotePlan) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var err error
 	plan.Effects, err = settings.CurrentEffects(ctx, p.settingsConfig(where(p.topics(), topic.isMirror)), p.promoted())
-	if err != nil { // checkEffects still precedes the execution
+	if err != nil { // only a warning, because checkEffects still precedes the execution
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the plan may lack changes of rights or retention: %v", err))
 	}
 }
 
-// checkEffects adds the effects as of the last copy of the settings, and rejects an execution that must not have them.
+// checkEffects adds the effects as of the last copy of the settings, so it works without the source. It rejects an
+// execution with losses that the request has not accepted.
 func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePlan) (err error) {
 	if plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promoted()); err != nil {
 		return err
@@ -39,6 +45,7 @@ func (p *promotion) promoted() settings.Promoted {
 	return settings.Promoted{Topics: namesOf(p.mirrors()), Configs: p.effectiveConfigs, ACLs: p.localACLs()}
 }
 
+// effectiveConfigs returns a topic's configs in this cluster, including the defaults. It does no I/O.
 func (s *Service) effectiveConfigs(topic string) map[string]string {
 	overrides := s.broker.Image().Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
 	configs := map[string]string{}
@@ -57,7 +64,7 @@ func (s *Service) localACLs() (all []acl.Binding) {
 	return all
 }
 
-// authorizer returns nil if the broker has none.
+// authorizer returns the config of the broker's authorizer, or nil if it has none.
 func (s *Service) authorizer() *acl.Config {
 	a, found := s.cfg.Node.CurrentSettings().Authorizer()
 	if !found {

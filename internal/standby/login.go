@@ -11,7 +11,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// login is the handler of standbyop.Login.
+// login is the handler of standbyop.Login, which replaces only the properties with which a standby connects to its
+// source.
+//
+// Say the password is rotated after all topics have been promoted. The standby still needs to log in, to detect late
+// writes to the source, but a full Create would try to start it again. login leaves the rest of the definition as it
+// is. It stores the new properties only after it has tried them, so a typo cannot break a working standby.
 func (s *Service) login(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
 	plan := standbyop.CreatePlan{Exists: true, Topics: []standbyop.PlannedTopic{}, Groups: []string{}}
 	c, stored, err := s.find(req.Standby.Name)
@@ -35,7 +40,8 @@ func (s *Service) login(ctx context.Context, req standbyop.CreateRequest) (stand
 	})
 }
 
-// loginProblems returns why a client of the source cannot copy the mirrors among some topics, or watch the others.
+// loginProblems returns the reasons why a client is not fit for the standby. It must reach the same cluster, and needs
+// Read on the topics that are copied, but only Describe on the promoted topics.
 func loginProblems(ctx context.Context, source *kgo.Client, def mirror.Standby, topics []topic) (problems []string) {
 	described, err := describeSourceOf(ctx, source, def, topics)
 	if err != nil {
@@ -51,7 +57,7 @@ func loginProblems(ctx context.Context, source *kgo.Client, def mirror.Standby, 
 	}
 	for _, t := range topics {
 		switch {
-		case t.isOrphan(): // its ACLs may be gone too
+		case t.isOrphan(): // the source has deleted it, perhaps with its ACLs
 		case denied[t.name] != nil:
 			problems = append(problems, fmt.Sprintf("topic %s: %s", t.name, readDenied))
 		case errclass.Denied(described.topics[t.name].err):

@@ -13,13 +13,20 @@ import (
 // lostTimeout is short, because the caller's other partitions wait for the response too.
 const lostTimeout = 2 * time.Second
 
-// serveLost is the handler of standbyop.Lost.
+// serveLost is the handler of standbyop.Lost. It returns the copied offsets that partitions have lost since this
+// cluster promoted them.
+//
+// Say this cluster had copied up to offset 100, and an unclean election after the promotion lost offsets 90 to 99. The
+// new leader fills them with empty batches, which look like the work of compaction. The former source, which copies
+// from this cluster after a failback, may have the only copy of these records. It calls this operation to distinguish
+// the loss from compaction (copier/lost.go).
 func (s *Service) serveLost(
 	ctx context.Context, caller operation.Caller, req standbyop.LostRequest,
 ) (resp standbyop.LostResponse, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, lostTimeout)
 	defer cancel()
-	// A leader serves as soon as the controller has its loss, which can be before its own image has.
+	// A leader starts to serve as soon as the controller has stored its loss, which can be before this broker's
+	// metadata has it.
 	if err := s.awaitMetadata(ctx); err != nil {
 		return resp, err
 	}
@@ -27,6 +34,7 @@ func (s *Service) serveLost(
 	resp.Ranges = make([]mirror.Range, len(req.Partitions))
 	for i, id := range req.Partitions {
 		t, found := img.TopicByID(id.ID)
+		// An unknown topic and a forbidden topic both get an empty range.
 		if !found || !caller.May(acl.Read, acl.Topic, t.Name) {
 			continue
 		}

@@ -16,21 +16,29 @@ import (
 	"ottla.dev/ottla/internal/storage/producer"
 )
 
+// This file has both ends of the request with which the coordinator of standbys learns the state of the logs on all
+// brokers. Before it saves a checkpoint that ends at offset 100, for example, it must know that the partition's leader
+// has copied and committed that far. Before a failover, it must know that every replica can still be truncated to 100.
+//
+// A poll never fails as a whole, because a failover must go on when a broker is down. The result lists the brokers that
+// have failed, and its accessors ignore the responses of former leaders.
+
 const (
-	// pollOperation is how the coordinator learns the state of the partitions on a broker. It does no I/O.
+	// pollOperation is the name of the request. Its handler reads only memory.
 	pollOperation = "standby.poll"
 	// pollTimeout is how long the coordinator waits for a broker, which may have died without being fenced yet.
 	pollTimeout = 2 * time.Second
 )
 
 type pollRequest struct {
-	// Standby, if it is set, asks for the reports of its copy.
+	// Standby, if it is set, asks for the copier's reports on that standby's partitions.
 	Standby string `json:"standby,omitempty"`
-	// Replicas asks for the replicas of topics.
+	// Replicas asks for the state of the replicas of these topics.
 	Replicas []model.UUID `json:"replicas,omitempty"`
-	// OnlyLeaders leaves out the other replicas, and so the floors.
+	// OnlyLeaders leaves out the followers, so the floors in the result are incomplete.
 	OnlyLeaders bool `json:"only_leaders,omitempty"`
-	// Holds, unless it is nil, has the rewind limits that the next checkpoint needs, and replaces the earlier ones.
+	// Holds, unless it is nil, has the offsets at which compaction and uploads must stop for the next checkpoint
+	// (limits.go). It replaces the Holds of earlier polls.
 	Holds []hold `json:"holds"`
 	// Known has the digests of the reports that the response may omit (reports.go).
 	Known []uint64 `json:"known,omitempty"`
@@ -46,16 +54,17 @@ type hold struct {
 type pollResponse struct {
 	Reports  []copier.Report `json:"reports,omitempty"`
 	Replicas []replica       `json:"replicas,omitempty"`
-	// Digests covers all reports, also the omitted ones.
+	// Digests covers all reports, including the omitted reports.
 	Digests map[bucket]uint64 `json:"digests,omitempty"`
 
 	omitted [][]copier.Report // filled in by the coordinator
 }
 
-// replica describes an open log. Only a leader has more than the ID and the floor.
+// replica describes an open log. A follower sets only ID and Floor.
 type replica struct {
 	ID model.TopicIDPartition `json:"id"`
-	// Floor is the lowest offset to which the log can be rewound.
+	// Floor is the lowest offset to which the log can be truncated. Compaction or retention has already passed the
+	// offsets below it.
 	Floor model.Offset `json:"floor"`
 
 	Leads bool        `json:"leads,omitempty"`
@@ -77,7 +86,8 @@ type replica struct {
 
 func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollRequest) (resp pollResponse, _ error) {
 	if current := s.session.Load(); current != nil && req.Standby != "" {
-		// The limits are in force before the floors are read.
+		// Set the limits before the floors are read. Otherwise compaction could raise a floor just after it was
+		// reported.
 		if req.Holds != nil && current.setHolds(req.Standby, req.Holds) {
 			s.setLimits(current)
 		}
@@ -125,17 +135,18 @@ func describeReplica(p *broker.Partition) replica {
 		return info.TxnStart != model.NoOffset || info.CoordinatorEpoch >= 0
 	})
 	r.MayCompact = p.Topic.Settings().Compact || p.Topic.Mirror().OwnPolicy
-	// In ascending order, because all of them may grow meanwhile.
+	// Read the offsets in ascending order. All may grow meanwhile, and this keeps Start <= Stable <= High <= End.
 	r.Start = p.StartOffset()
 	r.Stable = p.Stable()
 	r.High = p.High()
 	r.End = p.Log().EndOffset()
 	r.LacksReplicas = len(role.ISR) < min(int(p.Topic.Settings().MinInsync), len(role.Replicas))
+	// The values count only if the epoch has not changed while they were read.
 	r.Leads = p.Role().Epoch == role.Epoch
 	return r
 }
 
-// polled is what the brokers have responded to a poll.
+// polled has the merged responses of all brokers to a poll.
 type polled struct {
 	reports map[model.TopicIDPartition]copier.Report
 	leaders map[model.TopicIDPartition]replica
@@ -171,7 +182,7 @@ func (s *Service) poll(ctx context.Context, req pollRequest) polled {
 	return all
 }
 
-// merge joins responses. Of two brokers that lead a partition, the one with the later epoch counts.
+// merge joins responses. If two brokers claim to lead a partition, the later leader epoch wins.
 func merge(responses ...pollResponse) polled {
 	var lists [][]copier.Report
 	for _, resp := range responses {
@@ -210,7 +221,8 @@ func latestReports(lists [][]copier.Report) map[model.TopicIDPartition]copier.Re
 	return latest
 }
 
-// report returns the report of a partition's current leader. An earlier one may describe a log that has been rewound.
+// report returns the report of a partition's current leader. A report from an earlier epoch may describe a log that has
+// been truncated since.
 func (all polled) report(p partition) (_ copier.Report, found bool) {
 	r, found := all.reports[p.id]
 	return r, found && r.LeaderEpoch == p.epoch

@@ -8,20 +8,26 @@ import (
 	"ottla.dev/ottla/internal/standby/copier"
 )
 
-// A poll transfers only the reports that have changed. A broker divides its reports into buckets, and leaves out those
-// whose digests the coordinator has named. It remembers nothing for that, so polls may overlap or get lost.
+// This file keeps the coordinator's polls small. The coordinator asks every broker for the progress of its mirror
+// partitions at least once for each checkpoint. With 10,000 mostly idle partitions, each poll would transfer megabytes
+// of unchanged JSON.
+//
+// So a broker divides its reports into up to 256 buckets, and returns a digest of each. The next poll lists the digests
+// that the coordinator has, and the broker omits these buckets. The broker remembers nothing between polls, so polls
+// may overlap or get lost.
 
 // A bucket has the reports of the topics whose IDs end in the same byte.
 type bucket = byte
 
 func bucketOf(r *copier.Report) bucket { return r.ID.ID[len(r.ID.ID)-1] }
 
-// knownReports has the buckets of a poll, by digest. It is not modified.
+// knownReports has the coordinator's copy of the buckets of a poll, by digest. It is not modified.
 type knownReports map[uint64][]copier.Report
 
 func (k knownReports) digests() []uint64 { return slices.Collect(maps.Keys(k)) }
 
-// omitKnown adds the digests to a response, and removes the reports that have known ones.
+// omitKnown adds the digests of all buckets to a response, and removes the reports of the buckets whose digests are
+// known.
 func (resp *pollResponse) omitKnown(seed maphash.Seed, known []uint64) {
 	resp.Digests = map[bucket]uint64{}
 	for i := range resp.Reports {
@@ -35,7 +41,8 @@ func (resp *pollResponse) omitKnown(seed maphash.Seed, known []uint64) {
 	resp.Reports = slices.DeleteFunc(resp.Reports, func(r copier.Report) bool { return omitted[bucketOf(&r)] })
 }
 
-// restore undoes omitKnown in the responses to a request with k's digests, and returns what is known afterwards.
+// restore adds the omitted reports to the responses to a request with k's digests. It returns the buckets for the next
+// poll.
 func (k knownReports) restore(responses []pollResponse) knownReports {
 	next := knownReports{}
 	for i := range responses {

@@ -22,19 +22,25 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file registers the operations behind the `ottla standby` commands, and routes them. A command may reach any
+// broker, but only one broker, the coordinator, may change a standby. So handle forwards each request to that broker,
+// which applies all committed metadata before it serves the request. Otherwise it could plan with a standby that an
+// earlier request has already changed. The file also has the handlers of Verify and Delete.
+
 const (
 	// operationTimeout bounds an operation at the coordinator, and forwardTimeout at the broker that has accepted it.
 	operationTimeout = 24 * time.Second
 	forwardTimeout   = operationTimeout + time.Second
 	// describeTimeout replaces operationTimeout for a status, whose client waits only for its own timeout.
 	describeTimeout = 10 * time.Second
-	// An operation that reads the source starts again if a busy broker has used more than busyTime of its time, or it
-	// would blame the source for the timeout.
+	// busyTime is how much of its time an operation that reads the source may spend waiting for a busy broker's
+	// metadata.
 	busyTime = 5 * time.Second
 )
 
 func (s *Service) handleOperations() {
 	table := s.cfg.Node.Operations()
+	// These operations concern the broker that receives them, and are not forwarded.
 	operation.Handle(table, pollOperation, acl.ClusterAction, s.servePoll)
 	operation.Handle(table, standbyop.Verify, acl.Describe, s.verify)
 	operation.Handle(table, standbyop.Lost, operation.CheckedByHandler, s.serveLost)
@@ -52,7 +58,7 @@ func (s *Service) handleOperations() {
 	handle(s, standbyop.Delete, acl.Alter, s.delete)
 }
 
-// handle adds an operation that the coordinator serves.
+// handle registers an operation that any broker accepts, and forwards to the coordinator.
 func handle[Request, Response any](
 	s *Service, name string, right acl.Operation, serve func(context.Context, Request) (Response, error),
 ) {
@@ -72,10 +78,15 @@ func handle[Request, Response any](
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		defer context.AfterFunc(s.ctx, cancel)()
+
+		// Count the partitions that this broker changes meanwhile. That distinguishes a busy broker from a stuck broker
+		// (timeout.go).
 		before := s.broker.PartitionChanges()
 		began := time.Now()
 		err = s.catchUp(ctx)
 		wasBusy := time.Since(began) > busyTime && s.broker.PartitionChanges() > before
+		// With little time left, the operation would blame the source for its timeout. Have the client start again
+		// instead.
 		if err == nil && wasBusy && readsSource {
 			err = clusterTimeoutError("the metadata")
 		}
@@ -97,15 +108,17 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// isTransient reports whether an error is that of a leader which moves, or of a broker which has yet to be fenced.
+// isTransient reports whether an error is likely to end by itself, as when a leader moves, or a dead broker has yet to
+// be fenced.
 func isTransient(err error) bool {
 	return errclass.Retriable(err) || errclass.Disconnected(err) || errclass.BrokerDown(err) ||
 		errclass.Unlisted(err) || errclass.Is(err, broker.ErrPeer, errNoResponse, context.DeadlineExceeded)
 }
 
-// withTransientCode makes the client try again after an error that may pass. It is for a source that has just responded.
+// withTransientCode gives a transient error a retriable error code, so that the client tries again. Use it only after
+// the source has responded: before that, a wrong address causes the same errors.
 func withTransientCode(err error) error {
-	isTimeout := isClusterTimeout(err) || errors.Is(err, context.DeadlineExceeded) // forClient describes those
+	isTimeout := isClusterTimeout(err) || errors.Is(err, context.DeadlineExceeded) // forClient handles timeouts
 	if isTransient(err) && !errclass.HasCode(err) && !isTimeout {
 		return operation.Errorf(kerr.NetworkException, "%v", err)
 	}
@@ -137,7 +150,7 @@ func (s *Service) find(name string) (*coordinator, mirror.Standby, error) {
 	return s.coordinatorOf(name), def, nil
 }
 
-// peer returns the way to the coordinator.
+// peer returns the connection on which a request is forwarded to the coordinator.
 func (s *Service) peer(id model.NodeID) kmsg.Requestor {
 	if id == s.broker.NodeID() {
 		return s.broker.Peer(id)
@@ -145,8 +158,8 @@ func (s *Service) peer(id model.NodeID) kmsg.Requestor {
 	return ownConnection{s: s, broker: id}
 }
 
-// ownConnection sends each request on a new connection. On the one that the brokers share, an operation that waits for
-// the source would delay all later ones, among them a failover.
+// ownConnection sends each request on a new connection. On the connection that the brokers share, an operation that
+// waits for the source would delay all later operations, including a failover.
 type ownConnection struct {
 	s      *Service
 	broker model.NodeID
@@ -162,7 +175,8 @@ func (c ownConnection) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 	ctx, cancel := context.WithCancel(ctx)
 	defer startTask(ctx, func(ctx context.Context) {
 		defer cancel()
-		// A broker that has lost its power closes no connection.
+		// Cancel the request when another broker becomes the coordinator. A broker that has lost power closes no
+		// connection, so the request would wait for its whole timeout.
 		for ctx.Err() == nil && forward.Coordinator(c.s.broker.Image()) == c.broker {
 			_ = retry.Sleep(ctx, superviseInterval) // the loop checks ctx
 		}
@@ -174,6 +188,7 @@ func (c ownConnection) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 	return resp, nil
 }
 
+// verify is the handler of standbyop.Verify. It runs on the partition's leader.
 func (s *Service) verify(
 	ctx context.Context, caller operation.Caller, req standbyop.VerifyRequest,
 ) (none standbyop.Verification, _ error) {
@@ -217,6 +232,8 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 		return plan, err
 	}
 	defer w.close()
+
+	// End the schema registry's IMPORT mode while its address is still stored. A failure does not prevent the deletion.
 	c.interrupt()
 	if err := w.finishSchemas(ctx); err != nil {
 		c.log.Warn("the schema registry of a deleted standby stays in IMPORT mode", "error", err)
@@ -226,12 +243,13 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 		if req.DeleteTopics {
 			change.Drop = idsOf(where(c.topics(), topic.isMirror))
 		}
+		// Validate first, so that a rejected deletion does not cost the standby its checkpoint.
 		validation := change
 		validation.ValidateOnly = true
 		if err := c.change(ctx, validation); err != nil {
 			return err
 		}
-		// The checkpoint goes first, so that a later standby with this name never finds it.
+		// Delete the checkpoint before the definition, so that a later standby with this name never finds it.
 		if err := w.store.Delete(ctx, c.name); err != nil {
 			return during("deleting the checkpoint", err)
 		}

@@ -29,7 +29,12 @@ const (
 	lastPoll  = time.Second
 )
 
-// A session is what every broker runs while the cluster has a standby.
+// A session has the parts that every broker runs while the cluster has a standby: the store that follows the
+// checkpoints, the copier for the mirror partitions that the broker leads, and a client of its own cluster.
+//
+// Most clusters have no standby, and should have neither these goroutines nor the topic __ottla_standby. So the Service
+// opens a session when the first standby appears in the metadata, and closes it when the last is deleted. Operations
+// wait for it with awaitSession.
 type session struct {
 	store   *checkpoint.Store
 	copier  *copier.Copier
@@ -40,7 +45,7 @@ type session struct {
 	mu sync.Mutex
 	// holds has the latest pollRequest.Holds of each standby.
 	holds map[string]map[model.TopicIDPartition]model.Offset
-	// appliers has one for each standby whose offsets this broker has committed since it became the coordinator.
+	// appliers has an applier for each standby whose offsets this broker has committed since it became the coordinator.
 	appliers map[string]*checkpoint.Applier
 }
 
@@ -52,6 +57,7 @@ func (s *Service) runSession(ctx context.Context) {
 		return
 	}
 	defer local.Close()
+	// Read the checkpoints before the copier starts, because it validates each log against the last checkpoint.
 	store := s.openStore(ctx)
 	if store == nil {
 		return
@@ -64,6 +70,7 @@ func (s *Service) runSession(ctx context.Context) {
 		holds:    map[string]map[model.TopicIDPartition]model.Offset{},
 		appliers: map[string]*checkpoint.Applier{},
 	}
+	// The copier's metrics are removed with the session, so that a later session can register them again.
 	defer s.cfg.Node.Metrics().RemovePart(metricsPart)
 	current.copier = copier.New(copier.Config{
 		Broker:  s.broker,
@@ -133,6 +140,7 @@ func (s *session) forgetApplier(standby string) {
 	delete(s.appliers, standby)
 }
 
+// saved implements copier.Config.Saved.
 func (s *session) saved(standby string, id model.TopicIDPartition) (copier.Saved, bool) {
 	last := s.store.Last(standby)
 	p, found := entryOf(last, id)
@@ -142,7 +150,8 @@ func (s *session) saved(standby string, id model.TopicIDPartition) (copier.Saved
 	return copier.Saved{Time: last.TimeOf(id.ID), End: p.End, Position: p.Position, NextEpoch: p.NextEpoch}, true
 }
 
-// entryOf returns a partition of a checkpoint, which may be nil.
+// entryOf returns a partition's entry in a checkpoint. cp may be nil. Callers look up partition 0 to learn whether a
+// checkpoint has a topic.
 func entryOf(cp *checkpoint.Checkpoint, id model.TopicIDPartition) (_ checkpoint.Partition, found bool) {
 	if cp == nil {
 		return checkpoint.Partition{}, false
@@ -156,19 +165,22 @@ func (s *Service) localOptions() []kgo.Opt {
 	return slices.Concat(s.cfg.Local, []kgo.Opt{kgo.ClientID(clientID), kgo.MetadataMinAge(metadataMinAge)})
 }
 
+// connectLocally returns a client of this cluster whose client ID names this broker. By that ID, group coordinators
+// reject its offset commits once another broker coordinates standbys.
 func (s *Service) connectLocally() (*kgo.Client, error) {
 	writer := kgo.ClientID(mirror.WriterID(s.broker.NodeID()))
 	return kgo.NewClient(append(s.localOptions(), writer, client.RefreshOnFailure())...)
 }
 
-// problemLog logs the failures of repeated work, unless they are the same as before.
+// A problemLog logs the failures of repeated work. It skips an error that equals the previous error, so that a long
+// outage is logged once.
 type problemLog struct {
 	log     *slog.Logger
 	message string
 	last    string
 }
 
-// note takes the result of an attempt. It ignores one that ctx has ended.
+// note takes the result of an attempt. It ignores an attempt that was canceled.
 func (l *problemLog) note(ctx context.Context, err error) {
 	text := textOf(err)
 	if ctx.Err() != nil || text == l.last {

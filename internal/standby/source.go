@@ -23,6 +23,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file connects to a standby's source, the cluster that it copies, and has the coordinator's queries of the
+// source's topics, rights and offsets.
+//
+// A standby exists for the day when the source's region is lost, and a lost region drops packets instead of refusing
+// connections. So every dial and every query here has its own timeout, and connectUntil closes a client to end the
+// requests that still wait.
+
 const (
 	clientID       = "ottla-standby"
 	serversKey     = "bootstrap.servers"
@@ -38,7 +45,8 @@ var errNoResponse = errors.New("no response")
 // errOtherCluster means that the address of a source leads to another cluster than before.
 var errOtherCluster = errors.New("another cluster responds at the source's address")
 
-// connect returns a client of a standby's source. Its errors do not contain the values of properties.
+// connect returns a client of a standby's source. Its errors do not contain the values of properties, which may be
+// passwords.
 func (s *Service) connect(def mirror.Standby, more ...kgo.Opt) (*kgo.Client, error) {
 	servers := s.serversOf(def)
 	if len(servers) == 0 {
@@ -65,8 +73,9 @@ func (s *Service) connect(def mirror.Standby, more ...kgo.Opt) (*kgo.Client, err
 	return kgo.NewClient(slices.Concat(opts, own, more)...)
 }
 
-// connectUntil returns a client of a source that is closed when ctx ends, or by the returned function. The end of its
-// own context does not end a request that waits behind another one's connection attempt.
+// connectUntil returns a client of a source that is closed when ctx ends, or by the returned function. Canceling a
+// request's context is not enough: it does not end a request that is queued behind another request's connection
+// attempt.
 func (s *Service) connectUntil(ctx context.Context, def mirror.Standby) (_ *kgo.Client, closeNow func(), _ error) {
 	source, err := s.connect(def)
 	if err != nil {
@@ -80,7 +89,7 @@ func (s *Service) connectUntil(ctx context.Context, def mirror.Standby) (_ *kgo.
 	}, nil
 }
 
-// bounded ends the attempts of a dialer after dialTimeout, and when the service is closed. A lost region drops packets.
+// bounded returns a dialer whose attempts end after dialTimeout, and when the service is closed.
 func (s *Service) bounded(dial client.Dial) client.Dial {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -110,7 +119,7 @@ func (s *Service) dialer(props map[string]string) (client.Dial, error) {
 		if err != nil {
 			return nil, err
 		}
-		host, _, _ := net.SplitHostPort(addr) // it has been dialed
+		host, _, _ := net.SplitHostPort(addr) // the dial has succeeded, so the address is valid
 		return tls.Client(conn, store.Client(host)), nil
 	}, nil
 }
@@ -130,7 +139,8 @@ type sourceMetadata struct {
 	brokers map[int32]string // see brokersIn
 }
 
-// describeSource returns the named topics, or all that the client may describe.
+// describeSource returns the source's metadata for the named topics. Without names, it returns all topics that the
+// client may describe.
 func describeSource(ctx context.Context, source *kgo.Client, names ...string) (sourceMetadata, error) {
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
@@ -146,6 +156,7 @@ func describeSource(ctx context.Context, source *kgo.Client, names ...string) (s
 	if err != nil {
 		return sourceMetadata{}, fmt.Errorf("cannot reach the source: %w", err)
 	}
+	// Without a cluster ID, another cluster at the same address could not be detected.
 	if resp.ClusterID == nil || *resp.ClusterID == "" {
 		return sourceMetadata{}, errors.New("the source does not report a cluster ID")
 	}
@@ -171,8 +182,8 @@ func describeSource(ctx context.Context, source *kgo.Client, names ...string) (s
 	return described, nil
 }
 
-// describeSourceOf returns the metadata of a standby's source, which must be the cluster that it was. It has each of the
-// expected topics, if only with an error.
+// describeSourceOf returns the metadata of a standby's source, and fails if another cluster responds. The result has an
+// entry for each expected topic, with an error if the source does not describe it.
 func describeSourceOf(
 	ctx context.Context, source *kgo.Client, def mirror.Standby, expected []topic,
 ) (sourceMetadata, error) {
@@ -187,7 +198,8 @@ func describeSourceOf(
 	if len(absent) == 0 {
 		return all, nil
 	}
-	// Only a request by name tells a deleted topic from one that the client may no longer describe.
+	// A listing omits both a deleted topic and a topic that the client may no longer describe. Only a request by name
+	// distinguishes them.
 	named, err := describeSource(ctx, source, namesOf(absent)...)
 	for _, t := range absent {
 		all.topics[t.name] = named.topics[t.name]
@@ -198,7 +210,8 @@ func describeSourceOf(
 // isDeleted reports whether the source has responded that it does not have the topic.
 func (t sourceTopic) isDeleted() bool { return errors.Is(t.err, kerr.UnknownTopicOrPartition) }
 
-// replaces reports whether the source's topic is another one than that from which a topic was copied.
+// replaces reports whether the source's topic is not the topic from which a mirror was copied. It then has another ID,
+// or fewer partitions, which a topic cannot lose.
 func (t sourceTopic) replaces(copied topic) bool {
 	otherID := !copied.OwnID && t.id != model.ZeroUUID && t.id != copied.id
 	return t.err == nil && (otherID || len(t.leaders) < copied.numCopied())
@@ -208,8 +221,8 @@ func (t sourceTopic) isOffline() bool {
 	return slices.ContainsFunc(t.leaders, func(l fetch.Leader) bool { return l.ID == fetch.NoLeader })
 }
 
-// unreadable fetches each topic once, and returns the errors of those that the client may not read. No other request
-// shows that right reliably.
+// unreadable fetches from each topic once, and returns the errors of the topics that the client may not read. No other
+// request shows that right reliably.
 func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (map[string]error, error) {
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
@@ -220,7 +233,7 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 			continue // the copy reports what it finds once there is a leader
 		}
 		leader := t.leaders[index]
-		// The right is checked before the offset, and this one costs the source no read.
+		// A broker checks the right before the offset, so an offset far beyond the end costs the source no read.
 		cursor := fetch.NewCursor(t.name, t.id, int32(index), fetch.At(fetch.NoEnd-1))
 		byLeader[leader.ID] = append(byLeader[leader.ID], fetch.Request{Cursor: cursor, LeaderEpoch: leader.Epoch})
 	}
@@ -255,7 +268,7 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 // bounds has the log start offsets and the high watermarks of a source's partitions.
 type bounds struct{ starts, ends kadm.ListedOffsets }
 
-// of returns an error if the source has not reported a partition.
+// of returns the offsets of a partition, or an error if the source has not reported them.
 func (b bounds) of(topic string, index int32) (mirror.Range, error) {
 	start, err := listedOffset(b.starts, topic, index)
 	if err != nil {
@@ -276,7 +289,8 @@ func listedOffset(all kadm.ListedOffsets, topic string, index int32) (model.Offs
 	return model.Offset(found.Offset), nil
 }
 
-// listBounds leaves out the partitions for which it fails.
+// listBounds lists the offsets of the topics' partitions. It returns no error: bounds.of reports a failure for each
+// partition that it affects.
 func listBounds(ctx context.Context, source *kgo.Client, topics []string) (b bounds) {
 	if len(topics) == 0 {
 		return b // kadm would list all topics

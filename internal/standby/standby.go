@@ -1,11 +1,25 @@
-// Package standby runs the standbys (package mirror) of a cluster, and serves their operations (package standbyop).
+// Package standby keeps a cluster ready to take over from another cluster, its source. A standby copies the source's
+// topics into read-only mirror topics with the same offsets, together with group offsets and settings. Package mirror
+// defines the stored state, and package standbyop the operations that this package serves.
 //
-// Every broker has a Service. While the cluster has a standby, it copies the mirror partitions that the broker leads
-// (package copier), follows the stored checkpoints (package checkpoint), and keeps its replicas able to return to them.
+// The files of this package share these terms:
 //
-// One broker is also the coordinator (package forward). For each standby it finds the source's topics, copies the
-// settings, takes the checkpoints and carries out the operations. All that it has in memory can be found again, so any
-// broker can take over at any time. docs/internals/standby.md explains the design.
+//   - A checkpoint is a state of the source of which the standby has all records: the ends of the partitions, and group
+//     offsets that are not ahead of them. It is an instant if all of it is from one moment, so that every transaction
+//     is whole. Only an Ottla source provides instants.
+//   - A promotion makes mirror topics writable. A switch-over is a planned promotion that waits for the source, and
+//     loses nothing. A failover does without the source, and uses the last checkpoint.
+//   - A handover records where the copy of a promoted partition has ended.
+//   - A failback makes the former source the standby. It adopts its own topics, which means that they become mirrors
+//     and keep the records that both clusters share.
+//
+// Every broker has a [Service]. While the cluster has a standby, the service copies the mirror partitions that the
+// broker leads (package copier), follows the stored checkpoints (package checkpoint), and keeps the broker's replicas
+// able to return to them.
+//
+// One broker is also the coordinator (package forward chooses it). For each standby, it finds the source's topics,
+// copies the settings, takes the checkpoints and carries out the operations. It can rebuild everything that it has in
+// memory, so any broker can take over at any time. docs/internals/standby.md explains the design.
 package standby
 
 import (
@@ -63,7 +77,7 @@ type Service struct {
 	// sessionError is why the last attempt to open a session has failed, or nil.
 	sessionError atomic.Pointer[error]
 
-	digestSeed maphash.Seed
+	digestSeed maphash.Seed // for the digests of reports; see reports.go
 	// changes counts the changes of the metadata.
 	changes atomic.Uint64
 	// readOnly is the result of the last search for read-only topics, or nil.
@@ -90,6 +104,7 @@ func Start(cfg Config) *Service {
 
 // Close stops the service and waits for its work. Call it before the node is closed.
 func (s *Service) Close() {
+	// Cancel under the lock, so that no work is added to running once the wait has begun.
 	s.mu.Lock()
 	s.cancel()
 	s.mu.Unlock()
@@ -107,6 +122,7 @@ func (s *Service) begin() bool {
 	return true
 }
 
+// metadataChanged wakes the service's goroutines, and starts the supervisor when the cluster gets its first standby.
 func (s *Service) metadataChanged() {
 	s.changes.Add(1)
 	if current := s.session.Load(); current != nil {
@@ -168,13 +184,14 @@ func (s *Service) coordinated() map[string]mirror.Standby {
 	return standbys
 }
 
-// A duty is the background work of a coordinator for one definition of its standby.
+// A standbyTask is the coordinator's background work for one definition of a standby.
 type standbyTask struct {
 	task
 	def mirror.Standby
 }
 
-// reconcileTasks stops and starts duties until they are those for the wanted standbys.
+// reconcileTasks stops and starts tasks until there is one for each wanted standby. A changed definition restarts the
+// task, so the background work never has to handle a change of its filters or its source.
 func (s *Service) reconcileTasks(tasks map[string]standbyTask, wanted map[string]mirror.Standby) {
 	for name, d := range tasks {
 		if def, found := wanted[name]; !found || !sameDefinition(def, d.def) {
@@ -207,24 +224,26 @@ func startTask(ctx context.Context, run func(context.Context)) task {
 	return t
 }
 
-// stop returns when the goroutine has ended.
+// stop cancels the goroutine, and waits until it has ended.
 func (t task) stop() {
 	t.cancel()
 	<-t.done
 }
 
-// A turn is a mutex whose wait ends with a context. It may be held across I/O.
+// A ctxMutex is a mutex for which a caller waits only until its context ends. It may be held across I/O.
 type ctxMutex chan struct{}
 
 func newCtxMutex() ctxMutex { return make(ctxMutex, 1) }
 
-// take fails if ctx has ended, even if the turn is free.
+// lock acquires the mutex. It fails if ctx has ended, even if the mutex is free.
 func (t ctxMutex) lock(ctx context.Context) error {
 	select {
 	case t <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	// select chooses at random if both cases are ready. Canceled work must not get the lock, because its plan may be
+	// outdated.
 	if err := ctx.Err(); err != nil {
 		t.unlock()
 		return err

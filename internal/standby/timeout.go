@@ -13,9 +13,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file words the timeouts of operations, and tells a cluster that is slow from one that is stuck.
+// This file turns the timeouts of operations into errors that distinguish a slow cluster from a stuck cluster.
+//
+// Creating or promoting thousands of partitions can keep a broker busy for longer than an operation may take. If the
+// broker has changed partitions while the operation waited, the client gets a progress error, and the command repeats
+// its request for as long as that goes on. Otherwise the error names the step that has timed out, instead of only
+// "context deadline exceeded".
 
-// clusterTimeoutError is a timeout of a wait for this cluster. It has what was awaited.
+// A clusterTimeoutError is a timeout of a wait for this cluster, as opposed to the source. Its text names the event
+// that was awaited.
 type clusterTimeoutError string
 
 func (e clusterTimeoutError) Error() string { return "timed out waiting for " + string(e) }
@@ -46,8 +52,8 @@ func (s *Service) awaitMetadata(ctx context.Context) error {
 	return awaiting(what, s.cfg.Node.CatchUp(ctx))
 }
 
-// forClient gives a code that invites another attempt to the errors of an operation after which that can help. changes
-// is the number of partitions that this broker has changed during the operation.
+// forClient returns an operation's error as the client gets it. A shutdown and a timeout get retriable error codes.
+// changes is the number of partitions that this broker has changed during the operation.
 func (s *Service) forClient(name string, changes int64, err error) error {
 	switch {
 	case err != nil && s.ctx.Err() != nil:

@@ -13,7 +13,11 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// topic is a topic of this cluster as one image has it. The plans take these, so that tests need no image.
+// This file has the package's view of this cluster's topics, and helpers that filter and name them. The metadata keeps
+// a mirror's leaders, its state and its gaps in separate places, and topicOf joins them into one plain value.
+
+// A topic is a snapshot of a topic of this cluster. The functions that plan operations take such values instead of a
+// metadata image, so that tests can write them as literals.
 type topic struct {
 	mirror.Topic
 
@@ -29,11 +33,13 @@ type partition struct {
 	id     model.TopicIDPartition
 	leader model.NodeID
 	epoch  model.Epoch
-	gaps   gap.List
+	gaps   gap.List // offsets that a restore or a failover has skipped
 }
 
 func (p partition) String() string { return fmt.Sprintf("%s-%d", p.topic, p.id.Partition) }
 
+// inEpoch names the partition in a change that the controller rejects if the leader epoch has advanced since the
+// snapshot.
 func (p partition) inEpoch() mirror.PartitionEpoch {
 	return mirror.PartitionEpoch{TopicIDPartition: p.id, LeaderEpoch: p.epoch}
 }
@@ -71,17 +77,19 @@ func topicsOf(img *image.Image, standby string) (topics []topic) {
 func (t topic) isMirror() bool   { return t.State == mirror.Mirroring }
 func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
 
-// isOrphan reports whether the source has deleted the topic.
+// isOrphan reports whether the source has deleted the topic. The mirror stays, because it may be the only copy.
 func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
 
 func (t topic) isStopped() bool {
 	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil })
 }
 
-// isFollowing reports whether the topic belongs in checkpoints, which either read it or name it as left out.
+// isFollowing reports whether the topic is a mirror of a topic that the source has not deleted. Its copy may be stopped
+// for another reason. Each new checkpoint either has such a topic, or names it as left out.
 func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
 
-// numCopied returns the number of partitions, without those that may have been added after the topic's promotion.
+// numCopied returns the number of partitions that were copied from the source. It excludes partitions that may have
+// been added here after the promotion.
 func (t topic) numCopied() int {
 	n := len(t.partitions)
 	for t.isPromoted() && n > 0 && t.partitions[n-1].mayBeAdded() {
@@ -90,7 +98,9 @@ func (t topic) numCopied() int {
 	return n
 }
 
-// mayBeAdded reports whether a partition of a promoted topic has no handover, or one that is only a gap.
+// mayBeAdded reports whether a partition may have been added after its topic's promotion. Such a partition has no
+// handover, the record of where a copy ended, or a handover that only skips offsets from 0 on. A partition that was
+// empty at a failover looks the same.
 func (p partition) mayBeAdded() bool {
 	return p.Handover == nil || p.Handover.End == 0 && p.Handover.Next > 0
 }
@@ -99,7 +109,7 @@ func (t topic) hasStop(cause mirror.Cause) bool {
 	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil && p.Stop.Cause == cause })
 }
 
-// firstStop describes the first partition of some topics that is stopped, or returns "".
+// firstStop describes the first stopped partition of the topics, or returns "".
 func firstStop(topics []topic) string {
 	for _, t := range topics {
 		for _, p := range t.partitions {
@@ -156,7 +166,8 @@ func forCheckpoint(topics []topic) []checkpoint.Topic {
 	})
 }
 
-// choose returns the topics that match any of a request's patterns, or all without patterns. Each pattern must match.
+// choose returns the topics that match any of a request's patterns, or all topics if there are no patterns. A pattern
+// that matches no topic is an error.
 func choose(topics []topic, patterns []string) ([]topic, error) {
 	chosen, err := mirror.Filter{Include: patterns}.Selector()
 	if err != nil {

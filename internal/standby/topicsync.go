@@ -19,6 +19,14 @@ import (
 	"ottla.dev/ottla/internal/standby/settings"
 )
 
+// This file keeps the set of mirror topics in step with the source's topics. The coordinator runs syncTopics every few
+// seconds, and after it has read a checkpoint.
+//
+// Additions are followed at once: a new topic that the filter selects gets a mirror, and a mirror gets new partitions.
+// Deletions are not. If "orders" is deleted in the source by mistake, the mirror is its only copy, so the mirror is
+// only stopped. If the source creates another topic with that name, the old mirror is replaced, but can be undeleted
+// (replace.go).
+
 const (
 	// lossDelay is how long the source must lack a topic before its mirror stops. One broker's metadata can be stale.
 	lossDelay = 4 * time.Second
@@ -30,7 +38,7 @@ const (
 	undeleted      = "the source has undeleted it; `ottla standby resync` continues the copy"
 )
 
-// errTopicsChanging ends a survey that must be repeated, although nothing is wrong with the source.
+// errTopicsChanging means that syncTopics must be repeated, although nothing is wrong with the source.
 const errTopicsChanging = outdated("the mirror of a topic that the source has deleted is being stopped or replaced")
 
 // The actions of standbyop.PlannedTopic.
@@ -41,10 +49,12 @@ const (
 	actionSkip   = standbyop.ActionSkip
 )
 
-// survey compares the topics of both clusters once. It adds topics and partitions, stops the mirrors of lost topics, and
-// counts the later writes to promoted ones.
+// syncTopics compares the topics of both clusters once. It adds topics and partitions, stops the mirrors of deleted
+// topics, and counts the source's writes to promoted topics. Its result is also the status of the connection to the
+// source.
 func (w *work) syncTopics(ctx context.Context) error {
-	// Before the source's metadata, so that no mirror is newer than that.
+	// Read the mirrors before the source's metadata. A mirror that was created in between would look like the mirror of
+	// a deleted topic.
 	topics := w.topics()
 	source, err := describeSourceOf(ctx, w.source, w.def, topics)
 	if err == nil {
@@ -74,14 +84,15 @@ func (w *work) followTopics(ctx context.Context, source sourceMetadata, topics [
 	availabilityChanged := w.findUnavailable(ctx, source, topics)
 	stopped, err := w.stopLost(ctx, source, topics)
 	if availabilityChanged || stopped {
-		defer w.startOver() // a checkpoint may be waiting for the topic; this can end ctx, so it comes last
+		// A checkpoint may be waiting for the topic, so start a new checkpoint. That can cancel ctx, so it comes last.
+		defer w.startOver()
 	}
 	return errors.Join(err, w.addTopics(ctx, source))
 }
 
 // withoutAbandoned returns metadata in which a mirror's topic counts as deleted if the filter excludes it, and the
-// source hides it or has another topic with its name. A topic that is deleted together with its ACLs looks like a
-// denied one for ever, so only the operator can tell the standby that it is gone.
+// source denies it or has another topic with its name. A topic that is deleted together with its ACLs looks like a
+// denied topic for ever. By excluding it, the operator tells the standby that it no longer exists.
 func withoutAbandoned(source sourceMetadata, topics []topic, filter mirror.Filter) (sourceMetadata, error) {
 	selects, err := filter.Selector()
 	if err != nil {
@@ -97,17 +108,18 @@ func withoutAbandoned(source sourceMetadata, topics []topic, filter mirror.Filte
 	return source, nil
 }
 
-// stopLost stops the mirrors of the topics that the source has deleted or created again, and deletes the latter.
+// stopLost stops the mirrors of the topics that the source has deleted or recreated, and deletes the mirrors of
+// recreated topics.
 func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []topic) (changed bool, _ error) {
 	stops, missingSince := planStops(source, topics, w.observed().missingSince, time.Now())
 	w.observe(func(o *observations) { o.missingSince = missingSince })
 	if len(stops) == 0 && len(replaceable(source, topics)) == 0 {
 		return false, nil
 	}
-	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the turn
+	ctx, cancel := w.untilInterrupted(ctx) // a failover must not wait for the write lock
 	defer cancel()
 	err := w.writeFor(ctx, w.def, func(ctx context.Context) error {
-		// Another survey may have replaced a mirror meanwhile.
+		// Plan again under the lock, because a concurrent syncTopics may have replaced a mirror.
 		if stops, _ := planStops(source, w.reread(topics), missingSince, time.Now()); len(stops) > 0 {
 			if err := w.change(ctx, mirror.Change{Stops: stops}); err != nil {
 				return fmt.Errorf("stopping the mirror of a lost topic: %w", err)
@@ -124,7 +136,8 @@ func (w *work) stopLost(ctx context.Context, source sourceMetadata, topics []top
 	return changed, err
 }
 
-// planStops returns the stops that are due, and since when each lost topic has been in doubt.
+// planStops returns the stops that are due, and since when each deleted or recreated topic has been seen as such.
+// before is that map from the previous call.
 func planStops(
 	source sourceMetadata, topics []topic, before map[model.UUID]time.Time, now time.Time,
 ) (stops []mirror.PartitionStop, missingSince map[model.UUID]time.Time) {
@@ -138,7 +151,9 @@ func planStops(
 		case theirs.succeeds(t), theirs.replaces(t) && !t.isOrphan():
 			stop.Cause = mirror.Recreated
 			stop.Detail = "the source has deleted the topic, and created another with its name"
-			if !t.isLeft() { // the rest of the failover needs this copy
+			// KeepMs allows the mirror to be replaced. An incomplete failover that has left the topic for later still
+			// needs this copy.
+			if !t.isLeft() {
 				stop.KeepMs = mirror.KeepReplaced.Milliseconds()
 			}
 		default:
@@ -149,7 +164,8 @@ func planStops(
 			since = now
 		}
 		missingSince[t.id] = since
-		// After a deletion, stale metadata could show only the old topic, which its ID gives away.
+		// There is no need to wait if the deletion is already confirmed and the source has topic IDs. Stale metadata
+		// could then show only the old topic, with the old ID.
 		isCertain := now.Sub(since) >= lossDelay || t.isOrphan() && !t.OwnID
 		for _, p := range t.partitions {
 			if isNewCause := p.Stop == nil || p.Stop.Cause != stop.Cause; isNewCause && isCertain {
@@ -160,7 +176,7 @@ func planStops(
 	return stops, missingSince
 }
 
-// selection returns the topics of a source that a filter selects, and some others, in the order of their names.
+// selection returns the source's topics that a filter selects or that also names, in the order of their names.
 func selection(source sourceMetadata, filter mirror.Filter, also ...string) (selected []sourceTopic, _ error) {
 	matches, err := filter.Selector()
 	if err != nil {
@@ -176,8 +192,8 @@ func selection(source sourceMetadata, filter mirror.Filter, also ...string) (sel
 	return selected, nil
 }
 
-// actionFor returns what a standby does with a topic of its source, or why it cannot copy it. ours is the topic that has
-// the name here, or nil.
+// actionFor returns what a standby does with a topic of its source, or why it cannot copy the topic. ours is this
+// cluster's topic with the same name, or nil.
 func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem string) {
 	switch {
 	case ours == nil:
@@ -204,7 +220,8 @@ func topicNamed(img *image.Image, name string) *topic {
 	return new(topicOf(img, t))
 }
 
-// addTopics creates the topics and partitions that the source has gained. A problem with one topic skips only that.
+// addTopics creates the topics and partitions that the source has gained. A topic with a problem is skipped and
+// reported, and does not hold up the others.
 func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 	selected, err := selection(source, w.def.Topics)
 	if err != nil {
@@ -228,11 +245,13 @@ func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 	created = append(created, grown(source, topicsOf(img, w.name))...)
 	if len(created) > 0 {
 		err = w.writeFor(ctx, w.def, func(ctx context.Context) error {
+			// New mirrors should not wait for the next interval to get their ACLs and remaining configs.
 			defer w.settingsDue.Raise()
 			return w.createTopics(ctx, mirror.Change{}, created, skipped)
 		})
 	}
-	if errors.Is(err, kerr.LeaderNotAvailable) { // a name is held back until all brokers have seen its topic's deletion
+	// The controller holds back a deleted topic's name until all brokers have seen the deletion.
+	if errors.Is(err, kerr.LeaderNotAvailable) {
 		return errTopicsChanging
 	}
 	if err == nil {
@@ -256,7 +275,8 @@ func newTopic(t sourceTopic, configs map[string]string) mirror.NewTopic {
 	return mirror.NewTopic{Name: t.name, SourceID: t.id, Partitions: int32(len(t.leaders)), Configs: configs}
 }
 
-// prepareTopics returns the mirrors to create for topics of the source. It adds those that it may not read to problems.
+// prepareTopics returns the mirrors to create for topics of the source, with their configs. It adds the topics that the
+// client may not read to problems.
 func (w *work) prepareTopics(
 	ctx context.Context, topics []sourceTopic, problems map[string]string,
 ) (created []mirror.NewTopic, warnings []string, _ error) {
@@ -286,8 +306,8 @@ func (w *work) prepareTopics(
 	return created, warnings, during("reading the configs of the source's topics", err)
 }
 
-// createTopics adds topics to a change, in as many requests as it takes. It adds those that the controller rejects to
-// problems.
+// createTopics sends change with the topics added to it, in as many requests as it takes. It adds the topics that the
+// controller rejects to problems.
 func (c *coordinator) createTopics(
 	ctx context.Context, change mirror.Change, topics []mirror.NewTopic, problems map[string]string,
 ) error {
@@ -306,6 +326,9 @@ func (c *coordinator) createTopics(
 			return nil
 		}
 	}
+
+	// The change is too large, or has been rejected. The controller rejects a change as a whole, so halving also finds
+	// the topics that are at fault.
 	half := len(topics) / 2
 	if err := c.createTopics(ctx, change, topics[:half], problems); err != nil {
 		return err
