@@ -16,8 +16,23 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
+// This file promotes mirror topics when the source is lost. It never contacts the source.
+//
+// The copies of the partitions end at unrelated points. A transaction that wrote to "debits" and "credits" may have
+// been copied in only one of them, and would be torn. So if the last checkpoint is an instant, the source's state at
+// one moment, a failover truncates every partition to it. Otherwise, or with --keep-all, the topics keep the copied
+// records, and the plan names the topics that may be torn. Either way, the groups get the checkpoint's offsets.
+//
+// The source has probably used offsets beyond the end of the copy, and clients may remember them. So new records start
+// after a gap, at an offset that the source cannot have reached.
+//
+// assess gathers the facts, and failover.plan computes from them a handover for each partition: where its copy ends,
+// and where its log continues. carryOut stores all handovers in one change of the metadata, which each replica then
+// applies by itself.
+
 const (
-	// unsettled is why a new leader's high watermark is no end for a copy.
+	// unsettled is the reason to wait for a new leader. Its high watermark may be below its predecessor's, so a copy
+	// that ended there would lose committed records.
 	unsettled = "its leader has yet to hear from its replicas"
 	// viewGroupPrefix starts the group of a persistent SQL query, followed by NAME-ID (docs/formats/sql.md).
 	viewGroupPrefix = "_ottla_sql-"
@@ -25,10 +40,12 @@ const (
 	wrongViews = "these views may be wrong; drop them and create them again"
 )
 
-// failOver promotes the chosen topics with what this cluster has, except those that it must leave for a later request.
+// failOver plans a failover of the chosen topics, and executes it if the request says so. If this cluster is degraded,
+// some topics may be left for a later request (failover_left.go).
 func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _ error) {
 	serve := func(ctx context.Context) error {
-		// Under the turn of an execution, no topic is added and no checkpoint is saved from here on.
+		// Choose the topics again. An execution holds the write lock, so from here on no topic is added and no
+		// checkpoint is saved.
 		if err := p.choose(); err != nil {
 			return err
 		}
@@ -57,6 +74,8 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		}
 		return p.carryOut(ctx, f, &plan, order)
 	}
+
+	// A dry run takes no lock, and does not interrupt the background work.
 	var err error
 	if p.req.Execute {
 		err = p.preempt(ctx, p.def, serve)
@@ -66,7 +85,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 	return plan, err
 }
 
-// assess finds out what the plan follows from. It waits a little for leaders that are not ready.
+// assess gathers the inputs of the plan. It waits a few seconds for leaders that are not ready.
 func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	if err := p.store.Sync(ctx); err != nil {
 		return f, fmt.Errorf("reading the last checkpoint: %w", err)
@@ -81,7 +100,8 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 		return f, err
 	}
 	var kept keptOffsets
-	var listing sync.WaitGroup // during the polls, so that a broker that hangs delays the failover only once
+	// List the groups during the polls, so that a broker that hangs delays the failover only once.
+	var listing sync.WaitGroup
 	listing.Go(func() { kept = p.findKeptOffsets(ctx, f.last, changed, selected) })
 	p.settle(ctx, func(topics []topic, all polled) []string {
 		f.topics = topics
@@ -100,12 +120,13 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	return f, nil
 }
 
-// carryOut gives the groups their offsets, and then promotes the topics of an order and stops those that are left.
+// carryOut commits the group offsets, and then promotes the order's topics and stops the topics that are left for
+// later. The offsets come first, because the standby may commit offsets only in mirrors.
 func (p *promotion) carryOut(
 	ctx context.Context, f failover, plan *standbyop.PromotePlan, order mirror.Promotion,
 ) error {
 	if cp := f.offsetsFor(order); cp != nil {
-		// The topics that are left get theirs too, since a group may read both kinds.
+		// Include the topics that are left, since a group may read both kinds.
 		topics := forCheckpoint(where(f.topics, topic.isMirror))
 		isUnserved := func(group string) bool { return f.unserved[group] != "" }
 		groups, err := p.current.applier(p.name).ApplyForFailover(ctx, cp, topics, isUnserved)
@@ -130,14 +151,17 @@ func (p *promotion) carryOut(
 	return nil
 }
 
-// leap returns values that the source's counters cannot have reached, given an offset that it had at the time of a
-// checkpoint, or later. Without a checkpoint, it counts from the creation of the standby.
+// leap returns an offset, a producer ID and a schema ID that the source cannot have reached by now. It extrapolates
+// from the time of the last checkpoint, or of the standby's creation if last is nil. offset is the highest offset that
+// the source had at that time or later.
 func (p *promotion) leap(last *checkpoint.Checkpoint, offset model.Offset) gap.Leap {
 	reading := gap.Reading{At: p.def.Created}
 	if last != nil {
 		reading.At = last.Time
 	}
-	for _, l := range last.AllLeftOut() { // the source has gone on writing to these topics, unobserved
+	// The source has gone on writing to the topics that the checkpoint leaves out, so count from when they were last
+	// read.
+	for _, l := range last.AllLeftOut() {
 		if since := cmp.Or(l.Since, p.def.Created); since.Before(reading.At) {
 			reading.At = since
 		}
@@ -147,10 +171,10 @@ func (p *promotion) leap(last *checkpoint.Checkpoint, offset model.Offset) gap.L
 	return gap.LeapBeyond([]gap.Reading{reading}, p.broker.Clock().Latest())
 }
 
-// failover has what the plan of a failover follows from. Its methods are pure.
+// failover has the inputs from which a failover is planned. Its methods do no I/O.
 type failover struct {
 	req    standbyop.PromoteRequest
-	topics []topic                // the chosen ones
+	topics []topic                // the topics that the request selects
 	last   *checkpoint.Checkpoint // may be nil
 	polled polled
 	leap   gap.Leap
@@ -168,6 +192,7 @@ func (f failover) mirrors() []topic {
 	return where(f.topics, func(t topic) bool { return t.isMirror() && f.left[t.id] == "" })
 }
 
+// toInstant reports whether the failover truncates topics to the checkpoint.
 func (f failover) toInstant() bool { return f.last != nil && f.last.Instant && !f.req.KeepAll }
 
 // covers reports whether the checkpoint has a topic.
@@ -176,13 +201,15 @@ func (f failover) covers(t topic) bool {
 	return found
 }
 
-// isWhole reports whether a topic returns to an instant. A topic that is left out keeps all copied records: its earlier
-// instant would not agree with the other topics either, and the source may have lost what a return to that discards.
+// isWhole reports whether a topic returns to the instant, so that its transactions are whole. A topic that the
+// checkpoint leaves out keeps all copied records instead. Its own, earlier instant would not agree with the other
+// topics either, and the source may have lost the records that a truncation would discard.
 func (f failover) isWhole(t topic) bool {
 	return f.toInstant() && f.covers(t) && !f.last.LeavesOut(t.id)
 }
 
-// wasDeleted reports whether the source had deleted a topic by the checkpoint, whose transactions are whole without it.
+// wasDeleted reports whether the source had deleted a topic before the checkpoint. Such a topic does not count as torn,
+// because the source lacked it too.
 func (f failover) wasDeleted(t topic) bool { return t.isOrphan() && f.last != nil && !f.covers(t) }
 
 // highestOffset returns the highest offset that the source is known to have used.
@@ -198,7 +225,7 @@ func (f failover) highestOffset() (highest model.Offset) {
 	return highest
 }
 
-// plan describes the failover, and returns the order that carries it out.
+// plan fills in the description of the failover for the user, and returns the order for the controller.
 func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ error) {
 	*plan = basePlan(f.topics, f.last)
 	plan.Groups = append([]string{}, f.last.GroupsOf(idsOf(f.mirrors()))...)
@@ -230,12 +257,14 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 			torn = append(torn, t)
 		}
 	}
+	// Keeping more than the checkpoint can tear transactions, so the user must ask for it.
 	if len(unreachable) > 0 && !f.req.KeepAll {
 		return order, invalidf("%s cannot return to the last checkpoint, because records have been compacted, deleted "+
 			"or lost since; with --keep-all, the failover keeps all copied records instead, and transactions can be torn",
 			listed(unreachable))
 	}
-	// A topic that the instant lacks keeps what was copied, with its parts of the transactions that the others discard.
+	// Even with an instant, a topic that is newer than the instant can be torn. It keeps all copied records, including
+	// its parts of transactions that the other topics discard.
 	plan.Instant = f.toInstant() && len(torn) == 0
 	plan.Warnings = slices.Concat(f.warnings(torn, unreachable), f.missingKeyWarnings(order), f.kept.warnings())
 	plan.Warnings = append(plan.Warnings, deniedGroupWarnings(f.last)...)
@@ -243,11 +272,13 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	return order, nil
 }
 
-// handover returns where a partition's copy ends. reached is false if it should end earlier, but cannot.
+// handover returns where a partition's copy ends, and where its log continues. reached is false if the log should
+// return to the checkpoint but cannot. The copy then ends at the high watermark.
 func (f failover) handover(t topic, p partition) (h mirror.Handover, reached bool) {
 	leader := f.polled.leaders[p.id]
 	saved, inCheckpoint := entryOf(f.last, p.id)
 	h = mirror.Handover{End: leader.High, Stable: leader.Stable}
+	// The source had decided to commit these transactions, so they are committed even if their markers were not copied.
 	if len(saved.Commit) > 0 {
 		h.Commit = saved.Commit
 		h.CommitBelow = saved.End
@@ -257,9 +288,11 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 	case f.isWhole(t):
 		target = saved.End // 0 for a partition that was added after the instant
 	case inCheckpoint && saved.Keep != model.NoOffset:
-		// A connector's later offsets may be ahead of the records that were copied. Fewer offsets do no harm.
+		// This is an offsets topic of Connect. Its later entries may be ahead of the copied records, and would make a
+		// connector skip input. Older entries only make it repeat input.
 		target = min(saved.Keep, leader.High)
 	}
+	// No replica may have compacted or deleted beyond the target, and the leader's log must reach it.
 	reached = target == model.NoOffset || target >= max(f.polled.floors[p.id], leader.Start) && target <= leader.End
 	reached = reached || p.isOffline() // canHandOverOffline has checked what can be known
 	if target != model.NoOffset && reached {
@@ -296,8 +329,8 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 	}
 }
 
-// lastCopied returns a time by which a partition had got its last records. Only the leader that has copied them knows
-// when. Their timestamps are no evidence, because producers choose them.
+// lastCopied returns when a partition last got records, or the current time if that is unknown. Only the leader that
+// has copied them knows. The records' timestamps are no evidence, because producers choose them.
 func (f failover) lastCopied(p partition) (_ time.Time, known bool) {
 	if report, found := f.polled.report(p); found && !report.Appended.IsZero() {
 		return report.Appended, true
@@ -305,7 +338,9 @@ func (f failover) lastCopied(p partition) (_ time.Time, known bool) {
 	return f.now, false
 }
 
-// checkHeldBack rejects a plan that discards more than the last moments of the source.
+// checkHeldBack rejects a plan that discards more than the last moments of the source. One lagging partition can hold
+// the checkpoint back for an hour while the others are copied. Returning to it would discard that hour, so the user
+// must choose.
 func (f failover) checkHeldBack(plan standbyop.PromotePlan) error {
 	var late []string
 	var discarded int64
@@ -329,8 +364,11 @@ func (f failover) checkHeldBack(plan standbyop.PromotePlan) error {
 		"or --to-checkpoint to keep transactions whole", listed(late), discarded)
 }
 
+// warnings describes each way in which the result can differ from a consistent state of the source.
 func (f failover) warnings(torn []topic, unreachable []string) (warnings []string) {
 	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+
+	// Topics that no checkpoint has yet.
 	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
 	if adopted := where(uncovered, func(t topic) bool { return t.Adopted }); len(adopted) > 0 {
 		warnf("there is no checkpoint since this cluster became the standby of these topics, so they keep what was "+
@@ -346,6 +384,8 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 		warnf("the first copy of these topics is incomplete, so they keep what was copied, "+
 			"and no group has offsets in them: %s", listed(namesOf(uncovered)))
 	}
+
+	// Partitions that are stopped, offline or incomplete.
 	isRead := func(t topic) bool { return !f.last.LeavesOut(t.id) } // noteLeftOut reports the others
 	if stop := firstFault(where(f.topics, isRead)); stop != "" {
 		warnf("%s", stop)
@@ -360,6 +400,8 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	if len(unreachable) > 0 {
 		warnf("the offsets of connectors in %s may be ahead of their records", listed(unreachable))
 	}
+
+	// Transactions that may be torn, and the SQL views that depend on them.
 	if len(torn) > 0 {
 		warnf("these topics may have a part of a transaction, or lack one: %s", strings.Join(namesOf(torn), ", "))
 	}
@@ -377,8 +419,8 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	return warnings
 }
 
-// mayLackTransactions returns the other topics that do not return to an instant, if any are torn. All of their
-// transactional records may be among those that were not copied.
+// mayLackTransactions returns the other topics that do not return to an instant, if any topic is torn. Their copies
+// show no transaction, but that may be because none of their transactional records were copied.
 func (f failover) mayLackTransactions(torn []topic) []topic {
 	if len(torn) == 0 {
 		return nil
@@ -387,7 +429,7 @@ func (f failover) mayLackTransactions(torn []topic) []topic {
 	return where(f.mirrors(), func(t topic) bool { return !f.isWhole(t) && !slices.Contains(tornIDs, t.id) })
 }
 
-// viewsOf returns the views that read some topics, or write to them.
+// viewsOf returns the SQL views that read the torn topics, or write to them.
 func (f failover) viewsOf(torn []topic) (views []string) {
 	if len(torn) == 0 || f.last == nil {
 		return nil
@@ -396,6 +438,7 @@ func (f failover) viewsOf(torn []topic) (views []string) {
 	for group := range f.last.Groups {
 		application, isQuery := strings.CutPrefix(group, viewGroupPrefix)
 		name := application[:max(0, strings.LastIndex(application, "-"))]
+		// A view writes to the topic with its name, and to internal topics that start with the name of its group.
 		writes := func(t topic) bool { return t.name == name || strings.HasPrefix(t.name, group+"-") }
 		if isQuery && (slices.Contains(readers, group) || slices.ContainsFunc(torn, writes)) {
 			views = append(views, name)
@@ -405,8 +448,8 @@ func (f failover) viewsOf(torn []topic) (views []string) {
 	return slices.Compact(views)
 }
 
-// offsetsFor returns the checkpoint whose offsets the groups get, or nil. An unclean election in this cluster can have
-// left a log shorter than the checkpoint.
+// offsetsFor returns the checkpoint whose offsets the groups get, or nil. It lowers the offsets to the ends of the
+// copies, because an unclean election in this cluster can have left a log shorter than the checkpoint.
 func (f failover) offsetsFor(order mirror.Promotion) *checkpoint.Checkpoint {
 	if f.last == nil {
 		return nil

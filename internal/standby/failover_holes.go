@@ -8,10 +8,15 @@ import (
 	"ottla.dev/ottla/internal/standby/copier"
 )
 
-// A copy that is catching up with a compacted log gets the holes before the records that have replaced their keys. If a
-// failover ends it in between, those keys are absent instead of having an older value. This file reports that.
+// This file warns when a failover may leave a compacted topic without some of its keys.
+//
+// Say the source has compacted away k=1 at offset 5 because of k=2 at offset 900, and the mirror has copied up to
+// offset 100 when the source is lost. Users expect a failover to lose recent updates, but here k has no value at all.
+// The leaders track such holes (copier/holes.go), and this file compares their reports with the offsets at which the
+// failover ends the copies.
 
-// A keyRisk is whether a log that is cut at an offset lacks keys. That of a topic is the highest of its partitions.
+// A keyRisk describes whether a log that ends at some offset lacks keys. The values are ordered, and a topic has the
+// highest risk of its partitions.
 type keyRisk int8
 
 const (
@@ -20,7 +25,7 @@ const (
 	mayLackKeys
 )
 
-// missingKeyWarnings names the topics that an order may end in between.
+// missingKeyWarnings names the topics that may lack keys after a failover, and the topics for which that is unknown.
 func (f failover) missingKeyWarnings(order mirror.Promotion) (warnings []string) {
 	handovers := map[model.UUID][]mirror.Handover{}
 	for _, t := range order.Topics {
@@ -48,7 +53,9 @@ func (f failover) missingKeyWarnings(order mirror.Promotion) (warnings []string)
 func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 	report, isReported := f.polled.report(p)
 	saved, _ := entryOf(f.last, p.id)
-	if !isReported { // only the checkpoint shows that the copy had caught up
+	// Without a report, only the offsets up to the checkpoint are known to be safe, because a checkpoint waits for the
+	// records that replace its holes.
+	if !isReported {
 		leader := f.polled.leaders[p.id]
 		if leader.MayCompact && end > max(saved.End, leader.Start) {
 			return keysUnknown
@@ -59,12 +66,14 @@ func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 	case !report.MayLackKeysAt(end):
 		return hasAllKeys
 	case report.Holes == copier.HolesPending, report.Holes == copier.HolesUnknown:
+		// A new leader suspects all offsets that it has not scanned, which is no evidence of a hole.
 		return keysUnknown
 	}
 	return mayLackKeys
 }
 
-// awaitedReports returns the partitions whose keyRisk is unknown until a new leader reports it, which takes moments.
+// awaitedReports returns the partitions whose keyRisk is unknown only until a new leader has scanned its log. That
+// takes moments, so the failover waits briefly for them.
 func (f failover) awaitedReports() (awaited []string) {
 	for _, t := range f.mirrors() {
 		for _, p := range t.partitions {

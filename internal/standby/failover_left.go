@@ -14,22 +14,31 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file decides what a failover leaves for later if the standby's own cluster is degraded. The unit is a topic,
-// because a topic is promoted as a whole, and its groups get no offsets from the standby afterwards.
+// This file decides which topics a failover leaves for later when the standby's own cluster is degraded too.
+//
+// Say the source is lost, and a partition of "clicks" is offline here. "payments" should fail over at once all the
+// same. So a topic is left as a mirror only if it is unknown where one of its partitions must end, or if one of its
+// groups cannot get its offsets. The operator runs the failover again later, and the topic returns to the same
+// checkpoint as the others.
+//
+// The unit is a topic, because a topic is promoted as a whole, and its groups get no offsets from the standby
+// afterwards.
 
-// leftByFailover stops the topics that a failover has left. That holds all checkpoints back, also if the source returns.
-// With a later one, groups would skip input whose output the promoted topics lack.
+// leftByFailover is the cause with which a failover stops the topics that it leaves. It prevents all further
+// checkpoints, even if the source returns. With a later checkpoint, groups would skip input whose output the promoted
+// topics lack.
 const leftByFailover mirror.Cause = "failover"
 
-// shownLeft is how many of the topics that are left get a line of their own in a plan's list of what it waits for.
+// shownLeft is how many of the topics that are left get their own line in PromotePlan.Waiting.
 const shownLeft = 5
 
-// lacksReplicas is why a coordinator serves only reads.
+// lacksReplicas is the reason why a group coordinator serves reads, but accepts no commits.
 const lacksReplicas = "its ISR is smaller than min.insync.replicas"
 
 func (t topic) isLeft() bool { return t.hasStop(leftByFailover) }
 
-// firstFault is firstStop for the topics that follow the source, without the stops that a failover has ordered.
+// firstFault describes the first partition that has stopped because of a fault, or returns "". It ignores the stops
+// that a failover has ordered, and the topics that the source has deleted.
 func firstFault(topics []topic) string {
 	isLeft := func(p partition) bool { return p.Stop != nil && p.Stop.Cause == leftByFailover }
 	return firstStop(mapTopics(where(topics, topic.isFollowing), func(t topic) topic {
@@ -51,8 +60,8 @@ func offlineOf(topics []topic) (offline []string) {
 	return offline
 }
 
-// lacksCheckpoints reports whether the last checkpoint cannot be read. The one in memory may be older than the groups'
-// offsets, and than the offsets to which the logs can return.
+// lacksCheckpoints reports whether the topic with the checkpoints is offline. The checkpoint in memory is no
+// substitute: it may be older than the groups' offsets, and than the offsets to which the logs can still return.
 func (p *promotion) lacksCheckpoints() bool {
 	t := topicNamed(p.broker.Image(), model.StandbyTopic)
 	return t != nil && t.partitions[0].isOffline()
@@ -70,7 +79,8 @@ func planWithoutCheckpoints(topics []topic) standbyop.PromotePlan {
 	return plan
 }
 
-// coordinators has, for each partition of the topics with the state of groups, why it accepts no writes, or "".
+// coordinators has, for each partition of __consumer_offsets and of the share groups' state topic, the reason why it
+// accepts no writes, or "".
 type coordinators struct{ offsets, shares []string }
 
 func (p *promotion) pollCoordinators(ctx context.Context) coordinators {
@@ -109,7 +119,8 @@ func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) 
 		if len(c.offsets) > 0 {
 			problems = append(problems, c.offsets[model.CoordinatorPartition(group, len(c.offsets))])
 		}
-		if f.last.Groups[group].Share { // each of its partitions has its own coordinator
+		// The state of a share group is spread over the share coordinators by partition, so require all of them.
+		if f.last.Groups[group].Share {
 			problems = append(problems, c.shares...)
 		}
 		if i := slices.IndexFunc(problems, func(problem string) bool { return problem != "" }); i >= 0 {
@@ -119,7 +130,8 @@ func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) 
 	return unserved
 }
 
-// groupsInPlace returns the unserved groups that are known to need no change.
+// groupsInPlace returns the groups whose coordinators accept no commits, but that already have the checkpoint's
+// offsets. They do not hold up their topics.
 func (p *promotion) groupsInPlace(ctx context.Context, f failover) []string {
 	var readable []string
 	for _, group := range slices.Sorted(maps.Keys(f.unserved)) {
@@ -127,7 +139,8 @@ func (p *promotion) groupsInPlace(ctx context.Context, f failover) []string {
 			readable = append(readable, group)
 		}
 	}
-	// Without a gap, an offset may have to move back to the end of a log that has lost records.
+	// With --reuse-offsets, even an offset that equals the checkpoint's may have to move back, to the end of a log that
+	// has lost records. Otherwise the group would skip new records there.
 	if len(readable) == 0 || f.req.ReuseOffsets {
 		return nil
 	}
@@ -135,8 +148,8 @@ func (p *promotion) groupsInPlace(ctx context.Context, f failover) []string {
 	return checkpoint.InPlace(ctx, p.local, f.last, forCheckpoint(covered), readable)
 }
 
-// obstacles returns the mirrors that cannot be promoted, each with the reason. changed has the topics in which each
-// group may need other offsets, unless it is in place.
+// obstacles returns the mirrors that cannot be promoted, each with the reason. changed has, by group, the topics in
+// which the group may need other offsets. inPlace has the groups that are known not to.
 func (f failover) obstacles(changed map[string][]model.UUID, inPlace []string) map[model.UUID]string {
 	ofGroups := map[model.UUID][]string{}
 	for _, group := range slices.Sorted(maps.Keys(f.unserved)) {
@@ -160,7 +173,7 @@ func (f failover) obstacles(changed map[string][]model.UUID, inPlace []string) m
 	return left
 }
 
-// obstaclesOfLogs returns why it is unknown where the copies of a topic's partitions are to end.
+// obstaclesOfLogs returns the reasons why the failover cannot decide where a topic's partitions must end.
 func (f failover) obstaclesOfLogs(t topic) []string {
 	others := t
 	others.partitions = slices.DeleteFunc(slices.Clone(t.partitions), func(p partition) bool {
@@ -168,6 +181,7 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	})
 	reasons := waitingFor([]topic{others}, f.polled, func(p partition, leader replica) string {
 		_, inCheckpoint := entryOf(f.last, p.id)
+		// A new leader's high watermark may be too low. That does not matter if the checkpoint determines the end.
 		if leader.Settled || f.isWhole(t) && inCheckpoint {
 			return ""
 		}
@@ -176,7 +190,8 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	if len(others.partitions) == len(t.partitions) {
 		return reasons
 	}
-	// An offline partition may have copied until any time.
+	// Some partitions would be promoted while offline. They may have copied records until just now, so the whole age of
+	// the checkpoint counts against the limit on how much a failover discards unasked.
 	if limit := f.req.MaxHeldBackMs; limit > 0 && f.now.Sub(f.last.Time).Milliseconds() > limit {
 		reasons = append(reasons, listed(offlineOf([]topic{t}))+": it has no leader, so it is unknown what it has "+
 			"copied after the checkpoint (--to-checkpoint discards that, and does not wait for it)")
@@ -184,8 +199,9 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	return reasons
 }
 
-// canHandOverOffline reports whether a partition has no leader and needs none for its handover, which it then obeys
-// when it has one. An instant determines all of that, and each replica keeps its log able to return to it.
+// canHandOverOffline reports whether a partition has no leader, and can be promoted all the same. That is so if it
+// returns to a checkpoint of one instant, which determines its end and its transactions' outcomes. Each replica keeps
+// its log able to return there, and the next leader truncates it.
 func (f failover) canHandOverOffline(t topic, p partition) bool {
 	saved, _ := entryOf(f.last, p.id)
 	wasRestarted := p.Missed != nil && p.Missed.End > saved.End
@@ -195,7 +211,7 @@ func (f failover) canHandOverOffline(t topic, p partition) bool {
 // waiting returns the reasons for which topics are left.
 func (f failover) waiting() []string { return slices.Collect(maps.Values(f.left)) }
 
-// stops returns the orders that keep the topics that are left at the checkpoint.
+// stops returns the stops for all partitions of the topics that are left.
 func (f failover) stops() (stops []mirror.PartitionStop) {
 	stop := mirror.Stop{
 		Cause:  leftByFailover,
@@ -204,6 +220,7 @@ func (f failover) stops() (stops []mirror.PartitionStop) {
 	}
 	for _, t := range where(f.topics, func(t topic) bool { return f.left[t.id] != "" }) {
 		for _, p := range t.partitions {
+			// The stop does not depend on the log, so an election must not make the controller reject the failover.
 			anyEpoch := mirror.PartitionEpoch{TopicIDPartition: p.id, LeaderEpoch: model.NoEpoch}
 			stops = append(stops, mirror.PartitionStop{PartitionEpoch: anyEpoch, Stop: stop})
 		}
@@ -211,7 +228,7 @@ func (f failover) stops() (stops []mirror.PartitionStop) {
 	return stops
 }
 
-// describeLeft returns what a plan with some topics waits for.
+// describeLeft returns the lines of PromotePlan.Waiting for the topics that are left.
 func describeLeft(topics []standbyop.PromotedTopic) (waiting []string) {
 	var further []string
 	for _, t := range topics {

@@ -8,7 +8,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// review applies the options of a request to a failover that has been planned, and rejects it if they forbid it.
+// This file has the last checks between planning a failover and executing it, mainly for --save.
+//
+// A failover that returns to a checkpoint at offset 100 discards the copied records after it, say up to 120. That range
+// is the partition's tail. With --save, the command gets the tails from a dry run, writes their records to a file, and
+// lists them in the request that executes. If the copy or the checkpoint has moved in between, the file no longer
+// matches, and the execution is rejected.
+
+// review applies the options --rehearse and --save to a planned failover, and checks its effects on retention. It
+// returns an error if the failover must not be executed.
 func (p *promotion) review(
 	ctx context.Context, f failover, plan *standbyop.PromotePlan, order *mirror.Promotion,
 ) error {
@@ -26,7 +34,8 @@ func (p *promotion) review(
 	return p.checkEffects(ctx, plan)
 }
 
-// tails returns what an order removes from the copy.
+// tails returns the copied offsets that a failover removes. order must be from f.plan, which lists the topics in the
+// order of f.mirrors.
 func (f failover) tails(order mirror.Promotion) (tails []standbyop.Tail) {
 	for i, t := range f.mirrors() {
 		for index, p := range t.partitions {

@@ -14,27 +14,33 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// The last records of a switch-over may need a schema, and their clients an ACL, that the standby has not seen yet. So it
-// waits for a synchronization of the settings that has begun after those records were written. The background work runs
-// that, because it can take longer than a request may.
+// This file makes a switch-over wait for a last synchronization of the settings: configs, ACLs, quotas and schemas.
+//
+// Settings are copied every 30 seconds. Say a producer registers a schema and writes a record with it just before the
+// switch-over. The record is copied at once, and without its schema no consumer here could decode it. So the
+// switch-over waits for a synchronization that has begun after the source's last records were written.
+//
+// That can take longer than an operation may. So the background work runs it, and the coordinator keeps a syncRequest
+// while the command repeats its PromoteRequest.
 
 const (
 	// syncWait is how long one request waits for the settings, and syncPoll how often it checks them.
 	syncWait = 3 * time.Second
 	syncPoll = 10 * time.Millisecond
-	// requestLifetime is how long a demand waits for the next request. A later one is from another command.
+	// requestLifetime is how long a syncRequest is kept without another PromoteRequest. A PromoteRequest after that is
+	// from another command, which needs a new synchronization.
 	requestLifetime = 20 * time.Second
 	// syncAttempts is how often a switch-over tries to copy the settings that it can do without.
 	syncAttempts = 3
 )
 
-// syncs is what a switch-over needs to know about the synchronizations of the settings.
+// syncs tracks the synchronizations of the settings, which are numbered from 1.
 type syncs struct {
-	// begun is the number of the latest one, and ended that of the one whose result has been observed.
+	// begun is the number of the latest synchronization, and ended the number of the latest that has a result.
 	begun, ended int
-	// progress is how far the latest one is. It is empty before its first long step.
+	// progress describes how far the latest synchronization is. It is empty before its first long step.
 	progress string
-	// demands has those of the switch-overs, by their patterns of topics.
+	// requests has the pending request of each switch-over, by the switch-over's topic patterns.
 	requests map[string]syncRequest
 }
 
@@ -43,11 +49,12 @@ func (s *syncs) begin() {
 	s.progress = ""
 }
 
-// A demand is a switch-over's need for a synchronization.
+// A syncRequest records which synchronization a switch-over waits for.
 type syncRequest struct {
-	// after is the state that the source already had when the demand was made.
+	// after is the state that the source already had when the request was made.
 	after *checkpoint.Checkpoint
-	// first and next are the numbers of the first synchronization that has begun since, and of the one to wait for.
+	// first is the number of the first synchronization that begins after that. next is the number to wait for, which is
+	// higher after a retry.
 	first, next int
 	renewed     time.Time
 }
@@ -56,10 +63,12 @@ func (c *coordinator) noteProgress(step string, done, total int) {
 	c.observe(func(o *observations) { o.syncs.progress = fmt.Sprintf("%s, %d of %d", step, done, total) })
 }
 
-// changeSyncRequest changes the demand of the request, which is zero if there is none or it has expired.
+// changeSyncRequest updates and renews this switch-over's syncRequest, and returns it. change gets a zero value if
+// there is none, or if it has expired.
 func (p *promotion) changeSyncRequest(change func(d *syncRequest, begun int)) (d syncRequest) {
 	key := strings.Join(p.req.Topics, "\n")
 	p.observe(func(o *observations) {
+		// Replace the map, because copies of the observations are read without the lock.
 		requests := map[string]syncRequest{}
 		maps.Copy(requests, o.syncs.requests)
 		maps.DeleteFunc(requests, func(_ string, d syncRequest) bool { return time.Since(d.renewed) > requestLifetime })
@@ -72,9 +81,11 @@ func (p *promotion) changeSyncRequest(change func(d *syncRequest, begun int)) (d
 	return d
 }
 
-// requestSync makes sure that a synchronization begins, or has begun, after some topics had a state at the source.
+// requestSync makes sure that a synchronization begins, or has begun, after the source's topics reached a state.
 func (p *promotion) requestSync(state *checkpoint.Checkpoint, topics []topic) syncRequest {
 	return p.changeSyncRequest(func(d *syncRequest, begun int) {
+		// An earlier request stays valid while the source has not changed. A synchronization that is already running
+		// does not count, because it may have read the source too early.
 		if d.first == 0 || len(topics) > 0 && !d.after.Equal(state, idsOf(topics)) {
 			*d = syncRequest{after: state, first: begun + 1, next: begun + 1}
 			p.settingsDue.Raise()
@@ -82,15 +93,16 @@ func (p *promotion) requestSync(state *checkpoint.Checkpoint, topics []topic) sy
 	})
 }
 
-// beginLastSync lets the synchronization run during the second reading of the source, if there has been a first.
+// beginLastSync requests the synchronization early if the source has been read once. It then overlaps with the second
+// read, which shortens the applications' downtime.
 func (p *promotion) beginLastSync(topics []topic) {
 	if first := p.observed().quietState; first != nil && p.req.Execute {
 		p.requestSync(first, topics)
 	}
 }
 
-// awaitLastSync returns nothing if the settings allow the promotion of topics with a final state, and otherwise what to
-// wait for.
+// awaitLastSync waits up to syncWait for a synchronization after the source's final state. It returns the reasons why
+// the topics cannot be promoted yet, or nothing.
 func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpoint, topics []topic) []string {
 	if !p.req.Execute {
 		return nil
@@ -100,6 +112,8 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 		d := p.requestSync(final, topics)
 		seen := p.observed()
 		if seen.syncs.ended >= d.next {
+			// A blocker, such as a missing schema or denial, holds up the promotion. Any other problem is retried, and
+			// is only a warning after the last attempt.
 			blockers := seen.blockers()
 			isLastAttempt := seen.syncs.ended-d.first+1 >= syncAttempts
 			if len(blockers) > 0 || len(seen.settings.Problems) == 0 || isLastAttempt {
@@ -132,7 +146,7 @@ func (p *promotion) leavesMirrors() bool {
 	return len(where(p.topics(), topic.isMirror)) > len(p.mirrors())
 }
 
-// importWarnings returns what the applications that move before the others must know about the schema registry.
+// importWarnings returns a warning if a promotion of only some topics leaves the schema registry closed to new schemas.
 func (p *promotion) importWarnings() []string {
 	if len(p.def.Registry) == 0 || p.ends() || !p.leavesMirrors() {
 		return nil
@@ -141,8 +155,9 @@ func (p *promotion) importWarnings() []string {
 		"until the last mirror topic is promoted"}
 }
 
-// denialWarnings returns the warning that a synchronization has about denials without effect, if none has read the
-// source's ACLs. That is so for a coordinator that has started after the source was lost.
+// denialWarnings warns of Deny ACLs for roles, which have no effect in Ottla. A synchronization usually gives that
+// warning. This covers a coordinator that has never read the source's ACLs, because it started after the source was
+// lost.
 func (p *promotion) denialWarnings() []string {
 	if p.observed().settings.ACLs > 0 {
 		return nil
@@ -150,11 +165,12 @@ func (p *promotion) denialWarnings() []string {
 	return settings.DenialWarnings(p.localACLs())
 }
 
-// skipSourceIDs keeps this cluster's registry from assigning the IDs that the source's has or will have: mirrored records
-// can have some that were not copied, and a standby that gets another mirror imports more. The promotion that ends a
-// standby has set the first ID itself.
+// skipSourceIDs raises the first ID of this cluster's schema registry beyond the IDs that the source's registry has or
+// will have. Mirrored records can refer to schemas that were not copied, and a standby that gets another mirror imports
+// more schemas.
 func (c *coordinator) skipSourceIDs(ctx context.Context) error {
 	return c.write(ctx, func(ctx context.Context) error {
+		// The promotion that ends a standby has set the first ID itself.
 		if def, _ := mirror.Find(c.broker.Image(), c.name); def.Ended {
 			return nil
 		}

@@ -21,30 +21,37 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file watches what the source does with topics that this cluster has promoted, and reports it.
+// This file watches the source for later writes: records in a topic that this cluster has already promoted.
+//
+// Say "orders" is promoted at offset 1,000, and one producer was overlooked and still writes to the source. It gets no
+// error, but no consumer here will see its records. So the standby keeps comparing the source's end offsets with the
+// ends of the copies, and reports an excess in its status and metrics. If it cannot count, it reports the number as
+// unknown and not as 0, because operators rely on it to shut down the source.
 
 var errUnchecked = errors.New("the source has yet to be checked")
 
-// laterUse is what the source has done with a topic since its handover.
+// laterUse describes the source's use of a topic since this cluster promoted it.
 type laterUse struct {
-	// writes is the number of offsets beyond the handover.
+	// writes is the number of offsets that the source has beyond the end of the copy.
 	writes int64
-	// overtaken is the source's state of the topic, if it has promoted that later than this cluster.
+	// overtaken is the topic's state in the source, if the source has itself promoted the topic, later than this
+	// cluster.
 	overtaken *mirror.Topic
-	// third is the cluster from which the source copies the topic, unless that is this one.
+	// third is set if the source's topic is a mirror of a third cluster.
 	third model.ClusterID
 	// unknown is why the last check has failed. The other fields may then be outdated.
 	unknown error
 }
 
-// countLaterWrites finds the laterUse of promoted topics. It keeps the last findings of a topic about which the source
-// does not respond.
+// countLaterWrites updates the laterUse of the promoted topics. If the source does not respond about a topic, the topic
+// keeps its last result.
 func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, promoted []topic) {
 	isGone := func(t topic) bool { return source.topics[t.name].isDeleted() || source.topics[t.name].replaces(t) }
 	present := where(promoted, func(t topic) bool { return source.topics[t.name].err == nil && !isGone(t) })
 	bounded, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
-	// The ends come first: a source that becomes a mirror in between must not be taken to have written.
+	// Read the ends before the states. In the other order, the source could become this cluster's standby in between,
+	// and the records that it copies would count as writes.
 	ends := listBounds(bounded, w.source, namesOf(present)).ends
 	states, statesErr := statesAt(bounded, w.source, present)
 	gaps, gapsErr := fetch.GapsBelow(bounded, w.source, ends)
@@ -64,7 +71,7 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 		case err != nil:
 			use = before[t.id]
 			use.unknown = fmt.Errorf("the source does not report them: %w", err)
-		case theirs.State == mirror.Mirroring && use.third == "":
+		case theirs.State == mirror.Mirroring && use.third == "": // the source copies this cluster now
 		default:
 			if theirs.State == mirror.Promoted && theirs.Since.After(t.Since) {
 				use.overtaken = &theirs
@@ -79,10 +86,12 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 	w.observe(func(o *observations) { o.later = found })
 }
 
-// laterWrites counts in the partitions of the source, since either cluster may have added some. With an error, the count
-// lacks some partitions.
+// laterWrites counts the source's offsets beyond the copy of a topic, without the offsets that a restore or a failover
+// has skipped. With an error, the count lacks some partitions.
 func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.Topics) (count int64, failure error) {
 	handovers := int32(t.numCopied())
+	// Go by the source's partitions, since either cluster may have added some. A partition that was never copied counts
+	// from offset 0.
 	for index := range int32(len(theirs.leaders)) {
 		var copied model.Offset
 		if index < handovers {
@@ -98,6 +107,7 @@ func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.
 	return count, failure
 }
 
+// laterWriteFindings returns a problem for each promoted topic that the source still uses.
 func (s statusInput) laterWriteFindings() (found []finding) {
 	if s.def.Rehearsal { // the source is meant to get writes
 		return []finding{rehearsalFinding(s.def.Name)}
@@ -162,7 +172,8 @@ func (s statusInput) whyUncounted(t topic) error {
 	return cmp.Or(s.sourceErr, use.unknown)
 }
 
-// uncounted describes the promoted topics whose later writes are unknown, with a line for each reason that is selected.
+// uncounted describes the promoted topics whose later writes are unknown, with one line for each error that selects
+// accepts.
 func (s statusInput) uncounted(selects func(error) bool) (lines []string) {
 	byReason := map[string][]string{}
 	for _, t := range where(s.topics, topic.isPromoted) {
@@ -177,11 +188,12 @@ func (s statusInput) uncounted(selects func(error) bool) (lines []string) {
 	return lines
 }
 
-// uncountedWarnings returns the reasons that are no problem: a source is shut down after a move, and is lost before a
-// failover.
+// uncountedWarnings describes the counts that are unknown because the source is unavailable. That does not degrade the
+// standby: a source is shut down after a migration, and is lost before a failover.
 func (s statusInput) uncountedWarnings() []string { return s.uncounted(isUnavailable) }
 
-// uncountedFindings returns the other reasons. The source is running then, and may be getting records.
+// uncountedFindings describes the counts that are unknown for other reasons, such as an expired login. That is a
+// problem, because the source is running and may be getting records.
 func (s statusInput) uncountedFindings() (found []finding) {
 	fix := fmt.Sprintf("restore the standby's rights, or renew its login with `ottla standby create %s --login-only "+
 		"--source-config FILE`; delete the standby only if no producer can use the source", s.def.Name)
@@ -191,10 +203,11 @@ func (s statusInput) uncountedFindings() (found []finding) {
 	return found
 }
 
-// isUnavailable reports whether a source, or a part of it, is not running or not reachable. It is false if the standby
-// cannot log in, for which there is no list of errors: tokens, certificates and files fail in their own ways.
+// isUnavailable reports whether an error means that a source, or a part of it, is not running or not reachable. Any
+// unknown error counts as a failed login, because tokens, certificates and files fail in too many ways to list.
 func isUnavailable(err error) bool {
 	var network *net.OpError
+	// crypto/tls reports the peer's alert as a net.OpError, but a peer that sends an alert is running.
 	isTLSAlert := errors.As(err, &network) && network.Op == "remote error"
 	if isTLSAlert || errclass.Untrusted(err) {
 		return false

@@ -16,18 +16,23 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// A topic whose copy has stopped, or that the standby cannot read, would hold back all checkpoints until an operator
-// acts. This file decides which topics the checkpoints leave out instead, and what a failover reports about them.
+// This file decides which topics the checkpoints leave out, and what a failover reports about them.
+//
+// A checkpoint is saved only when all its records have been copied. Say the standby loses the right to read "clicks".
+// If checkpoints waited for that topic, the group offsets of "payments" would freeze too, and a failover days later
+// would go back by days. So checkpoints go on without a topic that is stopped, denied, or offline in the source. In
+// return they are no longer consistent with that topic, and the plan of a failover says so.
 
 const (
 	// offlineDelay is how long checkpoints wait for a partition that has no leader in the source. A broker's restart
-	// should not cost the instant, but a topic with one replica can be offline for days.
+	// should not make them leave out a topic, but a topic with one replica can be offline for days.
 	offlineDelay  = 30 * time.Second
 	sourceOffline = "a partition of it has no leader in the source"
 )
 
-// findUnavailable notes the mirrors whose topics are offline in the source, or that the login may no longer describe or
-// read. Neither is a Stop, because the copy goes on by itself when the leader or the right is back.
+// findUnavailable records the mirrors whose topics are offline in the source, or that the login may no longer describe
+// or read. It reports whether that has changed. It stores no mirror.Stop, because the copy resumes by itself when the
+// leader or the right is back.
 func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topics []topic) (changed bool) {
 	seen := w.observed()
 	hasProblem := func(p partition) bool { return seen.polled.reports[p.id].Problem != "" }
@@ -44,10 +49,11 @@ func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topic
 				unavailable[t.id] = sourceOffline
 			}
 		case seen.unavailable[t.id] != "" || slices.ContainsFunc(t.partitions, hasProblem):
+			// Metadata does not show the right Read. Test it with a fetch, but only where there is a sign of trouble.
 			suspects = append(suspects, t)
 		}
 	}
-	// A suspect's leader may be down, which must not delay the survey for long.
+	// A suspect's leader may be down, which must not delay syncTopics for long.
 	probing, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	theirs := mapTopics(suspects, func(t topic) sourceTopic { return source.topics[t.name] })
@@ -56,6 +62,7 @@ func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topic
 		if denials[t.name] != nil {
 			unavailable[t.id] = readDenied
 		} else if reason := seen.unavailable[t.id]; reason != "" && err != nil {
+			// A failed test does not show that the topic is available again.
 			unavailable[t.id] = reason
 		}
 	}
@@ -85,7 +92,8 @@ func splitLeftOut(
 	return read, leftOut
 }
 
-// whyNoCheckpoints returns why the mirrors that follow the source get no checkpoint at all, or "".
+// whyNoCheckpoints returns why no checkpoint can be taken at all, or "". Either an incomplete failover must still
+// return topics to the last checkpoint, or every topic would be left out.
 func whyNoCheckpoints(topics []topic, unavailable map[model.UUID]string) string {
 	if stop := firstStop(where(topics, topic.isLeft)); stop != "" {
 		return stop
@@ -97,7 +105,7 @@ func whyNoCheckpoints(topics []topic, unavailable map[model.UUID]string) string 
 	return fmt.Sprintf("topic %s: %s", topics[0].name, leftOut[topics[0].id].Reason)
 }
 
-// uncopied returns the Checkpoint.Uncopied for the topics that a survey has skipped.
+// uncopied returns the Checkpoint.Uncopied for the topics for which syncTopics could not create a mirror.
 func uncopied(skipped map[string]string) map[string]checkpoint.LeftOut {
 	topics := map[string]checkpoint.LeftOut{}
 	for name, reason := range skipped {
@@ -106,8 +114,8 @@ func uncopied(skipped map[string]string) map[string]checkpoint.LeftOut {
 	return topics
 }
 
-// noteLeftOut adds the topics that a checkpoint, which may be nil, leaves out to the plan of a failover. They count
-// even if the request does not choose them, because the groups of the chosen topics may have written to them.
+// noteLeftOut adds the topics that a checkpoint leaves out to the plan of a failover. They count even if the request
+// does not choose them, because the consumers of the chosen topics may have written to them. cp may be nil.
 func (p *promotion) noteLeftOut(ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint) {
 	plan.LeftOut = cp.LeftOutNames()
 	if len(plan.LeftOut) > 0 {
@@ -146,7 +154,7 @@ func leftOutWarnings(cp *checkpoint.Checkpoint, services []servicetopic.Service)
 	return append(warnings, jobWarnings(cp.LeftOutNames(), services)...)
 }
 
-// naming returns a warning that ends with all of some names, or none if there are no names.
+// naming returns a warning that lists all the names after text, or nothing if there are no names.
 func naming(text string, names []string) []string {
 	if len(names) == 0 {
 		return nil
@@ -154,7 +162,8 @@ func naming(text string, names []string) []string {
 	return []string{text + ": " + strings.Join(distinctNames(names), ", ")}
 }
 
-// deniedGroupWarnings names the groups that have older offsets in a checkpoint, which may be nil.
+// deniedGroupWarnings names the groups whose offsets in a checkpoint are outdated, because the source denies reading
+// them. cp may be nil.
 func deniedGroupWarnings(cp *checkpoint.Checkpoint) []string {
 	return naming("the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
 		"records; grant it, or exclude them", cp.DeniedGroups())

@@ -11,10 +11,19 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// This file finds the groups of the standby's own cluster to which a promotion cannot give the source's offsets. In a
-// former source, theirs can be the offsets of records that an adoption has discarded.
+// This file handles consumer groups of the standby's own cluster whose offsets must give way to the source's.
+//
+// Say east was the source, and its group "billing" had reached offset 120 when west failed over at 100. In the
+// failback, east adopts the topic: it truncates its log to 100 and makes it a mirror of west. But a consumer that is
+// still connected to east can commit 120 again, a position among records that no longer exist.
+//
+// The standby normally deletes only offsets that it has written itself. So after an adoption it claims the offsets of
+// the topic's groups: they count as its own, and checkpoints replace or delete them. That is possible only once a group
+// has no members. A switch-over waits for that (formerMembers). A failover cannot wait, and names the groups
+// (keptOffsets).
 
-// An adoption is one time that a topic has become a mirror.
+// An adoption identifies one occasion on which a topic became a mirror. Each failback of the topic has another time,
+// and needs its own claim.
 type adoption struct {
 	topic model.UUID
 	nanos int64
@@ -22,9 +31,9 @@ type adoption struct {
 
 func (t topic) adoption() adoption { return adoption{topic: t.id, nanos: t.Since.UnixNano()} }
 
-// claimOffsets hands over to the standby the offsets of the groups that use the adopted ones of some topics. It does so
-// once, and before anything waits for the source, because a group that starts on the mirror later must keep its own.
-// It repeats that only for the groups that have hidden their topics.
+// claimOffsets claims the offsets of the groups that use the adopted topics among topics. It does so once for each
+// adoption, and before anything waits for the source, because a group that starts on the mirror later must keep its
+// offsets.
 func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 	isUnclaimed := func(t topic) bool {
 		_, isClaimed := w.claimed.Load(t.adoption())
@@ -40,6 +49,9 @@ func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 		if err := w.store.Sync(ctx); err != nil {
 			return err
 		}
+
+		// A classic group without offsets does not reveal its topics while it rebalances. Repeat earlier claims for
+		// such hidden groups only.
 		current := w.reread(topics)
 		incomplete := where(current, isIncomplete)
 		hidden := w.hiddenGroups(incomplete...)
@@ -47,7 +59,7 @@ func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 		if err := w.claim(ctx, incomplete, wasHidden); err != nil {
 			return err
 		}
-		// The coordinator that has taken a checkpoint of a topic has made the claim first.
+		// Skip the topics that the last checkpoint has. The coordinator that took it had claimed them first.
 		unclaimed := where(current, isUnclaimed)
 		if err := w.claim(ctx, adoptedSince(w.store.Last(w.name), unclaimed), selected); err != nil {
 			return err
@@ -60,7 +72,8 @@ func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 	return during("reading the offsets of the groups in this cluster", err)
 }
 
-// claim claims some topics for some groups. The caller has the turn.
+// claim claims the selected groups' offsets in the topics, and records which groups were hidden. The caller holds the
+// write lock.
 func (w *work) claim(ctx context.Context, topics []topic, selected func(string) bool) error {
 	hidden, err := w.current.applier(w.name).Claim(ctx, forCheckpoint(topics), selected)
 	if err != nil {
@@ -72,7 +85,7 @@ func (w *work) claim(ctx context.Context, topics []topic, selected func(string) 
 	return nil
 }
 
-// hiddenGroups returns the groups that the claims of some topics still wait for.
+// hiddenGroups returns the groups that did not reveal their subscriptions when the topics were claimed.
 func (w *work) hiddenGroups(topics ...topic) (groups []string) {
 	for _, t := range topics {
 		if hidden, isClaimed := w.claimed.Load(t.adoption()); isClaimed {
@@ -82,7 +95,7 @@ func (w *work) hiddenGroups(topics ...topic) (groups []string) {
 	return distinctNames(groups)
 }
 
-// adoptedSince returns those of some topics that are adopted mirrors, and that a checkpoint lacks. It may be nil.
+// adoptedSince returns the adopted mirrors among topics that the last checkpoint does not have yet. last may be nil.
 func adoptedSince(last *checkpoint.Checkpoint, topics []topic) []topic {
 	return where(topics, func(t topic) bool {
 		_, isCovered := entryOf(last, model.TopicIDPartition{ID: t.id})
@@ -90,8 +103,8 @@ func adoptedSince(last *checkpoint.Checkpoint, topics []topic) []topic {
 	})
 }
 
-// formerMembers returns what a switch-over waits for if groups of adopted topics have members here. That includes the
-// groups that the source lacks, unless they have begun to read the topics after the standby had claimed their offsets.
+// formerMembers returns the reasons for a switch-over to wait while groups of adopted topics have members in this
+// cluster. That includes groups that the source lacks, unless they began to read the topics after the claim.
 func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) ([]string, error) {
 	adopted := where(topics, func(t topic) bool { return t.Adopted })
 	if len(adopted) == 0 {
@@ -118,7 +131,8 @@ func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint
 	return nil, err
 }
 
-// groupsChangedIn returns the selected groups of a result of checkpoint.ChangedTopics that have one of some topics.
+// groupsChangedIn returns the selected groups whose offsets a checkpoint may change in any of the topics. changed is a
+// result of checkpoint.ChangedTopics.
 func groupsChangedIn(topics []topic, changed map[string][]model.UUID, selected func(string) bool) (groups []string) {
 	ids := map[model.UUID]bool{}
 	for _, t := range topics {
@@ -132,16 +146,18 @@ func groupsChangedIn(topics []topic, changed map[string][]model.UUID, selected f
 	return groups
 }
 
-// keptOffsets has the groups that keep the offsets that they have here in a failover, which waits for none.
+// keptOffsets lists the groups that keep their local offsets in a failover, instead of getting the source's.
 type keptOffsets struct {
-	// active has those that are to get the checkpoint's offsets, but have members.
+	// active has the groups that should get the checkpoint's offsets, but have members.
 	active []string
-	// adopted has those of the adopted topics that the checkpoint lacks. unknown is why it may lack some.
+	// adopted has the groups of the adopted topics that have no checkpoint yet. unknown is set if that list may be
+	// incomplete.
 	adopted []string
 	unknown error
 }
 
-// findKeptOffsets takes a few seconds at most. changed is the result of checkpoint.ChangedTopics for last.
+// findKeptOffsets lists these groups, within a few seconds even if a broker hangs. changed is the result of
+// checkpoint.ChangedTopics for last.
 func (p *promotion) findKeptOffsets(
 	ctx context.Context, last *checkpoint.Checkpoint, changed map[string][]model.UUID, selected func(string) bool,
 ) (k keptOffsets) {

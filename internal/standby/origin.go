@@ -13,9 +13,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// This file has what a switch-over cannot see in its readings of the source: that a topic's records come from elsewhere.
+// A switch-over promises to lose nothing, and concludes that from a source whose offsets have stopped moving. This file
+// rejects it in two cases that the offsets do not show:
+//
+//   - The source's topic is itself a mirror. If A is copied to B, and B to this cluster, B can look idle while A still
+//     accepts writes.
+//   - The source had deleted a topic, which stopped its mirror, and has the topic again. The switch-over does not read
+//     the offsets of deleted topics, so it would miss the new records.
 
-// statesAt returns the states that some topics have in a source, which are empty unless that is Ottla.
+// statesAt returns whether the topics are mirrors, read-only or promoted in the source. The result is empty unless the
+// source is Ottla.
 func statesAt(ctx context.Context, source *kgo.Client, topics []topic) (states standbyop.StatesResponse, err error) {
 	if len(topics) == 0 {
 		return states, nil // the request would be for all topics
@@ -42,7 +49,7 @@ func (p *promotion) startOriginCheck(ctx context.Context) func() (rejection stri
 	}
 }
 
-// checkOrigin returns why mirrors may lack records, however quiet the source is, or "".
+// checkOrigin returns why the mirrors may lack records even if the source is idle, or "".
 func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
@@ -50,7 +57,8 @@ func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection stri
 	if err != nil {
 		return "", fmt.Errorf("the source does not report the states of its topics: %w", err)
 	}
-	// A broker of the source may not have seen yet that it has stopped copying this cluster.
+	// A mirror of this cluster does not count. Right after the roles were reversed, a broker of the source may not have
+	// seen yet that the topic is promoted there.
 	relayed := where(mirrors, func(t topic) bool {
 		return states.Topics[t.name].State == mirror.Mirroring && states.Sources[t.name] != w.cfg.Node.ClusterID()
 	})
@@ -60,6 +68,7 @@ func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection stri
 			listed(namesOf(relayed))), nil
 	}
 
+	// Look for deleted topics that have come back.
 	orphans := where(mirrors, topic.isOrphan)
 	if len(orphans) == 0 {
 		return "", nil

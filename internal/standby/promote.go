@@ -20,10 +20,24 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file serves the requests that make mirror topics writable, and implements the planned kind of promotion, the
+// switch-over. failover.go has the other kind.
+//
+// A switch-over must lose nothing. If a producer wrote one more record to the source, or a consumer committed one more
+// offset there, this cluster would never get it. So the topics are promoted only when:
+//
+//  1. Two reads of the source, at least quietTime apart, show the same end offsets and group offsets.
+//  2. No transaction is open, and the topics' groups have no members.
+//  3. The settings have been copied once more (lastsync.go).
+//  4. Every mirror partition ends exactly where the source's does.
+//
+// A request waits only a few seconds for each step. It returns the unmet conditions in PromotePlan.Waiting, and the
+// command repeats it until it is done.
+
 const (
 	// quietTime is how long the source's topics and groups must have stayed the same before a switch-over.
 	quietTime = time.Second
-	// readTimeout bounds a reading of the source for a switch-over. It is reached while a transaction is open.
+	// readTimeout bounds one read of the source's state. An open transaction can make a read wait that long.
 	readTimeout = 4 * time.Second
 	// settleTimeout is how long one request waits for leaders: to copy the last records, or to accept writes.
 	settleTimeout = 3 * time.Second
@@ -34,10 +48,10 @@ type promotion struct {
 	*work
 
 	req standbyop.PromoteRequest
-	// chosen has the topics that the request selects, including those that have been promoted.
+	// chosen has the topics that the request selects, including topics that are already promoted.
 	chosen []topic
 
-	// Of a switch-over:
+	// Only a switch-over sets these fields.
 	reader        *checkpoint.Reader
 	firstSchemaID int // the source's, if the request executes
 }
@@ -69,6 +83,7 @@ func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (pl
 	}
 	switch {
 	case p.isComplete():
+		// An earlier request has promoted the topics. This request only waits for their leaders.
 		plan = basePlan(p.chosen, nil)
 	case req.Failover:
 		plan, err = p.failOver(ctx)
@@ -91,8 +106,9 @@ func (p *promotion) mirrors() []topic { return where(p.chosen, topic.isMirror) }
 // ends reports whether the request ends the standby.
 func (p *promotion) ends() bool { return len(p.req.Topics) == 0 }
 
-// drops reports whether the request deletes a mirror instead of promoting it. A topic that was deleted on purpose would
-// otherwise return to both clusters in the next drill.
+// drops reports whether the request deletes a mirror instead of promoting it. It does if the source has deleted the
+// topic, and becomes the standby for all topics. A topic that was deleted on purpose would otherwise return to both
+// clusters.
 func (p *promotion) drops(t topic) bool {
 	mayDelete := p.cfg.Node.CurrentSettings().Bool(config.DeleteTopicEnable)
 	return p.req.Reverses && p.ends() && t.isMirror() && t.isOrphan() && mayDelete
@@ -100,8 +116,8 @@ func (p *promotion) drops(t topic) bool {
 
 func (p *promotion) keeps(t topic) bool { return !p.drops(t) }
 
-// unheld returns what an execution waits for if its command has not made all topics read-only in the source. The
-// request's own survey may have found a new topic, which both clusters would then accept writes to.
+// unheld returns a reason to wait if the command makes topics read-only in the source, but has not done so for all of
+// them. This request may have just found a new topic, to which both clusters would accept writes after the promotion.
 func (p *promotion) unheld() (waiting []string) {
 	unheld := where(p.chosen, func(t topic) bool { return t.isFollowing() && !p.req.Held[t.name] })
 	if p.req.Held == nil || len(unheld) == 0 {
@@ -110,13 +126,14 @@ func (p *promotion) unheld() (waiting []string) {
 	return []string{"these topics are not read-only in the source yet: " + listed(namesOf(unheld))}
 }
 
-// isComplete reports whether the metadata has all that the request asks for.
+// isComplete reports whether the metadata already shows the promotion that the request asks for.
 func (p *promotion) isComplete() bool {
 	def, _ := mirror.Find(p.broker.Image(), p.name)
 	return len(p.mirrors()) == 0 && (def.Ended || !p.ends())
 }
 
-// finish waits for the leaders of the topics, if they have been promoted.
+// finish does nothing until the topics are promoted in the metadata. It then waits for their leaders to accept writes,
+// and sets plan.Done if all do.
 func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) error {
 	if err := p.choose(); err != nil || !p.isComplete() {
 		return err
@@ -125,7 +142,7 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 		plan.Topics[i].Promoted = true
 	}
 	plan.Waiting = awaitNone(ctx, func() []string {
-		// The brokers are busy with the new leader epochs, so this asks them for little.
+		// The brokers are busy with the new leader epochs, so request as little as possible.
 		all := p.poll(ctx, pollRequest{Replicas: idsOf(p.chosen), OnlyLeaders: true})
 		return waitingFor(p.reread(p.chosen), all, func(_ partition, leader replica) string {
 			if !leader.Writable || !leader.Settled {
@@ -138,6 +155,7 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	if problem := inexactProblem(p.reread(p.chosen)); problem != "" {
 		plan.Warnings = append(plan.Warnings, problem)
 	}
+	// With the last mirror promoted, no more schemas are imported, and the registry can accept new schemas.
 	if !p.leavesMirrors() && p.req.Execute && !p.req.Rehearse {
 		if err := p.finishSchemas(ctx); err != nil {
 			plan.Warnings = append(plan.Warnings,
@@ -147,7 +165,7 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	return nil
 }
 
-// settle is awaitNone for a check of the replicas and the reports of the chosen topics.
+// settle polls the brokers about the chosen topics until check returns no reason to wait, or for settleTimeout.
 func (p *promotion) settle(ctx context.Context, check func([]topic, polled) []string) (waiting []string) {
 	return awaitNone(ctx, func() []string {
 		all := p.pollReports(ctx, pollRequest{Replicas: idsOf(p.chosen)})
@@ -155,7 +173,7 @@ func (p *promotion) settle(ctx context.Context, check func([]topic, polled) []st
 	})
 }
 
-// awaitNone repeats check until it finds nothing to wait for, or for a few seconds. It returns its last result.
+// awaitNone repeats check until it returns no reason to wait, or for settleTimeout. It returns the last result.
 func awaitNone(ctx context.Context, check func() []string) (waiting []string) {
 	deadline := time.Now().Add(settleTimeout)
 	backoff := retry.Backoff{First: firstPoll, Max: lastPoll / 5}
@@ -167,7 +185,8 @@ func awaitNone(ctx context.Context, check func() []string) (waiting []string) {
 	}
 }
 
-// waitingFor returns a line for each reason that check gives for some partitions, or that they have no leader.
+// waitingFor calls check for each partition, and returns one line for each reason to wait, with the partitions that
+// have it. A partition whose leader has not responded is such a reason too.
 func waitingFor(topics []topic, all polled, check func(partition, replica) string) (waiting []string) {
 	byReason := map[string][]string{}
 	for _, t := range topics {
@@ -187,7 +206,8 @@ func waitingFor(topics []topic, all polled, check func(partition, replica) strin
 	return waiting
 }
 
-// basePlan returns the plan for some topics and the checkpoint whose offsets they get, which may be nil.
+// basePlan returns the part of a plan that both kinds of promotion share. cp is the checkpoint whose offsets the groups
+// get, or nil.
 func basePlan(topics []topic, cp *checkpoint.Checkpoint) standbyop.PromotePlan {
 	plan := standbyop.PromotePlan{Groups: []string{}}
 	plan.Topics = mapTopics(topics, func(t topic) standbyop.PromotedTopic {
@@ -206,7 +226,7 @@ func basePlan(topics []topic, cp *checkpoint.Checkpoint) standbyop.PromotePlan {
 	return plan
 }
 
-// warnings returns what the user of any promotion must know.
+// warnings returns the warnings that apply to both kinds of promotion.
 func (p *promotion) warnings() (warnings []string) {
 	seen := p.observed()
 	if p.ends() && len(seen.skipped) > 0 {
@@ -227,11 +247,14 @@ func (p *promotion) warnings() (warnings []string) {
 
 // switchOver promotes the chosen topics if the source has finished with them, and they have all of its records.
 func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan, err error) {
+	// Waiting does not help a stopped copy, unless the standby is about to replace the mirror of a recreated topic.
 	needsOperator := func(t topic) bool { return t.isFollowing() && !t.awaitsReplacement() }
 	if stop := firstStop(where(p.chosen, needsOperator)); stop != "" {
 		return plan, invalidf("%s; run `ottla standby resync` to follow the source, "+
 			"or `ottla standby failover --keep-all` to keep the copy", stop)
 	}
+
+	// Find the source's final state.
 	source, err := p.borrowSource(ctx, p.def)
 	if err != nil {
 		return plan, err
@@ -246,10 +269,13 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	if rejection != "" {
 		return plan, invalidf("%s", rejection)
 	}
+	// An error of the source is only a reason to wait, so that the command keeps trying.
 	if err != nil {
 		waiting = append(waiting, err.Error())
 	}
 	waiting = append(waiting, p.unheld()...)
+
+	// Wait until the copy has reached that state.
 	var promoted []mirror.PromotedTopic
 	var last polled
 	if len(waiting) == 0 {
@@ -272,11 +298,12 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	if err := p.checkEffects(ctx, &plan); err != nil {
 		return plan, err
 	}
-	// A client that has not restarted still has a producer ID of the source.
+	// A client that has not restarted still has a producer ID of the source, so this cluster must assign IDs beyond
+	// them.
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
 	order.FirstSchemaID = p.firstSchemaID
 	err = p.preempt(ctx, p.def, func(ctx context.Context) error {
-		// A log may have been rewound since the poll.
+		// Check again under the write lock, because a log may have been rewound since the poll.
 		if _, plan.Waiting = planSwitchOver(
 			where(p.reread(p.chosen), topic.isMirror), final, last,
 		); len(plan.Waiting) > 0 {
@@ -287,12 +314,14 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	return plan, err
 }
 
-// execute gives the groups the offsets of a checkpoint, which may be nil, and then promotes topics.
+// execute commits the group offsets of cp, which may be nil, and then promotes the topics. The offsets come first,
+// because the standby may commit offsets only in mirrors. The caller holds the write lock.
 func (p *promotion) execute(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, order mirror.Promotion,
 ) error {
 	if cp != nil {
-		// Another request may have promoted some meanwhile, and their groups may have moved on.
+		// Use the current metadata. Another request may have promoted some topics meanwhile, and their groups may have
+		// moved on.
 		groups, err := p.commitOffsets(ctx, cp, p.reread(p.chosen))
 		if err != nil {
 			return err
@@ -313,8 +342,8 @@ func (p *promotion) execute(
 	return nil
 }
 
-// awaitSource returns the final state of the chosen topics at the source, or what must end first. The state may be nil
-// then.
+// awaitSource returns the final state of the chosen topics in the source. If the source has not finished with them, it
+// returns the reasons to wait, and the state may be nil.
 func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoint, waiting []string, _ error) {
 	if err := p.syncTopics(ctx); err != nil {
 		return nil, nil, err
@@ -326,7 +355,8 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	p.beginLastSync(topics)
 	var schemaErr error
 	var asking sync.WaitGroup
-	if p.req.Execute { // during the reading, because no client can write meanwhile
+	// Request this in parallel with the read. No client can write meanwhile, so every round trip adds to the downtime.
+	if p.req.Execute {
 		asking.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 			defer cancel()
@@ -347,17 +377,18 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	return final, nil, p.confirm(ctx, topics, p.req.Topics)
 }
 
-// readFinal compares two readings of the source that are at least quietTime apart. The checkpoints of the background work
-// would also wait for the other topics.
-//
-// Each reading takes many round trips while no client can write. So an earlier request may have made the first one, and
-// a plan for topics that are read-only leaves the second one to a later request.
+// readFinal returns the source's state, with reasons to wait if it differs from a read at least quietTime earlier, or
+// if the topics are still in use. It does not use the background checkpoints, because they also wait for the topics
+// that were not chosen.
 func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	_ *checkpoint.Checkpoint, waiting []string, _ error,
 ) {
 	if len(topics) == 0 {
 		return nil, nil, nil
 	}
+
+	// Each read takes many round trips while no client can write. So an earlier request's read counts as the first, if
+	// the source has not changed since.
 	first := p.observed().quietState
 	var notBefore time.Time
 	if first != nil && p.req.Execute {
@@ -371,6 +402,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 		first = now
 	}
 	notBefore = first.Time.Add(quietTime)
+	// A dry run for topics that are already read-only leaves the second read to the execution that follows.
 	if now.Time.Before(notBefore) && (p.req.Execute || !p.areReadOnly(ctx, topics)) {
 		if now, err = p.read(ctx, topics, notBefore); err != nil {
 			return nil, nil, err
@@ -388,9 +420,9 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	return now, waiting, nil
 }
 
-// areReadOnly reports whether the source has made some topics read-only.
+// areReadOnly reports whether all the topics are read-only in the source.
 func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
-	ctx, cancel := context.WithTimeout(ctx, quietTime) // a second reading would begin by then
+	ctx, cancel := context.WithTimeout(ctx, quietTime) // after that, the answer would save no time
 	defer cancel()
 	req := standbyop.StatesRequest{Topics: namesOf(topics)}
 	states, err := operation.Call[standbyop.StatesResponse](ctx, p.source, standbyop.States, req)
@@ -398,7 +430,8 @@ func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
 	return err == nil && !slices.ContainsFunc(topics, isWritable)
 }
 
-// usersOf returns the open transactions and the groups with members that some topics have in a reading.
+// usersOf returns the reasons to wait that a read of the source shows: open transactions in the topics, and groups with
+// members.
 func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	if open := openTransactions(cp, topics); len(open) > 0 {
 		waiting = append(waiting, "a transaction is open in "+listed(open))
@@ -413,7 +446,8 @@ func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	return waiting
 }
 
-// hiddenGroupWarnings names the groups that a switch-over cannot wait for. The reading may be nil.
+// hiddenGroupWarnings names the groups that a switch-over cannot wait for, because the source does not reveal their
+// topics. cp may be nil.
 func hiddenGroupWarnings(cp *checkpoint.Checkpoint) []string {
 	if cp == nil || len(cp.HiddenGroups()) == 0 {
 		return nil
@@ -422,7 +456,7 @@ func hiddenGroupWarnings(cp *checkpoint.Checkpoint) []string {
 		listed(cp.HiddenGroups()) + "; they have no offsets in its topics, and the login may lack Describe on theirs"}
 }
 
-// read returns the state of some topics at the source, or what that has waited for in vain.
+// read waits until notBefore, and returns the state of the topics in the source.
 func (p *promotion) read(ctx context.Context, topics []topic, notBefore time.Time) (*checkpoint.Checkpoint, error) {
 	if err := retry.Sleep(ctx, time.Until(notBefore)); err != nil {
 		return nil, err
@@ -435,6 +469,7 @@ func (p *promotion) read(ctx context.Context, topics []topic, notBefore time.Tim
 	defer cancel()
 	var reason atomic.Pointer[string]
 	cp, err := p.reader.ReadWithoutCut(ctx, forCheckpoint(topics), groups, func(r string) { reason.Store(&r) })
+	// Report what the reader was waiting for, such as an open transaction, instead of a bare timeout.
 	if r := reason.Load(); err != nil && ctx.Err() != nil && r != nil && *r != "" {
 		return nil, errorOf(*r)
 	}
@@ -452,7 +487,8 @@ func openTransactions(cp *checkpoint.Checkpoint, topics []topic) (open []string)
 	return open
 }
 
-// planSwitchOver returns the handovers of mirrors that equal the final state of the source, or what they wait for.
+// planSwitchOver returns the offsets at which the mirrors are promoted, and the reasons to wait for partitions that do
+// not equal the source's final state. The offsets are valid only if there is no such reason.
 func planSwitchOver(
 	topics []topic, final *checkpoint.Checkpoint, all polled,
 ) (promoted []mirror.PromotedTopic, waiting []string) {
@@ -480,6 +516,7 @@ func planSwitchOver(
 		handovers := make([]mirror.Handover, len(t.partitions))
 		for i, p := range t.partitions {
 			leader := all.leaders[p.id]
+			// The source has no later records, so unlike a failover this leaves no gap in the offsets.
 			handovers[i] = mirror.Handover{End: leader.High, Stable: leader.Stable, Next: leader.High}
 		}
 		promoted = append(promoted, mirror.PromotedTopic{ID: t.id, Partitions: handovers})

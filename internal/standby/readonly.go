@@ -7,10 +7,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file reports an abandoned switch-over in the health of the source cluster. `ottla standby promote` first makes
+// the source's topics read-only. If the command is killed then, producers are rejected until an operator acts. The
+// topics cannot become writable by themselves, because the other cluster may already have promoted them.
+
 // readOnlyGrace is how long a switch-over may keep topics read-only before that is a problem.
 const readOnlyGrace = time.Minute
 
-// readOnlyTopics is valid until the metadata changes.
+// readOnlyTopics caches the result of findReadOnly until the metadata changes, so that a health check need not scan all
+// topics.
 type readOnlyTopics struct {
 	changes uint64  // Service.changes before the search
 	topics  []topic // without their partitions
@@ -18,6 +23,7 @@ type readOnlyTopics struct {
 
 // findReadOnly returns the read-only topics, in the order of their names.
 func (s *Service) findReadOnly() []topic {
+	// Read the counter before the metadata, so that a change during the search invalidates the result.
 	found := &readOnlyTopics{changes: s.changes.Load()}
 	if last := s.readOnly.Load(); last != nil && last.changes == found.changes {
 		return last.topics
@@ -32,8 +38,10 @@ func (s *Service) findReadOnly() []topic {
 	return found.topics
 }
 
-// readOnlyParts reports the topics that a switch-over has left read-only. Their cluster need not have a standby.
+// readOnlyParts returns an entry for the cluster's health if topics have been read-only for longer than readOnlyGrace.
+// The cluster need not have a standby.
 func (s *Service) readOnlyParts() []condition.Part {
+	// Only one broker reports it, so that the health lists it once.
 	if s.ctx.Err() != nil || !s.coordinates() {
 		return nil
 	}

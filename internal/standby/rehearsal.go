@@ -13,10 +13,12 @@ import (
 )
 
 // An operator wants to see the applications start in the standby's cluster, while the source stays in use. A rehearsal
-// is a failover that keeps all that is needed to undo it: the checkpoint stays, and the topics are neither compacted,
-// uploaded, shortened, grown nor deleted. So discard.go needs no source, which may be lost in the meantime.
+// is a failover that keeps everything needed to undo it. The checkpoint stays, and the topics get no compaction, tiered
+// uploads, retention or new partitions, and cannot be deleted. So discard.go can end the rehearsal without the source,
+// which may really be lost in the meantime.
 
-// checkNoRehearsal rejects an operation that would take the records of a rehearsal for real ones.
+// checkNoRehearsal returns an error during a rehearsal. It guards the operations that would treat the test records as
+// real data.
 func checkNoRehearsal(def mirror.Standby) error {
 	if !def.Rehearsal {
 		return nil
@@ -24,7 +26,7 @@ func checkNoRehearsal(def mirror.Standby) error {
 	return invalidf("%s", mirror.InRehearsal(def.Name))
 }
 
-// rehearse turns the order of a failover into that of a rehearsal.
+// rehearse marks a planned failover as a rehearsal, or returns why it could not be undone safely.
 func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error {
 	if !order.End { // later checkpoints would lack the topics of the rehearsal
 		return invalidf("a rehearsal needs all topics of the standby, and all their partitions online")
@@ -33,7 +35,9 @@ func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error
 		return invalidf("%s; a rehearsal could discard the only copy of some records, so run `ottla standby resync` "+
 			"first", stop)
 	}
-	// A controller without rehearsals ignores their fields, and would carry out a real failover.
+	// A controller of an earlier release ignores the fields of a rehearsal, and would carry out a real failover. Detect
+	// it with a dry run that discards a topic that cannot exist: only a controller that supports rehearsals rejects
+	// that.
 	err := p.commit(ctx, mirror.Change{Discard: []model.UUID{model.ZeroUUID}, ValidateOnly: true})
 	if err == nil {
 		return invalidf("the active controller is of a release without rehearsals; finish the upgrade first")

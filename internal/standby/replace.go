@@ -12,12 +12,15 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// A developer changes a view with DROP and CREATE, which gives the source a new topic with the old name. The standby
-// must copy that topic without an operator. But the same happens if a producer creates a topic again that was deleted
-// by mistake, and the standby then has the only copy. So the old mirror becomes a deleted topic that can be undeleted
+// This file replaces the mirror of a topic that the source has deleted and created again.
+//
+// A developer changes a SQL view with DROP and CREATE, which gives the source a new topic with the old name. The
+// standby must copy that topic without an operator. But the same happens if a producer auto-creates a topic that was
+// deleted by mistake, and the standby then has the only copy. So the old mirror is deleted in a way that can be undone
 // for mirror.KeepReplaced, and the status names it for that long.
 
-// replacing is why a checkpoint lacks a topic between the deletion of its old mirror and the first copy of the new one.
+// replacing is the reason why a checkpoint lacks a topic, from the deletion of its old mirror until the new mirror has
+// caught up.
 const replacing = "the source has created it again; `ottla topic list --deleted` shows the copy of the earlier topic"
 
 // succeeds reports whether the source's topic has taken the name of the topic from which a mirror was copied.
@@ -25,7 +28,9 @@ func (t sourceTopic) succeeds(copied topic) bool {
 	if t.err != nil || len(t.leaders) == 0 {
 		return false
 	}
-	if copied.OwnID { // a source without topic IDs cannot undelete a topic
+	// Without topic IDs, a topic that exists after a deletion must be new, because such a source cannot undelete
+	// topics.
+	if copied.OwnID {
 		return t.replaces(copied) || copied.isOrphan() || copied.hasStop(mirror.Recreated)
 	}
 	return t.id != model.ZeroUUID && t.id != copied.id
@@ -38,11 +43,12 @@ func replaceable(source sourceMetadata, topics []topic) []topic {
 	})
 }
 
-// dropReplaced deletes some mirrors, so that the survey can create their successors. The caller has the turn.
+// dropReplaced deletes mirrors, so that syncTopics can create their successors. The caller holds the write lock.
 func (w *work) dropReplaced(ctx context.Context, topics []topic) (dropped bool, _ error) {
 	if len(topics) == 0 {
 		return false, nil
 	}
+	// Validate first, so that the checkpoint is not changed for a deletion that the controller rejects.
 	err := w.change(ctx, mirror.Change{Drop: idsOf(topics), ValidateOnly: true})
 	if isRejection(err) { // as with delete.topic.enable=false; the mirrors stay stopped, which the status reports
 		return false, nil
@@ -50,7 +56,8 @@ func (w *work) dropReplaced(ctx context.Context, topics []topic) (dropped bool, 
 	if err != nil {
 		return false, err
 	}
-	// The checkpoint changes first, so that no failover takes the remaining topics for a whole instant.
+	// Mark the topics as not copied in the checkpoint before they are deleted. Otherwise a failover in between would
+	// report the remaining topics as a complete state of the source.
 	if err := w.store.Sync(ctx); err != nil {
 		return false, err
 	}
@@ -69,11 +76,12 @@ func (w *work) dropReplaced(ctx context.Context, topics []topic) (dropped bool, 
 	return true, w.change(ctx, mirror.Change{Drop: idsOf(topics)})
 }
 
-// replacedWarnings names the earlier copies of some topics that can still be undeleted.
+// replacedWarnings returns a warning if replaced mirrors of the topics can still be undeleted.
 func replacedWarnings(img *image.Image, topics []string) []string {
 	var names []string
 	var first time.Time
 	for e := range trash.All(img) {
+		// A replaced mirror is recognized by its name, and by how long it is kept.
 		if e.RestoredAs != "" || e.Deadline.Sub(e.Deleted) < mirror.KeepReplaced || !slices.Contains(topics, e.Name) {
 			continue
 		}
@@ -90,9 +98,10 @@ func replacedWarnings(img *image.Image, topics []string) []string {
 		listed(distinctNames(names)), first.UTC().Format(time.RFC3339))}
 }
 
-// awaitsReplacement reports whether a mirror has stopped only until the next survey replaces it.
+// awaitsReplacement reports whether a mirror is stopped only until the next syncTopics replaces it.
 func (t topic) awaitsReplacement() bool { return slices.ContainsFunc(t.partitions, partition.isKept) }
 
-// isKept reports whether the controller would keep a stopped partition after its deletion. A controller that would not
-// keep it for mirror.KeepReplaced does not store KeepMs either.
+// isKept reports whether the controller will keep a stopped partition for mirror.KeepReplaced after its deletion. A
+// controller of an earlier release would not, and does not store KeepMs either, so its mirrors are never replaced
+// automatically.
 func (p partition) isKept() bool { return p.Stop != nil && p.Stop.KeepMs > 0 }

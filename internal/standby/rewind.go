@@ -22,27 +22,36 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file makes logs follow a source that they differ from: the adoption of a failback, and resync.
+// This file plans rewinds: truncations after which a log can follow a source from which it has diverged.
+//
+// Say the source lost offsets 90 to 99 in an unclean election, and the mirror stopped with the only copy of them. With
+// `ottla standby resync`, the operator gives them up: every replica truncates its log to 90, and the copy continues. A
+// failback does the same to the former source's topics, when it adopts them as mirrors (adopt.go).
+//
+// Truncation cannot undo compaction or retention. If either has passed offset 90 on any replica, the log is emptied,
+// and copied again from the source's start.
 
 // stopPollInterval is how often a resync polls leaders that are still reading their stopped logs.
 const stopPollInterval = 100 * time.Millisecond
 
-// rewindTo returns the order that keeps as much of a partition as it can of what is below agreed, which may be
-// model.NoOffset. source has the offsets of the source's log.
+// rewindTo returns the rewind that keeps as much of a partition as possible below agreed, the offset up to which it
+// equals the source. With model.NoOffset, it keeps nothing. source has the offsets of the source's log.
 func rewindTo(p partition, agreed model.Offset, source mirror.Range, all polled) (mirror.PartitionRewind, error) {
 	leader, found := all.leader(p)
 	if !found {
 		return mirror.PartitionRewind{}, operation.Errorf(kerr.LeaderNotAvailable, "%v: %s", p, all.whyAbsent(p))
 	}
 	to := min(agreed, leader.High)
-	// Compaction or local retention has passed the offset, or the source cannot continue the log from there.
+	// Start again if compaction or local retention has passed the offset, or if the source cannot continue the log from
+	// there.
 	if to < max(all.floors[p.id], leader.Start) || to < source.First || to > source.End {
 		return mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: source.First, Restart: true}, nil
 	}
 	return mirror.PartitionRewind{PartitionEpoch: p.inEpoch(), Offset: to}, nil
 }
 
-// planAdoption returns the orders that make a topic a mirror of one that it equals below some offsets.
+// planAdoption returns the rewinds that make a local topic a mirror of the source's topic. agreed has, for each
+// partition, the offset below which the two are equal.
 func planAdoption(
 	ours topic, theirs sourceTopic, agreed []model.Offset, source bounds, all polled,
 ) (rewinds []mirror.PartitionRewind, _ error) {
@@ -74,10 +83,11 @@ func planAdoption(
 	return rewinds, nil
 }
 
-// toCopy returns the number of offsets that a topic has beyond those that are kept of its first partitions.
+// toCopy returns how many offsets of a source's topic must be copied. kept has the offsets at which the existing local
+// partitions continue, and may be shorter than the topic.
 func toCopy(t sourceTopic, source bounds, gaps gap.Topic, kept []model.Offset) (count int64) {
 	for index := range int32(len(t.leaders)) {
-		offsets, _ := source.of(t.name, index) // one that is unknown counts as empty
+		offsets, _ := source.of(t.name, index) // a partition with unknown offsets counts as empty
 		if int(index) < len(kept) {
 			offsets.First = kept[index]
 		}
@@ -129,7 +139,8 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	})
 }
 
-// pollForResync polls until the leaders have reported all that agreedAfter needs.
+// pollForResync polls until the leader of each stopped partition has reported its open transactions, which agreedAfter
+// needs unless everything is copied again.
 func (c *coordinator) pollForResync(ctx context.Context, topics []topic, everything bool) (polled, error) {
 	for {
 		all := c.poll(ctx, pollRequest{Standby: c.name, Replicas: idsOf(topics)})
@@ -143,9 +154,10 @@ func (c *coordinator) pollForResync(ctx context.Context, topics []topic, everyth
 	}
 }
 
-// lacksUnstable reports whether a leader has yet to find the transactions that are open at the Agreed of its stop.
+// lacksUnstable reports whether a leader has yet to find the transactions that are open where its stopped log diverges
+// from the source.
 func (all polled) lacksUnstable(p partition) bool {
-	_, isLed := all.leader(p) // otherwise rewindTo fails
+	_, isLed := all.leader(p) // without a leader, rewindTo reports the error
 	if !isLed || p.Stop == nil || p.Stop.Agreed <= 0 {
 		return false
 	}
@@ -164,6 +176,8 @@ func planResync(
 		isGone := theirs.isDeleted() || errclass.Denied(theirs.err) // its ACLs may have been deleted with it
 		switch {
 		case wasLost && (isGone || theirs.replaces(t) || theirs.err == nil && t.OwnID):
+			// The copied topic no longer exists, so delete its mirror. If the source has a new topic with the name,
+			// syncTopics creates a mirror for it.
 			plan.Dropped = append(plan.Dropped, t.name)
 			change.Drop = append(change.Drop, t.id)
 			continue
@@ -198,7 +212,8 @@ func agreedAfter(p partition, everything bool, all polled) model.Offset {
 	case everything:
 		return model.NoOffset
 	case p.Stop.Cause == mirror.Deleted, p.Stop.Cause == leftByFailover:
-		// No difference is known, since the source has undeleted it or has had it all along. The copier compares the logs.
+		// No difference is known: the source has undeleted the topic, or has had it all along. Keep everything. The
+		// copier compares the logs before it appends.
 		return all.leaders[p.id].High
 	case p.Stop.Agreed <= 0:
 		return p.Stop.Agreed
@@ -215,7 +230,8 @@ func discardOf(p partition, rewind mirror.PartitionRewind, leader replica) stand
 	return standbyop.Discard{Topic: p.topic, Partition: p.id.Partition, Range: lost}
 }
 
-// void prepares the checkpoint and the groups for a change that discards records, so that no offset is ever ahead of them.
+// rewindCheckpoint moves the stored checkpoint and the group offsets back to where a change will truncate the logs. It
+// precedes the change, so that no offset is ever ahead of the records.
 func (w *work) rewindCheckpoint(ctx context.Context, change mirror.Change) error {
 	if err := w.store.Sync(ctx); err != nil {
 		return err
@@ -231,7 +247,7 @@ func (w *work) rewindCheckpoint(ctx context.Context, change mirror.Change) error
 	return w.apply(ctx, shortened)
 }
 
-// endsAfter returns where a change makes logs end.
+// endsAfter returns the offsets at which the logs end after a change's rewinds.
 func endsAfter(change mirror.Change) map[model.TopicIDPartition]model.Offset {
 	ends := map[model.TopicIDPartition]model.Offset{}
 	for _, r := range change.Rewinds {
@@ -240,7 +256,7 @@ func endsAfter(change mirror.Change) map[model.TopicIDPartition]model.Offset {
 	return ends
 }
 
-// rewound returns what is left of a checkpoint after a change that rewinds partitions and drops topics.
+// rewound returns a copy of a checkpoint without the records that a change truncates or deletes.
 func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkpoint {
 	left := withOffsetsBelow(cp, endsAfter(change))
 	left.Partitions = maps.Clone(cp.Partitions)
@@ -259,6 +275,7 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 				Keep:   min(p.Keep, r.Offset),
 			}
 		}
+		// Drop the source's leader epoch, which may be from the history that the source has lost.
 		p.Position = fetch.At(int64(r.Offset))
 		left.Partitions[r.TopicIDPartition] = p
 	}
@@ -268,6 +285,7 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 			return p.ID == id
 		})
 	}
+	// The checkpoint no longer is the source's state at one moment, so a failover must not promise whole transactions.
 	if loses {
 		left.Instant = false
 		left.NotInstant = discardedByResync
@@ -277,7 +295,7 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 
 const discardedByResync = "a resync has discarded some of its records"
 
-// wasRewound reports whether the standby no longer has all of a checkpoint, which may be nil.
+// wasRewound reports whether a resync has discarded records of a checkpoint. cp may be nil.
 func wasRewound(cp *checkpoint.Checkpoint) bool {
 	return cp != nil && cp.NotInstant == discardedByResync
 }

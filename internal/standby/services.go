@@ -12,20 +12,28 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file keeps the topics of a service together. The services are the schema registry, Connect, SQL and the Iceberg
+// catalog. Each keeps its state in topics, is paused while one of them is a mirror, and starts when they are promoted.
+//
+// Say an operator promotes Connect's topics, but not "orders", to which a connector writes. The connector would start
+// here, and fail on a read-only mirror. So such a choice of topics is rejected, and a failover that must leave "orders"
+// for later leaves Connect's topics too.
+
 // servicesTimeout bounds the search for the topics that the services use.
 const servicesTimeout = 5 * time.Second
 
-// splitServices returns a warning for each service of which a standby copies some topics, but not one that they need.
-// atSource reports whether the source has a topic.
+// splitServices returns a warning for each topic of a service that a standby copies without another topic that the
+// service needs. atSource reports whether the source has a topic.
 func splitServices(selected []string, atSource func(topic string) bool) (warnings []string) {
 	isAbsent := func(topic string) bool { return !atSource(topic) }
 	for _, name := range selected {
 		together := admin.TopicsOfService(name)
-		// A user's topic can have a name like those of Connect, but hardly all three.
+		// A user's topic can be named like a topic of Connect, but all three of Connect's names hardly exist by chance.
 		if admin.RoleByName(name, atSource) == admin.UserTopic && slices.ContainsFunc(together, isAbsent) {
 			continue
 		}
 		for _, other := range together {
+			// A service writes the content of these topics again by itself.
 			isWrittenAgain := strings.HasSuffix(other, "status") || strings.HasPrefix(other, model.RegistryIDsPrefix)
 			if atSource(other) && !isWrittenAgain && !slices.Contains(selected, other) {
 				warnings = append(warnings, fmt.Sprintf("the standby copies %s, but not %s: their service is paused "+
@@ -47,7 +55,7 @@ func (p *promotion) checkServices(ctx context.Context) error {
 	for _, s := range p.findServices(ctx) {
 		own := among(s.Topics, going)
 		switch needed := among(s.Needs(), staying); {
-		case len(own) == 0:
+		case len(own) == 0: // none of its own topics is promoted, so the service stays paused
 		case len(needed) > 0:
 			return invalidf("%s cannot be promoted while %s still needs these mirrors: %s; "+
 				"add them to --topics, or leave out %[1]s", listed(own), s.Name, strings.Join(needed, ", "))
@@ -59,10 +67,12 @@ func (p *promotion) checkServices(ctx context.Context) error {
 	return nil
 }
 
-// leaveServices adds to the topics that a failover leaves those of the services that need one. They stay paused.
+// leaveServices extends left, the topics that a failover leaves as mirrors. It adds the own topics of each service that
+// needs or may need a topic in left, so that the service stays paused.
 func (p *promotion) leaveServices(ctx context.Context, left map[model.UUID]string) {
 	services := p.findServices(ctx)
-	for before := 0; len(left) > before; { // a service may use the topics of another
+	// Repeat until nothing is added, because a service may use the topics of another service.
+	for before := 0; len(left) > before; {
 		before = len(left)
 		staying := namesOf(where(p.chosen, func(t topic) bool { return left[t.id] != "" }))
 		for _, s := range services {
@@ -80,14 +90,15 @@ func (p *promotion) leaveServices(ctx context.Context, left map[model.UUID]strin
 	}
 }
 
-// findServices returns the services whose state the standby's topics have.
+// findServices returns the services that keep their state in the standby's topics. It reads the local copies, so it
+// works without the source.
 func (p *promotion) findServices(ctx context.Context) []servicetopic.Service {
 	ctx, cancel := context.WithTimeout(ctx, servicesTimeout)
 	defer cancel()
 	return servicetopic.Find(ctx, p.local, namesOf(p.topics()))
 }
 
-// among returns those of some names that are in a sorted list.
+// among returns the names that are also in a sorted list.
 func among(names, sorted []string) (found []string) {
 	for _, name := range names {
 		if _, isIn := slices.BinarySearch(sorted, name); isIn {
@@ -97,8 +108,10 @@ func among(names, sorted []string) (found []string) {
 	return found
 }
 
-// runningConnectors returns what a switch-over waits for if source connectors keep their offsets in some topics. Those
-// store them only now and then, so a quiet source may still lack some. It must precede the last reading of the source.
+// runningConnectors returns the reasons for a switch-over to wait while source connectors run that keep their offsets
+// in the topics. A connector stores its offsets only periodically, so they can be outdated even if the source is idle,
+// and it would repeat records here. The call must precede the last read of the source, so that the read includes the
+// final offsets.
 func (p *promotion) runningConnectors(ctx context.Context, topics []topic) (waiting []string) {
 	ctx, cancel := context.WithTimeout(ctx, servicesTimeout)
 	defer cancel()

@@ -18,8 +18,18 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
+// This file computes a standby's status, from which `ottla standby status`, the cluster's health and the metrics all
+// derive.
+//
+// The status matters most when the source is down, so it never contacts the source. It uses the metadata and the
+// coordinator's last observations. It also claims no more than it knows: if the source stopped responding while the lag
+// was 0, the lag is reported as unknown, because the source may still be getting records.
+//
+// Each problem is a finding with a cause and a fix. The worst finding sets the state, and the other problems become
+// warnings.
+
 const (
-	// lateAfter is the age of a checkpoint from which the status shows what the next one waits for.
+	// lateAfter is the age of the last checkpoint from which the status shows what the next checkpoint waits for.
 	lateAfter = 2 * checkpointInterval
 	// staleAfter is the age of a checkpoint, or of any other observation, from which it is a problem.
 	staleAfter = 30 * time.Second
@@ -48,7 +58,7 @@ func (s *Service) describe(ctx context.Context, req standbyop.StatusRequest) (st
 	return resp, nil
 }
 
-// statuses returns those of the standbys that this broker coordinates. It does no I/O.
+// statuses returns the status of each standby that this broker coordinates. It does no I/O.
 func (s *Service) statuses() (statuses []standbyop.Status) {
 	if s.ctx.Err() != nil || !s.hasStandbys() {
 		return nil
@@ -60,6 +70,7 @@ func (s *Service) statuses() (statuses []standbyop.Status) {
 	return statuses
 }
 
+// parts returns the standbys' entries in the cluster's health.
 func (s *Service) parts() (parts []condition.Part) {
 	for _, status := range s.statuses() {
 		detail := "no checkpoint yet"
@@ -100,6 +111,7 @@ func (s *Service) registerMetrics() {
 			m := measure(status, time.Now())
 			stopped(scrape, m.stopped, status.Name)
 			later(scrape, m.laterWrites, status.Name)
+			// A standby with nothing to copy takes no checkpoints, so the age would grow for ever.
 			if m.copies {
 				age(scrape, m.age.Seconds(), status.Name)
 				lag(scrape, m.lag, status.Name)
@@ -110,7 +122,7 @@ func (s *Service) registerMetrics() {
 
 // measurements has the values of a standby's metrics.
 type measurements struct {
-	copies                    bool // it has a topic that belongs in checkpoints
+	copies                    bool // the standby has a topic that belongs in checkpoints
 	age                       time.Duration
 	lag, stopped, laterWrites float64
 }
@@ -135,13 +147,14 @@ func measure(status standbyop.Status, now time.Time) measurements {
 		m.copies = m.copies || t.State == mirror.Mirroring && !isOrphan
 	}
 	isUncounted := func(t standbyop.TopicStatus) bool { return t.LaterWritesUnknown != "" }
+	// A positive count is useful even if it is incomplete, but 0 must mean that there are no writes.
 	if m.laterWrites == 0 && slices.ContainsFunc(status.Topics, isUncounted) {
 		m.laterWrites = math.NaN()
 	}
 	return m
 }
 
-// A situation has what the status of a standby follows from. Its methods are pure.
+// A statusInput is a snapshot of everything that a standby's status depends on. Its methods do no I/O.
 type statusInput struct {
 	observations
 
@@ -155,6 +168,8 @@ type statusInput struct {
 
 func (c *coordinator) statusInput(def mirror.Standby) statusInput {
 	s := statusInput{observations: c.observed(), now: time.Now(), def: def, topics: c.topics()}
+	// Show a checkpoint only once its group offsets are committed. A new coordinator shows its predecessor's stored
+	// checkpoint until then.
 	s.last = s.applied
 	if current := c.session.Load(); current == nil {
 		s.storeProblem = c.whyNoSession()
@@ -182,6 +197,7 @@ func (s statusInput) status(allPartitions bool) standbyop.Status {
 		Groups:     append([]standbyop.GroupStatus{}, s.groups...),
 		Lag:        new(int64(0)),
 	}
+	// These properties can contain passwords.
 	status.Definition.Client = nil
 	status.Definition.Registry = nil
 	if s.last != nil {
@@ -227,6 +243,7 @@ func (s statusInput) describeCheckpoint() *standbyop.Checkpoint {
 		NotInstant: s.last.NotInstant,
 		LeftOut:    s.last.LeftOutNames(),
 	}
+	// The checkpoint is the state of one instant only for the topics that it has read.
 	if described.Instant && len(described.LeftOut) > 0 {
 		described.Instant = false
 		described.OthersInstant = true
@@ -236,7 +253,7 @@ func (s statusInput) describeCheckpoint() *standbyop.Checkpoint {
 }
 
 // deletedWarnings names the copies of the topics that the source has deleted. They do not degrade the standby: most
-// deletions are meant, and the copies stay until an operator decides.
+// deletions are intended, and the copies stay until an operator decides.
 func (s statusInput) deletedWarnings() []string {
 	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isOrphan() && s.skipped[t.name] == "" })
 	if len(deleted) == 0 {
@@ -250,7 +267,7 @@ func (s statusInput) deletedWarnings() []string {
 // copies reports whether the standby has a topic to take checkpoints of.
 func (s statusInput) copies() bool { return slices.ContainsFunc(s.topics, topic.isFollowing) }
 
-// age returns that of the last checkpoint, or for how long this coordinator has been waiting for the first.
+// age returns the age of the last checkpoint, or how long this coordinator has been waiting for the first checkpoint.
 func (s statusInput) age() time.Duration {
 	if s.last == nil {
 		return s.now.Sub(s.since)
@@ -264,7 +281,7 @@ func (s statusInput) obstacle() string {
 	return cmp.Or(stop, s.storeProblem, textOf(s.sourceErr), s.heldBy, "the source has not responded yet")
 }
 
-// sum returns nil, which stands for an unknown number, if either number is.
+// sum adds two numbers, where nil stands for unknown. It returns nil if either is unknown.
 func sum(a, b *int64) *int64 {
 	if a == nil || b == nil {
 		return nil
@@ -311,6 +328,7 @@ func (s statusInput) describePartition(t topic, p partition) standbyop.Partition
 		Partition: p.Partition,
 	}
 	if !t.isMirror() {
+		// A failback uses this position to find how far the two clusters agree.
 		if saved, found := entryOf(s.last, p.id); found && saved.Position.Epoch >= 0 && !s.last.LeavesOut(t.id) {
 			status.Copied = &standbyop.SourcePosition{
 				Offset:      model.Offset(saved.Position.Offset),
@@ -331,18 +349,19 @@ func (s statusInput) describePartition(t topic, p partition) standbyop.Partition
 	case p.leader == model.NoNode || s.polled.failed[p.leader] != nil:
 		status.Problem = s.polled.whyAbsent(p)
 	case reported && report.Validated && s.sourceErr == nil:
+		// The lag has a meaning only if the log is known to match the source's.
 		status.SourceEnd = report.SourceEnd
 	}
 	return status
 }
 
-// A finding is a reason for a state.
+// A finding is a state of the standby, with its cause and the way to fix it.
 type finding struct {
 	state      condition.State
 	cause, fix string
 }
 
-// findings returns at least one, the worst first.
+// findings returns the standby's findings, the worst first. There is always at least one.
 func (s statusInput) findings(topics []standbyop.TopicStatus) []finding {
 	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings(), s.uncountedFindings())
 	if s.def.Ended {
@@ -352,7 +371,8 @@ func (s statusInput) findings(topics []standbyop.TopicStatus) []finding {
 		found = slices.Concat(s.copyFindings(), found, s.topicFindings(topics), s.settingsFindings())
 		found = append(found, s.progress())
 	}
-	// A standby that has no problem is only as good as its last finding.
+	// Sort Failed before Degraded before all other states. The finding that was appended last comes first only if there
+	// is no problem.
 	rank := func(f finding) int {
 		return slices.Index([]condition.State{condition.Degraded, condition.Failed}, f.state)
 	}
@@ -377,7 +397,7 @@ func (s statusInput) progress() finding {
 	return finding{state: condition.Working}
 }
 
-// copyFindings returns what keeps the standby as a whole from following its source.
+// copyFindings returns the problems that keep the standby as a whole from following its source.
 func (s statusInput) copyFindings() (found []finding) {
 	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
 	if left := where(s.topics, topic.isLeft); len(left) > 0 {
@@ -394,6 +414,7 @@ func (s statusInput) copyFindings() (found []finding) {
 	if s.last != nil {
 		ago = fmt.Sprintf("the last checkpoint is %v old", inSeconds(s.age()))
 	}
+	// A short outage only degrades the standby. Another cluster at the source's address fails it at once.
 	state := condition.Degraded
 	if isStale || errors.Is(s.sourceErr, errOtherCluster) {
 		state = condition.Failed
@@ -456,6 +477,7 @@ func (s statusInput) topicFindings(topics []standbyop.TopicStatus) (found []find
 
 func (s statusInput) settingsFindings() (found []finding) {
 	problems := s.settings.Problems
+	// If the source is unreachable, copyFindings has already reported the cause.
 	if s.settingsErr != nil && (s.sourceErr == nil || s.def.Ended) {
 		problems = slices.Concat(problems, []string{"the settings are not copied: " + s.settingsErr.Error()})
 	}
@@ -481,7 +503,8 @@ func (s statusInput) inexactFindings() []finding {
 	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
 }
 
-// inexactProblem describes the partitions that could not return to the end of their copy, or returns "".
+// inexactProblem describes the promoted partitions whose replicas could not restore their state at the offset where the
+// promotion ended the copy, or returns "".
 func inexactProblem(topics []topic) string {
 	var inexact []string
 	for _, t := range topics {
