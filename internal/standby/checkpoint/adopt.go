@@ -12,10 +12,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// The offsets that groups have in a topic at its adoption describe a history that the source may not share.
+// This file corrects the offsets of local groups when an ordinary topic becomes a mirror, which is called an adoption.
+//
+// Say this cluster was the source, and a group had reached offset 120 when the other cluster failed over at 100. A
+// failback truncates the local log to 100, and copies the other cluster's records from there. The offset 120 then
+// refers to a history that no longer exists. LowerOffsets moves it back before the truncation. Claim then lets
+// checkpoints delete it if the source has no such offset, although the standby normally deletes only offsets that it
+// has written.
 
-// LowerOffsets moves the offsets of the selected groups back to the ends that an adoption leaves of some topics. It
-// skips the groups that have members.
+// LowerOffsets moves each offset of the selected groups back to its partition's entry in ends, if it is beyond that. It
+// skips the groups that have members, whose coordinators would reject the commit.
 func LowerOffsets(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
 	ends map[model.TopicIDPartition]model.Offset,
@@ -51,10 +57,10 @@ func LowerOffsets(
 	return nil
 }
 
-// Claim makes the offsets of the selected groups that use adopted topics count as written by the standby, in all
-// partitions. So Apply deletes those that the source lacks, whatever they are by then: a member that is left from before
-// the adoption can still commit the position that it had reached, also where its group has had no offset.
-// It returns the groups that hide their topics for now, for which the caller must repeat it.
+// Claim makes the offsets of the selected groups that use the adopted topics count as written by the standby. Apply
+// then deletes them unless the source has them too.
+//
+// It returns the groups that do not reveal their topics at the moment. The caller must repeat the claim for them.
 func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(string) bool) (hidden []string, _ error) {
 	if len(topics) == 0 {
 		return nil, nil
@@ -68,6 +74,9 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 	if err != nil {
 		return nil, err
 	}
+
+	// Claim every partition, and any value. A member from before the adoption can still commit its old position, even
+	// in a partition where its group has no offset yet.
 	for _, t := range topics {
 		for group := range users[t.ID] {
 			for index := range t.Partitions {
@@ -78,9 +87,9 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 	return hidden, a.ledger.save(ctx)
 }
 
-// readUsers returns, for each of some topics, the selected groups of the standby's cluster that have an offset in it, or
-// a member that consumes it. Only its offsets show the topics of a classic group that is rebalancing, so one that
-// has none is hidden until the rebalance ends.
+// readUsers returns, by topic, the selected local groups that have an offset in the topic or a member that consumes it.
+// A classic group does not reveal its subscriptions while it rebalances. If it has no offsets either, it is returned as
+// hidden.
 func readUsers(
 	ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool,
 ) (users map[model.UUID]map[string]bool, hidden []string, _ error) {
@@ -93,7 +102,8 @@ func readUsers(
 	for _, t := range topics {
 		users[t.ID] = map[string]bool{}
 	}
-	// The members come first, because one that leaves in between may commit as it does.
+	// Read the members before the offsets. In the other order, a member that commits and leaves in between would be
+	// missed by both.
 	active := slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !hasMembers(g) })
 	var rebalancing []string
 	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
@@ -119,7 +129,7 @@ func readUsers(
 	return users, hidden, err
 }
 
-// ActiveGroups returns those of some groups that have members in the standby's cluster, sorted.
+// ActiveGroups returns the given groups that have members in the standby's cluster, sorted.
 func ActiveGroups(ctx context.Context, local *kgo.Client, groups []string) (active []string, _ error) {
 	listed, err := listLocalGroups(ctx, local, func(name string) bool { return slices.Contains(groups, name) })
 	for _, g := range listed {
@@ -138,7 +148,7 @@ func listLocalGroups(ctx context.Context, local *kgo.Client, selected func(strin
 	return slices.DeleteFunc(listed, func(g admin.ListedGroup) bool { return !selected(g.Group) }), nil
 }
 
-// readListed returns the offsets that some groups of the standby's cluster have in some topics.
+// readListed returns the offsets that the listed local groups have in the topics.
 func readListed(
 	ctx context.Context, local *kgo.Client, listed []admin.ListedGroup, topics topicSet,
 ) (groupOffsets, error) {

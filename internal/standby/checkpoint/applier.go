@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	// renewalInterval is how often unchanged offsets are committed again, so that they do not expire. If the retention is
-	// shorter, the next Apply finds them missing.
+	// renewalInterval is how often unchanged offsets are committed again, so that they do not expire. If the offsets'
+	// retention is shorter, the next Apply finds them missing, and commits them then.
 	renewalInterval = time.Hour
 	parallelGroups  = 32
 )
@@ -32,7 +32,13 @@ var (
 	errOtherType = errors.New("it is a share group in only one of the clusters, so its offsets are not copied")
 )
 
-// An Applier commits the group offsets of one standby's checkpoints. It is safe for concurrent use.
+// An Applier commits the group offsets of one standby's checkpoints in the standby's own cluster, so that consumers can
+// continue there after a promotion. It is safe for concurrent use.
+//
+// It compares a checkpoint with the local offsets, and sends only the differences, including deletions. But the cluster
+// can have its own consumers too. If "billing" is deleted in the source, its copied offsets must be deleted, whereas a
+// local group "test" that reads a mirror must keep its offsets, although the checkpoint lacks both. So the applier
+// lists the offsets that it has written in a ledger (ledger.go), and deletes no others.
 type Applier struct {
 	client *kgo.Client
 	admin  *admin.Client
@@ -51,7 +57,7 @@ func NewApplier(local *kgo.Client, written *Document) *Applier {
 	}
 }
 
-// A groupChange is what makes the offsets of a group those of a checkpoint.
+// A groupChange has the commits and deletions that give one group the offsets of a checkpoint.
 type groupChange struct {
 	name       string
 	share      bool
@@ -67,11 +73,12 @@ type localGroups struct {
 	offsets groupOffsets
 }
 
-// Apply makes the offsets of groups in the topics those of a checkpoint, whose records must have been copied. It leaves
-// alone the topics that the checkpoint lacks, and deletes only offsets that the standby has written.
+// Apply gives the groups the offsets that a checkpoint has in the topics. The checkpoint's records must have been
+// copied. Apply leaves alone the topics that the checkpoint lacks, and deletes only offsets that the standby has
+// written.
 //
-// It returns the groups in the order of their names. One that has members, or whose offsets are rejected, has a problem.
-// An error means that another call may get further.
+// It returns the status of each group, in the order of their names. A group that has local members, or whose offsets
+// are rejected, has a Problem, and does not affect the other groups. An error means that another call may get further.
 func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]standbyop.GroupStatus, error) {
 	return a.apply(ctx, c, topics, applyMode{list: a.listAll, save: a.ledger.save})
 }
@@ -80,7 +87,7 @@ func (a *Applier) Apply(ctx context.Context, c *Checkpoint, topics []Topic) ([]s
 type applyMode struct {
 	// skips, unless it is nil, selects groups to leave alone.
 	skips func(group string) bool
-	// list returns the cluster's groups, of which only the wanted ones matter.
+	// list returns the cluster's groups. It may omit groups that are not in wanted.
 	list func(ctx context.Context, wanted []string) ([]admin.ListedGroup, error)
 	save func(context.Context) error
 }
@@ -107,6 +114,8 @@ func (a *Applier) apply(
 		names[t.ID] = t.Name
 		byID[t.ID] = t
 	}
+
+	// Include the groups that only the ledger has, because their offsets may have to be deleted.
 	groups := slices.AppendSeq(slices.Collect(maps.Keys(c.Groups)), maps.Keys(a.ledger.written))
 	slices.Sort(groups)
 	groups = slices.Compact(groups)
@@ -121,7 +130,8 @@ func (a *Applier) apply(
 	for i, name := range groups {
 		changes[i] = a.plan(name, c.Groups[name], local, byID)
 	}
-	// An offset is in the ledger before it is written. If the ledger cannot be saved, current offsets still matter more.
+	// Save the ledger before the commits, so that a crash cannot leave a copied offset that is never deleted. If saving
+	// fails, commit anyway: current offsets matter more.
 	saveErr := mode.save(ctx)
 	var g errgroup.Group
 	g.SetLimit(parallelGroups)
@@ -138,7 +148,8 @@ func (a *Applier) apply(
 	return statuses, cmp.Or(err, saveErr)
 }
 
-// readLocal reads what is there, because a local consumer, a tool or expiry may have changed what was written.
+// readLocal reads the current offsets of the given groups, unless they have members. The ledger is no substitute,
+// because a local consumer, a tool or expiry may have changed the offsets since they were written.
 func (a *Applier) readLocal(
 	ctx context.Context, sorted []string, topics topicSet, mode applyMode,
 ) (localGroups, error) {
@@ -176,20 +187,28 @@ func (a *Applier) plan(name string, source Group, local localGroups, topics map[
 	case len(source.Offsets) > 0 && source.Share != change.share:
 		change.err = errOtherType
 	}
+
+	// Decide about the offsets that the standby has written earlier. An offset is still the standby's only while it has
+	// the written value.
 	present := local.offsets[name].Offsets
 	for id, written := range a.ledger.written[name] {
 		_, wanted := source.Offsets[id]
 		has, found := present[id]
 		isOwn := found && (written == model.NoOffset || written == has.Offset)
 		switch {
-		case topics[id.ID].Name == "":
-		case errors.Is(change.err, errMembers) && topics[id.ID].Adopted: // they may be left from before the adoption
-		case errors.Is(change.err, errMembers), !wanted && !isOwn: // from now on, the offsets are the members'
+		case topics[id.ID].Name == "": // not among the topics of this call
+		// After a failback, the members may be left from the time when this cluster was the source. Keep the entry, so
+		// that their offsets are corrected once they have left.
+		case errors.Is(change.err, errMembers) && topics[id.ID].Adopted:
+		// The offset belongs to local consumers from now on, or no longer exists.
+		case errors.Is(change.err, errMembers), !wanted && !isOwn:
 			a.ledger.forget(name, id)
 		case !wanted:
 			change.remove[id] = has
 		}
 	}
+
+	// Commit the offsets that differ, or all offsets if they are due for renewal.
 	renew := !change.share && time.Since(a.renewed[name]) > renewalInterval
 	for id, offset := range source.Offsets {
 		if topics[id.ID].Name == "" {
@@ -207,8 +226,8 @@ func (a *Applier) plan(name string, source Group, local localGroups, topics map[
 	return change
 }
 
-// keepSharedTopics leaves the start offsets of a topic that the source's group still reads, because those of a share
-// group can be deleted only for whole topics.
+// keepSharedTopics cancels the deletions in topics that the source's share group still reads, because a share group's
+// start offsets can be deleted only for a whole topic.
 func (g *groupChange) keepSharedTopics(source Group) {
 	read := map[model.UUID]bool{}
 	for id := range source.Offsets {
@@ -217,7 +236,8 @@ func (g *groupChange) keepSharedTopics(source Group) {
 	maps.DeleteFunc(g.remove, func(id model.TopicIDPartition, _ Offset) bool { return read[id.ID] })
 }
 
-// conclude takes note of what was written.
+// conclude records the committed offsets in the ledger, and returns the groups' statuses. failure is the first error
+// that a retry may resolve.
 func (a *Applier) conclude(changes []*groupChange) (statuses []standbyop.GroupStatus, failure error) {
 	renewed := map[string]time.Time{}
 	for _, g := range changes {
@@ -232,6 +252,7 @@ func (a *Applier) conclude(changes []*groupChange) (statuses []standbyop.GroupSt
 				renewed[g.name] = time.Now()
 			}
 		case errclass.Is(g.err, errMembers, kerr.UnknownMemberID, kerr.NonEmptyGroup, kerr.GroupSubscribedToTopic):
+			// The coordinator returns these codes if a member has joined since the groups were listed.
 			status.Problem = errMembers.Error()
 		default:
 			status.Problem = g.err.Error()

@@ -1,18 +1,17 @@
-// Package checkpoint reads, stores and applies the checkpoints of standbys. A checkpoint is a state of the source in
-// which no group offset is ahead of the records: once the standby has copied each partition up to its end, a consumer
-// that starts from these offsets may repeat input, but skips none whose output is missing.
+// Package checkpoint reads, stores and applies the checkpoints of standbys. A standby is a copy of another cluster, its
+// source, and a checkpoint is the state of the source from which applications continue after a failover.
 //
-// A [Reader] takes one from the source, a [Store] keeps the last one of each standby (docs/formats/standby.md), and an
-// [Applier] commits its group offsets in the standby.
+// Say an application reads "orders" and writes "invoices". If the standby had its group offset of 10:05, but the
+// invoices only until 10:00, five minutes of orders would never be billed. So a checkpoint pairs the group offsets with
+// an end offset for each partition, such that no group offset is ahead of the records. Once the standby has copied each
+// partition up to its end, a consumer that starts from these offsets may repeat input, but skips no input whose output
+// is missing.
+//
+// A [Reader] takes a checkpoint from the source, a [Store] keeps the last checkpoint of each standby
+// (docs/formats/standby.md), and an [Applier] commits its group offsets in the standby.
 //
 // From Ottla, a checkpoint is the state of one instant (package instant). From any other source, and without the rights
-// for that, the order of the reads makes it safe:
-//
-//  1. The log start offsets. An application deletes records only after it has committed beyond them.
-//  2. The stable offsets of the groups, and the ends of Connect's offsets topics.
-//  3. The high watermarks, below which is all output of the input that step 2 has passed.
-//  4. The last stable offsets, until they have reached those watermarks.
-//  5. The high watermarks again, below which are now also the markers of that output.
+// for that, the order of the reads makes it safe (ordered.go).
 package checkpoint
 
 import (
@@ -24,32 +23,35 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Checkpoint is a state of the source. Its topic IDs are those of the mirrors.
+// Checkpoint is a state of the source. It identifies topics by the IDs of their mirrors.
 type Checkpoint struct {
 	// Time is when its read began, by the clock of the broker that read it.
 	Time time.Time
-	// Instant means that it is the state of one instant. NotInstant has the reason otherwise.
+	// Instant means that all offsets are from one moment, so that a failover to them keeps every transaction whole.
+	// NotInstant has the reason otherwise.
 	Instant    bool
 	NotInstant string
 	Partitions map[model.TopicIDPartition]Partition
-	// Groups has those with an offset in one of the partitions.
+	// Groups has the groups with an offset in any of the partitions.
 	Groups map[string]Group
-	// LeftOut has the mirrors that were not read (leftout.go), and Uncopied the selected topics of the source that had no
-	// mirror following them, by name. Time and Instant apply to neither.
+	// LeftOut has the mirrors whose topics were not read, for example because their copy has stopped (leftout.go).
+	// Uncopied has, by name, the selected topics of the source that no mirror follows. Time and Instant apply to
+	// neither.
 	LeftOut  map[model.UUID]LeftOut
 	Uncopied map[string]LeftOut
 
 	denied []string // see DeniedGroups
 	// epochs has the source's leader epochs from before a Read, for Reader.Confirm. It is not stored.
 	epochs map[model.TopicIDPartition]int32
-	// active has the groups with members, and subscribed what those consume. They are not stored.
+	// active has the groups with members, and subscribed the topics that these members consume. Neither is stored.
 	active     map[string]bool
 	subscribed subscriptions
 }
 
 // Partition is the state of a partition.
 type Partition struct {
-	// Stable is a last stable offset that the partition had at End or before.
+	// Start is the log start offset, and End the high watermark. Stable is a last stable offset that the partition had
+	// at End or before.
 	Start, Stable, End model.Offset
 	// Commit has the producers, as the source identifies them, whose transactions count as committed if they are open at
 	// End. Only an instant has any.
@@ -57,9 +59,11 @@ type Partition struct {
 	// Keep is the end to which a failover must return in an offsets topic of Connect, whose later records may be ahead of
 	// the other topics. It is model.NoOffset for other topics. In an instant it is End.
 	Keep model.Offset
-	// Position is where the copy was when it had reached End. The caller of Read sets it.
+	// Position is an offset at or beyond End that the copy had reached, with the source's leader epoch there. The
+	// caller of Read sets it.
 	Position fetch.Position
-	// NextEpoch follows the mirror's leader epoch at that time, or is 0 if that is unknown. The caller of Read sets it too.
+	// NextEpoch is the mirror's leader epoch at that time plus 1, or 0 if it is unknown. Records below End with this
+	// epoch or a later epoch have been lost and copied again. The caller of Read sets it too.
 	NextEpoch model.Epoch
 }
 
@@ -69,7 +73,7 @@ type Group struct {
 	Offsets map[model.TopicIDPartition]Offset
 }
 
-// Offset is a committed offset. It has no leader epoch, because those of the source mean nothing in the standby.
+// Offset is a committed offset. It has no leader epoch, because the source's epochs mean nothing in the standby.
 type Offset struct {
 	Offset   model.Offset
 	Metadata string
@@ -84,7 +88,7 @@ type Topic struct {
 	// OwnPolicy means that the source may not reveal whether it compacts the topic.
 	OwnPolicy  bool
 	Partitions int32
-	// Adopted means that the topic has been an ordinary one in the standby.
+	// Adopted means that the topic was an ordinary topic of this cluster before a failback made it a mirror.
 	Adopted bool
 }
 
@@ -97,7 +101,8 @@ func (c *Checkpoint) Equal(other *Checkpoint, topics []model.UUID) bool {
 	return c.within(other, selected) && other.within(c, selected)
 }
 
-// within reports whether another checkpoint has all that c has about the selected topics.
+// within reports whether other has all of c's partitions and group offsets in the selected topics, with the same
+// values.
 func (c *Checkpoint) within(other *Checkpoint, selected func(model.UUID) bool) bool {
 	for id, p := range c.Partitions {
 		if q, found := other.Partitions[id]; selected(id.ID) && (!found || !p.hasRecordsOf(q)) {
@@ -119,7 +124,8 @@ func (p Partition) hasRecordsOf(q Partition) bool {
 	return p.Start == q.Start && p.Stable == q.Stable && p.End == q.End && slices.Equal(p.Commit, q.Commit)
 }
 
-// hasBodyOf reports whether two checkpoints differ in nothing but their time and kind.
+// hasBodyOf reports whether two checkpoints are stored with the same body, which has everything but Time, Instant and
+// NotInstant.
 func (c *Checkpoint) hasBodyOf(other *Checkpoint) bool {
 	samePartition := func(p, q Partition) bool {
 		return p.hasRecordsOf(q) && p.Keep == q.Keep && p.Position == q.Position && p.NextEpoch == q.NextEpoch
@@ -158,8 +164,9 @@ func selection(topics []model.UUID) func(model.UUID) bool {
 	return func(id model.UUID) bool { return topics == nil || set[id] }
 }
 
-// limitOffsets moves a group offset that is beyond the end of its partition back to that end. A tool can commit any
-// offset, and a truncation leaves such ones. The offsets must have been read before the ends.
+// limitOffsets moves a group offset that is beyond the end of its partition back to that end. Such offsets exist after
+// a truncation, and because a tool can commit any offset. The offsets must have been read before the ends, or valid
+// offsets would be lowered too.
 func (c *Checkpoint) limitOffsets() {
 	for _, g := range c.Groups {
 		for id, offset := range g.Offsets {
@@ -174,7 +181,7 @@ func (c *Checkpoint) limitOffsets() {
 // groupOffsets are the offsets of groups, by name.
 type groupOffsets map[string]Group
 
-// set skips a negative offset, which stands for none.
+// set adds an offset. It skips a negative offset, which is how Kafka reports that there is none.
 func (o groupOffsets) set(group string, share bool, id model.TopicIDPartition, offset Offset) {
 	if offset.Offset < 0 {
 		return
@@ -204,7 +211,7 @@ func (s topicSet) find(topic string, partition int32) (_ model.TopicIDPartition,
 
 func (s topicSet) names() []string { return slices.Sorted(maps.Keys(s)) }
 
-// partitions returns those of all topics, topic by topic.
+// partitions returns the partitions of all topics, sorted by topic and index.
 func (s topicSet) partitions() (all []model.TopicPartition) {
 	for _, name := range s.names() {
 		for index := range s[name].Partitions {

@@ -15,10 +15,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file sends the requests with which a standby commits and deletes a group's offsets in its own cluster. Consumer
+// groups and share groups each have their own pair of requests.
+//
+// A group coordinator writes all offsets of a request as one record batch. For a group with thousands of partitions or
+// long metadata, that batch could exceed the size limit, so a change is split into several requests.
+
 const (
-	// requestBytes limits the records of one request, which the coordinator writes as one batch.
+	// requestBytes limits the estimated size of the records that one request causes.
 	requestBytes = 256 << 10
-	// recordOverhead is more than a record of an offset takes without its strings.
+	// recordOverhead is an upper bound of the size of an offset's record, without its strings.
 	recordOverhead = 100
 )
 
@@ -50,13 +56,14 @@ func (g *groupChange) execute(ctx context.Context, cl *kgo.Client, names map[mod
 	if err := send(g.commit, commit); err != nil {
 		return fmt.Errorf("cannot commit its offsets: %w", err)
 	}
+	// If the group no longer exists, neither do its offsets.
 	if err := unlessDeleted(send(g.remove, remove)); err != nil {
 		return fmt.Errorf("cannot delete its offsets: %w", err)
 	}
 	return nil
 }
 
-// portions splits offsets into those of one request each.
+// portions splits offsets into portions that each fit into one request.
 func portions(
 	group string, offsets map[model.TopicIDPartition]Offset, names map[model.UUID]string,
 ) (all []map[model.TopicIDPartition]Offset) {
@@ -83,7 +90,8 @@ func (r groupRequest) commit(ctx context.Context) error {
 			p.Partition = offset.Index
 			p.Offset = int64(offset.Offset)
 			p.Metadata = new(string(offset.Metadata))
-			// With an epoch of the source, a consumer would find a truncation or wait for a leader that never comes.
+			// A mirror has its own leader epochs. With an epoch of the source, a consumer would detect a false
+			// truncation, or wait for a leader epoch that never comes.
 			p.LeaderEpoch = int32(model.NoEpoch)
 			topic.Partitions = append(topic.Partitions, p)
 		}

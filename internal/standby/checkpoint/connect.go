@@ -17,8 +17,15 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// roleAge is how often a topic is examined again if its name suggests a service. The search for evidence of a role is
-// best effort, and too expensive to repeat for all topics.
+// This file finds the source's topics in which Kafka Connect stores the offsets of source connectors.
+//
+// Such a topic plays the part of group offsets, but is copied like any other topic. If its copy has "read up to row
+// 500" while the connector's output has been copied only up to row 400, the connector skips 100 rows after a failover.
+// So a checkpoint has an end for these topics that is not ahead of the other topics (Partition.Keep). The topics can
+// have any name, so they must be recognized, and a Reader caches the results.
+
+// roleAge is how often a topic is examined again if its name suggests that it belongs to a service such as Connect. The
+// examination can miss an offsets topic, but is too expensive to repeat for all topics.
 const roleAge = time.Minute
 
 // parallelSamples is how many topics are read at a time.
@@ -27,16 +34,17 @@ const parallelSamples = 8
 // connectTopics remembers which topics hold the source offsets of Connect.
 type connectTopics map[model.UUID]role
 
+// A role has the result of examining one topic.
 type role struct {
 	holdsOffsets bool
 	examined     time.Time
-	// sampledBelow is the sum of the ends of a topic in which a sample has found no record, and isSampled means that
-	// one has.
+	// sampledBelow is the sum of the topic's end offsets when a sample last found no record. isSampled means that a
+	// sample has found a record.
 	sampledBelow model.Offset
 	isSampled    bool
 }
 
-// among returns those of the topics that are known to hold offsets.
+// among returns the given topics that are known to hold offsets.
 func (c connectTopics) among(topics topicSet) topicSet {
 	found := topicSet{}
 	for name, t := range topics {
@@ -47,8 +55,7 @@ func (c connectTopics) among(topics topicSet) topicSet {
 	return found
 }
 
-// searchConnect examines the topics that are due, and reports whether one of them holds offsets. A topic without
-// records is not due: it shows no role, and has nothing that could be ahead.
+// searchConnect examines the topics that are due, and reports whether it has found a new offsets topic.
 func (r *readRun) searchConnect(ctx context.Context, ends logOffsets) (bool, error) {
 	before := len(r.connect.among(r.topics))
 	err := r.examineRoles(ctx, ends)
@@ -61,11 +68,13 @@ func (r *readRun) searchConnect(ctx context.Context, ends logOffsets) (bool, err
 	return len(r.connect.among(r.topics)) > before, nil
 }
 
+// examineRoles classifies the topics that are new or due again, with admin.TopicRoles.
 func (r *readRun) examineRoles(ctx context.Context, ends logOffsets) error {
 	due := map[string]bool{}
 	for tp, end := range ends {
 		known, examined := r.connect[r.topics[tp.Topic].ID]
 		isOld := time.Since(known.examined) > roleAge && admin.SuggestsService(tp.Topic)
+		// Skip a topic without records. It gives no evidence, and has no offsets that could be ahead.
 		if end > 0 && (!examined || isOld && !known.holdsOffsets) {
 			due[tp.Topic] = true
 		}
@@ -86,8 +95,8 @@ func (r *readRun) examineRoles(ctx context.Context, ends logOffsets) error {
 	return nil
 }
 
-// sampleUndescribed reads one record of each topic whose cleanup policy is unknown. TopicRoles reads only those that it
-// knows to be compacted.
+// sampleUndescribed reads one record of each topic whose cleanup policy may be unknown, as when the source denies
+// DescribeConfigs. TopicRoles reads records only from topics that it knows to be compacted.
 func (r *readRun) sampleUndescribed(ctx context.Context, ends logOffsets) error {
 	due := map[string]*role{}
 	var g errgroup.Group
@@ -101,6 +110,7 @@ func (r *readRun) sampleUndescribed(ctx context.Context, ends logOffsets) error 
 	}
 	err := g.Wait()
 	for name, known := range due {
+		// An empty entry would make examineRoles treat the topic as examined.
 		if *known != (role{}) {
 			r.connect[r.topics[name].ID] = *known
 		}
@@ -111,11 +121,13 @@ func (r *readRun) sampleUndescribed(ctx context.Context, ends logOffsets) error 
 // errSampled ends the reading of a sample.
 var errSampled = errors.New("a record has been read")
 
+// sample classifies a topic by the first record that it finds, and updates known.
 func (r *readRun) sample(ctx context.Context, t Topic, ends logOffsets, known *role) error {
 	var sum model.Offset
 	for index := range t.Partitions {
 		sum += ends[model.TopicPartition{Topic: t.Name, Partition: index}]
 	}
+	// The topic has not grown since it was found empty.
 	if sum == known.sampledBelow {
 		return nil
 	}

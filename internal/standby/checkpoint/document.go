@@ -19,6 +19,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+// This file stores a value of any size, a document, in the compacted topic __ottla_standby (docs/formats/standby.md).
+//
+// A checkpoint with many partitions and groups can be too large for one record. So a document is compressed and split
+// into parts, with keys such as "checkpoint.0:dr" and "checkpoint.1:dr" for the standby "dr". A head record with the
+// key "checkpoint:dr" follows, and has the number of parts and their SHA-256 digest. A reader switches to the new value
+// only at a head whose digest matches, so it never uses a mix of old and new parts. A writer skips the parts that have
+// not changed.
+
 const (
 	formatVersion = 1
 	// partSize is well below the default limit of a record batch.
@@ -41,7 +49,7 @@ func (id documentID) partKey(part int) []byte {
 	return fmt.Appendf(nil, "%s.%d:%s", id.kind, part, id.standby)
 }
 
-// noPart is the part of a key that is that of a head.
+// noPart is the part number that parseKey returns for the key of a head.
 const noPart = -1
 
 func parseKey(key []byte) (_ documentID, part int, valid bool) {
@@ -60,30 +68,32 @@ type head struct {
 	Parts   int    `json:"parts"`
 	SHA256  string `json:"sha256"`
 
-	// The rest is that of a checkpoint, which thus needs no other record while the source is idle.
+	// Only checkpoints use the remaining fields. They are in the head so that the checkpoint of an idle source, in
+	// which only the time changes, takes a single small record.
 	Time       time.Time `json:"time,omitzero"`
 	Instant    bool      `json:"instant,omitempty"`
 	NotInstant string    `json:"not_instant,omitempty"`
 }
 
-// A document is a value of any size in the topic, as far as that has been read.
+// A document is the state of one stored value, as far as the topic has been read.
 type document struct {
-	parts map[int][]byte // the last record of each
+	parts map[int][]byte // the latest value of each part
 	head  head
-	// content is that of the last head whose parts were complete, or nil.
+	// content belongs to the last head whose parts were complete. It is nil if there is none.
 	content *content
 	// unreadable is the error of the last head, if this release cannot decode it.
 	unreadable error
-	// notBefore is the local time from which a read gives a later checkpoint than the stored one: when that has arrived,
-	// or its own time if it was read here. own is the time of the last one that was written here.
+	// notBefore is a time by this broker's clock. A checkpoint whose read began then or later is newer than the stored
+	// checkpoint (see Store.Save). It is when the stored checkpoint arrived, or its Time if this broker wrote it. own
+	// is the Time of the last checkpoint that this broker wrote.
 	notBefore, own time.Time
 }
 
-// content is immutable.
+// content is one version of a document's value. It is immutable.
 type content struct {
 	compressed []byte
 	digest     string
-	// checkpoint decodes the content when it is first needed, which that of most old records never is.
+	// checkpoint decodes the content on first use. Most old versions that a starting broker reads are never decoded.
 	checkpoint func() (*Checkpoint, error)
 }
 
@@ -129,6 +139,7 @@ func (d *document) applyPart(part int, value []byte) {
 	d.parts[part] = bytes.Clone(value)
 }
 
+// applyHead applies a head record that has arrived at the time now. A nil value deletes the document.
 func (d *document) applyHead(value []byte, now time.Time) {
 	d.notBefore = now
 	d.unreadable = nil
@@ -138,7 +149,7 @@ func (d *document) applyHead(value []byte, now time.Time) {
 	}
 	var h head
 	if json.Unmarshal(value, &h) != nil {
-		return // no release writes that, and the next head replaces it
+		return // no release writes such a head, and the next head replaces it
 	}
 	if !d.own.IsZero() && h.Time.Equal(d.own) {
 		d.notBefore = d.own
@@ -156,14 +167,15 @@ func (d *document) applyHead(value []byte, now time.Time) {
 	for part := range min(h.Parts, len(d.parts)) {
 		joined = append(joined, d.parts[part]...)
 	}
-	// Otherwise compaction has removed a part in favor of a later one, whose head is still to come.
+	// If the digest differs, compaction has removed a part in favor of a later version, whose head is still to come.
 	if c := newContent(joined); c.digest == h.SHA256 {
 		d.head = h
 		d.content = c
 	}
 }
 
-// replacement returns the records that give the document a content: the parts that differ, and the head.
+// replacement returns the records that give the document a new content: the parts that differ, the head, and tombstones
+// for surplus parts.
 func (d *document) replacement(id documentID, h head, c *content) (records []*kgo.Record, _ error) {
 	h.Version = formatVersion
 	h.SHA256 = c.digest

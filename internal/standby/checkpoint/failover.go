@@ -13,11 +13,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
+// This file has the operations on local groups that a failover uses. A disaster may have hit the standby's own cluster
+// too, and a failover must not hang because of it. For example, Apply lists the groups of every broker and saves its
+// bookkeeping in a transaction, so one dead broker could block it. The variants here have short timeouts, and most go
+// on with partial results.
+
 // failoverReadTimeout is how long a failover waits for a response that it can do without.
 const failoverReadTimeout = 2 * time.Second
 
 // ChangedTopics returns, for each group, the topics in which applying a checkpoint may commit or delete offsets. c may
-// be nil, and written is the standby's Store.Ledger.
+// be nil. written is the standby's Store.Ledger, the list of the offsets that it has written and may delete.
 func ChangedTopics(ctx context.Context, c *Checkpoint, written *Document) (map[string][]model.UUID, error) {
 	changed := map[string][]model.UUID{}
 	if c == nil {
@@ -45,8 +50,7 @@ func ChangedTopics(ctx context.Context, c *Checkpoint, written *Document) (map[s
 	return changed, nil
 }
 
-// ApplyForFailover is Apply for a cluster that may be degraded. It needs only the coordinators of the groups that it does
-// not skip. Saving the ledger would also need that of transactions, and is left to the next Apply, if there is one.
+// ApplyForFailover is like Apply, but needs only the coordinators of the groups that it does not skip.
 func (a *Applier) ApplyForFailover(
 	ctx context.Context, c *Checkpoint, topics []Topic, skips func(group string) bool,
 ) ([]standbyop.GroupStatus, error) {
@@ -55,12 +59,13 @@ func (a *Applier) ApplyForFailover(
 		list: func(ctx context.Context, wanted []string) ([]admin.ListedGroup, error) {
 			return a.listOrAssume(ctx, c, wanted), nil
 		},
+		// Saving the ledger would need the transaction coordinator too. The next Apply saves it, if there is one.
 		save: func(context.Context) error { return nil },
 	})
 }
 
-// listOrAssume lists the groups. If the list is incomplete, the wanted ones that it lacks count as idle, so their offsets
-// are read from their coordinators. Those reject a change if a group has members after all.
+// listOrAssume lists the local groups. If some broker does not respond, the wanted groups that are missing are assumed
+// to have no members. That is safe, because a coordinator rejects the change if a group has members after all.
 func (a *Applier) listOrAssume(ctx context.Context, c *Checkpoint, wanted []string) []admin.ListedGroup {
 	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
 	defer cancel()
@@ -84,7 +89,7 @@ func (a *Applier) listOrAssume(ctx context.Context, c *Checkpoint, wanted []stri
 	return listed
 }
 
-// ActiveInTime is ActiveGroups for a cluster that may be degraded. It leaves out the groups whose coordinators do not
+// ActiveInTime returns the given groups that have local members. It leaves out the groups whose coordinators do not
 // respond in time, since a failover does not promote their topics.
 func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (active []string) {
 	if len(groups) == 0 {
@@ -101,8 +106,8 @@ func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (acti
 	return active
 }
 
-// UsersInTime returns the selected groups of the standby's cluster that have an offset in one of some topics, or consume
-// one or may, sorted. It fails if a coordinator does not respond in time.
+// UsersInTime returns the selected local groups that have an offset in any of the topics, or that consume or may
+// consume any of them, sorted. It fails if a coordinator does not respond in time.
 func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selected func(string) bool) ([]string, error) {
 	if len(topics) == 0 {
 		return nil, nil
@@ -120,8 +125,8 @@ func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selecte
 	return slices.Sorted(maps.Keys(all)), err
 }
 
-// InPlace returns those of some groups whose offsets in the topics are those of a checkpoint already. It is for
-// coordinators that accept no writes. It leaves out share groups, and after an error all.
+// InPlace returns the given groups that already have a checkpoint's offsets in the topics. They can fail over even if
+// their coordinators accept no writes. It never returns a share group, and returns nothing after an error.
 func InPlace(ctx context.Context, local *kgo.Client, c *Checkpoint, topics []Topic, groups []string) (same []string) {
 	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
 	defer cancel()

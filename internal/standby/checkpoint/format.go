@@ -11,7 +11,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// The JSON of a checkpoint's body and of a ledger. See docs/formats/standby.md.
+// This file converts checkpoints to and from their stored JSON. The stored types are separate from Checkpoint, because
+// other releases must be able to read them. Maps become lists that are grouped by topic and sorted, so equal
+// checkpoints give equal bytes, which the store does not write again.
+
+// The JSON of a checkpoint's body, and of a ledger, which lists the group offsets that a standby has written. See
+// docs/formats/standby.md.
 type (
 	storedBody struct {
 		Topics  []storedTopic[storedPartition] `json:"topics,omitempty"`
@@ -49,7 +54,7 @@ type (
 	storedOffset struct {
 		Index    int32        `json:"partition"`
 		Offset   model.Offset `json:"offset"`
-		Metadata []byte       `json:"metadata,omitempty"` // it need not be UTF-8
+		Metadata []byte       `json:"metadata,omitempty"` // not a string, because it need not be UTF-8
 	}
 	storedLedger map[string][]storedTopic[int32]
 )
@@ -104,7 +109,8 @@ func encodeBody(c *Checkpoint) ([]byte, error) {
 	return json.Marshal(body)
 }
 
-// decodeBody returns a checkpoint without its time and kind.
+// decodeBody returns a checkpoint without Time, Instant and NotInstant, which are stored in a separate record (see
+// head).
 func decodeBody(data []byte) (*Checkpoint, error) {
 	var body storedBody
 	if err := json.Unmarshal(data, &body); err != nil {
@@ -119,6 +125,7 @@ func decodeBody(data []byte) (*Checkpoint, error) {
 	return c, nil
 }
 
+// storeLeftOut joins LeftOut and Uncopied in one list. An uncopied topic has no mirror, so its entry has no ID.
 func storeLeftOut(c *Checkpoint) (stored []storedLeftOut) {
 	add := func(id model.UUID, l LeftOut) {
 		entry := storedLeftOut{ID: storedID{id}, Name: l.Name, Reason: l.Reason, Since: l.Since, Moved: l.Moved}
@@ -155,6 +162,7 @@ func storePartition(index int32, p Partition) storedPartition {
 		Index: index, Start: p.Start, Stable: p.Stable, End: p.End, Commit: p.Commit,
 		Position: p.Position.Offset, PositionEpoch: p.Position.Epoch, NextEpoch: p.NextEpoch,
 	}
+	// 0 is a valid value of Keep, so a missing member stands for model.NoOffset.
 	if p.Keep != model.NoOffset {
 		stored.Keep = new(p.Keep)
 	}

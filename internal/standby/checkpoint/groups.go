@@ -14,9 +14,17 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// shareType is that of a share group in a listing.
+// This file reads the offsets of consumer groups and share groups, from the source or from the standby's own cluster.
+//
+// A group that is missing from a checkpoint counts as deleted, and loses its copied offsets. So a read must never
+// mistake a failure for absence. If one coordinator is still loading, or a response omits a requested group, the whole
+// read is retried or fails. Only GROUP_ID_NOT_FOUND counts as a group without offsets.
+
+// shareType is the type of a share group in a ListGroups response.
 const shareType = "share"
 
+// hasMembers reports whether a group may have members. That includes a group that is listed without a state, as before
+// Kafka 2.6.
 func hasMembers(g admin.ListedGroup) bool {
 	return !strings.EqualFold(g.State, "Empty") && !strings.EqualFold(g.State, "Dead")
 }
@@ -44,8 +52,9 @@ type offsetQuery struct {
 	stable bool
 }
 
-// readOffsets adds committed offsets, with one request to each coordinator that supports that. It returns the
-// partitions that it has left out.
+// readOffsets adds the committed offsets of consumer groups to into. It sends one request to each coordinator, if that
+// supports several groups in a request. With q.stable, it returns the partitions that it has left out because of open
+// transactions.
 func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupOffsets) ([]groupPartition, error) {
 	if len(q.groups) == 0 {
 		return nil, nil
@@ -155,6 +164,7 @@ func unlessDeleted(err error) error {
 	return err
 }
 
+// checkResponded returns an error if a response lacks one of the requested groups.
 func checkResponded(groups []string, responded map[string]bool) error {
 	for _, name := range groups {
 		if !responded[name] {

@@ -11,12 +11,18 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A source can lose the records of a checkpoint before they are copied, and write others at their offsets. Those have a
-// later leader epoch than the partition had when the checkpoint was read.
+// This file checks that the records that were copied for a checkpoint are the records that the source had when it was
+// read.
+//
+// Say a checkpoint ends at offset 100, and the copy is at 80. The source loses offsets 90 to 99 in an unclean election,
+// and writes other records there. The copy reaches 100 without any error, but a group offset of 100 in the checkpoint
+// would skip ten records that the group has never seen. The new records have a later leader epoch. So Read notes each
+// partition's epoch first, and Confirm checks that no later epoch starts below the checkpoint's end.
 
 // ErrOtherHistory means that the source may have replaced records of a checkpoint since it was read.
 var ErrOtherHistory = errors.New("the source may have lost records of the checkpoint")
 
+// readEpochs returns the source's current leader epochs. It must precede the reads of the offsets.
 func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]int32, error) {
 	r.logs.follow(r.topics)
 	if err := repeat(ctx, r.logs.refresh); err != nil {
@@ -30,8 +36,8 @@ func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]in
 	return epochs, nil
 }
 
-// Confirm returns an error unless the copy has the records that the source had at the last Read, which has returned c.
-// The caller has set the positions. It contacts the source only about partitions whose positions do not show that.
+// Confirm returns an error unless the copy has the records that the source had when c was read. c must be the result of
+// the last Read, with each Partition.Position set by the caller.
 func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
 	if err := r.lock(ctx); err != nil {
 		return err
@@ -42,6 +48,8 @@ func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
 		id, _ := r.logs.topics.find(tp.Topic, tp.Partition)
 		p := c.Partitions[id]
 		epoch := c.epochs[id]
+		// Usually the copy has seen no later epoch, and the source need not be asked. An empty partition has nothing to
+		// confirm, and a source without epochs cannot confirm anything.
 		mayBeLater := p.Position.Epoch == fetch.NoEpoch || p.Position.Epoch > epoch
 		if epoch != fetch.NoEpoch && p.End > p.Start && mayBeLater {
 			unconfirmed[tp] = fetch.Position{Offset: int64(p.End), Epoch: epoch}
@@ -53,7 +61,7 @@ func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
 	return repeat(ctx, func(ctx context.Context) error { return r.logs.validate(ctx, unconfirmed) })
 }
 
-// validate checks that the source's epochs reach some positions (KIP-320).
+// validate checks that, in the source's logs, each position's epoch ends at or after its offset (KIP-320).
 func (l *sourceLogs) validate(ctx context.Context, positions map[model.TopicPartition]fetch.Position) error {
 	if err := l.refresh(ctx); err != nil {
 		return err

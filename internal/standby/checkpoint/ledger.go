@@ -8,14 +8,22 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A ledger has the offsets that a standby has written, by group. Only their partitions are stored, which rarely change.
-// The value of an offset that an earlier coordinator wrote is therefore model.NoOffset, which matches any.
+// A ledger lists the group offsets that a standby has written in its own cluster.
+//
+// If the source deletes the group "billing", the standby must delete its copied offsets. But a local group that reads a
+// mirror topic is missing from the source too, and must keep its offsets. So the Applier deletes only offsets that are
+// in the ledger, and that still have the value that it wrote.
+//
+// The ledger is stored, so that another broker can take over. Only the groups and partitions are stored, because they
+// rarely change, whereas the values change with every checkpoint. A loaded entry therefore has the value
+// model.NoOffset, which matches any offset.
 type ledger struct {
 	stored  *Document
 	written map[string]map[model.TopicIDPartition]model.Offset // nil until it is loaded
 	unsaved bool
 }
 
+// load reads the stored ledger, unless it has done so before.
 func (l *ledger) load(ctx context.Context) error {
 	if l.written != nil {
 		return nil
@@ -35,6 +43,7 @@ func (l *ledger) load(ctx context.Context) error {
 	return nil
 }
 
+// save stores the ledger if an entry has been added or removed.
 func (l *ledger) save(ctx context.Context) error {
 	if !l.unsaved {
 		return nil
@@ -59,6 +68,7 @@ func (l *ledger) set(group string, id model.TopicIDPartition, offset model.Offse
 		l.written[group] = map[model.TopicIDPartition]model.Offset{}
 	}
 	_, known := l.written[group][id]
+	// A new value of a known entry needs no save.
 	l.unsaved = l.unsaved || !known
 	l.written[group][id] = offset
 }

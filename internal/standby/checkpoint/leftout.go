@@ -8,9 +8,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// If the copy of the topic "clicks" stops, the checkpoints of "payments" must go on. They then leave out "clicks", but
-// keep its partitions and group offsets as the last checkpoint with that topic had them. So the offsets neither expire
-// nor get ahead of the records, and a resync can still move them back.
+// This file lets checkpoints go on without some topics. If the copy of the topic "clicks" stops, the checkpoints of
+// "payments" must continue. They then leave out "clicks": they do not read it from the source, but carry over its
+// partitions and group offsets from the last checkpoint that did. So these offsets neither expire nor get ahead of the
+// copied records, and a resync can still move them back.
 
 // LeftOut describes a topic that the source had at a checkpoint, and that was not being copied.
 type LeftOut struct {
@@ -18,8 +19,9 @@ type LeftOut struct {
 	Reason string
 	// Since is the time of the last checkpoint that has read the topic, or zero if none has.
 	Since time.Time
-	// Moved has the groups whose offsets have changed while the topic was left out, sorted. Nothing shows which topics
-	// a group writes to, so any of them may have passed input whose output the topic lacks.
+	// Moved has the groups whose offsets have changed while the topic was left out, sorted. Kafka does not show which
+	// topics a group's application writes to, so any of them may have consumed input whose output the topic's copy
+	// lacks.
 	Moved []string
 }
 
@@ -28,7 +30,8 @@ func (l LeftOut) equal(other LeftOut) bool {
 		slices.Equal(l.Moved, other.Moved)
 }
 
-// LeavesOut reports whether a checkpoint, which may be nil, has at most an earlier state of a topic.
+// LeavesOut reports whether a checkpoint leaves out a mirror topic. Its entries for the topic, if any, are then from an
+// earlier checkpoint. c may be nil.
 func (c *Checkpoint) LeavesOut(topic model.UUID) bool {
 	if c == nil {
 		return false
@@ -54,7 +57,7 @@ func (c *Checkpoint) AllLeftOut() []LeftOut {
 	return slices.AppendSeq(slices.Collect(maps.Values(c.LeftOut)), maps.Values(c.Uncopied))
 }
 
-// TimeOf returns when the source had the state that the checkpoint has of a topic.
+// TimeOf returns when the checkpoint's entries for a topic were read from the source.
 func (c *Checkpoint) TimeOf(topic model.UUID) time.Time {
 	if l, found := c.LeftOut[topic]; found {
 		return l.Since
@@ -62,8 +65,8 @@ func (c *Checkpoint) TimeOf(topic model.UUID) time.Time {
 	return c.Time
 }
 
-// CarryOver completes a new checkpoint with what the last checkpoint, which may be nil, has about the topics in LeftOut
-// and Uncopied. The caller has set their names and reasons.
+// CarryOver completes a new checkpoint with the last checkpoint's entries for the topics in LeftOut and Uncopied. The
+// caller has set their names and reasons. last may be nil.
 func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) bool) {
 	if len(c.LeftOut)+len(c.Uncopied) == 0 {
 		return
@@ -71,6 +74,8 @@ func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) boo
 	if last == nil {
 		last = &Checkpoint{}
 	}
+
+	// Extend each topic's list of the groups that have moved.
 	moved := c.movedSince(last)
 	andMoved := func(earlier []string) []string {
 		return slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier, moved))))
@@ -86,6 +91,8 @@ func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) boo
 		l.Moved = andMoved(last.LeftOut[id].Moved)
 		c.LeftOut[id] = l
 	}
+
+	// Keep the topics' partitions and group offsets.
 	for id, p := range last.Partitions {
 		if c.LeavesOut(id.ID) {
 			c.Partitions[id] = p
@@ -93,6 +100,7 @@ func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) boo
 	}
 	for name, g := range last.Groups {
 		now, exists := c.Groups[name]
+		// Skip a group that the filter now excludes, or whose name now belongs to the other type of group.
 		if !selected(name) || exists && now.Share != g.Share {
 			continue
 		}
@@ -104,7 +112,7 @@ func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) boo
 	}
 }
 
-// movedSince returns the groups with an offset that an earlier checkpoint does not have.
+// movedSince returns the groups with an offset that differs from an earlier checkpoint's.
 func (c *Checkpoint) movedSince(earlier *Checkpoint) (groups []string) {
 	for name, g := range c.Groups {
 		for id, offset := range g.Offsets {
@@ -117,8 +125,8 @@ func (c *Checkpoint) movedSince(earlier *Checkpoint) (groups []string) {
 	return groups
 }
 
-// WithUncopied returns a copy of the checkpoint for the time after some mirrors have been deleted, although the source
-// has topics with their names.
+// WithUncopied returns a copy of the checkpoint that lists the topics as Uncopied. It is for mirrors that are about to
+// be deleted, because the source has new topics with their names.
 func (c *Checkpoint) WithUncopied(topics []Topic, reason string) *Checkpoint {
 	next := *c
 	next.LeftOut = maps.Clone(c.LeftOut)

@@ -22,8 +22,14 @@ const readCommitted = 1
 
 type logOffsets map[model.TopicPartition]model.Offset
 
-// sourceLogs lists offsets with one request to each leader. It keeps the leaders from one checkpoint to the next, and
-// names their epochs, so that a former leader does not respond with an old offset.
+// sourceLogs lists the start and end offsets of the source's partitions for checkpoints.
+//
+// A checkpoint needs several listings of all partitions, every few seconds. So each listing sends one ListOffsets
+// request to each leader, in parallel, and the leaders are cached.
+//
+// A cached leader may have been deposed. If it reported an end of 90 while its successor is at 100, the checkpoint
+// would lack records that its group offsets depend on. So each request names the leader's epoch, which a broker in
+// another epoch rejects.
 type sourceLogs struct {
 	cluster  fetch.Cluster
 	topics   topicSet
@@ -31,7 +37,7 @@ type sourceLogs struct {
 	current  bool // the metadata has matched the topics, and no request has failed since
 }
 
-// follow sets the topics.
+// follow sets the topics, and drops the cached leaders if the topics have changed.
 func (l *sourceLogs) follow(topics topicSet) {
 	if l.metadata == nil || !maps.Equal(l.topics, topics) {
 		l.topics = topics
@@ -40,7 +46,7 @@ func (l *sourceLogs) follow(topics topicSet) {
 	}
 }
 
-// refresh loads the leaders, and compares the topics with their mirrors.
+// refresh loads the leaders. It returns ErrTopicChanged if a topic no longer matches its mirror.
 func (l *sourceLogs) refresh(ctx context.Context) error {
 	l.current = false
 	if err := l.metadata.Refresh(ctx); err != nil {
@@ -61,7 +67,7 @@ func (l *sourceLogs) ends(ctx context.Context, partitions []model.TopicPartition
 	return l.list(ctx, partitions, fetch.Latest, fetch.ReadUncommitted)
 }
 
-// list returns an offset for each partition, or an error.
+// list returns an offset for every partition, or an error. timestamp is fetch.Earliest or fetch.Latest.
 func (l *sourceLogs) list(
 	ctx context.Context, partitions []model.TopicPartition, timestamp int64, isolation fetch.Isolation,
 ) (logOffsets, error) {
@@ -73,6 +79,7 @@ func (l *sourceLogs) list(
 			}
 		}
 		err := l.listOnce(ctx, l.requests(partitions, timestamp, isolation), offsets)
+		// Retry only the partitions that have no offset yet, after looking up the leaders again.
 		partitions = slices.DeleteFunc(slices.Clone(partitions), func(tp model.TopicPartition) bool {
 			_, listed := offsets[tp]
 			return listed
@@ -86,7 +93,7 @@ func (l *sourceLogs) list(
 	return offsets, err
 }
 
-// requests returns one for each leader.
+// requests returns a request for each leader. The partitions of a topic must be adjacent.
 func (l *sourceLogs) requests(
 	partitions []model.TopicPartition, timestamp int64, isolation fetch.Isolation,
 ) map[int32]*kmsg.ListOffsetsRequest {
@@ -115,7 +122,7 @@ func (l *sourceLogs) requests(
 	return requests
 }
 
-// listOnce stores the offsets that it gets, and returns the first error.
+// listOnce sends the requests in parallel, adds the offsets that it gets to into, and returns the first error.
 func (l *sourceLogs) listOnce(ctx context.Context, requests map[int32]*kmsg.ListOffsetsRequest, into logOffsets) error {
 	var mu sync.Mutex
 	var g errgroup.Group

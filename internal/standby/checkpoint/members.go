@@ -12,18 +12,27 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// subscriptions is what the members of groups consume. It shows the groups that have yet to commit an offset.
+// This file finds the source's groups that still consume the topics of a switch-over, a planned move to the standby.
+// The switch-over waits for them, because records that they process in the source afterwards would be processed again
+// in the standby.
+//
+// Committed offsets do not show all such groups: a consumer that started a second ago has none yet. So ReadWithoutCut
+// also describes the groups with members, to learn their subscriptions. If that fails for a transient reason, the
+// switch-over waits. If the source will never reveal them, it only warns.
+
+// subscriptions has the topics that the members of the source's groups consume.
 type subscriptions struct {
-	// topics has, by group, those of a reading that its members subscribe to or are assigned.
+	// topics has, by group, the checkpoint's topics that its members subscribe to or are assigned.
 	topics map[string][]model.UUID
-	// unknown has the groups with members for which the source has not reported that yet.
+	// unknown has the groups with members whose topics the source has not reported yet.
 	unknown []string
-	// hidden has those for which it refuses to, or has a malformed subscription.
+	// hidden has the groups that the source refuses to describe, or that have a malformed subscription.
 	hidden []string
 }
 
-// ActiveGroupsOf returns the groups that had members just before ReadWithoutCut read their offsets, and that have an
-// offset in one of some topics or consume one. So it has the last offsets of the members that the others have had.
+// ActiveGroupsOf returns the groups that have members, and that have an offset in any of the topics or consume any of
+// them. ReadWithoutCut lists the members before it reads the offsets. So for every other group, the checkpoint has the
+// last commit of any member that has left.
 func (c *Checkpoint) ActiveGroupsOf(topics []model.UUID) []string {
 	active := slices.DeleteFunc(c.GroupsOf(topics), func(group string) bool { return !c.active[group] })
 	selected := selection(topics)
@@ -36,7 +45,8 @@ func (c *Checkpoint) ActiveGroupsOf(topics []model.UUID) []string {
 	return slices.Compact(active)
 }
 
-// UndescribedGroups returns the groups that may be missing from ActiveGroupsOf, and that a later reading may describe.
+// UndescribedGroups returns the groups that may be missing from ActiveGroupsOf, and that a later read may be able to
+// describe.
 func (c *Checkpoint) UndescribedGroups() []string { return c.withoutOffsets(c.subscribed.unknown) }
 
 // HiddenGroups returns the groups that may be missing from ActiveGroupsOf, and that the source refuses to describe.
@@ -44,6 +54,8 @@ func (c *Checkpoint) UndescribedGroups() []string { return c.withoutOffsets(c.su
 // A group with a malformed subscription counts too.
 func (c *Checkpoint) HiddenGroups() []string { return c.withoutOffsets(c.subscribed.hidden) }
 
+// withoutOffsets returns the given groups that have no offset in the checkpoint. ActiveGroupsOf finds the others by
+// their offsets.
 func (c *Checkpoint) withoutOffsets(groups []string) []string {
 	return slices.DeleteFunc(slices.Clone(groups), func(group string) bool {
 		_, hasOffsets := c.Groups[group]
@@ -51,8 +63,7 @@ func (c *Checkpoint) withoutOffsets(groups []string) []string {
 	})
 }
 
-// readSubscriptions describes those of some groups that may have members. It corrects r.active for the groups that were
-// listed without a state, as all are before Kafka 2.6.
+// readSubscriptions describes the listed groups that may have members.
 func (r *readRun) readSubscriptions(ctx context.Context, groups []admin.ListedGroup) subscriptions {
 	groups = slices.DeleteFunc(slices.Clone(groups), func(g admin.ListedGroup) bool { return !hasMembers(g) })
 	described := r.admin.DescribeMemberships(ctx, groups)
@@ -60,6 +71,7 @@ func (r *readRun) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 	var rebalancing []string
 	for _, g := range groups {
 		d := described[g.Group]
+		// Before Kafka 2.6, a listing has no states, so every group has counted as active until here.
 		if d.Err == nil && g.State == "" {
 			r.active[g.Group] = d.Members > 0
 		}
@@ -79,17 +91,18 @@ func (r *readRun) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 			}
 		}
 	}
-	// The offsets of a group show its topics well enough, and one that is stuck must not hold back other topics.
+	// A classic group hides its subscriptions while it rebalances. Wait for it only if it has no offsets at all.
+	// Offsets show a group's topics well enough, and a group that is stuck must not hold up unrelated topics.
 	s.unknown = append(s.unknown, neverCommitted(ctx, r.client, rebalancing)...)
 	return s
 }
 
-// hidesTopicsForNow reports whether a later description of a group may show topics that this one lacks.
+// hidesTopicsForNow reports whether a group's description lacks topics that it may show after a rebalance.
 func hidesTopicsForNow(m admin.Membership) bool {
 	return m.LacksTopics && !strings.EqualFold(m.State, "Stable")
 }
 
-// neverCommitted returns those of some groups for which a cluster shows no offset in any topic.
+// neverCommitted returns the given groups for which a cluster shows no offset in any topic. It modifies groups.
 func neverCommitted(ctx context.Context, client *kgo.Client, groups []string) []string {
 	if len(groups) == 0 {
 		return nil
@@ -102,7 +115,7 @@ func neverCommitted(ctx context.Context, client *kgo.Client, groups []string) []
 	}
 	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
-		return groups // the next reading asks again
+		return groups // the cautious result; the next read asks again
 	}
 	committed := map[string]bool{}
 	for _, g := range resp.Groups {

@@ -15,26 +15,45 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file reads a checkpoint from a source that cannot report its state at one instant, such as Apache Kafka.
+//
+// The source keeps running between the requests. If the ends of the partitions were read before the group offsets, an
+// application could write output beyond these ends in between, and commit its input. After a failover, the input would
+// be skipped, and the output might be missing. So readInOrder reads the group offsets first, and the ends once they
+// include all output for these offsets.
+
 const (
-	// A transaction that holds a checkpoint back for nameAfter is looked up, within nameTimeout.
+	// When an open transaction has held up a checkpoint for nameAfter, its owner is looked up for the status, within
+	// nameTimeout.
 	nameAfter   = time.Second
 	nameTimeout = 2 * time.Second
 )
 
-// readInOrder takes the steps of the package comment.
+// readInOrder fills in a checkpoint in which no group offset is ahead of the records.
 func (r *readRun) readInOrder(ctx context.Context, c *Checkpoint) error {
 	all := r.topics.partitions()
+
+	// First the log start offsets. An application deletes records only after it has committed beyond them, so the
+	// groups need nothing below a start that was read before their offsets.
 	starts, err := r.logs.list(ctx, all, fetch.Earliest, fetch.ReadUncommitted)
 	if err != nil {
 		return err
 	}
+
+	// Then the stable offsets of the groups.
 	if err := r.readGroups(ctx, c); err != nil {
 		return err
 	}
+
+	// Then Connect's offsets, and the high watermarks. All output for the input that groups and connectors had
+	// committed is below these marks.
 	keep, marks, err := r.readMarks(ctx, all)
 	if err != nil {
 		return err
 	}
+
+	// Some of that output may be in transactions whose markers are not written yet, and which a failover would abort.
+	// Wait until they have ended, and read the high watermarks again to include the markers.
 	stable, err := r.awaitStable(ctx, all, marks)
 	if err != nil {
 		return err
@@ -43,7 +62,8 @@ func (r *readRun) readInOrder(ctx context.Context, c *Checkpoint) error {
 	if err != nil {
 		return err
 	}
-	// ListOffsets knows topics only by name. One that has its ID now has had it all along.
+	// ListOffsets knows topics only by name, so check that none was recreated meanwhile. A topic that has the right ID
+	// now has had it all along.
 	if err := repeat(ctx, r.logs.refresh); err != nil {
 		return err
 	}
@@ -75,9 +95,11 @@ func (r *readRun) readGroups(ctx context.Context, c *Checkpoint) error {
 	return r.readStable(ctx, consumers, c.Groups)
 }
 
-// readStable adds the offsets of consumer groups. It waits for the open transactions that have one of them.
+// readStable adds the offsets of consumer groups. If an open transaction has a pending offset for a partition, it waits
+// for the transaction.
 func (r *readRun) readStable(ctx context.Context, consumers []string, into groupOffsets) error {
-	// A busy group may never be stable in all partitions at once, and need not be.
+	// A busy group may never be stable in all partitions at once, and need not be. So wait only for the partitions that
+	// have been unstable in every response so far.
 	var awaited map[groupPartition]bool
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}
 	for {
@@ -107,8 +129,10 @@ func (r *readRun) readStable(ctx context.Context, consumers []string, into group
 	}
 }
 
-// readMarks returns the ends of Connect's offsets topics, and the later high watermarks of all partitions.
+// readMarks returns the ends of Connect's offsets topics, and the high watermarks of all partitions, read in that
+// order.
 func (r *readRun) readMarks(ctx context.Context, all []model.TopicPartition) (keep, marks logOffsets, err error) {
+	// An offsets topic that is discovered only now was not read before the marks, so both reads are repeated.
 	for foundMore := true; foundMore; {
 		keep, err = r.logs.ends(ctx, r.connect.among(r.topics).partitions())
 		if err != nil {
@@ -126,7 +150,7 @@ func (r *readRun) readMarks(ctx context.Context, all []model.TopicPartition) (ke
 	return keep, marks, nil
 }
 
-// awaitStable returns the last stable offsets, once they have reached the marks.
+// awaitStable waits until the last stable offset of each partition has reached its mark, and returns these offsets.
 func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, marks logOffsets) (logOffsets, error) {
 	stable := make(logOffsets, len(open))
 	began := time.Now()
@@ -156,7 +180,8 @@ func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, 
 	}
 }
 
-// checkNotTruncated returns an error if a mark is not reached for another reason than a transaction.
+// checkNotTruncated returns an error if a partition's high watermark has fallen below its mark. Waiting for
+// transactions would then be in vain.
 func (r *readRun) checkNotTruncated(ctx context.Context, tp model.TopicPartition, marks logOffsets) error {
 	ends, err := r.logs.ends(ctx, []model.TopicPartition{tp})
 	if err == nil && ends[tp] < marks[tp] {
@@ -165,7 +190,7 @@ func (r *readRun) checkNotTruncated(ctx context.Context, tp model.TopicPartition
 	return err
 }
 
-// pause reports what the read waits for, and returns an error with that if ctx ends.
+// pause reports the reason for a wait to the caller of Read, and sleeps. If ctx ends, the error includes the reason.
 func (r *readRun) pause(ctx context.Context, backoff *retry.Backoff, reason string) error {
 	if r.waiting != nil {
 		r.waiting(reason)
@@ -191,13 +216,14 @@ func (t transactionStart) describe(owner string, others int) string {
 	return text
 }
 
-// nameTransaction returns " of" and as much about its owner as the source reveals, or "".
+// nameTransaction returns a phrase such as " of transactional ID x" or " of producer 7", or "" if the source reveals
+// neither.
 func (r *readRun) nameTransaction(ctx context.Context, t transactionStart) string {
 	ctx, cancel := context.WithTimeout(ctx, nameTimeout)
 	defer cancel()
 	scope := kadm.TopicsSet{}
 	scope.Add(t.Topic, t.Partition)
-	described, _ := kadm.NewClient(r.client).DescribeProducers(ctx, scope) // the name is only a help
+	described, _ := kadm.NewClient(r.client).DescribeProducers(ctx, scope) // the name is only for a message
 	for _, p := range described[t.Topic].Partitions[t.Partition].ActiveProducers {
 		if p.CurrentTxnStartOffset != int64(t.offset) {
 			continue

@@ -16,14 +16,21 @@ import (
 	"ottla.dev/ottla/internal/standby/instant"
 )
 
-// instantGrace is how long cuts may fail before checkpoints do without them. A source that is about to be lost often
-// fails in part first, and its last checkpoint should then still be an instant.
+// instantGrace is how long cuts may fail before the reader falls back to ordered reads. A source that is about to be
+// lost often fails in part first, and its last checkpoint should then still be an instant.
 const instantGrace = 30 * time.Second
 
 // ErrTopicChanged means that the source lacks a topic, or has it with another ID or number of partitions than its mirror.
 var ErrTopicChanged = errors.New("the source's topic differs from its mirror")
 
-// A Reader reads checkpoints from a source. It is safe for concurrent use; calls of Read take turns.
+// A Reader reads checkpoints, the end offsets and group offsets to which a failover returns, from a standby's source.
+//
+// It first requests a cut, in which an Ottla source reports the ends of all partitions at one instant (package
+// instant). A transaction that wrote to two topics is then in the checkpoint whole, or not at all. If the source is
+// Apache Kafka, or denies the request, the reader falls back to a series of ordinary requests (ordered.go). That
+// ensures only that no input is skipped, and the checkpoint records the reason.
+//
+// It is safe for concurrent use, but runs one read at a time.
 type Reader struct {
 	client *kgo.Client
 	admin  *admin.Client
@@ -35,7 +42,7 @@ type Reader struct {
 	failingSince time.Time // zero unless the last cut has failed
 	logs         *sourceLogs
 	connect      connectTopics
-	deniedAt     map[string]time.Time // by group
+	deniedAt     map[string]time.Time // by group; see unlisted.go
 }
 
 // NewReader returns a reader, which must be closed. It sends no request yet.
@@ -61,16 +68,17 @@ func (r *Reader) CanCut(ctx context.Context) (reasonIfNot string, _ error) {
 	return attempt(ctx, func(ctx context.Context) (string, error) { return r.instants.Check(ctx) })
 }
 
-// Read returns a checkpoint of the topics, and of the groups that the function selects. It waits for open transactions
-// until ctx ends, and passes what it waits for to waiting, which may be nil.
+// Read returns a checkpoint of the topics, and of the groups that the function groups selects. It may wait for open
+// transactions until ctx ends, and passes the reason for each wait to waiting, which may be nil.
 func (r *Reader) Read(
 	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
 ) (*Checkpoint, error) {
 	return r.take(ctx, &readRun{Reader: r, topics: newTopicSet(topics), selected: groups, waiting: waiting, cuts: true})
 }
 
-// ReadWithoutCut is like Read, but never returns an instant. It costs a new reader much less, and no transaction is open
-// below the high watermarks that the source had at the call.
+// ReadWithoutCut is like Read, but always uses ordered reads, and also finds the groups' subscriptions. It is for a
+// switch-over. It costs a new reader much less than a cut, which needs all of the source's __consumer_offsets. When it
+// returns, no transaction is open below the high watermarks that the source had at the call.
 func (r *Reader) ReadWithoutCut(
 	ctx context.Context, topics []Topic, groups func(string) bool, waiting func(reason string),
 ) (*Checkpoint, error) {
@@ -103,14 +111,14 @@ func (r *Reader) lock(ctx context.Context) error {
 
 func (r *Reader) unlock() { <-r.busy }
 
-// A reading is one call of Read.
+// A readRun is the state of one call of Read or ReadWithoutCut.
 type readRun struct {
 	*Reader
 	topics   topicSet
 	selected func(group string) bool
 	waiting  func(reason string) // may be nil
-	cuts     bool
-	active   map[string]bool // whether each group of the last listing had members
+	cuts     bool                // false in ReadWithoutCut
+	active   map[string]bool     // whether each group of the last listing had members
 
 	subscribed subscriptions // only without cuts, since only a switch-over needs them
 }
@@ -129,7 +137,7 @@ func (r *readRun) read(ctx context.Context) (*Checkpoint, error) {
 	return c, r.readInOrder(ctx, c)
 }
 
-// listGroups returns the selected groups.
+// listGroups returns the source's selected groups by type, and records which groups have members.
 func (r *readRun) listGroups(ctx context.Context) (consumers, shares []string, _ error) {
 	listed, err := r.admin.ListGroups(ctx)
 	if err != nil {
@@ -155,7 +163,8 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	if reason := r.instants.Unavailable(); reason != "" {
 		return reason, nil
 	}
-	// A cut does not cover share groups. They promise no more than that input is not skipped, so they may be older.
+	// A cut does not cover share groups, so read their offsets before it. Older offsets are safe, because a share group
+	// promises only that no input is skipped.
 	_, shares, err := r.listGroups(ctx)
 	if err != nil {
 		return "", err
@@ -174,6 +183,8 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 		if err := r.topics[name].check(cut.ID, len(cut.Partitions)); err != nil {
 			return "", err
 		}
+		// The transactions in a mirror belong to a third cluster, so the source's coordinators do not know their
+		// outcomes.
 		if cut.Mirror {
 			return fmt.Sprintf("topic %s is itself a mirror in the source", name), nil
 		}
@@ -191,6 +202,7 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	return "", nil
 }
 
+// addPartitions adds the partitions of an instant to a checkpoint.
 func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Checkpoint) error {
 	ends := logOffsets{}
 	for _, tp := range r.topics.partitions() {
@@ -202,6 +214,7 @@ func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Ch
 	for name, topic := range r.topics {
 		for index, cut := range state.Topics[name].Partitions {
 			p := newPartition(cut.Start, cut.Stable, cut.End)
+			// Connect's offsets must return to this end even in a failover that keeps all other records.
 			if r.connect[topic.ID].holdsOffsets {
 				p.Keep = p.End
 			}
@@ -214,7 +227,8 @@ func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Ch
 	return nil
 }
 
-// explainFailedCut returns the reason to do without an instant, or else the error.
+// explainFailedCut decides what follows a failed cut. It returns a reason if the read is to fall back to ordered reads,
+// and an error if it is to fail, so that the last checkpoint stays.
 func (r *readRun) explainFailedCut(ctx context.Context, err error) (reason string, _ error) {
 	if unavailable, ok := errors.AsType[*instant.UnavailableError](err); ok {
 		return unavailable.Reason, nil
@@ -235,8 +249,8 @@ func newPartition(start, stable, end model.Offset) Partition {
 	return Partition{Start: start, Stable: stable, End: end, Keep: model.NoOffset, Position: fetch.At(int64(end))}
 }
 
-// check returns an error unless a topic of the source is the one that is mirrored. A checkpoint without a new partition
-// would have group offsets whose output is in that partition.
+// check returns ErrTopicChanged unless the source's topic, with the given ID and number of partitions, matches the
+// mirror.
 func (t Topic) check(id model.UUID, partitions int) error {
 	switch {
 	case partitions == 0:
@@ -244,6 +258,7 @@ func (t Topic) check(id model.UUID, partitions int) error {
 	case !t.OwnID && id != t.ID:
 		return fmt.Errorf("%w: topic %s has the ID %s there, and %s here", ErrTopicChanged, t.Name, id, t.ID)
 	case partitions != int(t.Partitions):
+		// A checkpoint that lacked a new partition could have group offsets whose output is in that partition.
 		return fmt.Errorf("%w: the number of partitions of topic %s is %d there, and %d here",
 			ErrTopicChanged, t.Name, partitions, t.Partitions)
 	}

@@ -16,14 +16,19 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// ErrStale means that a checkpoint may be older than the stored one. One that is read afterwards is not.
+// ErrStale means that a checkpoint was not saved, because it may be older than the stored checkpoint. The caller should
+// read a new checkpoint.
 var ErrStale = errors.New("a later checkpoint has been stored")
 
 // reopenPause separates the attempts to read the topic again after a loss.
 const reopenPause = time.Second
 
-// A Store keeps the last checkpoint of each standby in model.StandbyTopic, and a copy in memory. It is safe for
-// concurrent use.
+// A Store keeps the last checkpoint of each standby, and a few other values, in the compacted topic model.StandbyTopic.
+// It is safe for concurrent use.
+//
+// A failover needs the checkpoint when the source is lost, and perhaps also the broker that took it. Each broker needs
+// it too, to keep its replicas able to return to it. So every broker has a Store that follows the topic and keeps its
+// content in memory, and the broker that coordinates standbys writes to it in transactions.
 type Store struct {
 	options []kgo.Opt
 	log     *slog.Logger
@@ -49,12 +54,14 @@ func OpenStore(ctx context.Context, options []kgo.Opt, log *slog.Logger) (*Store
 	if err != nil {
 		return nil, err
 	}
+	// The caller's context limits only the opening. The store follows the topic until Close.
 	ctx, s.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	go s.run(ctx)
 	return s, nil
 }
 
-// run starts again with what is left when the topic has lost records. The next checkpoint replaces what was lost.
+// run reads the topic again from its start whenever it has lost records or has been deleted. That need not be fatal,
+// because the next checkpoint replaces the lost checkpoint.
 func (s *Store) run(ctx context.Context) {
 	defer close(s.done)
 	for v := s.current(); v != nil; v = s.reopen(ctx) {
@@ -67,7 +74,7 @@ func (s *Store) run(ctx context.Context) {
 	}
 }
 
-// reopen returns nil if ctx ends first.
+// reopen replaces the view, retrying until it succeeds. It returns nil if ctx ends first.
 func (s *Store) reopen(ctx context.Context) *view {
 	for retry.Sleep(ctx, reopenPause) == nil {
 		v, err := openView(ctx, s.options, s.log, s.notify)
@@ -111,7 +118,7 @@ func (s *Store) Problem() error {
 	return cmp.Or(f.Err(), f.Problem())
 }
 
-// Sync returns when Last has all that was saved before the call.
+// Sync waits until Last reflects everything that any broker has saved before the call.
 func (s *Store) Sync(ctx context.Context) error {
 	return s.current().follower.Sync(ctx, fetch.ReadCommitted)
 }
@@ -133,11 +140,9 @@ func (s *Store) Last(standby string) *Checkpoint {
 	return &last
 }
 
-// Save replaces the checkpoint of a standby, atomically.
-//
-// The clocks of brokers differ, so it does not compare their times. It returns ErrStale unless the checkpoint's read began
-// after this store had received the last one of another writer, and after that of its own last one. A checkpoint with
-// the time of the stored one is a correction of that.
+// Save replaces the checkpoint of a standby, atomically. It returns ErrStale if c may be older than the stored
+// checkpoint, as when a former coordinator finishes late. A checkpoint with the same Time as the stored checkpoint is a
+// correction, as for a resync, and is not stale.
 func (s *Store) Save(ctx context.Context, standby string, c *Checkpoint) error {
 	v := s.current()
 	id := documentID{checkpointKind, standby}
@@ -148,12 +153,16 @@ func (s *Store) Save(ctx context.Context, standby string, c *Checkpoint) error {
 	err = v.update(ctx, func() ([]*kgo.Record, error) {
 		d := v.document(id)
 		corrects := d.content != nil && d.head.Time.Equal(c.Time)
+		// The clocks of brokers differ, so the times of two brokers' checkpoints are never compared. c's read must have
+		// begun after this store received another broker's checkpoint, or after the read of this broker's previous
+		// checkpoint began.
 		if c.Time.Before(d.notBefore) && !corrects {
 			return nil, ErrStale
 		}
 		if !corrects {
 			d.own = c.Time
 		}
+		// Do not overwrite a checkpoint in the format of a later release.
 		if d.unreadable != nil {
 			return nil, d.unreadable
 		}
@@ -165,7 +174,8 @@ func (s *Store) Save(ctx context.Context, standby string, c *Checkpoint) error {
 	return nil
 }
 
-// Discard removes the checkpoint of a standby, and keeps what it remembers of its own changes.
+// Discard removes the checkpoint of a standby. It keeps the other documents, such as the lists of the offsets and
+// settings that the standby has written.
 func (s *Store) Discard(ctx context.Context, standby string) error {
 	return s.remove(ctx, standby, checkpointKind)
 }
@@ -186,17 +196,17 @@ func (s *Store) remove(ctx context.Context, standby string, kinds ...string) err
 	})
 }
 
-// Settings returns the place in which package settings remembers what a standby has created.
+// Settings returns the document in which package settings lists the settings that a standby has created.
 func (s *Store) Settings(standby string) *Document {
 	return &Document{store: s, id: documentID{settingsKind, standby}}
 }
 
-// Ledger returns the place in which an Applier remembers which offsets a standby has written.
+// Ledger returns the document in which an Applier lists the group offsets that a standby has written.
 func (s *Store) Ledger(standby string) *Document {
 	return &Document{store: s, id: documentID{ledgerKind, standby}}
 }
 
-// Brokers returns the place in which a standby remembers the addresses of its source's brokers.
+// Brokers returns the document with the addresses of the brokers of a standby's source.
 func (s *Store) Brokers(standby string) *Document {
 	return &Document{store: s, id: documentID{brokersKind, standby}}
 }
@@ -207,7 +217,8 @@ type Document struct {
 	id    documentID
 }
 
-// Last returns the last value that this broker has received, or nil if it has no readable one. It does no I/O.
+// Last returns the last value that this broker has received, or nil if there is none or it is unreadable. It does no
+// I/O.
 func (d *Document) Last() []byte {
 	_, stored, err := d.store.current().load(d.id)
 	if err != nil || stored == nil {

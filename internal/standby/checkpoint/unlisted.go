@@ -10,8 +10,13 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
-// Azure Event Hubs lists a consumer group only while it has members, but keeps its offsets. So a reading also requests
-// the offsets of the groups that it knows from earlier. A group counts as deleted only when it has none left.
+// This file keeps copying the groups that the source no longer lists. Azure Event Hubs lists a consumer group only
+// while it has members, but keeps its offsets. When the consumers are stopped for a switch-over, their group would look
+// deleted, and the standby would delete its offsets just when they are needed. So a read also requests, by name, the
+// offsets of the groups that it knows from earlier. A group counts as deleted only when it has no offsets left.
+//
+// A group also disappears from the listing when the login loses the right to describe it. It then keeps its last known
+// offsets.
 
 // denialAge is how long a group's offsets are not requested again after a denial. The source logs each denial.
 const denialAge = time.Minute
@@ -20,8 +25,8 @@ const denialAge = time.Minute
 // The zero value is empty, and it is safe for concurrent use.
 type SeenGroups struct{ names sync.Map }
 
-// Recall makes the reader also read the groups that it or another reader has seen, and the groups of the stored
-// checkpoint, which last returns or nil. The call must precede the first reading.
+// Recall makes the reader also read the groups in seen, which it may share with other readers, and the groups of the
+// stored checkpoint. last returns that checkpoint, or nil. Recall must precede the first read.
 func (r *Reader) Recall(seen *SeenGroups, last func() *Checkpoint) {
 	r.seen = seen
 	r.last = last
@@ -74,7 +79,8 @@ func (r *readRun) readUnlisted(ctx context.Context, groups []string, c *Checkpoi
 		if isDenied(name) {
 			r.keepStoredOffsets(name, c)
 		}
-		// A switch-over may read only some topics, and so cannot tell that a group has no offsets.
+		// Forget a group without offsets, but not in ReadWithoutCut. A switch-over may read only some topics, and the
+		// group may have offsets in others.
 		if _, hasOffsets := c.Groups[name]; !hasOffsets && r.cuts {
 			r.seen.names.Delete(name)
 		}
@@ -82,8 +88,7 @@ func (r *readRun) readUnlisted(ctx context.Context, groups []string, c *Checkpoi
 	return nil
 }
 
-// readPermitted is readStable for groups that may be unlisted because the login has lost its right to describe them.
-// One denial fails the whole request, so it halves the list until it has found the denied groups.
+// readPermitted is like readStable, but records the groups that the source denies in deniedAt instead of failing.
 func (r *readRun) readPermitted(ctx context.Context, groups []string, into groupOffsets) error {
 	err := r.readStable(ctx, groups, into)
 	if !errclass.Denied(err) {
@@ -93,6 +98,7 @@ func (r *readRun) readPermitted(ctx context.Context, groups []string, into group
 		r.deniedAt[groups[0]] = time.Now()
 		return nil
 	}
+	// One denial fails the whole read, so halve the list until the denied groups are found.
 	half := len(groups) / 2
 	if err := r.readPermitted(ctx, groups[:half], into); err != nil {
 		return err
@@ -104,6 +110,7 @@ func (r *readRun) readPermitted(ctx context.Context, groups []string, into group
 // whereas without offsets it could skip to the end.
 func (r *readRun) keepStoredOffsets(group string, c *Checkpoint) {
 	for id, offset := range r.storedGroups()[group].Offsets {
+		// epochs has an entry for each partition of this read.
 		if _, isRead := c.epochs[id]; isRead {
 			groupOffsets(c.Groups).set(group, false, id, offset)
 		}

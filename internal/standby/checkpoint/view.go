@@ -21,7 +21,13 @@ const (
 	pollWait = 5 * time.Second
 )
 
-// A view is the content of the topic, until that loses records.
+// A view is a broker's copy in memory of the topic that stores the standbys' checkpoints. Its follower applies each
+// committed record to a document (document.go), and its writer changes documents in transactions, so a crash cannot
+// leave half a checkpoint.
+//
+// A view is valid only while the topic keeps its records. If the topic is deleted, or truncated in an unclean election,
+// the view would have parts that the topic lacks, and a writer would skip them as unchanged. So the Store then replaces
+// the whole view.
 type view struct {
 	follower *statetopic.Follower
 	writer   *statetopic.Writer
@@ -31,6 +37,7 @@ type view struct {
 	documents map[documentID]*document
 }
 
+// openView creates the topic if it is missing, and returns a view that has read it to its end.
 func openView(ctx context.Context, options []kgo.Opt, log *slog.Logger, notify func()) (*view, error) {
 	if err := prepareTopic(ctx, options, log); err != nil {
 		return nil, err
@@ -69,7 +76,7 @@ func (v *view) close(ctx context.Context) {
 	v.follower.Close()
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	_ = v.writer.Close(ctx) // it then closes in the background
+	_ = v.writer.Close(ctx) // after a timeout, the writer closes in the background
 }
 
 func (v *view) apply(records []*kgo.Record) {
@@ -78,7 +85,7 @@ func (v *view) apply(records []*kgo.Record) {
 	for _, r := range records {
 		id, part, valid := parseKey(r.Key)
 		switch {
-		case !valid:
+		case !valid: // skip unknown keys
 		case part != noPart:
 			v.document(id).applyPart(part, r.Value)
 		default:
@@ -90,7 +97,7 @@ func (v *view) apply(records []*kgo.Record) {
 	}
 }
 
-// document requires the lock.
+// document returns a document, which it adds if necessary. The caller holds v.mu.
 func (v *view) document(id documentID) *document {
 	if v.documents[id] == nil {
 		v.documents[id] = &document{parts: map[int][]byte{}}
@@ -98,7 +105,7 @@ func (v *view) document(id documentID) *document {
 	return v.documents[id]
 }
 
-// load returns a nil content for a document that does not exist.
+// load returns the current head and content of a document. The content is nil if the document does not exist.
 func (v *view) load(id documentID) (head, *content, error) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -109,8 +116,9 @@ func (v *view) load(id documentID) (head, *content, error) {
 	return d.head, d.content, d.unreadable
 }
 
-// encode returns the content for a checkpoint. Comparing it with the stored one costs much less than encoding it.
+// encode returns the compressed body of a checkpoint.
 func (v *view) encode(id documentID, c *Checkpoint) (*content, error) {
+	// An idle source gives the same body every time, and comparing it costs much less than encoding it.
 	if _, stored, _ := v.load(id); stored != nil {
 		if last, err := stored.checkpoint(); err == nil && last.hasBodyOf(c) {
 			return stored, nil
@@ -123,7 +131,8 @@ func (v *view) encode(id documentID, c *Checkpoint) (*content, error) {
 	return compress(data)
 }
 
-// update commits a decision, which it evaluates with the lock held.
+// update writes the records that decide returns, in one transaction. decide runs with v.mu held, so it may read the
+// documents.
 func (v *view) update(ctx context.Context, decide statetopic.Decision) error {
 	return v.writer.Update(ctx, func() ([]*kgo.Record, error) {
 		v.mu.Lock()
