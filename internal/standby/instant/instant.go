@@ -1,17 +1,21 @@
-// Package instant learns the state of an Ottla cluster at one instant: the ends of its topics, the offsets of its
-// groups, and the open transactions that count as committed.
+// Package instant reads the state of an Ottla cluster at one instant: the ends of its topics, the offsets of its
+// groups, and the open transactions that count as committed. A standby that fails over to such a state keeps every
+// transaction whole.
 //
-// The cluster's part is a cut (standbyop.Cut), which has the high watermarks of one instant, also those of
-// __consumer_offsets and __transaction_state. A [Follower] reads these two topics up to each cut, never beyond, and
-// keeps only their live keys in memory.
+// Ordinary requests cannot provide that. A transaction that commits between ListOffsets and OffsetFetch shows in the
+// group's offsets, but not in the ends. So the cluster provides a cut (standbyop.Cut): the high watermarks of all
+// requested partitions at one instant, including __consumer_offsets and __transaction_state. A [Follower] replays these
+// two topics up to each cut, never beyond, and so learns what the coordinators had stored at that instant. It keeps
+// only their live keys in memory, and continues from there for the next cut.
 //
-// A cut is void, and another one is taken, if
-//   - a leader of the two topics has changed since before the cut, so that its log may be another one by now;
-//   - offsets below the cut lack their records, and the log went on beyond the cut when they were read. Compaction may
-//     have removed them in favor of records that came after the instant.
+// A cut is unusable, and another cut is taken, in two cases:
 //
-// A partition is read again from its start after a truncation, and if compaction has overtaken the follower, because a
-// tombstone or a marker may be among what it has removed.
+//   - A leader of the two topics has changed since before the cut, so its log may have other records by now.
+//   - Offsets below the cut have no records, and the log had grown beyond the cut when they were read. Compaction may
+//     have removed them in favor of records from after the instant.
+//
+// A partition is read again from its start after a truncation. The same happens if compaction has overtaken the
+// follower, because it may have removed a tombstone or a marker.
 package instant
 
 import (
@@ -39,15 +43,17 @@ const (
 	firstPause   = 20 * time.Millisecond
 	longestPause = 500 * time.Millisecond
 
-	// Take waits this long for a read from the start of a partition, and for one from the previous cut. The read then
-	// continues in the background.
+	// Take waits firstReadWait if a partition is read from its start, which can take long, and laterReadWait if all
+	// continue from the previous cut. After that, the read goes on in the background, and Take returns an
+	// UnavailableError.
 	firstReadWait = time.Second
 	laterReadWait = 10 * time.Second
-	// recheckInterval is how long a lack of rights or support is remembered. The source logs each denial.
+	// recheckInterval is how long a lack of rights or support is remembered. Asking more often would fill the source's
+	// log with denials.
 	recheckInterval = time.Minute
 )
 
-// errUnusableCut means that a cut cannot be used, but the next one may be.
+// errUnusableCut means that a cut cannot be used, but the next cut may be.
 var errUnusableCut = errors.New("the cut is void")
 
 // An UnavailableError means that the source gives no instants, for now or for good.
@@ -67,19 +73,19 @@ const (
 type Follower struct {
 	cluster fetch.Cluster
 	cut     cutFunc
-	logs    *logs // belongs to the pass while there is one
+	logs    *logs // owned by the goroutine of pass while that is not nil
 	pass    *pass
 
 	unavailable string
 	recheckAt   time.Time
 
-	// ctx is that of the passes, which can outlast a call of Take.
+	// ctx is the context of the passes, which can outlast a call of Take.
 	ctx        context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
 }
 
-// A pass reads the logs up to a cut.
+// A pass is a goroutine that reads the coordinators' topics up to a cut.
 type pass struct {
 	done chan struct{}
 	err  error
@@ -135,15 +141,18 @@ func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
 	}
 }
 
+// attempt takes one cut, and reads the coordinators' topics up to it.
 func (f *Follower) attempt(ctx context.Context, topics []string) (*State, error) {
+	// A pass that an earlier call has left running still owns the logs.
 	if f.pass != nil {
 		select {
 		case <-f.pass.done:
-			f.pass = nil // if its error lasts, the next pass has it too
+			f.pass = nil // ignore its error: if that persists, the next pass has it too
 		default:
 			return nil, &UnavailableError{Reason: reasonCatchingUp}
 		}
 	}
+	// Look up the leaders before the cut, so that the fetches fail if there is an election after it.
 	if err := f.logs.findLeaders(ctx); err != nil {
 		return nil, err
 	}
@@ -194,7 +203,8 @@ func (f *Follower) takeCut(ctx context.Context, topics []string) (standbyop.CutR
 	return cut, nil
 }
 
-// lastingReason returns "" unless an error lasts until someone changes the source.
+// lastingReason describes an error that retries cannot resolve, such as a missing right. It returns "" for other
+// errors.
 func lastingReason(err error) string {
 	switch {
 	case errors.Is(err, operation.ErrUnsupported), errclass.Unsupported(err):
@@ -209,6 +219,7 @@ func lastingReason(err error) string {
 
 // Check returns the reason why the source will give no instants, or "". It reads no records.
 func (f *Follower) Check(ctx context.Context) (reason string, _ error) {
+	// A cut without topics tests that the source supports and allows the operation.
 	_, err := f.takeCut(ctx, nil)
 	if lasting := lastingReason(err); lasting != "" {
 		return lasting, nil
@@ -216,6 +227,8 @@ func (f *Follower) Check(ctx context.Context) (reason string, _ error) {
 	if err != nil {
 		return "", err
 	}
+
+	// The authorized operations show the right Read on the two topics, if the source reports them.
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
 	req.IncludeTopicAuthorizedOperations = true

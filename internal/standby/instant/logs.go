@@ -17,13 +17,20 @@ import (
 // fetchBytes limits the response of each broker.
 const fetchBytes = 2 << 20
 
-// logs are the partitions of the coordinators' topics.
+// logs reads all partitions of the source's __consumer_offsets and __transaction_state up to a cut, which has their
+// high watermarks at one instant. Each partition's content is kept in a shard, so a later cut needs only the new
+// records.
+//
+// For each cut, the Follower calls findLeaders, takes the cut, and calls setEnds and read. The order matters. Say the
+// cut ends a partition at offset 100, and an unclean election then replaces offsets 90 to 99. A fetch with the leader
+// epoch from before the cut fails, whereas a fetch from the new leader would return records that were never part of the
+// instant.
 type logs struct {
 	cluster  fetch.Cluster
 	codecs   *batch.Codecs
 	metadata *fetch.Metadata
-	// outdated means that the metadata must be refreshed. That happens only before a cut, so that a fetch fails if its
-	// leader has changed since.
+	// outdated means that the leaders must be looked up again. That happens only before the next cut, never during a
+	// read.
 	outdated bool
 	shards   map[model.TopicPartition]*shard
 }
@@ -36,7 +43,7 @@ func newLogs(cluster fetch.Cluster, codecs *batch.Codecs) *logs {
 	}
 }
 
-// findLeaders must precede a cut.
+// findLeaders looks up the leaders if they are outdated. It must precede a cut.
 func (l *logs) findLeaders(ctx context.Context) error {
 	if !l.outdated {
 		return nil
@@ -46,12 +53,14 @@ func (l *logs) findLeaders(ctx context.Context) error {
 	return err
 }
 
-// setEnds sets the offsets up to which read reads.
+// setEnds gives each shard its end in a cut. It replaces a shard that cannot continue to that end with an empty shard.
 func (l *logs) setEnds(cut standbyop.CutResponse) error {
 	shards := map[model.TopicPartition]*shard{}
 	for _, name := range []string{model.OffsetsTopic, model.TxnTopic} {
 		topic := cut.Topics[name]
 		known := l.metadata.Topic(name)
+		// This is the first cut, or the topic has changed. Leaders that are looked up now are valid only for the next
+		// cut.
 		if known.ID != topic.ID || len(known.Leaders) != len(topic.Partitions) {
 			l.outdated = true
 			return fmt.Errorf("%w: the leaders of %s are not known yet", errUnusableCut, name)
@@ -80,7 +89,8 @@ func (l *logs) caughtUp() bool {
 	return true
 }
 
-// read reads all partitions up to the cut. After an error, what they have read is still a part of their logs.
+// read reads all partitions up to the cut, from all leaders in parallel. After an error, the shards keep their progress
+// for the next cut.
 func (l *logs) read(ctx context.Context) error {
 	byLeader := map[int32][]*shard{}
 	for tp, s := range l.shards {
@@ -103,7 +113,8 @@ func (l *logs) read(ctx context.Context) error {
 	return nil
 }
 
-// readFrom also fetches a partition that is at the cut already, once, because only that shows a truncation.
+// readFrom fetches from one leader until its shards have reached the cut. Even a shard that is already there is fetched
+// once, because only a fetch reveals a truncation.
 func (l *logs) readFrom(ctx context.Context, leader int32, shards []*shard) error {
 	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: fetchBytes}
 	for len(shards) > 0 {
@@ -129,6 +140,7 @@ func (l *logs) readFrom(ctx context.Context, leader int32, shards []*shard) erro
 		if failure != nil {
 			return failure
 		}
+		// The leader's high watermark may be below the cut. Give up instead of spinning.
 		if len(behind) > 0 && !progress {
 			return fmt.Errorf("%w: the leader of %s returns no records below it", errUnusableCut, behind[0].name)
 		}

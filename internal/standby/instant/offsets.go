@@ -11,8 +11,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file replays __consumer_offsets, to learn the group offsets as of an exact position in that topic. OffsetFetch
+// can return only the current offsets.
+//
+// The replay must follow the group coordinator's rules. Say a transaction writes offset 50 for a partition, a plain
+// commit then writes 60, and the transaction's commit marker comes last. The offset 50 is pending until the marker, and
+// the result is 60: the later record wins, not the later marker.
+
 const (
-	// A key of __consumer_offsets starts with its type. Those up to lastOffsetType are committed offsets.
+	// A key of __consumer_offsets starts with its type. The types up to lastOffsetType are committed offsets, and the
+	// others describe groups and their members.
 	typeSize       = 2
 	lastOffsetType = 1
 )
@@ -29,14 +37,14 @@ type Commit struct {
 	Metadata string
 
 	topicID model.UUID   // zero if the record has none
-	record  model.Offset // in __consumer_offsets
+	record  model.Offset // the position of the commit in __consumer_offsets
 }
 
-// offsetLog has the offsets in a partition of __consumer_offsets, by the rules of the group coordinator. The deletion
-// of a group or a topic is a tombstone for each offset.
+// An offsetLog has the offsets in one partition of __consumer_offsets. The deletion of a group or a topic needs no
+// special case, because it writes a tombstone for each offset.
 type offsetLog struct {
 	committed map[Key]Commit
-	pending   map[int64]map[Key]Commit // those of open transactions, by producer ID
+	pending   map[int64]map[Key]Commit // the offsets of open transactions, by producer ID
 }
 
 func newOffsetLog() offsetLog {
@@ -78,6 +86,7 @@ func (o *offsetLog) replay(b fetch.Batch, r batch.Record) error {
 	return nil
 }
 
+// remove applies a tombstone. It also removes pending offsets, so that a later marker does not bring the key back.
 func (o *offsetLog) remove(key Key) {
 	delete(o.committed, key)
 	for _, pending := range o.pending {
@@ -99,7 +108,7 @@ func (o *offsetLog) replayMarker(producer int64, r batch.Record) error {
 	return nil
 }
 
-// commit stores those pending offsets of a producer that no later record has replaced.
+// commit adds a producer's pending offsets to into, unless a later record has replaced them.
 func (o *offsetLog) commit(producer int64, into map[Key]Commit) {
 	for key, c := range o.pending[producer] {
 		if c.record >= o.committed[key].record && c.record >= into[key].record {
@@ -108,8 +117,9 @@ func (o *offsetLog) commit(producer int64, into map[Key]Commit) {
 	}
 }
 
-// each passes on the offsets as they will be once the producers have committed their open transactions.
+// each calls visit for every offset, as if the producers in committing had committed their open transactions.
 func (o *offsetLog) each(committing []int64, visit func(Key, Commit)) {
+	// Use a separate map. The replay continues for the next instant, and must apply the real markers then.
 	decided := map[Key]Commit{}
 	for _, producer := range committing {
 		o.commit(producer, decided)

@@ -19,18 +19,27 @@ const longestInterruption = 10 * time.Minute
 // errUnreadable means that a record will not be readable at the next attempt either.
 var errUnreadable = errors.New("the standby cannot read the source's coordinators")
 
-// A shard is the content of a partition of a coordinator's topic, below a position.
+// A shard is the replayed content of one partition of the source's __consumer_offsets or __transaction_state. It
+// advances from cut to cut, where a cut has the partition's high watermark at one instant.
+//
+// Both topics are compacted, which can falsify a replay in two ways:
+//
+//   - Say the cut is at offset 100, and a commit at 90 has been removed in favor of a commit at 110. The replay up to
+//     100 lacks the key, a state that the partition never had. So after a fetch with compacted offsets, only cuts at or
+//     beyond that fetch's high watermark are valid.
+//   - If compaction overtakes the shard, it may remove the tombstone of a key that the shard already has. The shard
+//     would keep that key for ever, so it is marked as broken, and the partition is read again.
 type shard struct {
 	name   model.TopicPartition
 	cursor fetch.Cursor
-	end    int64 // that of the cut
+	end    int64 // the partition's end in the current cut
 
-	// validFrom is the lowest end at which the content is one that the partition has had.
+	// validFrom is the lowest end at which the replay gives a state that the partition really had.
 	validFrom int64
 	// caughtUp means that the shard has reached a valid cut.
 	caughtUp bool
 	fetched  time.Time // zero before the first fetch
-	// broken means that the partition must be read again.
+	// broken means that the partition must be read again from its start.
 	broken bool
 
 	transactions txnlog.State
@@ -48,7 +57,7 @@ func newShard(name model.TopicPartition, id model.UUID, start model.Offset) *sha
 
 func (s *shard) position() int64 { return s.cursor.Position().Offset }
 
-// canReach reports whether reading on can give the content at a cut.
+// canReach reports whether the shard can get to a cut by reading on from its position.
 func (s *shard) canReach(id model.UUID, cut standbyop.CutPartition) bool {
 	within := int64(cut.Start) <= s.position() && s.position() <= int64(cut.End)
 	return !s.broken && s.cursor.TopicID == id && within
@@ -60,6 +69,7 @@ func (s *shard) receive(result *fetch.Result, codecs *batch.Codecs) error {
 		return s.fail(result)
 	}
 	if result.Compacted && s.position() < s.end {
+		// Compacted offsets are normal in a first read that keeps moving. Otherwise a tombstone may be among them.
 		interrupted := !s.fetched.IsZero() && time.Since(s.fetched) > longestInterruption
 		if s.caughtUp || interrupted {
 			s.broken = true
@@ -77,6 +87,7 @@ func (s *shard) receive(result *fetch.Result, codecs *batch.Codecs) error {
 		}
 	}
 	s.cursor = result.Cursor
+	// The fetch went beyond the cut. These batches were not applied, so fetch them again for the next cut.
 	if s.position() > s.end {
 		s.cursor = fetch.NewCursor(s.name.Topic, s.cursor.TopicID, s.name.Partition, s.cursor.PositionAt(s.end))
 	}
@@ -85,6 +96,7 @@ func (s *shard) receive(result *fetch.Result, codecs *batch.Codecs) error {
 	return nil
 }
 
+// fail handles the error of a fetch. After a loss of records or a retriable error, another cut may succeed.
 func (s *shard) fail(result *fetch.Result) error {
 	s.cursor = result.Cursor
 	s.broken = fetch.IsLoss(result.Err)

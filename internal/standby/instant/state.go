@@ -8,15 +8,22 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// State is that of a cluster at one instant.
+// State is the state of a cluster at one instant, as Follower.Take returns it.
+//
+// The ends of the partitions alone can split a transaction. Its coordinator first stores the decision to commit, and
+// then writes a marker to each partition. At the instant, "debits" may have its marker while "credits" does not.
+// Aborting the part that is still open would tear the transaction, so State lists it in Committing, and counts its
+// group offsets as committed.
 type State struct {
 	// Time is shortly before the instant, by the local clock.
 	Time time.Time
 	// Topics has the requested topics that exist.
 	Topics map[string]standbyop.CutTopic
-	// Committing has the sorted IDs of the producers whose open transaction in a partition, if any, counts as committed.
+	// Committing has, by partition, the sorted IDs of the producers whose coordinators had decided to commit. If such a
+	// producer has a transaction open in the partition, it counts as committed.
 	Committing map[model.TopicPartition][]int64
 
+	// shards is shared with the Follower, so a State is valid only until the next Take.
 	shards map[model.TopicPartition]*shard
 }
 
@@ -35,13 +42,14 @@ func newState(at time.Time, cut standbyop.CutResponse, l *logs) *State {
 	return &State{Time: at, Topics: cut.Topics, Committing: committing, shards: l.shards}
 }
 
-// EachOffset passes on the offsets that groups have committed for the topics, including those of the transactions that
-// count as committed.
+// EachOffset calls visit for each offset that a group has committed in the topics, including the offsets of the
+// transactions that count as committed.
 func (s *State) EachOffset(visit func(Key, Commit)) {
 	for tp, shard := range s.shards {
 		shard.offsets.each(s.Committing[tp], func(key Key, c Commit) {
 			topic, exists := s.Topics[key.Topic]
-			// The coordinator removes the offsets of a deleted topic a moment later.
+			// The coordinator removes the offsets of a deleted topic only a moment after the deletion. They must not
+			// count for a new topic with the same name.
 			if exists && (c.topicID == model.ZeroUUID || c.topicID == topic.ID) {
 				visit(key, c)
 			}
