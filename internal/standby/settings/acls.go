@@ -11,7 +11,14 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// aclItem is an ACL in the inventory.
+// This file copies the source's ACLs, so that clients have the same rights after they move to the standby.
+// acls_choose.go decides which ACLs are copied.
+//
+// The changes take several requests, and any of them can fail. Say the source allows alice to read all topics with the
+// prefix "pay", but denies her "payroll". If only the Allow were created, she could read the mirror of "payroll". So
+// denials are created first and deleted last, and a failure that could widen access holds up a switch-over.
+
+// An aclItem is an ACL as an entry of the inventory, the stored list of the settings that the standby has created.
 type aclItem acl.Binding
 
 func (b aclItem) inventoryKey() []any {
@@ -21,6 +28,7 @@ func (b aclItem) inventoryKey() []any {
 // A harmlessError is a failure that leaves clients with fewer rights than they should have, and none with more.
 type harmlessError struct{ error }
 
+// copyACLs copies the ACLs, and makes any failure that is not harmless block a switch-over.
 func (r *run) copyACLs(ctx context.Context) error {
 	err := r.followACLs(ctx)
 	if err != nil && !errors.As(err, new(harmlessError)) {
@@ -40,12 +48,15 @@ func (r *run) scope() (s scope, err error) {
 	return s, err
 }
 
+// followACLs reads the ACLs of both clusters, warns of ACLs that are left out or will act differently here, and applies
+// the differences.
 func (r *run) followACLs(ctx context.Context) error {
 	s, err := r.scope()
 	if err != nil {
 		return err
 	}
 	local, err := adminOf(r.Local).ListACLs(ctx)
+	// A cluster without an authorizer allows everything, and cannot store ACLs.
 	isOpen := errors.Is(err, admin.ErrNoAuthorizer)
 	if err != nil && !isOpen {
 		return fmt.Errorf("this cluster: %w", err)
@@ -78,14 +89,17 @@ func (r *run) followACLs(ctx context.Context) error {
 	return r.changeACLs(ctx, s, want, local)
 }
 
-// manages reports whether the standby may create or delete an ACL.
+// manages reports whether the standby may create or delete an ACL. With NoACLs and TopicACLs, it manages only the ACLs
+// that name a mirror topic.
 func (r *run) manages(b acl.Binding) bool { return !r.Standby.NoACLs || namesOneOf(b, r.Topics) }
 
-// withoutForeign notes the owners of the ACLs of both clusters, and returns the wanted ACLs that are copied.
+// withoutForeign records which cluster each ACL belongs to (ownership.go), and returns the wanted ACLs that are to be
+// copied. It leaves out the foreign ACLs, such as ACLs that the source created for itself while it was the standby.
 func (r *run) withoutForeign(s scope, want, source, local []acl.Binding) []acl.Binding {
 	isIn := func(section kind, b acl.Binding) bool { return r.inventory.has(aclKind+section, aclItem(b)) }
 	want = filter(want, r.manages)
-	// If only some topics are promoted, the runs go on. The ACLs of these topics keep the owners that they had.
+	// If only some topics are promoted, the standby keeps running, and no longer wants their ACLs. These ACLs must keep
+	// the owners that they had, for a later reversal of the roles.
 	handedOver := filter(source, func(b acl.Binding) bool { return s.namesOwnTopic(b) && isIn(shared, b) })
 	local = filter(local, func(b acl.Binding) bool { return isIn(own, b) || r.manages(b) && !s.namesOwnTopic(b) })
 	assignOwners(r.inventory, aclKind, aclItems(slices.Concat(want, handedOver)), aclItems(local))
@@ -112,6 +126,8 @@ func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 	return nil
 }
 
+// changeACLs creates the missing ACLs, and deletes the ACLs that the standby has created and no longer needs. A dry run
+// only computes the effects.
 func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding) error {
 	exists := setOf(local)
 	missing := filter(want, func(b acl.Binding) bool { return !exists[b] })
@@ -126,15 +142,21 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 		return nil
 	}
 
+	// List the new ACLs in the inventory before they are created. After a crash, they would otherwise look like this
+	// cluster's own, and never be deleted.
 	replace(r.inventory, aclKind, aclItems(slices.Concat(created, missing)))
-	for _, b := range missing { // after a failover, a shared ACL that this cluster lacks would count as revoked
+	// An ACL counts as shared by both clusters only once it exists here. After a failover, a shared ACL that this
+	// cluster lacks would count as revoked.
+	for _, b := range missing {
 		r.inventory.remove(aclKind+shared, aclItem(b))
 	}
 	if err := r.inventory.save(ctx); err != nil {
 		return err
 	}
 
-	// At no time may a principal have a right that it has neither before nor after the change.
+	// At no time may a principal have a right that it has neither before nor after the change. So create the denials
+	// first, and skip each Allow whose denial could not be created. Then delete the stale Allows, and the stale denials
+	// last.
 	a := adminOf(r.Local)
 	create := func(ctx context.Context, batch []acl.Binding) ([]acl.Binding, error) {
 		done, err := a.CreateACLs(ctx, batch)
@@ -156,6 +178,7 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 	}
 	_, revokeErr := r.applyACLs(ctx, "deleted a copied ACL", remove,
 		filter(stale, func(b acl.Binding) bool { return !isDenial(b) }))
+	// Clients may have too many rights now, so keep the stale denials.
 	if denyErr != nil || revokeErr != nil {
 		return errors.Join(denyErr, allowErr, revokeErr)
 	}
@@ -168,7 +191,7 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 
 func isDenial(b acl.Binding) bool { return b.Permission == acl.Deny }
 
-// applyACLs creates or deletes ACLs, and returns those for which that has failed, with the error of one request.
+// applyACLs creates or deletes ACLs in batches. It returns the ACLs for which that has failed, and the last error.
 func (r *run) applyACLs(
 	ctx context.Context, logged string, send func(context.Context, []acl.Binding) ([]acl.Binding, error),
 	all []acl.Binding,
@@ -189,7 +212,8 @@ func (r *run) applyACLs(
 
 const noEffect = "have no effect here, because Ottla has only principals of the type User"
 
-// checkPrincipals lists the ACLs for roles and groups, whose members no request returns.
+// checkPrincipals warns of ACLs for roles and groups of users. They cannot be translated to users, because no request
+// returns their members.
 func (r *run) checkPrincipals(copied []acl.Binding) {
 	r.summary.Warnings = append(r.summary.Warnings, DenialWarnings(copied)...)
 	r.warnOf("these ACLs "+noEffect+"; allow the same to each member",
@@ -206,7 +230,8 @@ func DenialWarnings(all []acl.Binding) []string {
 		"deny the same to each member: " + list(sentences(ineffective))}
 }
 
-// checkLogins lists the principals without a password. No request returns one, so they cannot be copied.
+// checkLogins warns of the principals that have no password here. No request returns passwords, so they cannot be
+// copied.
 func (r *run) checkLogins(ctx context.Context, copied []acl.Binding) {
 	credentials, err := adminOf(r.Local).ListCredentials(ctx)
 	if err != nil {

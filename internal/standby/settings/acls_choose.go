@@ -7,14 +7,22 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// A scope decides which ACLs belong to a standby. Its lists of topics are sorted.
+// This file decides which of the source's ACLs a standby copies, and which copied ACLs it deletes again. It does no
+// I/O.
+//
+// Copying all ACLs would be wrong. A standby for "orders.*" needs the ACL for the prefix "ord", but not the ACL for
+// "clicks". An ACL with Alter on the cluster would make the source's administrators administrators here. And the Deny
+// with which an operator stops the source's producers for a switch-over would stop them here too.
+
+// A scope has a standby's filters, and sorted lists of this cluster's topics: the standby's mirrors, the other topics
+// (own), and the promoted topics, which are a subset of own.
 type scope struct {
 	topics, groups         selector
 	mirrors, own, promoted []string
 }
 
-// choose returns the source's ACLs that are copied, those that would make a principal an administrator here, and those
-// that are left out because they look like the stop of a switch-over.
+// choose returns the source's ACLs that are copied, and two lists of ACLs that are left out with a warning: the ACLs
+// for administrators, and the denials that look like the stop of producers for a switch-over.
 func (s scope) choose(source []acl.Binding) (copied, administrative, stops []acl.Binding) {
 	var otherDenials []acl.Binding
 	for _, b := range source {
@@ -27,7 +35,8 @@ func (s scope) choose(source []acl.Binding) (copied, administrative, stops []acl
 			otherDenials = append(otherDenials, b)
 		}
 	}
-	// A pattern must not allow more here than at the source, so it takes its exceptions along.
+	// A prefix or a wildcard must not allow more here than in the source. So the denials that limit it are copied too,
+	// even if they are outside the selection.
 	chosen := slices.Clip(copied)
 	for _, denial := range otherDenials {
 		if slices.ContainsFunc(chosen, func(b acl.Binding) bool { return limits(denial, b) }) {
@@ -38,7 +47,8 @@ func (s scope) choose(source []acl.Binding) (copied, administrative, stops []acl
 	return slices.DeleteFunc(copied, stopsWrites), administrative, stops
 }
 
-// stopsWrites reports whether an ACL is the one with which users stop the producers at the source for a switch-over.
+// stopsWrites reports whether an ACL has exactly the form that the manual recommends for stopping the source's
+// producers before a switch-over.
 func stopsWrites(b acl.Binding) bool {
 	return deniesAllProducers(b) && b.Type == acl.Topic && b.Pattern == acl.Literal
 }
@@ -50,13 +60,14 @@ func deniesAllProducers(b acl.Binding) bool {
 // isForUser reports whether an ACL can apply to a client of Ottla, which has no roles or groups of users.
 func isForUser(b acl.Binding) bool { return strings.HasPrefix(b.Principal, "User:") }
 
+// isAdministrative reports whether an ACL is for anything other than producing and consuming.
 func isAdministrative(b acl.Binding) bool {
 	ofClients := b.Type == acl.Topic || b.Type == acl.Group || b.Type == acl.TransactionalID ||
 		b.Type == acl.Cluster && b.Operation == acl.IdempotentWrite
 	return !ofClients
 }
 
-// includes reports whether an ACL can apply to something that is selected, now or once it exists.
+// includes reports whether an ACL can apply to a selected topic or group, now or once that exists.
 func (s scope) includes(b acl.Binding) bool {
 	switch b.Type {
 	case acl.Topic:
@@ -64,6 +75,7 @@ func (s scope) includes(b acl.Binding) bool {
 	case acl.Group:
 		return canSelect(s.groups, b)
 	default:
+		// Transactional IDs and IdempotentWrite have no filter, and any producer may need them.
 		return true
 	}
 }
@@ -91,12 +103,14 @@ func prefixOf(b acl.Binding) (prefix string, isPattern bool) {
 
 func appliesToAny(b acl.Binding, sortedTopics []string) bool {
 	prefix, isPattern := prefixOf(b)
+	// If any topic starts with the prefix, the first topic at or after the prefix does.
 	i, found := slices.BinarySearch(sortedTopics, prefix)
 	matches := found || isPattern && i < len(sortedTopics) && strings.HasPrefix(sortedTopics[i], prefix)
 	return b.Type == acl.Topic && matches
 }
 
-// limits reports whether a denial can make an exception to what b allows.
+// limits reports whether a denial can make an exception to the Allow b. It ignores operations and hosts, and so errs
+// towards true.
 func limits(denial, b acl.Binding) bool {
 	mayApply := sharePrincipal(denial, b) || !isForUser(denial) // any user can be a member of a role
 	if b.Permission != acl.Allow || denial.Type != b.Type || !mayApply {
@@ -112,8 +126,8 @@ func sharePrincipal(a, b acl.Binding) bool {
 	return a.Principal == b.Principal || a.Principal == acl.Everyone || b.Principal == acl.Everyone
 }
 
-// retire divides the ACLs that the standby has created and no longer copies into those to delete, and those that stay
-// for promoted topics. It leaves out those that name a topic of this cluster's own, which stay without a mention.
+// retire divides the ACLs that the standby has created and no longer copies. The stale ACLs are to be deleted, and the
+// kept ACLs stay, with a warning, because promoted topics may need them.
 func (s scope) retire(created, want, local []acl.Binding) (stale, kept []acl.Binding) {
 	isWanted := setOf(want)
 	isNeeded := s.neededByPromoted(local)
@@ -122,8 +136,9 @@ func (s scope) retire(created, want, local []acl.Binding) (stale, kept []acl.Bin
 	for _, b := range unwanted {
 		isLimited := func(grant acl.Binding) bool { return limits(b, grant) }
 		switch {
-		case s.namesOwnTopic(b):
+		case s.namesOwnTopic(b): // it belongs to that topic now, and stays without a warning
 		case isNeeded(b), isDenial(b) && slices.ContainsFunc(staying, isLimited):
+			// An Allow that stays keeps the denials that limit it.
 			kept = append(kept, b)
 		default:
 			stale = append(stale, b)
@@ -132,8 +147,9 @@ func (s scope) retire(created, want, local []acl.Binding) (stale, kept []acl.Bin
 	return stale, kept
 }
 
-// neededByPromoted returns the function that reports whether the clients of promoted topics may rely on an ACL: it
-// applies to such a topic, or it is for a group or the like and for a principal that has access to one.
+// neededByPromoted returns a function that reports whether the clients of promoted topics may rely on an ACL. That is
+// so for a topic ACL that applies to a promoted topic, and for any other ACL, such as for a group, whose principal has
+// access to a promoted topic.
 func (s scope) neededByPromoted(local []acl.Binding) func(acl.Binding) bool {
 	grants := filter(local, func(b acl.Binding) bool {
 		return b.Permission == acl.Allow && appliesToAny(b, s.promoted)

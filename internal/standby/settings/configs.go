@@ -21,6 +21,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file copies topic configs: TopicConfigs computes them for a new mirror, and copyConfigs keeps them up to date.
+//
+// Copying only a topic's overrides is not enough. Say the source's brokers keep records for 30 days by default, and
+// this cluster's for 7. A topic without an override would lose 23 days of records as soon as it is promoted. So a
+// mirror gets the source's effective values. If the source does not reveal them, the mirror gets unlimited retention.
+
 const (
 	cleanupPolicy   = "cleanup.policy"
 	retentionMs     = "retention.ms"
@@ -29,7 +35,7 @@ const (
 	minLag          = "min.compaction.lag.ms"
 	maxBefore       = "message.timestamp.before.max.ms"
 	maxAfter        = "message.timestamp.after.max.ms"
-	// maxDifference is what Kafka 3.6 has split into maxBefore and maxAfter, and 4.0 has removed.
+	// Kafka 3.6 has split maxDifference into maxBefore and maxAfter, and 4.0 has removed it.
 	maxDifference = "message.timestamp.difference.max.ms"
 
 	deniedConfigs = "the source denies DescribeConfigs on these topics or lacks it, so their mirrors do not " +
@@ -50,8 +56,9 @@ func copiedKeys() []string {
 // IsCopiedConfig reports whether a mirror topic follows a config of its source, unless the standby has its own value.
 func IsCopiedConfig(key string) bool { return slices.Contains(copiedKeys(), key) }
 
-// isPinned reports whether a config decides which records are deleted. A mirror has those as overrides even if they
-// equal the default, which can differ between brokers, and can be lowered without a thought of the mirrors.
+// isPinned reports whether a config decides which records are deleted. A mirror has such a config as an override even
+// if it equals the default, because the default can differ between brokers, and an operator can lower it without
+// thinking of the mirrors.
 func isPinned(key string, configs map[string]string) bool {
 	if key == deleteRetention || key == minLag {
 		return compacts(configs)
@@ -64,7 +71,7 @@ type Mirror struct {
 	// Configs has the overrides: the source's effective retention and cleanup, and its other configs where they differ
 	// from Ottla's defaults. Sync adds those that differ from this cluster's.
 	Configs map[string]string
-	// OwnPolicy is that of mirror.Topic.
+	// OwnPolicy means that the source may compact the topic although Configs does not show it (mirror.Topic.OwnPolicy).
 	OwnPolicy bool
 }
 
@@ -87,6 +94,7 @@ func TopicConfigs(
 		if described[topic].denied {
 			found.add(topic, deniedConfigs)
 		}
+		// The user's --topic-config overrides the source's values, which override the safe fallback.
 		want := keepEverything(topic)
 		maps.Copy(want, translate(topic, described[topic].values, s.TopicConfigs, found))
 		maps.Copy(want, s.TopicConfigs)
@@ -104,7 +112,7 @@ func TopicConfigs(
 	return mirrors, found.messages(), nil
 }
 
-// hasOwnPolicy reports whether a source may compact a topic without that the mirror's configs show it.
+// hasOwnPolicy reports whether the source may compact a topic although the mirror's configs do not show it.
 func hasOwnPolicy(source description, local map[string]string) bool {
 	_, isKnown := source.values[cleanupPolicy]
 	return !isKnown || compacts(source.values) && !compacts(local)
@@ -126,13 +134,14 @@ func keepEverything(topic string) map[string]string {
 	return configs
 }
 
-// translate returns those effective configs of a source topic that are copied, and that the user has not chosen.
+// translate returns the effective configs of a source's topic that are copied, except for the keys in chosen. It adds a
+// warning to found for each value that Ottla rejects.
 func translate(topic string, source, chosen map[string]string, found findings) map[string]string {
 	unlimited := strconv.FormatInt(math.MaxInt64, 10)
 	configs := map[string]string{}
 	for _, key := range copiedKeys() {
 		value, known := source[key]
-		// Where Kafka has both, the old config applies unless the new one has been changed.
+		// Where Kafka has both, maxDifference applies unless the newer config has been changed from its default.
 		isSplit := (key == maxBefore || key == maxAfter) && (!known || value == unlimited)
 		if old, hasOld := source[maxDifference]; hasOld && isSplit {
 			value = old
@@ -177,6 +186,8 @@ func (r *run) copyConfigs(ctx context.Context) error {
 			if local[topic].denied {
 				return fmt.Errorf("this cluster denies DescribeConfigs on topic %s", topic)
 			}
+			// Follow the source, except for the --topic-config of this standby, and of the source when it was the
+			// standby.
 			want := translate(topic, source[topic].values, r.Standby.TopicConfigs, found)
 			maps.DeleteFunc(want, func(key, _ string) bool { return slices.Contains(ownKeys[topic], key) })
 			r.noteUncopied(topic, source[topic].values, want)
@@ -192,14 +203,16 @@ func (r *run) copyConfigs(ctx context.Context) error {
 			return err
 		}
 		for _, topic := range topics {
-			// A policy that has only just been set counts in the next run, when the brokers have it.
+			// Use the local values from before the change. A policy that has only just been set counts in the next run,
+			// when all brokers have it.
 			r.summary.OwnPolicy[r.localIDs[topic]] = hasOwnPolicy(source[topic], local[topic].values)
 		}
 	}
 	return nil
 }
 
-// ownKeysOfSource returns, for the adopted topics, the configs that the source has from its time as their standby.
+// ownKeysOfSource returns, by topic, the configs that the source still has from the --topic-config of its time as this
+// cluster's standby. They were meant for that cluster only.
 func (r *run) ownKeysOfSource(ctx context.Context) (keys map[string][]string, _ error) {
 	if len(r.Adopted) == 0 {
 		return keys, nil
@@ -210,9 +223,10 @@ func (r *run) ownKeysOfSource(ctx context.Context) (keys map[string][]string, _ 
 	return states.OwnKeys, err
 }
 
-// noteUncopied stores the source's values of the configs that a mirror does not follow.
+// noteUncopied stores the source's values of the configs that a mirror does not follow. A failover compares retention
+// with them when the source is lost.
 func (r *run) noteUncopied(topic string, source, copied map[string]string) {
-	if len(source) == 0 { // the last values that were read are the best that is known
+	if len(source) == 0 { // the source did not describe the topic, so keep the last values
 		return
 	}
 	uncopied := translate(topic, source, copied, findings{})
@@ -222,8 +236,7 @@ func (r *run) noteUncopied(topic string, source, copied map[string]string) {
 	}
 }
 
-// followedTopics returns the mirrors whose topics the source still has. The configs of a topic that has taken the name
-// could have the only copy of the earlier one compacted.
+// followedTopics returns the mirrors whose topics the source still has.
 func (r *run) followedTopics(found findings) (topics []string) {
 	for _, topic := range r.Topics {
 		sourceID, inSource := r.sourceIDs[topic]
@@ -231,6 +244,8 @@ func (r *run) followedTopics(found findings) (topics []string) {
 		switch {
 		case !inSource || !exists:
 		case sourceID != model.ZeroUUID && sourceID != localID:
+			// The source has recreated the topic. With the new topic's configs, compaction could remove records from
+			// the only copy of the old topic.
 			found.add(topic, "these topics have another ID in the source, so their configs are not copied")
 		default:
 			topics = append(topics, topic)
@@ -239,7 +254,8 @@ func (r *run) followedTopics(found findings) (topics []string) {
 	return topics
 }
 
-// setConfigs sets each topic's configs together, as some limit each other, and one by one if that is rejected.
+// setConfigs sets each topic's configs together, because some limit each other. If that is rejected, it sets them one
+// by one, so that one bad value does not block the others.
 func (r *run) setConfigs(ctx context.Context, changes map[string]map[string]string, found findings) error {
 	rejected, err := alter(ctx, r.Local, changes)
 	if err != nil {
@@ -264,9 +280,10 @@ func (r *run) setConfigs(ctx context.Context, changes map[string]map[string]stri
 	return nil
 }
 
-// A description has the configs of a topic or a group. It is empty if that does not exist, or the request was denied.
+// A description has the configs of a topic or a group. It has no values if the resource does not exist, or the request
+// was denied.
 type description struct {
-	values     map[string]string // the effective ones
+	values     map[string]string // including defaults
 	overridden map[string]bool
 	denied     bool
 }
@@ -282,7 +299,8 @@ func (d description) lacking(want map[string]string) map[string]string {
 	return configs
 }
 
-// describe treats a cluster that lacks DescribeConfigs, as Azure Event Hubs can, like a cluster that denies it.
+// describe returns the copied configs of topics. It treats a cluster that lacks DescribeConfigs, as Azure Event Hubs
+// can, like a cluster that denies it.
 func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
 	all, err := describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, append(copiedKeys(), maxDifference))
 	if !errclass.Unsupported(err) {
@@ -353,7 +371,7 @@ func alter(ctx context.Context, client *kgo.Client, changes map[string]map[strin
 	return alterAll(ctx, client, kmsg.ConfigResourceTypeTopic, values)
 }
 
-// alterAll is alter for topics or groups. A nil value removes an override.
+// alterAll changes the configs of topics or groups, and returns the errors by name. A nil value removes an override.
 func alterAll(
 	ctx context.Context, client *kgo.Client, of kmsg.ConfigResourceType, changes map[string]map[string]*string,
 ) (map[string]error, error) {
@@ -372,6 +390,7 @@ func alterAll(
 			resource.Configs = append(resource.Configs, change)
 		}
 		req.Resources = append(req.Resources, resource)
+		// A resource that the response omits must not count as changed.
 		rejected[name] = admin.ErrNoResult
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -12,10 +12,15 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// This file finds what clients lose or gain when they move from the source to this cluster.
+// This file computes, for the plan of a promotion, what clients lose or gain when they move from the source to this
+// cluster. For example, a mirror with a retention of one day loses six days of a topic that the source keeps for a
+// week. And an ACL that only this cluster has gives a principal a right that it lacked in the source.
+//
+// A planned switch-over can ask the source (CurrentEffects). A failover cannot, and uses the values that the last Sync
+// has stored (StoredEffects).
 
-// Promoted describes the topics of a promotion as this cluster's metadata has them. A failover uses no request for
-// that, because some of the cluster's brokers may hang.
+// Promoted describes the topics of a promotion. The caller fills it in from its own copy of the metadata instead of by
+// requests, because in a failover some of this cluster's brokers may hang.
 type Promoted struct {
 	Topics []string
 	// Configs returns the effective configs of a topic.
@@ -23,18 +28,20 @@ type Promoted struct {
 	ACLs    []acl.Binding
 }
 
-// StoredEffects returns the effects of a promotion as of the last Sync. It does not contact the source, whose ACLs the
-// inventory has only as digests. So the rights are only what the cluster's own ACLs change.
+// StoredEffects returns the effects of a promotion as of the last Sync. It does not contact the source.
 func StoredEffects(ctx context.Context, cfg Config, p Promoted) (effects standbyop.Effects, err error) {
 	r := newRun(cfg, true)
 	if r.inventory, err = loadInventory(ctx, r.Store); err != nil {
 		return effects, err
 	}
+	// The source's ACLs are stored only as digests. The local ACLs, without this cluster's own, stand in for them. So
+	// the result shows only the rights that this cluster's own ACLs change.
 	copied := filter(p.ACLs, func(b acl.Binding) bool { return !r.inventory.has(aclKind+own, aclItem(b)) })
 	return r.effects(p, copied, p.ACLs)
 }
 
-// CurrentEffects returns the effects that a promotion would have after a Sync.
+// CurrentEffects returns the effects that a promotion would have after a Sync. It reads both clusters, and changes
+// nothing.
 func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standbyop.Effects, err error) {
 	r := newRun(cfg, true)
 	if err := r.begin(ctx); err != nil {
@@ -43,7 +50,7 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 	if err := r.copyConfigs(ctx); err != nil {
 		return effects, err
 	}
-	if r.Authorizer == nil { // a warning says that every client has every right here
+	if r.Authorizer == nil { // Sync warns that every client has every right here
 		return r.effects(p, nil, nil)
 	}
 	source, err := adminOf(r.Source).ListACLs(ctx)
@@ -61,8 +68,10 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 	return r.effects(p, source, r.plannedACLs)
 }
 
+// effects compares the retention of the promoted topics, and the given ACLs of both clusters.
 func (r *run) effects(p Promoted, source, local []acl.Binding) (effects standbyop.Effects, _ error) {
 	for _, topic := range p.Topics {
+		// Only the configs that a mirror does not follow can differ from the source's.
 		if uncopied := r.inventory.uncopied[topic]; len(uncopied) > 0 {
 			here := p.Configs(topic)
 			effects.Losses = append(effects.Losses, lossesOf(topic, overlay(here, uncopied), here)...)
@@ -72,6 +81,7 @@ func (r *run) effects(p Promoted, source, local []acl.Binding) (effects standbyo
 	if err != nil {
 		return effects, err
 	}
+	// Ignore the ACLs that are never copied, which would differ in every plan.
 	concernsClients := func(b acl.Binding) bool { return !isAdministrative(b) && !stopsWrites(b) && s.includes(b) }
 	effects.Rights = r.changedRights(filter(source, concernsClients), filter(local, concernsClients))
 	return effects, nil
@@ -87,7 +97,7 @@ func (r *run) changedRights(before, after []acl.Binding) (rights []string) {
 	return rights
 }
 
-// Shortens reports whether a topic with some effective configs would delete records sooner with some overrides.
+// Shortens reports whether overrides would make a topic with the given effective configs delete records sooner.
 func Shortens(configs, overrides map[string]string) bool {
 	return len(plan.TopicLosses(configs, overlay(configs, overrides))) > 0
 }
@@ -101,7 +111,8 @@ func lossesOf(topic string, before, after map[string]string) (losses []standbyop
 	return losses
 }
 
-// overlay returns configs with the values of the overrides that a standby can copy, except for empty values.
+// overlay returns a copy of configs with the overrides applied. It ignores empty values, and keys that a standby does
+// not copy.
 func overlay(configs, overrides map[string]string) map[string]string {
 	merged := map[string]string{}
 	maps.Copy(merged, configs)

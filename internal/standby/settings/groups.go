@@ -15,13 +15,19 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
-// A groupConfig includes the value, so a config that an administrator changes here is no longer the standby's.
+// This file copies the config overrides of groups. Without them, a share group that reads only committed records in the
+// source, or that has a dead-letter topic, would fall back to the defaults after a promotion.
+//
+// An override that an administrator has set in this cluster takes precedence, and causes a warning. The standby changes
+// or removes only the overrides that it has set itself, which it lists in its inventory (inventory.go).
+
+// A groupConfig is an override as an entry of the inventory. It includes the value, so a config that an administrator
+// changes here is no longer the standby's.
 type groupConfig struct{ group, key, value string }
 
 func (c groupConfig) inventoryKey() []any { return []any{c.group, c.key, c.value} }
 
-// copyGroupConfigs copies the overrides of the selected groups. They decide, for example, whether a share group reads
-// aborted records, and where its rejected ones go.
+// copyGroupConfigs makes the overrides of the selected groups follow the source's.
 func (r *run) copyGroupConfigs(ctx context.Context) error {
 	groups, err := r.configurableGroups(ctx)
 	if err != nil {
@@ -53,6 +59,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	if r.dry || len(changes) == 0 {
 		return nil
 	}
+	// Save the inventory first. After a crash, the new values would otherwise look like an administrator's.
 	if err := r.inventory.save(ctx); err != nil {
 		return err
 	}
@@ -66,6 +73,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 			continue
 		}
 		r.Log.Info("copied group configs", "group", group, "keys", slices.Sorted(maps.Keys(change)))
+		// The old values leave the inventory only now that they have been replaced.
 		for key := range change {
 			if local[group].overridden[key] {
 				r.inventory.remove(groupConfigKind, groupConfig{group, key, local[group].values[key]})
@@ -86,8 +94,8 @@ func groupConfigsIn(groups map[string]description) (overrides []groupConfig) {
 	return overrides
 }
 
-// compareGroup returns the configs of a group to set, and with nil values those to remove. It adds the first to the
-// inventory.
+// compareGroup returns the changes of a group's configs, in which a nil value removes an override. It adds the new
+// values to the inventory.
 func (r *run) compareGroup(group string, source, local description, found findings) map[string]*string {
 	change := map[string]*string{}
 	isOurs := func(key string) bool {
@@ -109,7 +117,7 @@ func (r *run) compareGroup(group string, source, local description, found findin
 		}
 	}
 	for key, isSet := range local.overridden {
-		// Nothing shows which configs the groups of promoted topics need.
+		// Remove nothing once a topic is promoted. Its groups run here now, and it is unknown which groups they are.
 		if isSet && !source.overridden[key] && isOurs(key) && len(r.promoted) == 0 {
 			change[key] = nil
 		}
@@ -117,7 +125,8 @@ func (r *run) compareGroup(group string, source, local description, found findin
 	return change
 }
 
-// configurableGroups returns the selected groups of the source that have configs, or are of a type that can.
+// configurableGroups returns the selected groups that have configs in either cluster, or whose type in the source
+// supports configs.
 func (r *run) configurableGroups(ctx context.Context) (groups []string, _ error) {
 	selects, err := r.Standby.Groups.Selector()
 	if err != nil {
@@ -132,15 +141,16 @@ func (r *run) configurableGroups(ctx context.Context) (groups []string, _ error)
 			groups = append(groups, g.Group)
 		}
 	}
-	// The source may have removed all configs of a group, and a group of this cluster may have its own.
+	// Include the groups with local configs: the source may have removed all configs of a group, and a group of this
+	// cluster may have its own.
 	groups = slices.Concat(groups, groupsWithConfigs(ctx, r.Source), groupsWithConfigs(ctx, r.Local))
 	groups = slices.DeleteFunc(groups, func(group string) bool { return !selects(group) })
 	slices.Sort(groups)
 	return slices.Compact(groups), nil
 }
 
-// groupsWithConfigs returns none if a cluster does not support or allow the request. It is needed only for groups that
-// have never had a member.
+// groupsWithConfigs returns the groups that have overrides in a cluster, or nothing if the request fails. That is
+// tolerable, because ListGroups finds the source's groups too, unless they have never had a member.
 func groupsWithConfigs(ctx context.Context, client *kgo.Client) (groups []string) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

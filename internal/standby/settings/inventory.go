@@ -11,7 +11,14 @@ import (
 	"slices"
 )
 
-// Store remembers what a standby has created.
+// This file has the inventory, the stored list of the settings that a standby has created in its cluster.
+//
+// Say this cluster has an ACL that the source lacks. If the standby has copied it, the source has revoked it since, and
+// it must be deleted. If a local administrator has created it, it must stay. The ACL itself does not show which, so the
+// standby adds each setting to the inventory, and saves that, before it creates the setting. Only membership is ever
+// tested, so the inventory has short digests instead of the settings.
+
+// A Store keeps a standby's inventory, so that it survives restarts and any broker can continue with it.
 type Store interface {
 	// Load returns nothing if nothing has been saved.
 	Load(ctx context.Context) ([]byte, error)
@@ -20,11 +27,11 @@ type Store interface {
 
 const (
 	inventoryVersion = 1
-	// digestBytes keeps tens of thousands of items within the size of one record.
+	// digestBytes is the length of a digest. It is short enough for tens of thousands of items to fit into one record.
 	digestBytes = 12
 )
 
-// A kind is a section of the inventory.
+// A kind names a section of the inventory. The values are stored.
 type kind string
 
 const (
@@ -46,21 +53,24 @@ type storedInventory struct {
 	Uncopied map[string]map[string]string `json:"uncopied,omitempty"`
 }
 
-// A inventory has the digests of what the standby has created, or is about to.
+// An inventory has the digests of the settings that the standby has created or is about to create, and the other state
+// that one run leaves to the next.
 type inventory struct {
 	store   Store
-	saved   []byte
+	saved   []byte // the value that the store has
 	created map[kind]map[string]bool
 	// importing has the contexts of this cluster's registry that the standby has put into IMPORT mode.
 	importing []string
-	// matched means that no copied version of a schema is known to differ from the source's. Only then does the newest
-	// version of a subject stand for the older ones. Earlier releases, which did not track that, drop it.
+	// matched means that no copied version of a schema is known to differ from the source's. Only then may a run
+	// compare just the newest version of a subject, and assume that the older versions are equal too. Earlier releases
+	// drop the field, which causes a full comparison.
 	matched bool
 	// uncopied has, by topic, the source's values of the configs that the mirror does not follow. The plan of a failover
 	// compares them with the mirror's when the source is lost.
 	uncopied map[string]map[string]string
 }
 
+// loadInventory reads the inventory. It returns an empty inventory if store is nil, as in the plan for a new standby.
 func loadInventory(ctx context.Context, store Store) (_ *inventory, err error) {
 	l := &inventory{store: store, created: map[kind]map[string]bool{}, uncopied: map[string]map[string]string{}}
 	if store == nil {
@@ -96,6 +106,7 @@ func (l *inventory) save(ctx context.Context) error {
 	}
 	for k, digests := range l.created {
 		if len(digests) > 0 {
+			// Sorted, so that an unchanged inventory gives the same bytes.
 			stored.Created[k] = slices.Sorted(maps.Keys(digests))
 		}
 	}

@@ -8,12 +8,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// After a switch-over from east to west, an administrator revokes a right in west. East is the standby now, but has not
-// created its ACL, and so would keep it and copy it back after the drill. And an ACL that west has had only for the
-// readers of its mirrors would be copied to east.
+// This file tracks which cluster owns each ACL, quota and group config, so that a source and its standby can swap
+// roles.
 //
-// So a standby notes in each run which settings the source has, and which only its own cluster has. The command that
-// reverses the roles passes both lists to the former source (Inherit), which merges three ways:
+// A standby normally copies all such settings, and deletes only the settings that it has created. After a switch-over
+// from east to west, both rules go wrong. Say an administrator revokes a right in west. East is the standby now, but
+// has not created its ACL, and so would keep it, and grant the right again after the switch back. And an ACL that west
+// had only for the readers of its mirrors would be copied to east.
+//
+// So a standby records in each run which settings the source has, and which only its own cluster has. The command that
+// reverses the roles passes both lists to the former source (Inherit), whose next run makes a three-way merge:
 //
 //	in the source at the last copy   in the former source now   result
 //	yes                              yes                        counts as created: it follows the new source
@@ -21,7 +25,8 @@ import (
 //	no                               yes                        late: it stays, and is copied after the next switch-over
 //	no, only in the standby          no                         foreign: it is never copied
 
-// The sections that each kind of ownedKinds has in the inventory, as suffixes of the kind.
+// The inventory (inventory.go) has these further sections for each of the ownedKinds. Their names are suffixes, as in
+// "acls.shared". Each comment describes a setting in the section.
 const (
 	shared    kind = ".shared"    // the source had it in the last run
 	own       kind = ".own"       // only this cluster had it in the last run, and it is neither created nor late
@@ -31,15 +36,15 @@ const (
 )
 
 const (
-	// comparedKind has the kinds that have a shared section, and inheritingKind the kinds that have an inherited
-	// section. Either section can be empty.
+	// comparedKind lists the kinds that have a shared section, and inheritingKind the kinds that have an inherited
+	// section. They are needed because an empty section is not stored, and would look like a missing section.
 	comparedKind   kind = "compared"
 	inheritingKind kind = "inheriting"
 )
 
 func ownedKinds() []kind { return []kind{aclKind, quotaKind, groupConfigKind} }
 
-// OwnershipIn returns what a standby's source needs for Inherit.
+// OwnershipIn returns a standby's lists of shared and own settings, which its source needs for Inherit.
 func OwnershipIn(ctx context.Context, store Store) (standbyop.Ownership, error) {
 	l, err := loadInventory(ctx, store)
 	if err != nil {
@@ -48,7 +53,7 @@ func OwnershipIn(ctx context.Context, store Store) (standbyop.Ownership, error) 
 	all := standbyop.Ownership{}
 	for _, k := range ownedKinds() {
 		ofSource := l.created[k+shared]
-		if !l.has(comparedKind, k) { // the inventory is of a release that listed only what it had created
+		if !l.has(comparedKind, k) { // an earlier release stored only the created settings
 			ofSource = l.created[k]
 		}
 		all[string(k)] = standbyop.OwnedSettings{
@@ -79,14 +84,15 @@ func (l *inventory) inherit(from standbyop.Ownership) {
 	}
 }
 
-// assignOwners updates the sections of a kind from the settings of both clusters.
+// assignOwners updates the sections of a kind from the current settings of both clusters.
 func assignOwners[T any](l *inventory, k kind, source, local []T) {
 	there := digestsOf(source)
 	here := digestsOf(local)
 	if l.has(inheritingKind, k) {
 		l.mergeInherited(k, here)
 	}
-	// A setting that both clusters have is shared, whatever it was before.
+	// A setting that both clusters have is shared, whatever it was before. A setting that has been deleted leaves its
+	// section.
 	maps.DeleteFunc(l.created[k+foreign], func(d string, _ bool) bool { return here[d] || !there[d] })
 	maps.DeleteFunc(l.created[k+late], func(d string, _ bool) bool { return there[d] || !here[d] })
 	l.created[k+shared] = without(there, l.created[k+foreign])
@@ -94,6 +100,8 @@ func assignOwners[T any](l *inventory, k kind, source, local []T) {
 	l.add(comparedKind, k)
 }
 
+// mergeInherited applies the first three rows of the table above, once. inherit has applied the last row. here has this
+// cluster's current settings.
 func (l *inventory) mergeInherited(k kind, here map[string]bool) {
 	base := l.created[k+inherited]
 	revoked := without(base, here)

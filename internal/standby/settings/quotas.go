@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
+// This file copies client quotas, so that a client that the source limits to 1 MB/s has the same limit after it moves
+// here.
+//
+// If an administrator has set another value for that client in this cluster, the local value stays, with a warning. The
+// standby changes or removes only the quotas that it has set itself, which it lists in its inventory (inventory.go).
+
 // A limit names one quota of an entity.
 type limit struct {
 	entity admin.QuotaEntity
@@ -18,7 +24,8 @@ type limit struct {
 
 func (l limit) String() string { return l.key + " of " + l.entity.String() }
 
-// A quotaItem includes the value, so a quota that an administrator changes here is no longer the standby's.
+// A quotaItem is a quota as an entry of the inventory. It includes the value, so a quota that an administrator changes
+// here is no longer the standby's.
 type quotaItem struct {
 	limit
 	value float64
@@ -28,7 +35,8 @@ func (q quotaItem) inventoryKey() []any {
 	return []any{q.entity.User, q.entity.Client, q.entity.IP, q.key, strconv.FormatFloat(q.value, 'g', -1, 64)}
 }
 
-// listQuotas returns a cluster's quotas, and the keys of those whose entity has an empty name or an unknown type.
+// listQuotas returns a cluster's quotas. A quota whose entity has an empty name or an unknown type cannot be expressed
+// as an admin.QuotaEntity, so only its key is returned, in unnamed.
 func listQuotas(ctx context.Context, a *admin.Client) (all map[limit]float64, unnamed []string, _ error) {
 	quotas, err := a.ListQuotas(ctx, admin.QuotaEntity{})
 	isEmpty := func(name *string) bool { return name != nil && *name == "" }
@@ -66,6 +74,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 	if r.dry {
 		return nil
 	}
+	// Save both the old and the new values first. Whichever a crash leaves in place still counts as the standby's.
 	replace(r.inventory, quotaKind, slices.Concat(created, set))
 	if err := r.inventory.save(ctx); err != nil {
 		return err
@@ -78,6 +87,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 		case err == nil:
 			r.Log.Info("copied a change of a quota", "quota", q.String(), "value", q.value, "removed", change.Remove)
 		case errclass.HasCode(err) && !errclass.Retriable(err):
+			// A quota that this cluster does not accept must not block the others.
 			rejected.add(q.key, "this cluster rejects a change (%v)", err)
 		default:
 			return err
@@ -87,7 +97,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 	return nil
 }
 
-// compareQuotas returns the quotas that the standby has created, those to set, and those to remove.
+// compareQuotas returns the local quotas that the standby has created, the quotas to set, and the quotas to remove.
 func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale []quotaItem) {
 	assignOwners(r.inventory, quotaKind, quotaItems(want), quotaItems(local))
 	var kept, differing, skipped []string
@@ -99,7 +109,8 @@ func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale 
 		created = append(created, q)
 		switch _, isWanted := want[l]; {
 		case isWanted:
-		case len(r.promoted) > 0: // nothing shows which quotas their clients have
+		// The clients of promoted topics run here now, and it is unknown which quotas apply to them.
+		case len(r.promoted) > 0:
 			kept = append(kept, l.String())
 		default:
 			stale = append(stale, q)

@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file creates the HTTP clients with which schemas are copied from the source's schema registry to this cluster's.
+// A standby's definition has the properties of both in one map: "url" is the source's registry, and "target.url" is
+// this cluster's. The values can contain passwords, even in a URL, so errors name a property but never quote its value.
+
 const (
 	// targetPrefix starts the properties of this cluster's registry.
 	targetPrefix = "target."
@@ -29,16 +33,18 @@ type registry struct {
 	close func()
 }
 
-// openRegistry uses the properties that start with prefix, which is "" or targetPrefix. Its errors have no values.
+// openRegistry returns a client of the source's registry if prefix is "", and of this cluster's if it is targetPrefix.
 func (cfg Config) openRegistry(prefix string) (registry, error) {
 	return cfg.openPaced(prefix, new(pacer))
 }
 
-// openPaced is openRegistry with a pacer that outlasts the connection.
+// openPaced is like openRegistry, but limits the rate of requests with p, which the caller can keep from one run to the
+// next.
 func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 	props := map[string]string{}
 	for _, key := range slices.Sorted(maps.Keys(cfg.Standby.Registry)) {
 		name, isTarget := strings.CutPrefix(key, targetPrefix)
+		// Also accept the names that Confluent's serializers use, such as schema.registry.url.
 		name = strings.TrimPrefix(name, "schema.registry.")
 		known := slices.Contains([]string{"url", "basic.auth.user.info", "basic.auth.credentials.source"}, name)
 		if !known && !strings.HasPrefix(name, "ssl.") {
@@ -72,6 +78,7 @@ func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 	return reg, nil
 }
 
+// endpointOf returns a registry's URL and login. basic.auth.user.info takes precedence over a login in the URL.
 func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, _ error) {
 	address, err := url.Parse(props["url"])
 	if err != nil || address.Host == "" || address.Scheme != "http" && address.Scheme != "https" ||
@@ -86,6 +93,7 @@ func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, 
 		}
 		e.Login = url.UserPassword(user, password)
 	}
+	// Keep the password out of the URL, which can appear in errors.
 	address.User = nil
 	e.URL = strings.TrimRight(address.String(), "/")
 	e.Timeout = requestTimeout

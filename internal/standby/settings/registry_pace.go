@@ -15,6 +15,12 @@ import (
 	"ottla.dev/ottla/internal/sys/retry/retryafter"
 )
 
+// This file limits the rate of requests to the source's schema registry. A hosted registry has one limit for all its
+// clients. If the standby read thousands of subjects at full speed, the production applications would get HTTP 429 too.
+//
+// So a round, which is one synchronization of the schemas, starts at no more than sourceRate. A rejection pauses all
+// requests and halves the rate, and the rate recovers slowly over later rounds.
+
 const (
 	// sourceRate is a third of the 75 reads a second that Confluent Cloud allows all clients of a registry together.
 	sourceRate rate.Limit = 25
@@ -22,12 +28,13 @@ const (
 	minRate rate.Limit = 5
 	// rateRecovery is the factor by which a lowered rate grows after a round without a rejection.
 	rateRecovery = 1.1
-	// A registry without GET /schemas takes three requests or more for each subject. With thousands of subjects, no round
-	// would end before its timeout. So each request after the first longRound adds rateStep, until one is rejected.
+	// A registry without GET /schemas takes three requests or more for each subject. With thousands of subjects, no
+	// round would end before its timeout. So after longRound requests, each further request raises the rate by
+	// rateStep, until the registry rejects a request.
 	longRound            = 1500
 	rateStep  rate.Limit = 0.02
 
-	// throttledAttempts is how often a request is sent while a registry responds that there are too many.
+	// throttledAttempts is how often a request is sent before its rejection for the rate becomes an error.
 	throttledAttempts = 8
 	// maxPause is the longest Retry-After that a round waits for. A longer wait would hold up ACLs and topic configs, so
 	// the copy of the schemas fails until that time has passed.
@@ -39,7 +46,8 @@ const (
 type pacer struct {
 	mu      sync.Mutex
 	limiter *rate.Limiter
-	// pausedUntil applies to all requests, since a registry limits them together. rejection is its cause.
+	// pausedUntil applies to all requests, since a registry limits them together. rejection is the error that has
+	// caused the pause.
 	pausedUntil time.Time
 	rejection   error
 
@@ -48,6 +56,8 @@ type pacer struct {
 	wasThrottled bool
 }
 
+// beginRound sets the rate for a new round. It keeps a lowered rate, apart from the recovery, but not the speedup of a
+// long round.
 func (p *pacer) beginRound() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -71,6 +81,7 @@ func (p *pacer) paced(call restclient.Call) restclient.Call {
 			}
 			header, err := call(ctx, method, path, body, result)
 			requested := retryafter.Delay(header, time.Now())
+			// A 503 with Retry-After is a request to slow down too.
 			isBusy := restclient.Status(err) == http.StatusServiceUnavailable && requested > 0
 			if !isThrottled(err) && !isBusy {
 				return header, err
@@ -85,8 +96,10 @@ func (p *pacer) paced(call restclient.Call) restclient.Call {
 
 func isThrottled(err error) bool { return restclient.Status(err) == http.StatusTooManyRequests }
 
-// wait returns when a request may be sent.
+// wait blocks until a request may be sent. It fails at once if the registry has asked for a longer pause than the round
+// can wait.
 func (p *pacer) wait(ctx context.Context) error {
+	// Reserve again after a pause, so that the waiting requests are not all sent at its end.
 	for {
 		if err := retry.Sleep(ctx, p.reserve()); err != nil {
 			return err
@@ -125,11 +138,12 @@ func (p *pacer) pause() (left time.Duration, rejection error) {
 	return time.Until(p.pausedUntil), p.rejection
 }
 
-// slowDown pauses all requests, and halves the rate. Parallel requests that are rejected together halve it once.
+// slowDown pauses all requests, and halves the rate.
 func (p *pacer) slowDown(pause time.Duration, rejection error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	left := time.Until(p.pausedUntil)
+	// Parallel requests that are rejected together halve the rate only once.
 	if p.limiter != nil && left <= 0 {
 		p.limiter.SetLimit(max(p.limiter.Limit()/2, minRate))
 	}

@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
+// This file reads all schema versions of a registry with few requests, since a standby does that in every
+// synchronization, and hosted registries limit the rate.
+//
+// With GET /schemas, 5,000 versions take about a dozen pages. A registry that lacks or denies that listing is read
+// subject by subject, and the versions that are already copied are mostly not requested again. Either way, the registry
+// can change during the read, and a version that is overlooked would be deleted in the copy.
+
 // pageSize is the highest limit that Confluent's registry accepts by default.
 const pageSize = 1000
 
@@ -25,23 +32,22 @@ func (k versionKey) String() string { return fmt.Sprintf("%s version %d", k.subj
 
 type version struct {
 	restclient.Version
-	deleted bool // softly
+	deleted bool // soft-deleted
 }
 
 func (v version) key() versionKey { return versionKey{v.Subject, v.Version.Version} }
 
 func (v version) inventoryKey() []any { return []any{v.Subject, v.Version.Version, v.ID} }
 
-// contents is what a registry has.
+// contents has the schemas of a registry.
 type contents struct {
-	// versions has those of all contexts, including the soft-deleted ones.
+	// versions has the versions in all contexts, including soft-deleted versions.
 	versions map[versionKey]version
-	// aliases has the subjects that stand for others, if the registry lists them.
+	// aliases has the subjects that are aliases of other subjects, if the registry lists them.
 	aliases []string
 }
 
-// read returns the contents of a registry. It needs a few requests if that lists its schemas, and otherwise some for each
-// subject. known has the versions that have been copied from it.
+// read returns the contents of a registry. known has the versions that have already been copied from it.
 func (reg registry) read(
 	ctx context.Context, known map[versionKey]version, progress func(done, total int),
 ) (contents, error) {
@@ -56,6 +62,8 @@ func (reg registry) read(
 	if err != nil { // not every registry has the listing, or allows it
 		all = contents{versions: map[versionKey]version{}}
 	}
+
+	// Read each subject that the listing has not covered.
 	listed := subjectsOf(all.versions)
 	rest := slices.DeleteFunc(subjects, func(subject string) bool { return listed[subject] })
 	found := make([][]version, len(rest))
@@ -106,6 +114,8 @@ type listedVersion struct {
 
 func (v listedVersion) key() versionKey { return versionKey{v.Subject, v.Version.Version} }
 
+// readListing reads GET /schemas twice, with and without soft-deleted versions. The difference shows which versions are
+// deleted.
 func (reg registry) readListing(ctx context.Context) (contents, error) {
 	// In this order, a version that is registered between the two listings does not count as deleted.
 	listed, err := reg.list(ctx, "deleted=true&aliases=true")
@@ -128,8 +138,7 @@ func (reg registry) readListing(ctx context.Context) (contents, error) {
 	return all, nil
 }
 
-// list reads all pages of GET /schemas. Each starts with the last version of the one before, which shows that no
-// deletion has moved others out of sight. A short page is no end, since a registry may have a lower limit.
+// list reads all pages of GET /schemas.
 func (reg registry) list(ctx context.Context, query string) (map[versionKey]listedVersion, error) {
 	all := map[versionKey]listedVersion{}
 	var last versionKey
@@ -140,6 +149,8 @@ func (reg registry) list(ctx context.Context, query string) (map[versionKey]list
 			return nil, err
 		}
 		before := len(all)
+		// Pages overlap by one version. If that version is missing, a deletion has shifted the list, and other versions
+		// may have been skipped.
 		if before > 0 && !slices.ContainsFunc(page, func(v listedVersion) bool { return v.key() == last }) {
 			return nil, errors.New("the listing has changed between two pages")
 		}
@@ -147,6 +158,8 @@ func (reg registry) list(ctx context.Context, query string) (map[versionKey]list
 			last = v.key()
 			all[last] = v
 		}
+		// Only a page with nothing new is the end. A short page is not, since a registry may have a lower limit than
+		// pageSize.
 		if len(all) == before {
 			return all, nil
 		}
@@ -154,8 +167,7 @@ func (reg registry) list(ctx context.Context, query string) (map[versionKey]list
 	}
 }
 
-// readSubject takes the older versions from known if the newest known one still has its ID. Otherwise the subject has
-// been deleted permanently, and has started again.
+// readSubject returns all versions of a subject, and takes as many as possible from known.
 func (reg registry) readSubject(
 	ctx context.Context, subject string, known map[versionKey]version,
 ) (versions []version, _ error) {
@@ -168,6 +180,10 @@ func (reg registry) readSubject(
 	if err != nil && !restclient.IsNotFound(err) {
 		return nil, err
 	}
+
+	// Go from the newest version to the oldest. If the newest known version still has its ID, the older known versions
+	// need no request. If it has another ID, the subject has been deleted permanently and has started again, so all are
+	// read.
 	isUnchanged := false
 	isCompared := false
 	for _, number := range slices.Backward(numbers) {

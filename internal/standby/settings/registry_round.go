@@ -11,14 +11,19 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
-// No request lists the configs of subjects, so 400 subjects take 400 requests, although configs rarely change. A round
-// therefore reads the configs of new and changed subjects, and a few others in turn. A switch-over reads all.
+// This file decides which subjects' configs, such as compatibility levels, are read from the source's schema registry
+// in a round, which is one Sync.
+//
+// No request lists these configs, so 400 subjects take 400 requests to a registry that limits their rate, although
+// configs rarely change. A round therefore reads the configs of new and changed subjects, and of a few others in
+// rotation, and remembers the rest. A round for a switch-over reads all, because it is the last chance to copy them.
 
 const (
 	// A round reads minRereads unchanged subjects, or as many as it takes to reach each within rereadRounds.
 	minRereads   = 20
 	rereadRounds = 60
-	// configsTime is how long a round reads configs. During a switch-over, the applications are stopped meanwhile.
+	// configsTime limits how long a round reads configs. During a switch-over, the applications are stopped for that
+	// time.
 	configsTime = time.Minute
 )
 
@@ -29,7 +34,8 @@ type RegistryRound struct {
 	IsSwitchOver bool
 }
 
-// RegistryMemory is what one Sync of a standby passes to the next. The zero value is ready to use.
+// RegistryMemory has the request rate and the configs that one Sync of a standby passes to the next. The zero value is
+// ready to use.
 type RegistryMemory struct {
 	pacer   pacer
 	configs map[string]sourceConfig // by subject
@@ -50,6 +56,7 @@ func (r RegistryRound) dueConfigs(subjects []string, idSums map[string]int) []st
 	var due, unchanged []string
 	for _, subject := range subjects {
 		last, isRead := configs[subject]
+		// Contexts are few, and their subjects inherit their configs, so they are read in every round.
 		isContext := subject == contextOf(subject)
 		if isContext || !isRead || last.idSum != idSums[subject] {
 			due = append(due, subject)
@@ -65,7 +72,8 @@ func (r RegistryRound) dueConfigs(subjects []string, idSums map[string]int) []st
 	return append(due, unchanged[:rereads]...)
 }
 
-// refreshConfigs updates the remembered configs of the subjects. A subject that is not in known is a guess.
+// refreshConfigs reads the configs that are due, and remembers them. A subject that is not in known is a guess, which
+// may not exist.
 func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known map[string]bool) error {
 	idSums := map[string]int{}
 	for _, v := range s.want {
@@ -81,9 +89,11 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 			return nil
 		}
 		subject := due[i]
-		// The default context needs what it inherits: Confluent's registry otherwise reports its built-in level.
+		// For the default context, request the inherited values too. Confluent's registry otherwise reports its
+		// built-in level.
 		settings, err := s.source.readConfig(ctx, subject, subject == "")
 		isDenied := restclient.Status(err) == http.StatusForbidden
+		// A registry may reject a guessed name. That only means that there is no config.
 		isInvalidName := !known[subject] && (isRejection(err) || restclient.Status(err) == http.StatusBadRequest)
 		if err != nil && !isDenied && !isInvalidName {
 			return fmt.Errorf("the config of %s: %w", nameOf(subject), err)
@@ -92,7 +102,7 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 		return nil
 	})
 
-	// The next round continues from here, also after a failure.
+	// Keep the configs that were read even after a failure, so that the next round continues from here.
 	configs := map[string]sourceConfig{}
 	maps.Copy(configs, s.round.Memory.configs)
 	isWanted := setOf(subjects)
@@ -112,7 +122,8 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 	return err
 }
 
-// reportSkipped names the subjects for which a round had no time. A switch-over waits until each has been read once.
+// reportSkipped reports the subjects for which a round had no time. A config that has never been read blocks a
+// switch-over. A config that may only be outdated gives the switch-over a warning.
 func (s *schemaRun) reportSkipped(subjects []string) {
 	var unread, outdated []string
 	var age time.Duration

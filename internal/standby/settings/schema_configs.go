@@ -11,6 +11,13 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
+// This file copies the configs of a schema registry, its contexts and its subjects. If "orders-value" has the
+// compatibility level FULL in the source, this cluster's registry must enforce that too after a promotion, or it would
+// accept schemas that break consumers.
+//
+// A subject can have a config before its first version, and no request lists such subjects. So the usual names of the
+// mirror topics' subjects are tried too.
+
 const (
 	levelKey = "compatibilityLevel"
 	// globalContext has the config that all contexts inherit.
@@ -24,7 +31,8 @@ func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
 	known := subjectsOf(s.want)
 	maps.Copy(known, setOf(slices.Concat(s.contexts(), s.aliases)))
 	delete(known, globalContext)
-	// The global config comes first, because the level that this cluster's registry reports for "" depends on it.
+	// The global config comes first, because the level that this cluster's registry reports for the default context,
+	// "", depends on it.
 	subjects := slices.Concat([]string{globalContext}, slices.Sorted(maps.Keys(known)), s.guessSubjects(known))
 
 	if err := s.refreshConfigs(ctx, subjects, known); err != nil {
@@ -34,6 +42,7 @@ func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
 	defer func() { s.summary.Warnings = append(s.summary.Warnings, rejected.messages()...) }()
 	for _, subject := range subjects {
 		config, isRead := s.round.Memory.configs[subject]
+		// There was no time to read this config yet, which does not mean that the source has none.
 		if !isRead {
 			continue
 		}
@@ -48,7 +57,7 @@ func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
 
 func nameOf(subject string) string { return cmp.Or(subject, "the registry") }
 
-// guessSubjects returns the usual subjects of the mirror topics that are not known. No request lists the configs.
+// guessSubjects returns TOPIC-value and TOPIC-key for the mirror topics, unless they are known, up to maxGuesses.
 func (s *schemaRun) guessSubjects(known map[string]bool) (guesses []string) {
 	for _, suffix := range []string{"-value", "-key"} {
 		for _, topic := range s.Topics {
@@ -62,7 +71,7 @@ func (s *schemaRun) guessSubjects(known map[string]bool) (guesses []string) {
 	return guesses[:checked]
 }
 
-// readConfig returns nil for a subject or context without a config.
+// readConfig returns the config of a subject or context, or nil if it has none.
 func (reg registry) readConfig(ctx context.Context, subject string, inherited bool) (map[string]any, error) {
 	config, err := reg.Settings(ctx, restclient.Config, subject, inherited)
 	if restclient.IsNotFound(err) {
@@ -71,6 +80,8 @@ func (reg registry) readConfig(ctx context.Context, subject string, inherited bo
 	return config, err
 }
 
+// copySchemaConfig gives a subject or context the source's config, want, which is nil if there is none. It deletes a
+// local config only if the standby has written to it.
 func (s *schemaRun) copySchemaConfig(
 	ctx context.Context, subject string, want map[string]any, rejected findings,
 ) error {
@@ -81,6 +92,7 @@ func (s *schemaRun) copySchemaConfig(
 	if err != nil {
 		return err
 	}
+	// A single setting cannot be removed. Delete the whole config, and set the remaining settings again.
 	if s.inventory.has(schemaConfigKind, subject) && hasRemovedSetting(have, want) {
 		if err := s.target.DeleteSettings(ctx, restclient.Config, subject); err != nil {
 			return err
@@ -88,6 +100,8 @@ func (s *schemaRun) copySchemaConfig(
 		s.inventory.remove(schemaConfigKind, subject)
 		have = nil
 	}
+
+	// Set one key at a time, so that a setting that Ottla rejects does not block the others.
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		isOff := want[key] == nil || want[key] == "" || want[key] == false && key != "validateNewSchemas"
 		if reflect.DeepEqual(want[key], have[key]) || isOff && have[key] == nil {
@@ -97,6 +111,7 @@ func (s *schemaRun) copySchemaConfig(
 		if err := s.inventory.save(ctx); err != nil {
 			return err
 		}
+		// The API has different names for the level in GET and in PUT.
 		name := key
 		if key == levelKey {
 			name = "compatibility"
@@ -111,7 +126,8 @@ func (s *schemaRun) copySchemaConfig(
 	return nil
 }
 
-// hasRemovedSetting ignores the level of a config that still exists, because a registry fills in the inherited one.
+// hasRemovedSetting reports whether the local config has a setting that the source's lacks. It ignores the
+// compatibility level while the source still has a config, because a registry fills in the inherited level.
 func hasRemovedSetting(have, want map[string]any) bool {
 	for key := range have {
 		if _, stays := want[key]; !stays && (key != levelKey || want == nil) {

@@ -13,10 +13,17 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 )
 
+// This file copies schemas over the REST API, from a registry that has no topic to mirror, such as a hosted registry.
+//
+// A record names its schema by ID, and mirrored records keep their bytes. So the source's schema 42 must be schema 42
+// here too. This cluster's registry is therefore in IMPORT mode while there are mirror topics: it accepts schemas with
+// given IDs, and rejects ordinary registrations, which could take an ID that the source assigns later. For the same
+// reason, a copied ID stays readable even if the source deletes its schema permanently.
+
 const (
 	importMode = "IMPORT"
-	// replacedSubject keeps, in each context, the schemas whose versions the source has given to others. Their version
-	// there is their ID.
+	// replacedSubject is a subject in each context that keeps the copied schemas whose version numbers the source has
+	// reused. A schema's version number there is its ID.
 	replacedSubject = "_ottla_replaced"
 	// compareTimeout is how long a plan looks for conflicts with the schemas that this cluster's registry already has.
 	compareTimeout = 5 * time.Second
@@ -53,7 +60,8 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 	return l.save(ctx)
 }
 
-// IsImporting reports whether FinishSchemas has anything to do. Unlike that, it may be called during a Sync.
+// IsImporting reports whether the standby has left this cluster's registry in IMPORT mode. Unlike FinishSchemas, it may
+// be called during a Sync.
 func IsImporting(ctx context.Context, cfg Config) (bool, error) {
 	l, err := loadInventory(ctx, cfg.Store)
 	return err == nil && len(l.importing) > 0, err
@@ -64,10 +72,11 @@ type schemaRun struct {
 	*run
 	round          RegistryRound
 	source, target registry
-	want, have     map[versionKey]version
-	aliases        []string // of the source
+	want, have     map[versionKey]version // in the source, and in this cluster
+	aliases        []string               // of the source
 }
 
+// copySchemas imports the missing versions, and then copies deletions and configs.
 func (r *run) copySchemas(ctx context.Context) (err error) {
 	if has(r.Topics, "_schemas") {
 		return errors.New("the topic _schemas is mirrored, so this cluster's registry is read-only: " +
@@ -75,6 +84,8 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 	}
 	isComplete := false // this cluster's registry is known to have all of the source's schemas
 	failed := findings{}
+	// A failure blocks a switch-over only if a schema may be missing. Records stay readable without the deletions and
+	// the configs.
 	defer func() {
 		r.summary.Problems = append(r.summary.Problems, failed.messages()...)
 		if isComplete {
@@ -106,7 +117,9 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 	}
 	imports := s.chooseImports(failed)
 	if len(failed) > 0 || len(s.replacedBy(imports)) > 0 {
-		s.inventory.matched = false // saved before the first change, after which the run may be interrupted
+		// Make the next run compare all versions. This is saved before the first change, after which this run may be
+		// interrupted.
+		s.inventory.matched = false
 	}
 	err = s.importAll(ctx, imports, failed)
 	isComplete = len(failed) == 0 && (err == nil || len(imports) == 0)
@@ -123,8 +136,7 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 	return s.copySchemaConfigs(ctx)
 }
 
-// plan checks that both registries respond. Schemas can conflict only if this cluster's has some of its own, and a
-// standby that has begun to import reports that in its status.
+// plan is the dry run. It checks that both registries respond, and looks for conflicts between their schemas.
 func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	if _, err := s.source.EverySubject(ctx); err != nil {
 		return fmt.Errorf("the source's registry: %w", err)
@@ -133,6 +145,8 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	if err != nil {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
+	// Schemas can conflict only if this cluster's registry has some of its own. A standby that has begun to import
+	// reports conflicts in its status.
 	if len(own) == 0 || len(s.inventory.importing) > 0 {
 		return nil
 	}
@@ -150,6 +164,8 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 	return err
 }
 
+// readBoth reads this cluster's registry, and then the source's. In that order, the versions that are already copied
+// need not be requested from the source again.
 func (s *schemaRun) readBoth(ctx context.Context) error {
 	target, err := s.target.read(ctx, nil, s.step("reading this cluster's subjects"))
 	if err != nil {
@@ -173,7 +189,8 @@ func (s *schemaRun) step(name string) (progress func(done, total int)) {
 
 func (s *schemaRun) hasCreated(v version) bool { return s.inventory.has(schemaKind, v) }
 
-// chooseImports returns the versions that this cluster's registry lacks, and reports conflicts with its own.
+// chooseImports returns the versions that this cluster's registry lacks. A version whose number or ID is taken by one
+// of this cluster's own schemas is added to failed instead.
 func (s *schemaRun) chooseImports(failed findings) (imports []version) {
 	var ownSubjects []string
 	ownIDs := map[versionKey]version{} // by context and ID
@@ -188,7 +205,8 @@ func (s *schemaRun) chooseImports(failed findings) (imports []version) {
 	for key, v := range s.want {
 		have, exists := s.have[key]
 		holder, isTaken := ownIDs[versionKey{contextOf(v.Subject), v.ID}]
-		// Only the registry knows whether another text is another schema, so it gets those too.
+		// Two texts can be the same schema, and only the registry can decide that. So a version with another text is
+		// imported too.
 		isPresent := have.ID == v.ID && have.Schema == v.Schema && (v.deleted || !have.deleted)
 		switch {
 		case isPresent:
@@ -201,7 +219,7 @@ func (s *schemaRun) chooseImports(failed findings) (imports []version) {
 	return imports
 }
 
-// contexts returns those of the source, which always include the default one.
+// contexts returns the source's contexts, always including the default context.
 func (s *schemaRun) contexts() []string {
 	all := map[string]bool{"": true}
 	for key := range s.want {
@@ -210,7 +228,8 @@ func (s *schemaRun) contexts() []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// beginImport puts whole contexts into IMPORT mode, in which no client can take an ID that the source will assign.
+// beginImport lists the coming imports in the inventory, so that they count as the standby's even after a crash. It
+// then puts whole contexts into IMPORT mode, because all subjects of a context share its IDs.
 func (s *schemaRun) beginImport(ctx context.Context, imports []version) error {
 	for _, v := range imports {
 		if s.have[v.key()].ID != v.ID {
@@ -236,8 +255,8 @@ func (s *schemaRun) beginImport(ctx context.Context, imports []version) error {
 	return nil
 }
 
-// replacedBy returns the versions whose numbers some imports need. A subject that the source has deleted permanently, or
-// has lost, starts again at version 1.
+// replacedBy returns the local versions whose numbers the imports need. A subject that the source has deleted
+// permanently, or has lost, starts again at version 1.
 func (s *schemaRun) replacedBy(imports []version) (replaced []version) {
 	for _, v := range imports {
 		if s.isReplaced(v.key()) {
@@ -253,6 +272,7 @@ func (s *schemaRun) isReplaced(key versionKey) bool {
 	return exists && isWanted && have.ID != want.ID
 }
 
+// importAll frees the version numbers that the source has reused, and then imports the versions.
 func (s *schemaRun) importAll(ctx context.Context, imports []version, failed findings) error {
 	if err := s.beginImport(ctx, imports); err != nil {
 		return err
@@ -288,9 +308,10 @@ func (s *schemaRun) checkReferences(v version) error {
 	return nil
 }
 
+// copyDeletions soft-deletes the copied versions that the source has deleted.
 func (s *schemaRun) copyDeletions(ctx context.Context, failed findings) error {
-	// A permanent deletion is copied as a soft one: mirrored records may have the ID, and a registry that has lost its
-	// data looks the same.
+	// Even a permanent deletion is copied as a soft deletion. Mirrored records may still have the ID, and a registry
+	// that has lost its data looks the same.
 	var deleted []version
 	for key, v := range s.have {
 		if want, exists := s.want[key]; (!exists || want.deleted) && !v.deleted && s.hasCreated(v) {
@@ -322,6 +343,7 @@ func (s *schemaRun) softDelete(ctx context.Context, v version) error {
 	return nil
 }
 
+// archived returns a version as replacedSubject keeps it.
 func archived(v version) version {
 	v.Subject = contextOf(v.Subject) + replacedSubject
 	v.Version.Version = v.ID
@@ -335,6 +357,7 @@ func (s *schemaRun) retire(ctx context.Context, v version) error {
 			return err
 		}
 	}
+	// A registry deletes a version permanently only after a soft deletion.
 	if err := s.softDelete(ctx, v); err != nil {
 		return err
 	}
@@ -346,10 +369,13 @@ func (s *schemaRun) retire(ctx context.Context, v version) error {
 	return nil
 }
 
-// inAnyOrder changes versions that may refer to each other: it repeats the rejected changes while others succeed.
+// inAnyOrder calls change for versions that may refer to each other. A registry rejects a change that comes too early,
+// such as an import before its reference. So instead of sorting by references, it repeats the rejected changes until a
+// pass makes no progress, and adds the rest to failed.
 func inAnyOrder(
 	ctx context.Context, pending []version, failed findings, change func(context.Context, version) error,
 ) error {
+	// A schema usually has a higher ID than its references, so most imports succeed in the first pass.
 	slices.SortStableFunc(pending, func(a, b version) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subject, b.Subject))
 	})
@@ -374,7 +400,8 @@ func inAnyOrder(
 	}
 }
 
-// isRejection reports whether a registry objects to one request, as opposed to all.
+// isRejection reports whether a registry objects to the content of one request. Other errors, such as an outage, would
+// affect all requests.
 func isRejection(err error) bool {
 	status := restclient.Status(err)
 	return status == http.StatusNotFound || status == http.StatusConflict ||

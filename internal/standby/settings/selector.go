@@ -12,11 +12,15 @@ import (
 // IsCopyable reports whether a topic can have a mirror.
 func IsCopyable(topic string) bool { return standbyop.IsCopyable(topic) }
 
-// A selector is a filter that can also decide about prefixes.
+// A selector is a standby's filter of topics or groups that can also decide about prefixes, as prefixed ACLs require.
+//
+// Say the filter is "orders-.*". An ACL for the prefix "ord" must be copied, although "ord" does not match the filter,
+// and even if no such topic exists yet. Package regexp cannot test whether a string is the start of some match, so the
+// selector runs the compiled patterns itself.
 type selector struct {
 	selects     func(name string) bool
 	notExcluded func(name string) bool // no pattern excludes the name
-	programs    []*syntax.Prog         // of the patterns that include
+	programs    []*syntax.Prog         // the compiled patterns of Filter.Include
 }
 
 func newSelector(f mirror.Filter) (s selector, err error) {
@@ -42,9 +46,11 @@ func newSelector(f mirror.Filter) (s selector, err error) {
 	return s, err
 }
 
-// selectsSome reports whether a name with a prefix can be selected. It may err towards true.
+// selectsSome reports whether the filter can select any name that starts with a prefix. It may err towards true, which
+// at worst copies an ACL that is not needed.
 func (s selector) selectsSome(prefix string) bool {
-	// Only a pattern that ends in a wildcard matches a rest that no name has.
+	// Test whether all names with the prefix are excluded. No real name contains anyRest, so only a pattern that ends
+	// in a wildcard matches it.
 	const anyRest = "\x00\x01\x02"
 	if !s.notExcluded(prefix) && !s.notExcluded(prefix+anyRest) {
 		return false
@@ -53,7 +59,8 @@ func (s selector) selectsSome(prefix string) bool {
 		slices.ContainsFunc(s.programs, func(p *syntax.Prog) bool { return canStartWith(p, prefix) })
 }
 
-// canStartWith reports whether a pattern can consume a prefix. It takes every assertion, such as \b, to hold.
+// canStartWith reports whether a match of a pattern can start with a prefix. It searches the pattern's automaton for a
+// path that consumes the whole prefix, and assumes that every assertion, such as \b, holds.
 func canStartWith(program *syntax.Prog, prefix string) bool {
 	type state struct {
 		pc       uint32
@@ -66,12 +73,14 @@ func canStartWith(program *syntax.Prog, prefix string) bool {
 		if at.consumed == len(runes) {
 			return true
 		}
+		// Visit each state once, because a pattern can loop without consuming anything.
 		if seen[at] {
 			return false
 		}
 		seen[at] = true
 		switch inst := &program.Inst[at.pc]; inst.Op {
 		case syntax.InstMatch, syntax.InstFail:
+			// The pattern ends before the prefix does.
 			return false
 		case syntax.InstAlt, syntax.InstAltMatch:
 			return visit(state{inst.Out, at.consumed}) || visit(state{inst.Arg, at.consumed})

@@ -1,15 +1,17 @@
-// Package settings copies to a standby what its source has besides records and offsets: topic and group configs, ACLs,
-// quotas, and the schemas of a registry whose topic cannot be mirrored.
+// Package settings copies the settings of a source cluster to its standby: topic and group configs, ACLs, quotas, and
+// the schemas of a registry whose topic cannot be mirrored. With the records alone, an application that moves to the
+// standby could be denied access, or fail to decode them.
 //
-// Each part reads both clusters and changes what differs, so a run that fails is finished by the next one. Three rules
-// protect what the standby's own administrators have set up, and what may be the only copy:
+// The standby's coordinator calls [Sync] periodically. For each kind of setting, a run reads both clusters and changes
+// what differs, so the next run finishes the work of a run that has failed. Three rules protect the settings of the
+// standby's own administrators, and settings of which it may have the only copy:
 //
-//   - Only what the standby has created is deleted. A inventory in the [Store] lists that, and is saved before each change.
-//     A former source also deletes what it has handed over (ownership.go).
-//   - An error is never taken for absence: a part that cannot be read changes nothing.
-//   - What a promoted topic may need is kept.
+//   - The standby deletes only settings that it has created. An inventory in the [Store] lists them, and is saved
+//     before each change. A former source also deletes the settings that it has handed over (ownership.go).
+//   - An error is never taken for absence: if a kind of setting cannot be read, none of that kind is changed.
+//   - Settings that a promoted topic may need are kept.
 //
-// Calls for one standby must not be concurrent, except those of [Plan].
+// Calls for one standby must not be concurrent, except for calls of [Plan].
 package settings
 
 import (
@@ -53,7 +55,7 @@ type Config struct {
 	Log    *slog.Logger // nil discards the log
 	// Adopted has the topics among Topics that this cluster had before the source took them over.
 	Adopted []string
-	// Inherit makes Plan show the result of a Sync after Inherit.
+	// Inherit is for Plan, which then acts as if the function Inherit had been called with it.
 	Inherit standbyop.Ownership
 	// Authorizer is this cluster's, or nil if it has none.
 	Authorizer *acl.Config
@@ -61,9 +63,10 @@ type Config struct {
 	FS vfs.FS
 	// Transport, unless it is nil, replaces the connections to the registries.
 	Transport http.RoundTripper
-	// SkipSourceIDs, unless it is nil, must succeed before this cluster's registry leaves IMPORT mode.
+	// SkipSourceIDs, unless it is nil, raises the next schema ID beyond the source's IDs. It must succeed before this
+	// cluster's registry leaves IMPORT mode.
 	SkipSourceIDs func(context.Context) error
-	// Progress, unless it is nil, is called concurrently with how far a step that can take long has come.
+	// Progress, unless it is nil, receives the progress of long steps. It is called from several goroutines.
 	Progress func(step string, done, total int)
 	Registry RegistryRound
 }
@@ -72,33 +75,36 @@ type Config struct {
 type Summary struct {
 	// ACLs and Quotas count the ACLs and limits of the source that the standby is to have.
 	ACLs, Quotas int
-	// Warnings name what is left out on purpose or for lack of a right, and Problems what has failed.
+	// Warnings describes the settings that are left out on purpose or for lack of a right. Problems describes failures.
 	Warnings, Problems []string
-	// Blockers has the problems with which a promotion could leave records without their schemas, or widen access. Each
-	// names the way to promote without that part.
+	// Blockers has the problems that hold up a switch-over, because they could leave records without their schemas, or
+	// widen access. The message for a failure also explains how to promote without that kind of setting.
 	Blockers []string
 	// OwnPolicy has the mirror.Topic.OwnPolicy of the mirrors whose configs were compared, by their local IDs.
 	OwnPolicy map[model.UUID]bool
-	// Effects is set by Plan. It has what a Sync would change in this cluster.
+	// Effects is set by Plan. It has the rights and the retention that a Sync would change in this cluster.
 	Effects standbyop.Effects
 }
 
-// Plan returns what Sync would, without changing anything. So it cannot report that a change would be rejected. Of a
-// registry it needs only the subjects.
+// Plan is a dry run of Sync. It sends no change, so it cannot report that a change would be rejected. It usually reads
+// only the list of a registry's subjects.
 func Plan(ctx context.Context, cfg Config) (Summary, error) { return newRun(cfg, true).all(ctx) }
 
-// Sync makes the standby's settings follow the source's. An error means that nothing was copied; a part that fails
-// does not stop the others, and is among the problems. For a standby that has ended, it only calls FinishSchemas.
-// It also does that, and copies no schemas, while there is no mirror topic.
+// Sync makes the standby's settings follow the source's. If one kind of setting fails, the others are still copied, and
+// the failure is in Summary.Problems. An error means that the run could not start, or that ctx has ended.
+//
+// While there is no mirror topic, Sync calls FinishSchemas instead of copying schemas. For a standby that has ended, it
+// does nothing else.
 func Sync(ctx context.Context, cfg Config) (Summary, error) {
-	if cfg.Standby.Rehearsal { // a schema that was registered here could not be discarded, so IMPORT mode stays
+	// A rehearsed failover will be undone, but a schema that was registered here could not be. So IMPORT mode stays.
+	if cfg.Standby.Rehearsal {
 		return Summary{}, nil
 	}
 	if cfg.Standby.Ended {
 		return Summary{}, FinishSchemas(ctx, cfg)
 	}
 	r := newRun(cfg, false)
-	if len(cfg.Topics) == 0 { // this comes first, because the source may be lost
+	if len(cfg.Topics) == 0 { // first, because the rest fails if the source is lost
 		if err := FinishSchemas(ctx, cfg); err != nil {
 			r.problem("%v", err)
 		}
@@ -116,7 +122,8 @@ type run struct {
 	summary   Summary
 
 	sourceIDs, localIDs topicIDs // of all topics
-	// own has the sorted topics of this cluster that are no mirrors, and promoted those of them that have been.
+	// own has this cluster's topics that are not mirrors of the standby, and promoted the subset that once were. Both
+	// are sorted.
 	own, promoted []string
 	// plannedACLs has the ACLs that this cluster would have if the run were not dry.
 	plannedACLs []acl.Binding
@@ -139,6 +146,7 @@ func (r *run) begin(ctx context.Context) (err error) {
 	return r.readTopics(ctx)
 }
 
+// all copies each kind of setting in turn.
 func (r *run) all(ctx context.Context) (Summary, error) {
 	if err := r.begin(ctx); err != nil {
 		return Summary{}, err
@@ -169,12 +177,13 @@ func (r *run) all(ctx context.Context) (Summary, error) {
 	return r.summary, ctx.Err()
 }
 
-// readTopics lists the topics of both clusters, and finds those that have been promoted.
+// readTopics lists the topics of both clusters, and finds the promoted topics.
 func (r *run) readTopics(ctx context.Context) (err error) {
 	var cluster string
 	if cluster, r.sourceIDs, err = listTopics(ctx, r.Source); err != nil {
 		return fmt.Errorf("cannot list the topics of the source: %w", err)
 	}
+	// Following another cluster's settings would delete the settings that were copied.
 	if want := string(r.Standby.SourceID); want != "" && cluster != want {
 		return fmt.Errorf("the source's address belongs to cluster %s instead of %s", cluster, want)
 	}
@@ -186,6 +195,7 @@ func (r *run) readTopics(ctx context.Context) (err error) {
 			continue
 		}
 		r.own = append(r.own, name)
+		// The inventory lists the mirrors of earlier runs. A listed topic that is no longer a mirror has been promoted.
 		if r.inventory.has(topicKind, name) {
 			r.promoted = append(r.promoted, name)
 		}
@@ -228,7 +238,8 @@ func (r *run) problem(format string, args ...any) {
 	r.summary.Problems = append(r.summary.Problems, fmt.Sprintf(format, args...))
 }
 
-// block makes a failure of a part hold a promotion back. without is how to run `ottla standby create` to leave it out.
+// block records a failure that holds up a switch-over. without is the option of `ottla standby create` that leaves out
+// the failing part, as in "with --no-acls".
 func (r *run) block(part, failure, without string) {
 	r.summary.Blockers = append(r.summary.Blockers, fmt.Sprintf(
 		"the %s have not been copied: %s; remove the cause, or run `ottla standby create` again %s",
@@ -242,7 +253,7 @@ func (r *run) warnOf(text string, items []string) {
 	}
 }
 
-// list joins the first of some items, in order and without duplicates.
+// list joins up to maxListed items for a message, sorted and without duplicates.
 func list(items []string) string {
 	items = slices.Compact(slices.Sorted(slices.Values(items)))
 	if len(items) > maxListed {
