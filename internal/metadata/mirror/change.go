@@ -2,39 +2,50 @@ package mirror
 
 import "ottla.dev/ottla/internal/kafka/model"
 
-// ChangeTag is a tagged field of AssignReplicasToDirs, which only brokers may send. It holds a Change as JSON in the
-// request, and a ChangeResult in the response.
+// ChangeTag is the tagged field that carries a Change, as JSON, in an AssignReplicasToDirs request, and a ChangeResult
+// in the response. Only brokers may send that request.
 const ChangeTag = 10_090
 
-// Change is a broker's request to the controller. Either all of it is applied, in the order of the fields, or nothing.
-// A part that has already been applied is skipped, so a request can be repeated.
+// Change is a broker's request to the controller to change a standby or its mirror topics.
+//
+// One step often has several parts. A failback, for example, defines a standby, makes existing topics its mirrors, and
+// truncates their logs. After a crash between these parts, a mirror would have records that its source lacks. So the
+// controller applies either all of a Change, in the order of the fields, or nothing. It skips a part that has already
+// been applied, so a broker can repeat a request whose response was lost.
 type Change struct {
-	// Standby is the name to which the other fields refer. ReadOnly, Writable, Obeyed, Inexact and Lost need none.
+	// Standby is the name of the standby to which the other fields refer. ReadOnly, Writable, Obeyed, Inexact and Lost
+	// need no standby.
 	Standby string `json:"standby,omitempty"`
 	// ValidateOnly reports the result without changing anything.
 	ValidateOnly bool `json:"validate_only,omitempty"`
 
-	// Define stores the standby's definition. Another source is rejected while it has mirror topics.
+	// Define stores the standby's definition. A change of the source cluster is rejected while the standby has mirror
+	// topics.
 	Define *Standby `json:"define,omitempty"`
 	// Drop deletes mirror topics. They can be undeleted, as ordinary topics, unless Erase is set.
 	Drop  []model.UUID `json:"drop,omitempty"`
 	Erase bool         `json:"erase,omitempty"`
-	// Create adds mirror topics, or partitions to those that exist.
+	// Create adds mirror topics, or adds partitions to existing mirror topics.
 	Create []NewTopic `json:"create,omitempty"`
-	// Adopt makes read-only topics mirrors. Rewinds must order what their logs need for that.
+	// Adopt turns read-only topics into mirrors, as in a failback. Rewinds must truncate their logs to where they equal
+	// the source.
 	Adopt []model.UUID `json:"adopt,omitempty"`
 	// OwnRetention has the topics of Adopt that get Topic.OwnRetention.
 	OwnRetention []model.UUID `json:"own_retention,omitempty"`
-	// Discard makes topics that have failed over mirrors again. Rewinds must remove what they have got since.
+	// Discard undoes the failover of topics, which become mirrors again. Rewinds must remove the records that were
+	// written since.
 	Discard []model.UUID `json:"discard,omitempty"`
-	// Policies sets Topic.OwnPolicy. Topics that are no mirrors of the standby are skipped.
+	// Policies sets Topic.OwnPolicy. Topics that are not mirrors of the standby are skipped.
 	Policies []TopicPolicy `json:"policies,omitempty"`
-	// Gaps replaces the gaps of mirror partitions with those that the source has.
+	// Gaps replaces the gaps of mirror partitions with the source's. A gap is a range of offsets that a restore or a
+	// failover has skipped.
 	Gaps []PartitionGaps `json:"gaps,omitempty"`
-	// Rewinds also end the stops of their partitions, and remove the gaps from their offsets on.
+	// Rewinds has all replicas of partitions truncate their logs. A rewind also removes the partition's Stop, and its
+	// gaps from the offset on.
 	Rewinds []PartitionRewind `json:"rewinds,omitempty"`
 	Stops   []PartitionStop   `json:"stops,omitempty"`
-	// Obeyed removes the orders that all replicas have carried out. Any epoch from that of the last order on is valid.
+	// Obeyed reports that all replicas of partitions have applied their rewinds, which the controller then removes. The
+	// report may be from the leader epoch of the last rewind, or from any later epoch.
 	Obeyed  []PartitionEpoch `json:"obeyed,omitempty"`
 	Promote *Promotion       `json:"promote,omitempty"`
 	// Inexact sets Handover.Inexact. Partitions without a handover are skipped.
@@ -50,9 +61,11 @@ type Change struct {
 	HoldChange
 }
 
-// HoldChange is what a Change does with the holds of the topics that it makes read-only or writable.
+// HoldChange describes how a Change updates the holds of the topics in ReadOnly and Writable. A Hold is one command's
+// claim that a topic stays read-only.
 type HoldChange struct {
-	// Hold is added to the topics, or removed. Without an ID, all holds are removed.
+	// Hold is added to the topics in ReadOnly, and removed from the topics in Writable. Without an ID, all their holds
+	// are removed.
 	Hold Hold `json:"hold,omitzero"`
 	// IfHeld rejects the change unless the topics already have a hold with that ID.
 	IfHeld bool `json:"if_held,omitempty"`
@@ -66,7 +79,7 @@ type ChangeResult struct {
 	Message string `json:"message,omitempty"`
 }
 
-// NewTopic describes a topic of the source.
+// NewTopic describes a topic of the source for which a mirror is created or extended.
 type NewTopic struct {
 	Name       string            `json:"name"`
 	SourceID   model.UUID        `json:"source_id"` // if it is zero, the mirror gets a random ID
@@ -81,7 +94,7 @@ type TopicPolicy struct {
 	Own bool       `json:"own"`
 }
 
-// PartitionEpoch names a partition in one leader epoch. A change for an earlier epoch than the current one is rejected
+// PartitionEpoch names a partition in one leader epoch. If the partition is in a later epoch, the change is rejected
 // with FENCED_LEADER_EPOCH, because it was decided on a log that may have changed. model.NoEpoch is not checked.
 type PartitionEpoch struct {
 	model.TopicIDPartition
@@ -91,7 +104,7 @@ type PartitionEpoch struct {
 // PartitionGaps has the gaps (package gap) of a partition.
 type PartitionGaps struct {
 	model.TopicIDPartition
-	// LeaderEpoch is checked like that of a PartitionEpoch.
+	// LeaderEpoch, unless it is nil, is checked as in a PartitionEpoch.
 	LeaderEpoch *model.Epoch `json:"leader_epoch,omitempty"`
 	Gaps        []Range      `json:"gaps"`
 }
@@ -110,14 +123,16 @@ type PartitionStop struct {
 	Stop Stop `json:"stop"`
 }
 
-// PartitionLoss reports that the leader of a promoted partition lacks the copied offsets from one on.
+// PartitionLoss reports that the leader of a promoted partition lacks the copied records at From and after it, as after
+// an unclean election.
 type PartitionLoss struct {
 	PartitionEpoch
 	From model.Offset `json:"from"`
 }
 
-// Promotion makes mirror topics ordinary ones. It rewinds each partition to the end of its handover, because a replica
-// may have copied more than was committed, and records the gap.
+// Promotion makes mirror topics writable. Each partition's Handover specifies where its copy ends. The controller
+// rewinds the partition to that offset, because a replica may have copied more than was committed, and records the gap
+// that follows it.
 type Promotion struct {
 	Topics   []PromotedTopic `json:"topics"`
 	Failover bool            `json:"failover,omitempty"`
@@ -125,7 +140,8 @@ type Promotion struct {
 	Rehearsal bool `json:"rehearsal,omitempty"`
 	// End also sets Standby.Ended.
 	End bool `json:"end,omitempty"`
-	// NextProducerID and FirstSchemaID raise the cluster's counters, unless they are higher.
+	// NextProducerID and FirstSchemaID raise the cluster's counters, so that it does not assign IDs that the source has
+	// used. They never lower a counter.
 	NextProducerID int64 `json:"next_producer_id,omitempty"`
 	FirstSchemaID  int   `json:"first_schema_id,omitempty"`
 }

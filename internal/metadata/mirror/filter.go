@@ -8,7 +8,12 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// Selector returns the function that reports whether the filter selects a name.
+// This file evaluates the filters with which a standby selects topics and groups. With `--topics 'orders.*'
+// --exclude-topics '.*-test'`, it copies "orders-eu", but neither "orders-test" nor "old-orders". As in Kafka's tools,
+// the patterns have Java's syntax and must match a whole name.
+
+// Selector compiles the filter, and returns a function that reports whether it selects a name. An empty Include selects
+// all names, and Exclude takes precedence.
 func (f Filter) Selector() (func(name string) bool, error) {
 	included, err := matcher(f.Include)
 	if err != nil {

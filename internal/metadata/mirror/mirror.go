@@ -1,7 +1,9 @@
-// Package mirror describes standbys and their topics, as the metadata stores them. It is pure.
+// Package mirror defines the state of standbys and their topics, as the cluster's metadata stores it. It does no I/O.
 //
-// A standby copies topics of a source cluster into mirror topics, which have the same names, IDs and offsets. Nothing
-// else may take an offset in them. A promotion makes them ordinary topics:
+// A standby copies topics of another cluster, its source, into mirror topics with the same names, IDs and offsets.
+// Clients cannot write to a mirror: a local record at offset 100 would take the place of the source's record 100. A
+// promotion makes mirrors writable, either in a planned switch-over or in a failover after the source is lost. The
+// former source can then adopt its own topics as mirrors, and copy in the other direction:
 //
 //	         create            promote, failover
 //	(none) ─────────▶ Mirroring ───────────────▶ Promoted
@@ -11,8 +13,9 @@
 //
 // A failover can also be discarded, which leads from Promoted back to Mirroring.
 //
-// Each arrow is one [Change], which the controller applies atomically. What the logs must do for it is a [Rewind],
-// which every replica carries out by itself. So no step depends on the source, or on the broker that has started it.
+// Each arrow is one [Change], which the controller applies atomically. If logs must be truncated for it, the change
+// stores a [Rewind], which every replica applies by itself, even if it is offline at the time. So no step depends on
+// the source, or on the broker that has started it.
 package mirror
 
 import (
@@ -21,18 +24,18 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Feature is registered by the brokers that obey the states of this package. It is never finalized.
+// Feature is the feature that a broker registers if it supports the states of this package. It is never finalized.
 const Feature = "ottla.mirror"
 
-// RehearsalFeature is registered by the brokers that obey Topic.Rehearsal. It is never finalized.
+// RehearsalFeature is the feature that a broker registers if it supports Topic.Rehearsal. It is never finalized.
 const RehearsalFeature = "ottla.mirror.rehearsal"
 
-// InRehearsal returns why a rehearsal rules something out, with the remedy.
+// InRehearsal returns the message for an action that is rejected during a rehearsal, a failover that is only a test.
 func InRehearsal(standby string) string {
 	return "standby " + standby + " is rehearsing a failover, until `ottla standby discard " + standby + "`"
 }
 
-// Version is that of the stored JSON objects (docs/formats/standby.md).
+// Version is the version of the stored JSON objects (docs/formats/standby.md).
 const Version = 1
 
 // Standby is the definition of a standby.
@@ -42,16 +45,17 @@ type Standby struct {
 	Created time.Time `json:"created"`
 	// SourceID is the cluster ID that the source had when the standby was created.
 	SourceID model.ClusterID `json:"source_id"`
-	// Client has the client properties for the source, including bootstrap.servers. No operation returns them.
+	// Client has the client properties for the source, including bootstrap.servers. They can contain passwords, so no
+	// operation returns them.
 	Client map[string]string `json:"client,omitempty"`
 	// Registry, if not empty, has the url and the client properties of a schema registry whose topic cannot be mirrored.
 	Registry map[string]string `json:"registry,omitempty"`
 
 	Topics Filter `json:"topics"`
 	Groups Filter `json:"groups"`
-	// ReplicationFactor is that of new mirror topics; 0 means the cluster's default.
+	// ReplicationFactor applies to new mirror topics; 0 means the cluster's default.
 	ReplicationFactor int16 `json:"replication_factor,omitempty"`
-	// TopicConfigs are set on new mirror topics, and take precedence over those of the source.
+	// TopicConfigs are set on new mirror topics, and take precedence over the source's configs.
 	TopicConfigs map[string]string `json:"topic_configs,omitempty"`
 	NoACLs       bool              `json:"no_acls,omitempty"`
 	NoQuotas     bool              `json:"no_quotas,omitempty"`
@@ -81,52 +85,54 @@ const (
 	// ReadOnly means that the topic rejects records, because another cluster is taking it over. Its open transactions
 	// still get their markers.
 	ReadOnly State = "read-only"
-	// Promoted means that the topic is an ordinary one that has been a mirror.
+	// Promoted means that the topic was a mirror, and accepts writes like an ordinary topic.
 	Promoted State = "promoted"
 )
 
 // RejectsWrites reports whether clients may neither add records to a topic nor delete any.
 func (s State) RejectsWrites() bool { return s == Mirroring || s == ReadOnly }
 
-// Topic is what the metadata has about a topic as a whole.
+// Topic is the stored state of a topic that is a mirror, is read-only or has been promoted.
 type Topic struct {
 	Version int    `json:"version"`
 	State   State  `json:"state"`
 	Standby string `json:"standby,omitempty"` // empty for a promoted topic whose standby has been removed
-	// OwnID means that the topic's ID is not that of the source, which had no topic IDs.
+	// OwnID means that the mirror has a random ID, because the source had no topic IDs.
 	OwnID bool `json:"own_id,omitempty"`
-	// OwnPolicy means that the source may compact the topic whatever its cleanup.policy is here: the source does not
-	// reveal its own, or compacts while the standby's definition has another.
+	// OwnPolicy means that the source may compact the topic whatever its cleanup.policy is here. Either the source does
+	// not reveal its policy, or the standby's definition overrides it.
 	OwnPolicy bool `json:"own_policy,omitempty"`
 	// Adopted means that the topic had records before it became a mirror.
 	Adopted bool `json:"adopted,omitempty"`
-	// Since is when the topic got its state. For a promoted topic that is the time of the promotion, also if it has
-	// been read-only in between: of two clusters that have promoted it, the later one has the current records.
+	// Since is when the topic got its state. For a promoted topic it is the time of the promotion, even if the topic
+	// has been read-only in between. If two clusters have promoted a topic, the later promotion has the current
+	// records.
 	Since time.Time `json:"since"`
-	// PromotedAt keeps that time while a promoted topic is read-only. Earlier releases neither set nor keep it.
+	// PromotedAt keeps the time of the promotion while a promoted topic is read-only. Earlier releases neither set nor
+	// keep it.
 	PromotedAt time.Time `json:"promoted_at,omitzero"`
-	// Failover means that a promoted topic has not waited for the source.
+	// Failover means that the topic was promoted without waiting for the source.
 	Failover bool `json:"failover,omitempty"`
-	// Rehearsal means that the failover is to be discarded, so the topic keeps its copy as it was.
+	// Rehearsal means that the failover is to be discarded, so the copied records are neither compacted nor deleted.
 	Rehearsal bool `json:"rehearsal,omitempty"`
 	// Holds has the commands that keep the topic read-only.
 	Holds []Hold `json:"holds,omitempty"`
-	// OwnConfigs is the result of Standby.OwnConfigsOf at the promotion.
+	// OwnConfigs has the configs that the topic had from Standby.TopicConfigs at its promotion (own.go).
 	OwnConfigs map[string]string `json:"own_configs,omitempty"`
 	// OwnRetention means that an adopted mirror applies its own retention instead of following the source's log start
-	// offsets, because the source's OwnConfigs keep less. It stays set after the mirror's promotion.
+	// offsets, because the source's OwnConfigs have a shorter retention. It stays set after the mirror's promotion.
 	OwnRetention bool `json:"own_retention,omitempty"`
 }
 
-// Partition is what the metadata has about one partition. Usually that is nothing.
+// Partition is the stored state of one partition. It is zero for a mirror partition that is copied without incident.
 type Partition struct {
 	Rewind   *Rewind   `json:"rewind,omitempty"`
 	Handover *Handover `json:"handover,omitempty"`
 	Stop     *Stop     `json:"stop,omitempty"`
 	// Missed has the last offsets that the source deleted before they were copied.
 	Missed *Range `json:"missed,omitempty"`
-	// AdoptionEpoch is the leader epoch of the rewind that has made an adopted partition a mirror. Its records of earlier
-	// epochs were not copied since. Earlier releases neither set nor keep it.
+	// AdoptionEpoch is the leader epoch of the rewind that has made an adopted partition a mirror. Records of earlier
+	// epochs were in the log before that. Earlier releases neither set nor keep it.
 	AdoptionEpoch model.Epoch `json:"adoption_epoch,omitempty"`
 }
 
@@ -136,20 +142,22 @@ type Range struct {
 	End   model.Offset `json:"end"`
 }
 
-// Rewind orders all replicas of a partition to remove the records that they got before a leader epoch, from an offset
-// on. A replica obeys before it leads or follows in that epoch or a later one. The order is removed when all have.
+// Rewind orders all replicas of a partition to truncate their logs to Offset. It applies only to records from before
+// the leader epoch Epoch, so a replica that sees it again does not remove newer records. A replica applies it before it
+// leads or follows in that epoch or a later epoch. The controller removes it when all replicas have done so.
 type Rewind struct {
 	// Epoch is set by the controller, which raises the partition's leader epoch to it.
 	Epoch  model.Epoch  `json:"epoch"`
 	Offset model.Offset `json:"offset"`
 	// Restart also removes the records below Offset, which may then be beyond the end of the log.
 	Restart bool `json:"restart,omitempty"`
-	// Earlier is an order that some replicas may still have to obey first. The two cannot be merged, because the others
-	// have copied records since, which must stay.
+	// Earlier is a rewind that some replicas may still have to apply first. Say a rewind to 50 is followed by a rewind
+	// to 80. A replica that was offline must go back to 50, but the others have copied 50 to 79 again, and must keep
+	// them. So the two cannot be merged.
 	Earlier *Rewind `json:"earlier,omitempty"`
 }
 
-// All returns the order and the earlier ones, oldest first. r may be nil.
+// All returns r and its earlier rewinds, oldest first. r may be nil.
 func (r *Rewind) All() []Rewind {
 	if r == nil {
 		return nil
@@ -157,7 +165,8 @@ func (r *Rewind) All() []Rewind {
 	return append(r.Earlier.All(), *r)
 }
 
-// After returns the order with those of the pending ones that remove more than it does. pending may be nil.
+// After returns r with the pending rewinds as its Earlier chain. It drops the pending rewinds that r makes redundant,
+// because it removes at least as much. pending may be nil.
 func (r Rewind) After(pending *Rewind) *Rewind {
 	for pending != nil && (r.Restart || !pending.Restart && r.Offset <= pending.Offset) {
 		pending = pending.Earlier
@@ -172,10 +181,11 @@ type Handover struct {
 	End model.Offset `json:"end"`
 	// Stable is the last stable offset at End: the promotion has aborted no record below it.
 	Stable model.Offset `json:"stable"`
-	// Next is End, or the end of the gap that a failover leaves there.
+	// Next is where the log continues. It is End, or after a failover a much higher offset, so that no offset that the
+	// source may have used gets another record.
 	Next model.Offset `json:"next"`
-	// Commit has the producers, as the source identifies them, whose open transactions the source had decided to commit
-	// if they began below CommitBelow. All others are aborted.
+	// Commit has the producers, by their IDs in the source, whose transactions the source had decided to commit. Their
+	// open transactions are committed if they began below CommitBelow. All other open transactions are aborted.
 	Commit      []int64      `json:"commit,omitempty"`
 	CommitBelow model.Offset `json:"commit_below,omitempty"`
 	// Inexact means that no replica in the ISR could return to its state at End. Keys that were written again after End
@@ -202,8 +212,8 @@ type Stop struct {
 	KeepMs int64 `json:"keep_ms,omitempty"`
 }
 
-// KeepReplaced is how long the copy of a Recreated topic can be undeleted. No operator has asked for its deletion, so
-// the period must outlast a weekend.
+// KeepReplaced is how long the old mirror of a Recreated topic can be undeleted. No operator has asked for its
+// deletion, so the period must outlast a weekend.
 const KeepReplaced = 7 * 24 * time.Hour
 
 // Cause is a kind of Stop.
@@ -225,7 +235,7 @@ const (
 const copiedProducer = 1 << 62
 
 // CopiedProducerID returns the ID that a source's producer has in a mirror topic. Both clusters count their producers
-// from 0, and a local one with the same ID would have its first batches taken for duplicates.
+// from 0. After a promotion, a local producer with the same ID would have its first batches taken for duplicates.
 func CopiedProducerID(id int64) int64 {
 	if id < 0 {
 		return id

@@ -7,10 +7,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// A standby was created with `--topic-config retention.ms=3600000`, and is promoted. The former source then copies the
-// topic's configs, and must not take that hour for a decision about the topic. But if an operator sets another retention
-// on the promoted topic, the former source must follow. So a promotion stores the values in Topic.OwnConfigs, and a
-// config is the standby's own for as long as it keeps the stored value.
+// This file keeps a standby's own topic configs from spreading to the other cluster when the two swap roles.
+//
+// Say a standby was created with `--topic-config retention.ms=3600000`, and is promoted. The former source becomes the
+// standby and copies the topic's configs, but must not shorten its own retention to that hour. Yet if an operator later
+// sets another retention on the promoted topic, the former source must follow. So a promotion stores the values in
+// Topic.OwnConfigs, and a config is exempt from copying for as long as it keeps the stored value.
 
 // OwnConfigsOf returns the overrides that a mirror has for the keys of the standby's TopicConfigs. A key without an
 // override has an empty value.

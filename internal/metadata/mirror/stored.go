@@ -15,7 +15,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// All of it is stored as the configs of topics whose names are invalid, so no client can read or alter it.
+// This file reads and writes the state of standbys in the cluster's metadata (docs/formats/standby.md).
+//
+// The state has no record types of its own, which other programs that read the metadata log would not know. It is JSON
+// in ordinary ConfigRecords, for topics with names such as "standby:dr". No real topic can have a colon in its name, so
+// no client can read or alter these configs. A value that is too long for one config is split into pieces, under the
+// keys KEY, KEY+1 and so on.
+//
+// Brokers read the state from a metadata image. The controller changes it with an Edit.
+
+// The names of the config resources, and their keys.
 const (
 	standbysResource = "cluster:standbys" // its keys are the names of the standbys
 	standbyPrefix    = "standby:"         // followed by a name
@@ -26,7 +35,7 @@ const (
 	topicKey      = "ottla.mirror"
 	partitionKey  = "ottla.partition." // followed by an index
 	firstEpochKey = "ottla.first.epoch"
-	sourceKey     = "ottla.source" // only in a role
+	sourceKey     = "ottla.source" // only in the result of RoleOf
 
 	// pieceMark separates a key from the number of a further piece of its value.
 	pieceMark = "+"
@@ -62,25 +71,25 @@ func Names(img *image.Image) []string {
 	return slices.Sorted(maps.Keys(img.Config(resource(standbysResource))))
 }
 
-// Find returns a standby.
+// Find returns the definition of a standby.
 func Find(img *image.Image, name string) (s Standby, found bool) {
 	found = decode(img.Config(resource(standbyPrefix+name)), definitionKey, &s)
 	return s, found
 }
 
-// OfTopic returns the zero value for a topic that has no relation to another cluster.
+// OfTopic returns the state of a topic. It is zero for a topic that has no relation to another cluster.
 func OfTopic(img *image.Image, id model.UUID) (t Topic) {
 	decode(img.Config(resource(topicPrefix+id.String())), topicKey, &t)
 	return t
 }
 
-// OfPartition returns the zero value for a partition about which nothing is stored.
+// OfPartition returns the state of a partition. It is zero if nothing is stored.
 func OfPartition(img *image.Image, id model.TopicIDPartition) (p Partition) {
 	decode(img.Config(resource(topicPrefix+id.ID.String())), keyOfPartition(id.Partition), &p)
 	return p
 }
 
-// OfPartitions returns the partitions of a topic about which something is stored, by index.
+// OfPartitions returns the stored states of a topic's partitions, by index.
 func OfPartitions(img *image.Image, id model.UUID) map[int32]Partition {
 	configs := img.Config(resource(topicPrefix + id.String()))
 	partitions := map[int32]Partition{}
@@ -106,8 +115,9 @@ func TopicsOf(img *image.Image, standby string, state State) (topics []*image.To
 	return topics
 }
 
-// FirstEpoch returns the epoch at which the partitions of a new mirror topic start. Only the ID of a mirror can be that
-// of a deleted topic, whose logs a replica may still have. FirstEpoch is above all epochs in those logs.
+// FirstEpoch returns the leader epoch at which the partitions of a new mirror topic start. A mirror gets the source's
+// topic ID, so unlike other topics it can have the ID of a deleted topic, whose logs a replica may still have.
+// FirstEpoch is above all epochs in such logs, so their records cannot be mistaken for the new mirror's.
 func FirstEpoch(img *image.Image) (epoch model.Epoch) {
 	decode(img.Config(resource(epochsResource)), firstEpochKey, &epoch)
 	return epoch
@@ -122,7 +132,7 @@ func keyOfPiece(key string, n int) string {
 	return key + pieceMark + strconv.Itoa(n)
 }
 
-// decode joins the pieces of a value, and reports whether there is one.
+// decode joins the pieces of a value and unmarshals it. It reports whether the value exists and is valid.
 func decode(configs map[string]string, key string, into any) bool {
 	var text []byte
 	for n := 0; ; n++ {
@@ -134,7 +144,8 @@ func decode(configs map[string]string, key string, into any) bool {
 	}
 }
 
-// Edit collects changes of the stored state. Its methods see the earlier ones.
+// An Edit collects changes of the stored state, which Records turns into metadata records. Its getters see the changes
+// made so far. The image is not modified.
 type Edit struct {
 	img     *image.Image
 	changed map[string]map[string]string // all configs of each resource that was touched
@@ -145,6 +156,7 @@ func NewEdit(img *image.Image) *Edit {
 	return &Edit{img: img, changed: map[string]map[string]string{}}
 }
 
+// configs returns the edit's modifiable copy of a resource's configs.
 func (e *Edit) configs(name string) map[string]string {
 	if e.changed[name] == nil {
 		e.changed[name] = map[string]string{}
@@ -156,6 +168,7 @@ func (e *Edit) configs(name string) map[string]string {
 // set replaces a value, or removes it if value is nil.
 func (e *Edit) set(name, key string, value any) {
 	configs := e.configs(name)
+	// Remove all old pieces, because the new value may have fewer.
 	for n := 0; configs[keyOfPiece(key, n)] != ""; n++ {
 		delete(configs, keyOfPiece(key, n))
 	}
@@ -168,7 +181,8 @@ func (e *Edit) set(name, key string, value any) {
 	}
 }
 
-// asASCII escapes the other characters of JSON, because a piece that ends within one would be no valid string.
+// asASCII escapes the non-ASCII characters in JSON text. A piece that ended in the middle of such a character would not
+// be valid UTF-8.
 func asASCII(text []byte) (escaped []byte) {
 	for _, r := range string(text) {
 		if r < utf8.RuneSelf {
@@ -207,7 +221,8 @@ func (e *Edit) Topic(id model.UUID) (t Topic) {
 	return t
 }
 
-// SetTopic replaces the state of a topic, but not those of its partitions. An empty State removes it.
+// SetTopic replaces the state of a topic, and leaves the states of its partitions. An empty State removes the topic's
+// state.
 func (e *Edit) SetTopic(id model.UUID, t Topic) {
 	if t.State == "" {
 		e.set(topicPrefix+id.String(), topicKey, nil)
@@ -220,7 +235,8 @@ func (e *Edit) SetTopic(id model.UUID, t Topic) {
 // RemoveTopic removes all that is stored about a topic and its partitions.
 func (e *Edit) RemoveTopic(id model.UUID) { clear(e.configs(topicPrefix + id.String())) }
 
-// RoleOf returns what a topic that is being deleted needs to come back as a promoted or read-only one, or nil.
+// RoleOf returns the stored state of a promoted or read-only topic that is being deleted, so that RestoreRole can bring
+// it back if the topic is undeleted. It returns nil for other topics.
 func RoleOf(img *image.Image, id model.UUID) map[string]string {
 	t := OfTopic(img, id)
 	if t.State != Promoted && t.State != ReadOnly {
@@ -233,9 +249,7 @@ func RoleOf(img *image.Image, id model.UUID) map[string]string {
 	return role
 }
 
-// RestoreRole gives a topic the result of RoleOf. The topic leaves its standby if it has another name now, or if the
-// standby has been deleted, has got another source or has started again meanwhile. After a new start, the source has the
-// current records, which a failback of this topic would remove.
+// RestoreRole gives an undeleted topic the state that RoleOf has returned.
 func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) {
 	configs := e.configs(topicPrefix + id.String())
 	maps.Copy(configs, role)
@@ -245,6 +259,10 @@ func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) 
 	if !t.PromotedAt.IsZero() {
 		promoted = t.PromotedAt
 	}
+
+	// The topic leaves its standby if it has another name now, or if the standby has been deleted, has another source,
+	// or has started again since the promotion. After a new start, the source has the current records, which a failback
+	// of this topic would remove.
 	s, found := Find(e.img, t.Standby)
 	isSameStandby := found && string(s.SourceID) == role[sourceKey] && !promoted.Before(s.Created)
 	if renamed || !isSameStandby {
@@ -253,7 +271,7 @@ func (e *Edit) RestoreRole(id model.UUID, role map[string]string, renamed bool) 
 	}
 }
 
-// RaiseFirstEpoch raises FirstEpoch, unless it is higher.
+// RaiseFirstEpoch raises FirstEpoch to the given epoch. It never lowers it.
 func (e *Edit) RaiseFirstEpoch(to model.Epoch) {
 	var now model.Epoch
 	decode(e.configs(epochsResource), firstEpochKey, &now)

@@ -2,10 +2,13 @@ package standbyop
 
 import "ottla.dev/ottla/internal/kafka/model"
 
-// Cut is the operation with which a standby learns the state of an Ottla source at one instant. It takes a CutRequest
-// and returns a CutResponse. It delays the acknowledgements of the topics for one round trip between the brokers, so it
-// requires Alter on the cluster, as a backup does. After an error that is retriable, such as a leader change, the caller
-// asks again.
+// Cut is the operation with which a standby learns the offsets of an Ottla source's partitions at one instant. It takes
+// a CutRequest and returns a CutResponse.
+//
+// ListOffsets reads each leader at a slightly different time, so its result can include an invoice but not the order
+// that caused it. A cut prevents that by delaying the acknowledgements of the topics for one round trip between the
+// brokers. Because it delays producers, it requires Alter on the cluster, as a backup does. After a retriable error,
+// such as a leader change, the caller requests another cut.
 const Cut = "standby.cut"
 
 // CutRequest names the topics of a cut.
@@ -13,7 +16,8 @@ type CutRequest struct {
 	Topics []string `json:"topics"`
 }
 
-// CutResponse has the requested topics that exist, and those of the group and transaction coordinators if they do.
+// CutResponse has the requested topics that exist. It also has __consumer_offsets and __transaction_state if they
+// exist, from which the caller reads the group offsets and the transactions' outcomes at the instant.
 type CutResponse struct {
 	Topics map[string]CutTopic `json:"topics"`
 }

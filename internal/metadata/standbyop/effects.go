@@ -2,11 +2,16 @@ package standbyop
 
 import "fmt"
 
-// Effects is what a plan changes for clients, besides the cluster that they use.
+// This file has the messages about settings that differ between a source and its standby. Say the source keeps a topic
+// for a week, and the standby for a day. A promotion would then delete six days of records, so its plan lists that
+// among its Effects, and the user must accept it. Ownership keeps one cluster's own settings from being copied to the
+// other when the two swap roles.
+
+// Effects describes how a plan changes the rights of clients and the retention of records.
 type Effects struct {
 	// Rights has a sentence for each right that a principal gains or loses.
 	Rights []string `json:"rights,omitempty"`
-	// Losses has what would be kept for less time. A request with any is executed only with AcceptLoss.
+	// Losses has the records that would be kept for less time. A request with losses is executed only with AcceptLoss.
 	Losses []Loss `json:"losses,omitempty"`
 }
 
@@ -28,7 +33,7 @@ func (l Loss) String() string {
 		l.Topic, l.Config, l.Before, l.After, l.Records)
 }
 
-// Refusal returns why a plan with losses is not executed.
+// Refusal returns the message for a plan that is not executed because of its losses. There must be at least one loss.
 func (e Effects) Refusal() string {
 	text := "records would be kept for less time: " + e.Losses[0].String()
 	if len(e.Losses) > 1 {
@@ -42,8 +47,9 @@ type OwnershipRequest struct {
 	Name string `json:"name"`
 }
 
-// Ownership describes the ACLs, quotas and group configs of a standby's cluster as of its last copy of them.
-// The former source needs it to become the standby. Its keys are the kinds of settings (docs/formats/standby.md).
+// Ownership lists which ACLs, quotas and group configs a standby shared with its source when it last copied them, and
+// which were its own. When the former source becomes the standby, it follows changes of the shared settings, and does
+// not copy the others. The keys are the kinds of settings (docs/formats/standby.md).
 type Ownership map[string]OwnedSettings
 
 // OwnedSettings has the digests of the settings of one kind.

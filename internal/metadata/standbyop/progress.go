@@ -8,9 +8,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 )
 
-// Progressf returns the error of an operation that has run out of time while its work advanced. The caller repeats the
-// request for as long as it gets those. The code is retriable, for earlier releases, and has no other use here.
+// Creating or promoting thousands of partitions can take longer than one request may. A plain timeout would not show
+// whether the cluster is busy or stuck. So a broker that is still advancing returns a progress error, and the command
+// prints it and repeats the request.
+
+// Progressf returns the error of an operation that has run out of time while its work advanced.
 func Progressf(format string, args ...any) error {
+	// No quota is involved. Standby operations have no other use for this code, and it is retriable, so the commands of
+	// earlier releases try again too.
 	return operation.Errorf(kerr.ThrottlingQuotaExceeded, format, args...)
 }
 

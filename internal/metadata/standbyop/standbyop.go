@@ -1,7 +1,13 @@
-// Package standbyop has the operations (package operation) with which tools manage standbys (package mirror). Any
-// broker accepts them, and passes them on to the one that coordinates standbys.
+// Package standbyop defines the requests and responses with which the `ottla standby` commands manage standbys. A
+// standby copies the topics of another cluster, its source, into read-only mirror topics (package mirror), and a
+// promotion makes them writable. The messages are JSON, sent with package operation. Any broker accepts them, and
+// forwards most to the broker that coordinates standbys.
 //
-// An operation that changes something returns its plan, and carries it out only with Execute. It can be repeated.
+// Several operations discard records, so a request that changes something returns a plan, and carries it out only with
+// Execute. Every request can be repeated, so an interrupted command can simply be run again.
+//
+// A checkpoint is the latest state of the source that the standby has copied completely. It is an instant if all its
+// offsets are from one moment, so that every transaction is whole.
 package standbyop
 
 import (
@@ -20,11 +26,11 @@ const (
 	// CreateWithoutRegistry is Create for a request with NoRegistry. The commands of 0.4.0 send it.
 	CreateWithoutRegistry = "standby.create.noregistry"
 	// Login replaces only the client properties of a standby, which may have ended.
-	Login = "standby.login" // CreateRequest with a name and those, CreatePlan without topics and groups
-	// SetReadOnly is for the source of a switch-over. It returns when all leaders obey the new state.
+	Login = "standby.login" // CreateRequest with only Name and Client, CreatePlan without topics and groups
+	// SetReadOnly is sent to the source of a switch-over. It returns when all leaders enforce the new state.
 	SetReadOnly = "standby.readonly" // ReadOnlyRequest, ReadOnlyResponse
-	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. A broker that would ignore these
-	// fields rejects the operations.
+	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. They have their own names so that a
+	// broker of an earlier release rejects them. It would ignore the unknown fields, and carry out a plain failover.
 	Rehearse       = "standby.rehearse"
 	FailoverSaving = "standby.failover.saving"
 
@@ -38,30 +44,33 @@ const (
 	Describe = "standby.status" // StatusRequest, StatusResponse
 	// Verify requires Describe on the cluster and Read on the topic. Only the partition's leader accepts it.
 	Verify = "standby.verify" // VerifyRequest, Verification
-	// States leaves out the topics that the client may not describe.
+	// States returns which topics are mirrors, read-only or promoted. It leaves out the topics that the client may not
+	// describe.
 	States = "standby.topics" // StatesRequest, StatesResponse
 	// Lost is for a former source that copies promoted topics. It requires Read on each of them.
 	Lost = "standby.lost" // LostRequest, LostResponse
 )
 
-// CreateRequest creates a standby, or replaces the definition of one that has the same source or has ended.
+// CreateRequest creates a standby. It replaces the definition of an existing standby if that has the same source or has
+// ended.
 type CreateRequest struct {
 	Standby mirror.Standby `json:"standby"`
 	// Adopt has, for read-only topics that become mirrors, the offset below which each partition equals the source.
 	// The filter need not select them.
 	Adopt map[string][]model.Offset `json:"adopt,omitempty"`
-	// Inherit is set if the source has been this cluster's standby.
+	// Inherit is set if the source has been this cluster's standby. It is the source's response to DescribeOwnership.
 	Inherit Ownership `json:"inherit,omitempty"`
 	// AcceptLoss allows the losses of the plan.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
-	// Optional has topics whose problems do not stop the request. The standby reports those, and tries again.
+	// Optional has topics whose problems do not fail the request. The standby skips and reports such a topic, and tries
+	// it again later.
 	Optional []string `json:"optional,omitempty"`
-	// NoRegistry removes the stored registry, which a definition without one otherwise keeps.
+	// NoRegistry removes the stored properties of the schema registry. Otherwise an empty Standby.Registry keeps them.
 	NoRegistry bool `json:"no_registry,omitempty"`
 	Execute    bool `json:"execute,omitempty"`
 }
 
-// CreatePlan is not executed if it has problems.
+// CreatePlan is the response to a CreateRequest. It is not executed if it has problems.
 type CreatePlan struct {
 	SourceID model.ClusterID `json:"source_id"`
 	Exists   bool            `json:"exists,omitempty"`
@@ -73,7 +82,8 @@ type CreatePlan struct {
 	Quotas   int            `json:"quotas"`
 	Warnings []string       `json:"warnings,omitempty"`
 	Problems []string       `json:"problems,omitempty"`
-	// Transient means that some problem may pass within seconds, as when a leader moves.
+	// Transient means that some problem may end within seconds, as when a leader moves, so the request is worth
+	// repeating.
 	Transient bool `json:"transient,omitempty"`
 	// Effects compares this cluster before and after the plan.
 	Effects
@@ -83,10 +93,10 @@ type CreatePlan struct {
 type PlannedTopic struct {
 	Name       string `json:"name"`
 	Partitions int32  `json:"partitions"`
-	// Action is "create", "keep" for one that is a mirror already, "adopt", or "skip" for a promoted one, and for
-	// an optional one that has a problem.
+	// Action is "create" for a new mirror, "keep" for an existing mirror, "adopt" for a local topic that becomes a
+	// mirror, or "skip" for a promoted topic and for an optional topic with a problem.
 	Action string `json:"action"`
-	// Offsets is how many are to be copied.
+	// Offsets is the number of offsets to copy.
 	Offsets int64 `json:"offsets"`
 	// Recopied has the partitions of an adopted topic that are copied from their start.
 	Recopied []int32 `json:"recopied,omitempty"`
@@ -95,26 +105,27 @@ type PlannedTopic struct {
 // ActionSkip is the PlannedTopic.Action of a topic that is not copied.
 const ActionSkip = "skip"
 
-// PromoteRequest makes mirror topics ordinary ones. Unless it is a failover, it is executed only if nothing remains to
-// wait for, so the caller repeats it until it is done.
+// PromoteRequest makes mirror topics writable. Without Failover it is a switch-over, which is executed only when the
+// source is idle and completely copied. The caller repeats the request until the plan is Done.
 type PromoteRequest struct {
 	Name   string   `json:"name"`
 	Topics []string `json:"topics,omitempty"` // regular expressions; none means all, which ends the standby
-	// Failover does not contact the source.
+	// Failover promotes the topics with the records that have been copied, without contacting the source.
 	Failover bool `json:"failover,omitempty"`
 	// KeepAll makes a failover keep all copied records, instead of returning to the last instant.
 	KeepAll bool `json:"keep_all,omitempty"`
 	// MaxHeldBackMs, if it is positive, rejects the execution of a failover in which a topic has a greater HeldBackMs.
 	MaxHeldBackMs int64 `json:"max_held_back_ms,omitempty"`
-	// ReuseOffsets makes a failover leave no gap.
+	// ReuseOffsets makes a failover continue each log at the end of its copy. Otherwise it leaves a gap, to skip the
+	// offsets that the source may have used.
 	ReuseOffsets bool `json:"reuse_offsets,omitempty"`
-	// Rehearse makes a failover one that DiscardFailover can undo without the source.
+	// Rehearse makes the failover a test, which DiscardFailover can undo without the source.
 	Rehearse bool `json:"rehearse,omitempty"`
 	// Save asks for the Tails of a failover, and rejects an execution unless Saved covers them.
 	Save  bool   `json:"save,omitempty"`
 	Saved []Tail `json:"saved,omitempty"`
 	// Held, unless it is nil, has the topics that the command holds read-only in the source. A switch-over waits until
-	// that is true of all.
+	// it includes all topics to promote.
 	Held map[string]bool `json:"held,omitzero"`
 	// Reverses means that the source is to become the standby.
 	Reverses bool `json:"reverses,omitempty"`
@@ -136,25 +147,28 @@ func (r PromoteRequest) Operation() string {
 	return Promote
 }
 
-// Refuses reports whether the request must not be executed with some effects. No retention applies in a rehearsal.
+// Refuses reports whether the effects have losses that the request has not accepted. A rehearsal needs no acceptance,
+// because no retention applies in it.
 func (r PromoteRequest) Refuses(e Effects) bool {
 	return len(e.Losses) > 0 && !r.AcceptLoss && !r.Rehearse
 }
 
 // PromotePlan describes a promotion.
 type PromotePlan struct {
-	// Topics includes those that have been promoted before.
+	// Topics has the selected topics, including topics that are already promoted.
 	Topics []PromotedTopic `json:"topics"`
 	Groups []string        `json:"groups"`
-	// Checkpoint is the time of the one whose group offsets apply, or zero.
+	// Checkpoint is the time of the checkpoint from which the groups get their offsets, or zero if there is none.
 	Checkpoint time.Time `json:"checkpoint,omitzero"`
-	// Instant means that the topics return to the state of the source at that time, and that none is apart or torn.
+	// Instant means that the topics return to the state of the source at that time, and that no topic is Apart, LeftOut
+	// or Torn.
 	Instant bool `json:"instant"`
-	// Apart has the topics that were promoted earlier, in a state that may not agree with the one that the others get.
+	// Apart has the topics that were promoted earlier, and whose state may not agree with the topics that are promoted
+	// now.
 	Apart []string `json:"apart,omitempty"`
-	// LeftOut has the topics of the source that a failover's checkpoint leaves out, so that the result is no instant.
+	// LeftOut has the source's topics that a failover's checkpoint leaves out, because they were not being copied.
 	LeftOut []string `json:"left_out,omitempty"`
-	// Waiting has what must end first, such as writes to the source.
+	// Waiting has the reasons why the promotion is not done yet, such as writes to the source.
 	Waiting  []string `json:"waiting,omitempty"`
 	Warnings []string `json:"warnings,omitempty"`
 	// Done means that all partitions accept writes.
@@ -174,26 +188,28 @@ type PromotedTopic struct {
 	BeyondCheckpoint int64 `json:"beyond_checkpoint"`
 	// Discarded is the number of copied offsets that a failover removes.
 	Discarded int64 `json:"discarded,omitempty"`
-	// HeldBackMs is how long after the checkpoint the last of those was copied.
+	// HeldBackMs is how long after the checkpoint the last discarded record was copied. It is large if another
+	// partition has held the checkpoint back.
 	HeldBackMs int64 `json:"held_back_ms,omitempty"`
 	// HeldBackUnknown means that no leader knows that time. HeldBackMs is then the age of the checkpoint.
 	HeldBackUnknown bool `json:"held_back_unknown,omitempty"`
 	// Offline has the partitions that a failover promotes without a leader. The numbers above leave them out.
 	Offline []int32 `json:"offline,omitempty"`
-	// Left is why a failover leaves the topic a mirror for now. A later one returns it to the same checkpoint.
+	// Left is the reason why a failover leaves the topic a mirror for now. A later failover returns it to the same
+	// checkpoint.
 	Left string `json:"left,omitempty"`
 	// Torn means that the topic may have a part of a transaction without the rest, or lack one. It is known only from
 	// the copied records, so if any topic is torn, the others that do not return to an instant may lack a part too.
 	Torn bool `json:"torn,omitempty"`
-	// NextOffset is where a failover continues, or 0 without a gap.
+	// NextOffset is the offset at which the logs continue after the gap of a failover, or 0 without a gap.
 	NextOffset model.Offset `json:"next_offset,omitempty"`
 }
 
-// ResyncRequest makes stopped partitions follow the source again, which discards what only the standby has.
+// ResyncRequest makes stopped partitions follow the source again, which discards the records that only the standby has.
 type ResyncRequest struct {
 	Name   string   `json:"name"`
 	Topics []string `json:"topics,omitempty"` // regular expressions; none means all that are stopped
-	// All copies all partitions of the topics from their start, also those that are not stopped.
+	// All copies all partitions of the topics again from their start, even if they are not stopped.
 	All     bool `json:"all,omitempty"`
 	Execute bool `json:"execute,omitempty"`
 }
@@ -242,18 +258,20 @@ const MaxStatesWait = 30 * time.Second
 // StatesRequest asks for the states of topics.
 type StatesRequest struct {
 	Topics []string `json:"topics,omitempty"` // none means all
-	// WaitMs lets the broker delay its response, by at most MaxStatesWait, while the topics give no Pause.
+	// WaitMs makes the request a long poll. The broker may delay its response, by at most MaxStatesWait, until the
+	// topics' states require their service to pause.
 	WaitMs int64 `json:"wait_ms,omitempty"`
 }
 
 // StatesResponse has the topics whose state is not empty, by name.
 type StatesResponse struct {
 	Topics map[string]mirror.Topic `json:"topics,omitempty"`
-	// Sources has the cluster that each mirror among them copies.
+	// Sources has the source cluster of each mirror in Topics.
 	Sources map[string]model.ClusterID `json:"sources,omitempty"`
 	// OwnKeys has the result of mirror.Topic.OwnKeys for each topic that has any.
 	OwnKeys map[string][]string `json:"own_keys,omitempty"`
-	// Awaited is set only if none of the requested topics exists. It has those that a standby selects, with its name.
+	// Awaited is set only if none of the requested topics exists. It maps each topic that a standby will copy, once the
+	// source has it, to that standby's name.
 	Awaited map[string]string `json:"awaited,omitempty"`
 }
 
@@ -275,22 +293,22 @@ type VerifyRequest struct {
 	From      model.Offset `json:"from"`
 	// To is model.NoOffset in the first request, and then the To of its response.
 	To model.Offset `json:"to"`
-	// Resume is that of the last response.
+	// Resume is the token from the previous response, if that had any.
 	Resume string `json:"resume,omitempty"`
 }
 
 // Verification is the result of a VerifyRequest. The partition is done if Next is not below To.
 type Verification struct {
-	// Resume, if it is set, means that the leader has not decided about any offset yet, because it still searches for
-	// the records that have replaced those which one side lacks. A request with it continues that search.
+	// Resume, if it is set, means that this part has no result yet. The leader is still checking whether compaction
+	// explains the records that one side lacks. A request with this token continues the check.
 	Resume  string       `json:"resume,omitempty"`
 	Next    model.Offset `json:"next"`
 	To      model.Offset `json:"to"`
-	Records int64        `json:"records"` // that are equal
+	Records int64        `json:"records"` // the number of equal records
 	Bytes   int64        `json:"bytes"`
 	// Compacted is the number of records that compaction has removed from only one side.
 	Compacted int64 `json:"compacted,omitempty"`
-	// Different is the number of all differences, of which Differences has the first.
+	// Different is the number of all differences. Differences lists only the first few.
 	Different   int64        `json:"different"`
 	Differences []Difference `json:"differences,omitempty"`
 }

@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file reports the states of topics, and derives from them whether a service such as Connect or SQL must pause.
+//
+// A standby also copies the topics in which these services keep their state. If Connect ran on the mirror of its config
+// topic, every connector would run in both clusters. So a service pauses while one of its topics is a mirror or
+// read-only. It also pauses if its topics do not exist yet and a standby selects them: if it created them, they could
+// not become mirrors.
+
 // StatesIn returns the response to States for some topics, or for all if none is named.
 func StatesIn(img *image.Image, topics []string) StatesResponse {
 	resp := StatesResponse{
@@ -26,7 +33,8 @@ func StatesIn(img *image.Image, topics []string) StatesResponse {
 				standbys[m.Standby], _ = mirror.Find(img, m.Standby)
 			}
 			resp.Sources[t.Name] = standbys[m.Standby].SourceID
-			// The former source may ask a broker that has not seen the promotion yet.
+			// OwnConfigs is stored only at the promotion. Compute it here too, because the former source may ask a
+			// broker that has not seen the promotion yet.
 			m.OwnConfigs = standbys[m.Standby].OwnConfigsOf(img, t.Name)
 		}
 		resp.Topics[t.Name] = m
@@ -47,18 +55,21 @@ func StatesIn(img *image.Image, topics []string) StatesResponse {
 			add(t)
 		}
 	}
+	// If a topic exists, its state already shows whether the service belongs to this cluster.
 	if !anyExists {
 		resp.Awaited = awaited(img, topics)
 	}
 	return resp
 }
 
-// awaited returns the topics that a standby will create as soon as its source has them, with its name.
+// awaited maps each of the topics that a standby will create, as soon as its source has the topic, to the standby's
+// name.
 func awaited(img *image.Image, topics []string) (found map[string]string) {
 	isIDTopic := func(name string) bool { return strings.HasPrefix(name, model.RegistryIDsPrefix) }
 	for _, name := range mirror.Names(img) {
 		s, _ := mirror.Find(img, name)
-		// Such a standby imports the schemas through the registry, which needs topics of its own for that.
+		// A standby with Registry imports schemas through this cluster's running registry, which must therefore create
+		// its own topics. The topic of IDs identifies the registry's request.
 		importsSchemas := len(s.Registry) > 0 && slices.ContainsFunc(topics, isIDTopic)
 		selects, invalid := s.Topics.Selector() // Create rejects an invalid filter
 		if s.Ended && !s.Rehearsal || importsSchemas || invalid != nil {
@@ -76,8 +87,9 @@ func awaited(img *image.Image, topics []string) (found map[string]string) {
 	return found
 }
 
-// IsCopyable reports whether a topic can have a mirror. Those that describe their own cluster cannot: Kafka's, Ottla's,
-// MirrorMaker's and the vendors'. Those of the registry, Connect, SQL and the Iceberg catalog can.
+// IsCopyable reports whether a topic can have a mirror. The internal topics of Kafka, Ottla, MirrorMaker and other
+// vendors cannot, because they describe their own cluster. The topics of the schema registry, Connect, SQL and the
+// Iceberg catalog can.
 func IsCopyable(topic string) bool {
 	starts := func(prefixes ...string) bool {
 		return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(topic, p) })
@@ -90,8 +102,8 @@ func IsCopyable(topic string) bool {
 	return !ofMirrorMaker && !starts("__", "_confluent", "_redpanda")
 }
 
-// A Pause is why a service must neither act nor create its topics: its state belongs to another cluster. The zero value
-// means that it may.
+// A Pause is the reason why a service must neither act nor create its topics: its state belongs to another cluster. The
+// zero value means that the service may run.
 type Pause struct {
 	Topic string
 	// State is empty for a topic that the standby has yet to create, and Promoted in a rehearsal.
@@ -99,10 +111,11 @@ type Pause struct {
 	Standby string
 }
 
-// Pause returns the first reason among the topics of a service, which must be those of the request.
+// Pause returns the first reason to pause that the topics of a service give. topics must be the topics of the request.
 func (r StatesResponse) Pause(topics []string) Pause {
 	for _, name := range topics {
-		// In a rehearsal the source's services still run, and use the same databases and warehouse.
+		// A rehearsed failover makes the topics writable, but the source's services still run, and use the same
+		// databases and warehouse.
 		if t := r.Topics[name]; t.State.RejectsWrites() || t.Rehearsal {
 			return Pause{Topic: name, State: t.State, Standby: t.Standby}
 		}

@@ -8,10 +8,14 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
+// This file has the messages of `ottla standby status`, which shows how much a failover would lose, and why. The broker
+// answers from its last observations, without waiting for the source. So a value can be unknown, and that is distinct
+// from 0: while the source does not respond, Lag is nil, because the source may still be getting records.
+
 // StatusRequest asks for the status of standbys.
 type StatusRequest struct {
 	Name string `json:"name,omitempty"` // empty means all
-	// Partitions asks for every partition, and not only those with a problem.
+	// Partitions asks for every partition. Otherwise only the partitions with a problem are listed.
 	Partitions bool `json:"partitions,omitempty"`
 }
 
@@ -23,7 +27,7 @@ type StatusResponse struct {
 // Status describes a standby.
 type Status struct {
 	Name string `json:"name"`
-	// State, Cause and Fix are those of the standby's part in the health list.
+	// State, Cause and Fix are the same as in the standby's entry in `ottla cluster health`.
 	State condition.State `json:"state"`
 	Cause string          `json:"cause,omitempty"`
 	Fix   string          `json:"fix,omitempty"`
@@ -33,11 +37,11 @@ type Status struct {
 	Brokers []string `json:"brokers,omitempty"`
 	// ResponseAgeMs is how long ago the source has responded to a check. It is nil if the last check has failed.
 	ResponseAgeMs *int64 `json:"response_age_ms,omitempty"`
-	// Definition has no client properties.
+	// Definition lacks the client and registry properties, which can contain passwords.
 	Definition mirror.Standby `json:"definition"`
-	// Checkpoint is nil before the first one.
+	// Checkpoint is nil until the first checkpoint is complete.
 	Checkpoint *Checkpoint `json:"checkpoint"`
-	// HeldBy is what the next checkpoint waits for, if that takes longer than usual.
+	// HeldBy describes what the next checkpoint waits for, if it takes longer than usual.
 	HeldBy string `json:"held_by,omitempty"`
 	// Lag is the number of offsets that the mirror topics lack. It is nil if that is unknown for any partition.
 	Lag      *int64        `json:"lag"`
@@ -46,7 +50,7 @@ type Status struct {
 	Warnings []string      `json:"warnings,omitempty"`
 }
 
-// Checkpoint describes the last state of the source that the standby has completely.
+// Checkpoint describes the last state of the source that the standby has copied completely.
 type Checkpoint struct {
 	// Time is when the source had that state, by the standby's clock.
 	Time  time.Time `json:"time"`
@@ -54,13 +58,13 @@ type Checkpoint struct {
 	// Instant means that a failover to it keeps all transactions whole. NotInstant has the reason otherwise.
 	Instant    bool   `json:"instant"`
 	NotInstant string `json:"not_instant,omitempty"`
-	// LeftOut has the topics that were not being copied, so that the checkpoint is no instant. OthersInstant means that
-	// a failover still returns all other topics to one.
+	// LeftOut has the topics that were not being copied. If there are any, Instant is false. OthersInstant then means
+	// that a failover still returns all other topics to one instant.
 	LeftOut       []string `json:"left_out,omitempty"`
 	OthersInstant bool     `json:"others_instant,omitempty"`
 }
 
-// TopicStatus describes a mirror topic, or one that has been promoted.
+// TopicStatus describes a mirror topic or a promoted topic.
 type TopicStatus struct {
 	Name           string       `json:"name"`
 	ID             string       `json:"id"`
@@ -71,7 +75,8 @@ type TopicStatus struct {
 	Lag            *int64       `json:"lag"`
 	// LaterWrites is the number of offsets that the source has beyond the end of a promoted topic's copy.
 	LaterWrites int64 `json:"later_writes,omitempty"`
-	// LaterWritesUnknown is why there may be more of those: the last check has not counted them.
+	// LaterWritesUnknown is the reason why the last check could not count these offsets. LaterWrites may then be too
+	// low.
 	LaterWritesUnknown string            `json:"later_writes_unknown,omitempty"`
 	Problem            string            `json:"problem,omitempty"`
 	Partitions         []PartitionStatus `json:"partitions,omitempty"`
@@ -85,7 +90,8 @@ type PartitionStatus struct {
 	End       model.Offset `json:"end"` // the high watermark
 	SourceEnd model.Offset `json:"source_end"`
 	Problem   string       `json:"problem,omitempty"`
-	// Copied is set for a promoted partition, if the standby still knows it.
+	// Copied is set for a promoted partition while the last checkpoint still has it. A failback uses it to find how far
+	// the two clusters agree.
 	Copied *SourcePosition `json:"copied,omitempty"`
 	mirror.Partition
 }
@@ -101,6 +107,7 @@ type SourcePosition struct {
 type GroupStatus struct {
 	Name       string `json:"name"`
 	Partitions int    `json:"partitions"`
-	// Problem is why its offsets are not those of the checkpoint, such as that it has members here.
+	// Problem is the reason why the group does not have the checkpoint's offsets, for example that it has members in
+	// the standby.
 	Problem string `json:"problem,omitempty"`
 }
