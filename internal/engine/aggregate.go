@@ -51,7 +51,7 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 	a.uncached = a.latest // after a restart, the groups up to here may be in the store
 	env.OnFlush(a.cache.Flush)
 	env.OnFlush(a.release)
-	a.late = env.lateOutlet()
+	a.late = env.takeLateHandler()
 	if spec.Correction.Keep > 0 {
 		a.closed = newClosedGroups(env, a)
 	}
@@ -67,7 +67,7 @@ type aggregate[In, Acc, Out any] struct {
 	cache     *store.Cache[group[Acc]]
 	groups    Schedule // closing time, key → number of records, accumulator
 	sets      Sets
-	late      lateOutlet
+	late      lateHandler
 	closed    *closedGroups[In, Acc, Out] // nil if results are final
 	held      heldResults[Out]
 	watermark int64

@@ -130,4 +130,3 @@ func (e *emitter[T]) advance(watermark int64) error {
 	}
 	return e.sink.Advance(watermark)
 }
-

@@ -56,20 +56,20 @@ type updatingInput[T, Other, Out any] struct {
 	changes   []joinChange[T]
 }
 
-// tally is what an UpdatingJoin stores with a record.
-type tally struct {
+// joinCounts is what an UpdatingJoin stores with a record.
+type joinCounts struct {
 	copies   uint64 // of the record
 	partners uint64 // the records of the other side that match it; counted only on an outer side
 }
 
-func (t tally) encode() string {
-	return string(binary.AppendUvarint(binary.AppendUvarint(nil, t.copies), t.partners))
+func (c joinCounts) encode() string {
+	return string(binary.AppendUvarint(binary.AppendUvarint(nil, c.copies), c.partners))
 }
 
-func decodeTally(data string) (t tally) {
-	t.copies, data = store.Uvarint(data)
-	t.partners, _ = store.Uvarint(data)
-	return t
+func decodeJoinCounts(data string) (c joinCounts) {
+	c.copies, data = store.Uvarint(data)
+	c.partners, _ = store.Uvarint(data)
+	return c
 }
 
 // joinChange is a change with its encoded record.
@@ -142,7 +142,7 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 		if err != nil {
 			return false, err
 		}
-		before := decodeTally(data)
+		before := decodeJoinCounts(data)
 		now := before
 		var lost, gained *Out
 		if removed != nil {
@@ -189,14 +189,14 @@ func (j *updatingInput[T, Other, Out]) remove(c *joinChange[T]) error {
 	if !found {
 		return errNotAdded
 	}
-	t := decodeTally(data)
-	t.copies--
-	if t.copies == 0 {
+	counts := decodeJoinCounts(data)
+	counts.copies--
+	if counts.copies == 0 {
 		err = j.records.Delete(c.stored)
 	} else {
-		err = j.records.Put(c.stored, t.encode())
+		err = j.records.Put(c.stored, counts.encode())
 	}
-	if err != nil || t.partners > 0 {
+	if err != nil || counts.partners > 0 {
 		return err
 	}
 	return j.emitAlone(c.value, true, len(c.stored))
@@ -208,12 +208,12 @@ func (j *updatingInput[T, Other, Out]) store(c *joinChange[T], partners uint64) 
 	if err != nil {
 		return err
 	}
-	t := decodeTally(data)
-	t.copies++
+	counts := decodeJoinCounts(data)
+	counts.copies++
 	if j.Outer {
-		t.partners = partners
+		counts.partners = partners
 	}
-	if err := j.records.Put(c.stored, t.encode()); err != nil || partners > 0 {
+	if err := j.records.Put(c.stored, counts.encode()); err != nil || partners > 0 {
 		return err
 	}
 	return j.emitAlone(c.value, false, len(c.stored))

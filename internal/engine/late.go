@@ -16,11 +16,11 @@ type Correction struct {
 	Counted bool
 }
 
-// lateOutlet takes a record that came too late to be used in full, and the watermark at that time.
-type lateOutlet func(v any, watermark int64) error
+// lateHandler takes a record that came too late to be used in full, and the watermark at that time.
+type lateHandler func(v any, watermark int64) error
 
-// lateOutlet returns the outlet of the operator that is being built.
-func (e *Env) lateOutlet() lateOutlet {
+// lateHandler returns the outlet of the operator that is being built.
+func (e *Env) takeLateHandler() lateHandler {
 	report := e.OnLate
 	e.OnLate = nil
 	return func(v any, watermark int64) error {

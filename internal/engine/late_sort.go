@@ -21,7 +21,7 @@ func CorrectedSort[T any](
 		codec:       spec.Codec,
 		closes:      closes,
 		retractions: retractions,
-		late:        env.lateOutlet(),
+		late:        env.takeLateHandler(),
 		blocks:      map[int64][]byte{},
 		watermark:   Start,
 	}
@@ -33,7 +33,7 @@ func CorrectedSort[T any](
 	final := spec
 	if !retractions { // a record outside the result can never enter it, so the journal needs only the result
 		final.Number = func(v T, rank int64) T {
-			s.note(v)
+			s.addToJournal(v)
 			if spec.Number == nil {
 				return v
 			}
@@ -59,7 +59,7 @@ type correctedSort[T any] struct {
 	codec       Codec[T]
 	closes      func(T) int64
 	retractions bool
-	late        lateOutlet
+	late        lateHandler
 	open        *sorter[T]
 	top         *top[T]
 
@@ -92,7 +92,7 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 		default:
 			open = append(open, c)
 			if s.retractions {
-				s.note(c.Value)
+				s.addToJournal(c.Value)
 			}
 		}
 		if err != nil {
@@ -108,8 +108,8 @@ func (s *correctedSort[T]) nextKey(prefix []byte) string {
 	return string(binary.BigEndian.AppendUint64(prefix, uint64(s.sequence)))
 }
 
-// note adds a record to the journal.
-func (s *correctedSort[T]) note(v T) {
+// addToJournal adds a record to the journal.
+func (s *correctedSort[T]) addToJournal(v T) {
 	closes := s.closes(v)
 	s.buf = s.codec.Append(s.buf[:0], v)
 	block := binary.AppendUvarint(s.blocks[closes], uint64(len(s.buf)))
@@ -222,7 +222,7 @@ func (s *correctedSort[T]) applyDeferred() error {
 
 	window := store.TimeKey("", closes)
 	if s.open.best != nil {
-		s.open.forget()
+		s.open.dropHeaps()
 	}
 	if err := errors.Join(s.writeJournal(), deletePrefix(s.open.records, window)); err != nil {
 		return err

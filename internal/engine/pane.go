@@ -27,7 +27,7 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 		})
 	env.persist(&h.done, &h.latest)
 	h.uncached = h.latest
-	h.late = env.lateOutlet()
+	h.late = env.takeLateHandler()
 	env.OnFlush(h.cache.Flush)
 	return h
 }
@@ -38,7 +38,7 @@ type paneHop[In, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	cache     *store.Cache[string]
-	late      lateOutlet
+	late      lateHandler
 	panes     Schedule // start of the pane, key → record
 	watermark int64
 	done      int64 // the windows that end up to here have closed

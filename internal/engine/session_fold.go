@@ -23,7 +23,7 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 	s.timers = newSchedule(env)
 	env.persist(&s.forgotten)
 	env.OnFlush(s.keys.Flush)
-	s.dropped = env.lateOutlet()
+	s.dropped = env.takeLateHandler()
 	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
 	return s
 }
@@ -44,7 +44,7 @@ type foldedSessions[In, Out any] struct {
 	forgotten int64    // the highest end that has expired
 	watermark int64
 	key, buf  []byte
-	dropped   lateOutlet
+	dropped   lateHandler
 	kept      *closedSessions // nil if results are final; otherwise it replaces sessionKey.closed
 }
 

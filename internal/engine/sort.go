@@ -70,7 +70,7 @@ func newSorter[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink
 		out:       newEmitter(env, out),
 		records:   newSchedule(env),
 		watermark: Start,
-		late:      env.lateOutlet(),
+		late:      env.takeLateHandler(),
 	}
 	env.persist(&s.sequence)
 	// With DenseRank any number of records can be within the limit, so a heap of Limit keys cannot bound them.
@@ -85,7 +85,7 @@ type sorter[T any] struct {
 	Ordering[T]
 	env     *Env
 	closes  func(T) int64
-	late    lateOutlet
+	late    lateHandler
 	out     emitter[T]
 	records Schedule // closing time, partition, order, sequence → length up to the order, record
 	// best has the lowest Limit keys of each partition, so that other records need not be stored. It
@@ -130,7 +130,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 		return string(buf), nil
 	}
 	if s.share.Full() {
-		s.forget()
+		s.dropHeaps()
 	}
 	h := s.best[string(buf[:split])]
 	if h == nil {
@@ -167,7 +167,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	return key, s.records.Delete(worst)
 }
 
-func (s *sorter[T]) forget() {
+func (s *sorter[T]) dropHeaps() {
 	s.best = map[string]*keyHeap{}
 	s.share.Release()
 }
@@ -175,7 +175,7 @@ func (s *sorter[T]) forget() {
 func (s *sorter[T]) Advance(watermark int64) error {
 	s.watermark = watermark
 	if s.best != nil && watermark >= s.records.Next {
-		s.forget()
+		s.dropHeaps()
 	}
 	var partition string
 	var r ranker

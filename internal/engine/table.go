@@ -16,8 +16,8 @@ type TableSpec[V any] struct {
 	Unavailable func(V) bool
 	// Present replaces the values that are still unavailable in a row that is about to be emitted.
 	Present func(row []V, retract bool)
-	// Doubt, if set, is told whether any row may have inherited an outdated value; see doubts.
-	Doubt func(doubtful bool)
+	// ReportOutdated, if set, is told whether any row may have inherited an outdated value; see doubts.
+	ReportOutdated func(possible bool)
 	// Ended, if set, makes the result the history of the table, which has no retractions. It has each version
 	// of a row, and what Ended returns for a row and the event that removes it.
 	Ended func(row, event []V) []V
@@ -35,7 +35,7 @@ func CurrentRows[V any](env *Env, spec TableSpec[V], out Sink[[]V]) Sink[[]V] {
 	t.rows = env.Open()
 	t.moves = env.Open()
 	t.truncations = env.Open()
-	t.doubts = newDoubts(env, spec.Doubt)
+	t.check = newInheritanceCheck(env, spec.ReportOutdated)
 	return t
 }
 
@@ -46,7 +46,7 @@ type currentRows[V any] struct {
 	rows        store.Store // key → keyState
 	moves       store.Store // position of a key change → moveState
 	truncations store.Store // Position.Table → the version of its newest Truncate
-	doubts      *doubts
+	check       *inheritanceCheck
 	buf         []byte
 
 	// See pushDeferred.
@@ -72,7 +72,7 @@ type keyState[V any] struct {
 	// position, so it is ignored: it could remove a newer row.
 	tombstoneIn int64
 	inherited   []inheritance
-	awaits      string // the key change from which the row's unavailable values will come, or ""
+	pendingMove string // the key change from which the row's unavailable values will come, or ""
 }
 
 func (t *currentRows[V]) load(key string) (s keyState[V], found bool, err error) {
@@ -87,7 +87,7 @@ func (t *currentRows[V]) load(key string) (s keyState[V], found bool, err error)
 // loadFor is load for an event of the key.
 func (t *currentRows[V]) loadFor(key string, event Version) (s keyState[V], found bool, err error) {
 	if s, found, err = t.load(key); found && err == nil {
-		err = t.doubts.compare(s.version, event)
+		err = t.check.compare(s.version, event)
 	}
 	return s, found, err
 }
@@ -95,9 +95,9 @@ func (t *currentRows[V]) loadFor(key string, event Version) (s keyState[V], foun
 func (t *currentRows[V]) decode(data string) (s keyState[V], err error) {
 	r := tableReader{data: data}
 	s.version = r.version()
-	s.live = r.truth()
+	s.live = r.boolean()
 	s.tombstoneIn = r.number()
-	s.awaits = r.text()
+	s.pendingMove = r.text()
 	for n := r.number(); n > 0 && r.err == nil; n-- {
 		s.inherited = append(s.inherited, inheritance{column: int(r.number()), from: r.version()})
 	}
@@ -122,7 +122,7 @@ func (t *currentRows[V]) encode(buf []byte, s *keyState[V], live int64) []byte {
 	buf = s.version.append(buf)
 	buf = binary.AppendVarint(buf, live)
 	buf = binary.AppendVarint(buf, s.tombstoneIn)
-	buf = appendTableText(buf, s.awaits)
+	buf = appendTableText(buf, s.pendingMove)
 	buf = binary.AppendVarint(buf, int64(len(s.inherited)))
 	for _, in := range s.inherited {
 		buf = binary.AppendVarint(buf, int64(in.column))
@@ -194,9 +194,9 @@ func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
 	incomplete := slices.ContainsFunc(row, t.Unavailable)
 	switch inherits := len(old.inherited) > 0; {
 	case incomplete && e.Kind == MoveTo && (inherits || !superseded):
-		err = t.doubts.add(key)
+		err = t.check.add(key)
 	case !incomplete && inherits && !superseded:
-		err = t.doubts.remove(key)
+		err = t.check.remove(key)
 	}
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func (t *currentRows[V]) upsert(key string, e TableEvent, row []V) error {
 	if e.Kind == MoveTo && !repeated {
 		// A row that the key still has is another one, whose Truncate has not been read.
 		t.inherit(&next, keyState[V]{version: e.Version})
-		if err := t.arrive(key, &next); err != nil {
+		if err := t.applyMoveTo(key, &next); err != nil {
 			return err
 		}
 	} else if incomplete {
@@ -261,11 +261,11 @@ func (t *currentRows[V]) remove(key string, e TableEvent, row []V) error {
 	if err := t.save(key, next); err != nil || !applies || !old.live {
 		return err
 	}
-	if err := t.doubts.remove(key); err != nil {
+	if err := t.check.remove(key); err != nil {
 		return err
 	}
 	if e.Kind == MoveFrom {
-		if err := t.depart(old, e.Version.Source); err != nil {
+		if err := t.applyMoveFrom(old, e.Version.Source); err != nil {
 			return err
 		}
 	}
@@ -337,7 +337,7 @@ func (t *currentRows[V]) truncate(e TableEvent, event []V) error {
 		if err := t.rows.Delete(key); err != nil || !s.live {
 			return true, err
 		}
-		if err := t.doubts.remove(key); err != nil {
+		if err := t.check.remove(key); err != nil {
 			return true, err
 		}
 		return true, t.end(s.row, event, len(data))

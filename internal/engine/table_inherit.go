@@ -17,7 +17,7 @@ type inheritance struct {
 
 // inherit fills the unavailable values of next from the key's previous state.
 func (t *currentRows[V]) inherit(next *keyState[V], old keyState[V]) {
-	next.awaits = old.awaits
+	next.pendingMove = old.pendingMove
 	for i, v := range next.row {
 		if !t.Unavailable(v) {
 			continue
@@ -103,8 +103,8 @@ func (t *currentRows[V]) fill(row, from []V) (filled bool) {
 	return filled
 }
 
-// arrive completes a row that has a new key, or makes it wait for the values under its old key.
-func (t *currentRows[V]) arrive(key string, s *keyState[V]) error {
+// applyMoveTo completes a row that has a new key, or makes it wait for the values under its old key.
+func (t *currentRows[V]) applyMoveTo(key string, s *keyState[V]) error {
 	id := moveID(s.version.Source)
 	m, found, err := t.takeMove(id)
 	if err != nil {
@@ -114,14 +114,14 @@ func (t *currentRows[V]) arrive(key string, s *keyState[V]) error {
 		t.fill(s.row, m.row)
 		return nil
 	}
-	s.awaits = id
+	s.pendingMove = id
 	return t.putMove(id, moveState[V]{stage: moveArrived, target: key})
 }
 
-// depart passes the values of a row on to its new key.
-func (t *currentRows[V]) depart(s keyState[V], at Position) error {
-	if s.awaits != "" && slices.ContainsFunc(s.row, t.Unavailable) {
-		return t.putMove(s.awaits, moveState[V]{stage: moveForwarded, target: moveID(at), row: s.row})
+// applyMoveFrom passes the values of a row on to its new key.
+func (t *currentRows[V]) applyMoveFrom(s keyState[V], at Position) error {
+	if s.pendingMove != "" && slices.ContainsFunc(s.row, t.Unavailable) {
+		return t.putMove(s.pendingMove, moveState[V]{stage: moveForwarded, target: moveID(at), row: s.row})
 	}
 	return t.deliver(moveID(at), s.row)
 }
@@ -147,11 +147,11 @@ func (t *currentRows[V]) deliver(id string, values []V) error {
 // receive completes the row of a key if it still waits for a key change.
 func (t *currentRows[V]) receive(key, id string, values []V) error {
 	current, _, err := t.load(key)
-	if err != nil || current.awaits != id {
+	if err != nil || current.pendingMove != id {
 		return err
 	}
 	next := current
-	next.awaits = ""
+	next.pendingMove = ""
 	next.row = slices.Clone(current.row)
 	if !t.fill(next.row, values) {
 		return t.save(key, next)

@@ -134,7 +134,7 @@ func (p Position) append(dst []byte) []byte {
 	for _, n := range [...]int64{p.Offset, p.Row, p.Time, p.Transaction, p.Table} {
 		dst = binary.AppendVarint(dst, n)
 	}
-	return appendTruth(dst, p.Streamed)
+	return appendBool(dst, p.Streamed)
 }
 
 func appendTableText(dst []byte, text string) []byte {
@@ -142,8 +142,8 @@ func appendTableText(dst []byte, text string) []byte {
 	return append(dst, text...)
 }
 
-func appendTruth(dst []byte, truth bool) []byte {
-	if truth {
+func appendBool(dst []byte, b bool) []byte {
+	if b {
 		return binary.AppendVarint(dst, 1)
 	}
 	return binary.AppendVarint(dst, 0)
@@ -175,7 +175,7 @@ func (r *tableReader) number() int64 {
 	return 0
 }
 
-func (r *tableReader) truth() bool { return r.number() != 0 }
+func (r *tableReader) boolean() bool { return r.number() != 0 }
 
 func (r *tableReader) text() string {
 	size := r.number()
@@ -201,7 +201,7 @@ func (r *tableReader) version() Version {
 		Time:        r.number(),
 		Transaction: r.number(),
 		Table:       r.number(),
-		Streamed:    r.truth(),
+		Streamed:    r.boolean(),
 	}
 	return v
 }

@@ -50,4 +50,3 @@ func bound(t, d int64) int64 {
 	}
 	return Saturate(t, d)
 }
-

@@ -50,4 +50,3 @@ func (l Timeline) Between(key string, from, to int64, f func(stored, data string
 	}
 	return nil
 }
-

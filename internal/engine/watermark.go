@@ -20,10 +20,10 @@ type Clock struct {
 }
 
 type partitionTime struct {
-	highest int64 // Start until a record has a time
-	heard   int64 // the wall time since which it has been silent
-	atEnd   int64 // the wall time at which it was last known to be read to its end
-	idle    bool
+	highest     int64 // Start until a record has a time
+	silentSince int64 // the wall time since which it has been silent
+	atEnd       int64 // the wall time at which it was last known to be read to its end
+	idle        bool
 }
 
 // NewClock returns a clock without partitions. If idle is 0, partitions always count.
@@ -36,7 +36,7 @@ func NewClock(grace, idle int64) *Clock {
 func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	p := c.partitions[partition]
 	if p == nil {
-		p = &partitionTime{highest: Start, heard: now, atEnd: now}
+		p = &partitionTime{highest: Start, silentSince: now, atEnd: now}
 		c.partitions[partition] = p
 	}
 	if active && c.holder == noHolder {
@@ -46,9 +46,9 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 		p.atEnd = now
 	}
 	if active || now-p.atEnd > maxUnconfirmed {
-		p.heard = now
+		p.silentSince = now
 	}
-	p.idle = c.idle > 0 && atEnd && now-p.heard >= c.idle
+	p.idle = c.idle > 0 && atEnd && now-p.silentSince >= c.idle
 	c.stale = true
 }
 
@@ -56,7 +56,7 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 // not make the records of the others late.
 func (c *Clock) wake(now int64) {
 	for _, p := range c.partitions {
-		p.heard = now
+		p.silentSince = now
 		p.idle = false
 	}
 }

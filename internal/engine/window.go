@@ -23,7 +23,7 @@ type Hopping[In, Out any] struct {
 // still open. A record is late if any of its windows has closed.
 func Hop[In, Out any](env *Env, spec Hopping[In, Out], out Sink[Out]) Sink[In] {
 	h := &hop[In]{watermark: Start}
-	dropped := env.lateOutlet()
+	dropped := env.takeLateHandler()
 	h.Sink = FlatMap(env, func(v In, emit func(Out) error) error {
 		t, ok := spec.Time(v)
 		if !ok {
@@ -76,7 +76,7 @@ func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[
 		closed: env.Open(), expiry: newSchedule(env), forgotten: Start,
 	}
 	env.persist(&s.sequence, &s.forgotten)
-	s.dropped = env.lateOutlet()
+	s.dropped = env.takeLateHandler()
 	s.kept = newClosedSessions(env, spec.Gap, spec.Correction)
 	if s.kept != nil {
 		s.keptRecords = Timeline{Store: env.Open()}
@@ -99,7 +99,7 @@ type session[In, Out any] struct {
 	sequence  int64
 	buf       []byte
 
-	dropped     lateOutlet
+	dropped     lateHandler
 	kept        *closedSessions // nil if results are final; otherwise it replaces closed
 	keptRecords Timeline        // like records, for the sessions in kept
 }

@@ -42,7 +42,7 @@ type gaps struct {
 	final    bool        // only current rows are emitted
 	store    store.Store // has the description of each gap as a key
 	first    string      // the lowest key of the store, or ""
-	doubtful bool        // see engine.TableSpec.Doubt
+	doubtful bool        // see engine.TableSpec.ReportOutdated
 	err      error       // of the store
 	timer    gapTimer
 
@@ -59,7 +59,7 @@ func (l *latest) startComplete(r *run, out sink) {
 	}
 	spec := l.tableSpec(r)
 	spec.Present = g.present
-	spec.Doubt = func(doubtful bool) { g.doubtful = doubtful }
+	spec.ReportOutdated = func(doubtful bool) { g.doubtful = doubtful }
 	env := r.stateOf(&l.base)
 	rows := engine.CurrentRows(env, spec, g)
 	g.store = env.Open()

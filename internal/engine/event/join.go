@@ -87,7 +87,7 @@ const (
 
 // joinBuffer holds the events of one input.
 type joinBuffer[T any] struct {
-	store    *stamped
+	store    *timestampedStore
 	events   engine.Timeline
 	format   Format[T]
 	side     byte  // leftSide or rightSide
@@ -238,7 +238,7 @@ func probeBuffer[K, T, O, V any](
 	// Expired events may still be stored, because they are removed by segment and only at commits.
 	from = max(from, 0, engine.Add(other.clock.Now(), 1-j.retention()))
 	err = other.events.Between(delimit(key), from, to, func(stored, data string) (bool, error) {
-		partner, err := unstamp(&other.format, other.store.name, data)
+		partner, err := decodeRow(&other.format, other.store.name, data)
 		if err == nil && other.outer {
 			err = j.forget(other.unmatchedKey(stored))
 		}

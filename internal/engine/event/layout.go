@@ -117,7 +117,7 @@ func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
 // TimersOf returns the name of the store with the timers of another store.
 func TimersOf(store string) string { return store + "-timers" }
 
-// committed lets a timeline scan a Reader, with values in the form of a stamped store. The embedded Store is
+// committed lets a timeline scan a Reader, with values in the form of a timestampedStore. The embedded Store is
 // nil and only completes the interface: no method but Scan may be called.
 type committed struct {
 	store.Store

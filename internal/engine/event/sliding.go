@@ -12,7 +12,7 @@ import (
 // the aggregate of its neighbor. Events before Size share the left window [0, Size].
 type slider[K, W, V, A any] struct {
 	*windower[K, W, V, A]
-	store   *stamped
+	store   *timestampedStore
 	windows engine.Timeline
 	timers  Timers // of the windows that have not been emitted; unused without Finals
 
@@ -166,7 +166,7 @@ func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source storedWindow) error
 	if source.data == "" || source.latest() <= e.Time || s.exists(e.Time+1) {
 		return nil
 	}
-	r, err := unstamp(&s.Fold.Format, s.Name, source.data)
+	r, err := decodeRow(&s.Fold.Format, s.Name, source.data)
 	if err != nil {
 		return err
 	}
@@ -180,7 +180,7 @@ func (s *slider[K, W, V, A]) extend(e *Event[K, V], w storedWindow) (err error) 
 	}
 	var r row[A]
 	if w.data != "" {
-		if r, err = unstamp(&s.Fold.Format, s.Name, w.data); err != nil {
+		if r, err = decodeRow(&s.Fold.Format, s.Name, w.data); err != nil {
 			return err
 		}
 	}
@@ -207,7 +207,7 @@ func (s *slider[K, W, V, A]) close() error {
 		if err != nil || !found {
 			return err
 		}
-		r, err := unstamp(&s.Fold.Format, s.Name, data)
+		r, err := decodeRow(&s.Fold.Format, s.Name, data)
 		if err != nil {
 			return err
 		}

@@ -10,8 +10,8 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// stamped adapts a store of a task to Store. Each value starts with the time of its entry.
-type stamped struct {
+// timestampedStore adapts a store of a task to Store. Each value starts with the time of its entry.
+type timestampedStore struct {
 	scope      *Scope
 	name       string
 	store      topology.Store
@@ -25,8 +25,8 @@ type stamped struct {
 }
 
 // open returns a store of the task. Clear cannot return an error, so the next Flush reports it.
-func (s *Scope) open(name string) *stamped {
-	store := &stamped{scope: s, name: name, store: s.Context.Store(name)}
+func (s *Scope) open(name string) *timestampedStore {
+	store := &timestampedStore{scope: s, name: name, store: s.Context.Store(name)}
 	s.flushers = append(s.flushers, func() error { return store.err })
 	return store
 }
@@ -36,12 +36,12 @@ func (s *Scope) schedule(name string) *engine.Schedule {
 	return &engine.Schedule{Store: s.open(name), Next: engine.Start}
 }
 
-func (s *stamped) stamp(value []byte, t int64) string {
+func (s *timestampedStore) stamp(value []byte, t int64) string {
 	s.value = append(store.AppendTime(s.value[:0], t), value...)
 	return string(s.value)
 }
 
-func (s *stamped) Get(key string) (string, bool, error) {
+func (s *timestampedStore) Get(key string) (string, bool, error) {
 	if s.sealed && key > s.highest {
 		return "", false, nil
 	}
@@ -53,38 +53,38 @@ func (s *stamped) Get(key string) (string, bool, error) {
 	return s.stamp(value, t), true, err
 }
 
-func (s *stamped) Put(key, value string) error {
+func (s *timestampedStore) Put(key, value string) error {
 	s.key = append(s.key[:0], key...)
 	s.value = append(s.value[:0], value[store.TimeSize:]...)
 	return s.store.Put(s.key, s.value, store.ReadTime(value))
 }
 
-func (s *stamped) Delete(key string) error {
+func (s *timestampedStore) Delete(key string) error {
 	s.key = append(s.key[:0], key...)
 	return s.store.Delete(s.key, s.scope.time)
 }
 
-func (s *stamped) Scan(from, to string, f func(key, value string) (bool, error)) error {
+func (s *timestampedStore) Scan(from, to string, f func(key, value string) (bool, error)) error {
 	s.key = append(append(s.key[:0], from...), to...) // the store copies the bounds, so f may reuse the buffer
 	return s.store.Scan(s.key[:len(from)], s.key[len(from):], func(key, value []byte, t int64) (bool, error) {
 		return f(string(key), s.stamp(value, t))
 	})
 }
 
-func (s *stamped) ReverseScan(from, to string, f func(key, value string) (bool, error)) error {
+func (s *timestampedStore) ReverseScan(from, to string, f func(key, value string) (bool, error)) error {
 	return s.store.ReverseScan([]byte(from), []byte(to), func(key, value []byte, t int64) (bool, error) {
 		return f(string(key), s.stamp(value, t))
 	})
 }
 
-func (s *stamped) Clear() {
+func (s *timestampedStore) Clear() {
 	if s.err == nil {
 		s.err = s.store.DeleteRange(nil, nil, s.scope.time)
 	}
 }
 
 // seal notes the highest key in the store. The cache in front of the store must be empty.
-func (s *stamped) seal() error {
+func (s *timestampedStore) seal() error {
 	s.sealed = true
 	s.highest = ""
 	return s.store.ReverseScan(nil, nil, func(key, _ []byte, _ int64) (bool, error) {
@@ -97,7 +97,7 @@ func (s *stamped) seal() error {
 const minSegment = 60_000
 
 // expire removes the entries whose keys start with a time before t, rounded down to a segment.
-func (s *stamped) expire(t int64) error {
+func (s *timestampedStore) expire(t int64) error {
 	if t <= 0 || t == engine.End {
 		return nil
 	}
@@ -113,8 +113,8 @@ func (s *stamped) expire(t int64) error {
 	return s.store.Expire([]byte(from), []byte(to))
 }
 
-// unstamp decodes a value of a stamped store.
-func unstamp[V any](f *Format[V], storeName, data string) (r row[V], err error) {
+// decodeRow decodes a value of a timestampedStore.
+func decodeRow[V any](f *Format[V], storeName, data string) (r row[V], err error) {
 	if r.value, err = f.Parse([]byte(data[store.TimeSize:])); err != nil {
 		return r, fmt.Errorf("store %q: %w", storeName, err)
 	}
@@ -123,7 +123,7 @@ func unstamp[V any](f *Format[V], storeName, data string) (r row[V], err error) 
 }
 
 // write encodes a value, and stores it without a cache.
-func write[V any](s *stamped, f *Format[V], key string, r row[V]) (err error) {
+func write[V any](s *timestampedStore, f *Format[V], key string, r row[V]) (err error) {
 	if s.value, err = f.Append(s.value[:0], r.value); err != nil {
 		return fmt.Errorf("store %q: cannot encode %T: %w", s.name, r.value, err)
 	}
@@ -148,7 +148,7 @@ type row[V any] struct {
 
 // Rows is a key-value store of a task, whose values stay decoded in a write-back cache.
 type Rows[V any] struct {
-	store  *stamped
+	store  *timestampedStore
 	cache  *store.Cache[row[V]]
 	sizer  cacheSizer
 	format Format[V]
@@ -167,7 +167,7 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 			return data, nil
 		},
 		func(data string, v *row[V]) (_ int, err error) {
-			*v, err = unstamp(&f, name, data)
+			*v, err = decodeRow(&f, name, data)
 			return r.size + len(data), err
 		})
 	s.flushers = append(s.flushers, r.cache.Flush)
@@ -251,7 +251,7 @@ func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more b
 		return err
 	}
 	return r.store.Scan(from, to, func(key, data string) (bool, error) {
-		v, err := unstamp(&r.format, r.store.name, data)
+		v, err := decodeRow(&r.format, r.store.name, data)
 		if err != nil {
 			return false, err
 		}
@@ -271,7 +271,7 @@ func NewTimers(s *Scope, name string) Timers { return Timers{s, s.schedule(name)
 // Set adds a timer.
 func (t Timers) Set(due int64, key string) error {
 	t.schedule.Expect(due)
-	// The value is empty, apart from the time that every value of a stamped store starts with.
+	// The value is empty, apart from the time that every value of a timestampedStore starts with.
 	return t.schedule.Put(store.TimeKey("", due)+key, store.TimeKey("", t.scope.time))
 }
 

@@ -232,7 +232,7 @@ func (h *hopper[K, W, V, A]) sweep() error {
 // changelog key followed by what is due.
 type sessioner[K, W, V, A any] struct {
 	*windower[K, W, V, A]
-	store    *stamped
+	store    *timestampedStore
 	sessions engine.Timeline
 	timers   Timers
 }
@@ -300,7 +300,7 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 
 	var acc A
 	for i, old := range merged {
-		r, err := unstamp(&s.Fold.Format, s.Name, old.value)
+		r, err := decodeRow(&s.Fold.Format, s.Name, old.value)
 		if err != nil {
 			return err
 		}
@@ -378,7 +378,7 @@ func (s *sessioner[K, W, V, A]) emit(rawKey, stored string) error {
 	if err != nil || !found {
 		return err
 	}
-	r, err := unstamp(&s.Fold.Format, s.Name, data)
+	r, err := decodeRow(&s.Fold.Format, s.Name, data)
 	if err != nil {
 		return err
 	}

@@ -49,10 +49,10 @@ type App struct {
 
 // timing has the intervals that only tests change.
 type timing struct {
-	check     time.Duration // between checks of the topics and the local state
-	heartbeat time.Duration // between heartbeats, at most
-	grace     time.Duration // how long the last commit may wait for the cluster
-	retire    time.Duration // how long the state of a task stays on an instance that no longer has the task
+	check        time.Duration // between checks of the topics and the local state
+	heartbeat    time.Duration // between heartbeats, at most
+	grace        time.Duration // how long the last commit may wait for the cluster
+	cleanupDelay time.Duration // how long the state of a task stays on an instance that no longer has the task
 }
 
 // New validates the topology and the configuration. It starts nothing.
@@ -67,10 +67,10 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 	a := &App{
 		cfg: cfg, layout: layout, log: cfg.Logger.With("application", cfg.ID), codecs: batch.NewCodecs(),
 		timing: timing{
-			check:     3 * time.Second,
-			heartbeat: time.Second,
-			grace:     10 * time.Second,
-			retire:    10 * time.Minute,
+			check:        3 * time.Second,
+			heartbeat:    time.Second,
+			grace:        10 * time.Second,
+			cleanupDelay: 10 * time.Minute,
 		},
 		totals: Status{State: Starting},
 		options: task.Options{

@@ -52,12 +52,12 @@ type localTask struct {
 
 // An assignment has the tasks of all workers, so that each instance can find the owner of a key.
 type assignment struct {
-	Version int     `json:"version"`
-	Workers []share `json:"workers"`
+	Version int           `json:"version"`
+	Workers []workerTasks `json:"workers"`
 }
 
 // A share is one worker's part of an assignment.
-type share struct {
+type workerTasks struct {
 	Name     string   `json:"name"`
 	Instance string   `json:"instance"`
 	Nonce    string   `json:"nonce"`
@@ -78,7 +78,7 @@ type balancer struct {
 }
 
 type candidate struct {
-	share
+	workerTasks
 	subscription *subscription
 	runs         map[string]int32 // the task counts of the sub-topologies that it has in common with the leader
 	local        map[taskID]int64
@@ -108,15 +108,15 @@ func balance(leader *subscription, subscriptions []subscription) assignment {
 	b.addStandbys(leader.Standbys)
 	a := assignment{Version: protocolVersion}
 	for _, w := range b.workers {
-		a.Workers = append(a.Workers, w.share)
+		a.Workers = append(a.Workers, w.workerTasks)
 	}
 	return a
 }
 
 func newCandidate(leader, s *subscription) candidate {
 	c := candidate{
-		share: share{Name: s.Name, Instance: s.Instance, Nonce: s.Nonce, Address: s.Address}, subscription: s,
-		runs: map[string]int32{}, local: map[taskID]int64{}, perSub: map[string]int32{},
+		workerTasks:  workerTasks{Name: s.Name, Instance: s.Instance, Nonce: s.Nonce, Address: s.Address},
+		subscription: s, runs: map[string]int32{}, local: map[taskID]int64{}, perSub: map[string]int32{},
 	}
 	for _, sub := range s.Subs {
 		same := func(other subInfo) bool {

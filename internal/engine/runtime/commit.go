@@ -60,7 +60,7 @@ func (w *worker) commit() error {
 	}
 	w.aborts = 0
 	w.promptCommits = max(w.promptCommits-1, 0)
-	if w.fetcher.crowded() {
+	if w.fetcher.lowOnMemory() {
 		w.producer.releaseBuffers()
 	}
 	w.noteWork()
@@ -115,7 +115,7 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 			s.purge[i] = positions[i].Offset
 		}
 	}
-	if w.fetcher.crowded() {
+	if w.fetcher.lowOnMemory() {
 		s.task.ReleaseBuffers() // or each task would keep as much as all of the worker's may use together
 	}
 	counts := s.task.Committed()

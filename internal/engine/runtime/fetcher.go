@@ -15,14 +15,14 @@ import (
 
 // A fetcher keeps feeds filled, with at most one request to each broker. Only its loop uses it.
 type fetcher struct {
-	loop    *loop
-	storage *Storage
-	shared  *Shared // may be nil
-	watches bool    // while it rests, it waits for records through shared
-	loans   []loan
-	feeds   []*feed
-	rounds  map[int32]*fetchRound // by broker; fetch.NoLeader stands for the partitions without a leader
-	serial  int64                 // the last value of feed.served
+	loop         *loop
+	storage      *Storage
+	shared       *Shared // may be nil
+	watches      bool    // while it rests, it waits for records through shared
+	reservations []reservation
+	feeds        []*feed
+	rounds       map[int32]*fetchRound // by broker; fetch.NoLeader stands for the partitions without a leader
+	serial       int64                 // the last value of feed.served
 	// nextRefresh is when the leaders are checked, since a former one may keep responding without records.
 	nextRefresh time.Time
 	resting     bool // see Config.RestAfter
@@ -66,7 +66,7 @@ func newFetcher(l *loop, storage *Storage, shared *Shared) *fetcher {
 
 // budget returns the bytes that all feeds may hold without a loan.
 func (f *fetcher) budget() int64 {
-	if f.crowded() {
+	if f.lowOnMemory() {
 		return f.storage.fetchBytes() / 2
 	}
 	return f.storage.fetchBytes()
@@ -81,11 +81,11 @@ func (f *fetcher) setResting(resting bool) {
 	f.resting = resting
 }
 
-func (f *fetcher) repayAll() {
-	for _, l := range f.loans {
-		l.repay()
+func (f *fetcher) releaseAll() {
+	for _, r := range f.reservations {
+		r.release()
 	}
-	f.loans = nil
+	f.reservations = nil
 }
 
 // open adds a feed. If its log is truncated, the feed moves back to the divergence and calls truncated.
@@ -116,7 +116,7 @@ func (f *fetcher) poll() {
 		f.nextRefresh = now.Add(refreshInterval)
 		f.refreshLeaders()
 	}
-	f.loans = slices.DeleteFunc(f.loans, loan.repayIfRead)
+	f.reservations = slices.DeleteFunc(f.reservations, reservation.releaseIfRead)
 	// A feed holds at most two responses: it is fetched again as soon as it has less than one.
 	share := f.budget() / int64(2*max(len(f.feeds), 1))
 	limit := min(max(share, minPartitionBytes), maxPartitionBytes)
@@ -199,7 +199,7 @@ func (f *fetcher) start(leader int32, limit int64) {
 	f.rounds[leader] = round
 	sent := time.Now().UnixMilli()
 	f.loop.background(func() func() error {
-		results, repay := f.fetchWithinBudget(round)
+		results, release := f.fetchWithinBudget(round)
 		f.pauseAfterErrors(results)
 		return func() error {
 			round.interrupt()
@@ -208,46 +208,46 @@ func (f *fetcher) start(leader int32, limit int64) {
 				fd.noteQuiet(&results[i], sent)
 				f.deliver(fd, &results[i])
 			}
-			if repay != nil {
-				f.loans = append(f.loans, newLoan(feeds, repay))
+			if release != nil {
+				f.reservations = append(f.reservations, newReservation(feeds, release))
 			}
 			return nil
 		}
 	})
 }
 
-// fetchWithinBudget runs in the background. repay is nil unless the response needs a loan.
-func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, repay func()) {
-	if !f.crowded() {
+// fetchWithinBudget runs in the background. release is nil unless the response needs a loan.
+func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, release func()) {
+	if !f.lowOnMemory() {
 		return f.fetch(round), nil
 	}
 	// A request that waits for records must not hold a loan meanwhile. If its response is too large and no loan is
 	// free, it is dropped and fetched again.
 	if !round.behind {
 		results = f.fetch(round)
-		if weigh(results) <= f.budget() {
+		if responseMemory(results) <= f.budget() {
 			return results, nil
 		}
-		if repay = f.shared.lender.tryBorrow(); repay != nil {
-			return results, repay
+		if release = f.shared.fetchPool.tryReserve(); release != nil {
+			return results, release
 		}
 	}
 	c := f.loop.conn
-	repay = f.shared.lender.borrow(c.ctx)
+	release = f.shared.fetchPool.reserve(c.ctx)
 	opts := fetch.Options{
 		Isolation: fetch.ReadCommitted,
-		MaxBytes:  loanBytes,
+		MaxBytes:  reservationBytes,
 		// A join keeps one input's records without a loan while it waits for the other's.
 		PartitionMaxBytes: round.opts.PartitionMaxBytes,
 	}
-	slow := time.AfterFunc(slowResponse, repay)
+	slow := time.AfterFunc(slowResponse, release)
 	results = c.cluster.Fetch(c.ctx, round.leader, round.requests, opts)
 	slow.Stop()
-	if weigh(results) <= f.budget() {
-		repay()
+	if responseMemory(results) <= f.budget() {
+		release()
 		return results, nil
 	}
-	return results, repay
+	return results, release
 }
 
 func (f *fetcher) fetch(round *fetchRound) []fetch.Result {
@@ -287,7 +287,7 @@ func (f *fetcher) deliver(fd *feed, r *fetch.Result) {
 			fd.served = f.serial
 		}
 		fd.batchRecords = f.batchRecords()
-		fd.detach = f.crowded()
+		fd.detach = f.lowOnMemory()
 		fd.add(r)
 	case isTruncation:
 		fd.truncate(r.Cursor, truncation)

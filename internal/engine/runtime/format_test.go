@@ -102,7 +102,7 @@ func TestGroupMetadataVersion1(t *testing.T) {
 			[]localTask{{one[0], 9}},
 		},
 		`{"version":1,"workers":[{"name":"n","instance":"i","nonce":"x","address":"a",` + tasks + `}]}`: assignment{
-			protocolVersion, []share{{"n", "i", "x", "a", one, two}},
+			protocolVersion, []workerTasks{{"n", "i", "x", "a", one, two}},
 		},
 	} {
 		if got, err := json.Marshal(value); string(got) != fixture {

@@ -26,29 +26,29 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 			fd.release()
 		}
 	}()
-	followers, err := s.followGlobals(ctx, f)
+	restorers, err := s.restoreGlobals(ctx, f)
 	for logged := time.Now(); err == nil && ctx.Err() == nil; {
 		f.poll()
 		wait := time.Second
 		done := int64(0)
 		left := int64(0)
-		for _, fo := range followers {
-			progress, err := fo.step(s.codecs)
+		for _, rs := range restorers {
+			progress, err := rs.step(s.codecs)
 			if errors.As(err, new(abortError)) { // retention has overtaken the store, or its topic was truncated
 				s.report(err)
 				return errReplan
-			} else if err = errors.Join(err, fo.store.touch(time.Now())); err != nil {
+			} else if err = errors.Join(err, rs.store.touch(time.Now())); err != nil {
 				return err
 			}
 			if progress {
 				wait = 0
 			}
-			d, n := fo.progress()
+			d, n := rs.progress()
 			done = done + d
 			left = left + n
 		}
 		if loaded != nil && left == 0 {
-			s.publishGlobals(followers)
+			s.publishGlobals(restorers)
 			close(loaded)
 			loaded = nil
 		} else if loaded != nil && time.Since(logged) > progressInterval {
@@ -60,7 +60,7 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	return err
 }
 
-func (s *session) followGlobals(ctx context.Context, f *fetcher) (followers []*follower, err error) {
+func (s *session) restoreGlobals(ctx context.Context, f *fetcher) (restorers []*restorer, err error) {
 	for i, topic := range s.plan.Globals {
 		global := &s.plan.Topology.Globals[i]
 		id := storeID{s.cfg.ID, global.Store, globalPartition}
@@ -72,17 +72,17 @@ func (s *session) followGlobals(ctx context.Context, f *fetcher) (followers []*f
 		if err != nil {
 			return nil, err
 		}
-		fo := s.follow(f, store, topic, ranges)
-		fo.apply = func(r *topology.Record) error { return task.Load(global, store, r) }
-		followers = append(followers, fo)
+		rs := s.newRestorer(f, store, topic, ranges)
+		rs.apply = func(r *topology.Record) error { return task.Load(global, store, r) }
+		restorers = append(restorers, rs)
 	}
-	return followers, nil
+	return restorers, nil
 }
 
-func (s *session) publishGlobals(followers []*follower) {
+func (s *session) publishGlobals(restorers []*restorer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, fo := range followers {
-		s.globals = append(s.globals, fo.store.number)
+	for _, rs := range restorers {
+		s.globals = append(s.globals, rs.store.number)
 	}
 }

@@ -248,10 +248,10 @@ func (b *bed) start(t *topology.Topology, cfg Config) *instance {
 	app, err := New(t, cfg)
 	must(b, err)
 	app.timing = timing{
-		check:     100 * time.Millisecond,
-		heartbeat: 100 * time.Millisecond,
-		grace:     timeout / 2,
-		retire:    cmp.Or(b.retire, time.Hour),
+		check:        100 * time.Millisecond,
+		heartbeat:    100 * time.Millisecond,
+		grace:        timeout / 2,
+		cleanupDelay: cmp.Or(b.retire, time.Hour),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	in := &instance{App: app, bed: b, cancel: cancel, done: make(chan struct{})}

@@ -63,7 +63,7 @@ func (m *member) explain(err error) error {
 
 // join takes part in rebalances until it has an assignment. continuous is false if the member has missed
 // the assignment of a generation, in which another one may have run its tasks.
-func (m *member) join(ctx context.Context, s subscription) (a assignment, mine share, continuous bool, err error) {
+func (m *member) join(ctx context.Context, s subscription) (a assignment, own workerTasks, continuous bool, err error) {
 	previous := m.generation
 	continuous = true
 	for {
@@ -75,16 +75,16 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, mine s
 			continuous = false
 		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired):
 		case err != nil:
-			return a, mine, false, m.explain(err)
+			return a, own, false, m.explain(err)
 		default:
 			// A static member that has restarted gets its old assignment without a rebalance. It requests one
 			// by joining again, because its address or its topology may have changed.
-			if i := slices.IndexFunc(a.Workers, func(w share) bool { return w.Nonce == s.Nonce }); i >= 0 {
+			if i := slices.IndexFunc(a.Workers, func(w workerTasks) bool { return w.Nonce == s.Nonce }); i >= 0 {
 				return a, a.Workers[i], continuous && m.generation == previous+1, nil
 			}
 		}
 		if err := retry.Sleep(ctx, 5*time.Millisecond); err != nil {
-			return a, mine, false, err
+			return a, own, false, err
 		}
 	}
 }
@@ -138,7 +138,7 @@ func (m *member) sync(
 	req.ProtocolType = new(protocolType)
 	req.Protocol = new(protocolName)
 	if m.leads && !joined.SkipAssignment && len(joined.Members) > 0 {
-		if req.GroupAssignment, err = lead(s, joined.Members); err != nil {
+		if req.GroupAssignment, err = assign(s, joined.Members); err != nil {
 			return a, err
 		}
 	}
@@ -159,8 +159,8 @@ func (m *member) sync(
 	return a, nil
 }
 
-// lead computes the assignment. Each member's part also lists its partitions, for the tools that show groups.
-func lead(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.SyncGroupRequestGroupAssignment, error) {
+// assign computes the assignment. Each member's part also lists its partitions, for the tools that show groups.
+func assign(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.SyncGroupRequestGroupAssignment, error) {
 	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 	subscriptions := make([]subscription, len(members))
 	for i, member := range members {

@@ -76,7 +76,7 @@ func (a *App) Partitions(store string) (all, keyed int32, err error) {
 
 // joinedLocked returns the current session if it has an assignment, or else the error for a read of a store.
 func (a *App) joinedLocked(store string) (*session, error) {
-	if s := a.current; s != nil && s.shares != nil {
+	if s := a.current; s != nil && s.assignments != nil {
 		return s, nil
 	}
 	return nil, fmt.Errorf("store %q has no owners until the instance has joined its group: %w", store, ErrNotLocal)
@@ -103,7 +103,7 @@ func (a *App) Owners(store string) ([]Owner, error) {
 		id := taskID{s.plan.Subs[sub].Name, int32(p)}
 		o := &owners[p]
 		o.Partition = id.Partition
-		for _, w := range s.shares {
+		for _, w := range s.assignments {
 			if slices.Contains(w.Active, id) {
 				o.Address = w.Address
 				o.Local = w.Instance == a.storage.instance

@@ -18,7 +18,7 @@ const (
 )
 
 // A follower applies a topic to a local store: a changelog partition, or all partitions of a global topic.
-type follower struct {
+type restorer struct {
 	store  *localStore
 	feeds  []*feed
 	ranges []logRange // from the first offset that is read to the end at which the store is restored
@@ -91,9 +91,9 @@ func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localSto
 	return store, err
 }
 
-// follow opens the feeds of a store.
-func (s *session) follow(f *fetcher, store *localStore, topic int, ranges []logRange) *follower {
-	fo := &follower{store: store}
+// newRestorer opens the feeds of a store.
+func (s *session) newRestorer(f *fetcher, store *localStore, topic int, ranges []logRange) *restorer {
+	rs := &restorer{store: store}
 	for i, p := range s.partitionsOf(store.id, topic) {
 		from := store.position(i)
 		if from.Offset < ranges[i].start {
@@ -101,54 +101,54 @@ func (s *session) follow(f *fetcher, store *localStore, topic int, ranges []logR
 		}
 		truncated := func(truncation *fetch.TruncationError) {
 			s.reportTruncation(p, truncation, fmt.Sprintf("restoring store %q without the lost records", store.id.name))
-			fo.feeds[i].err = fo.abandon(i, truncation)
+			rs.feeds[i].err = rs.abandon(i, truncation)
 		}
-		fo.feeds = append(fo.feeds, f.open(s.plan.cursor(p, from), truncated))
-		fo.ranges = append(fo.ranges, logRange{start: from.Offset, end: ranges[i].end, gaps: ranges[i].gaps})
+		rs.feeds = append(rs.feeds, f.open(s.plan.cursor(p, from), truncated))
+		rs.ranges = append(rs.ranges, logRange{start: from.Offset, end: ranges[i].end, gaps: ranges[i].gaps})
 	}
-	return fo
+	return rs
 }
 
 // abandon ends a follower whose topic was truncated, and returns the error that opens its store again. A record
 // cannot be taken out of a store, so one that has lost records is marked to be discarded then. It cannot be
 // discarded now, since it may have readers.
-func (fo *follower) abandon(i int, truncation *fetch.TruncationError) error {
-	if fo.store.offsets[i] > truncation.Divergence {
-		fo.store.epochs[i] = divergedEpoch
-		if err := fo.store.saveCheckpoint(); err != nil {
+func (rs *restorer) abandon(i int, truncation *fetch.TruncationError) error {
+	if rs.store.offsets[i] > truncation.Divergence {
+		rs.store.epochs[i] = divergedEpoch
+		if err := rs.store.saveCheckpoint(); err != nil {
 			return err
 		}
 	}
-	return abortError{fo.feeds[i].wrap(truncation)}
+	return abortError{rs.feeds[i].wrap(truncation)}
 }
 
 // step applies what has been fetched, and reports whether there was anything.
-func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
-	for i, fd := range fo.feeds {
-		if err := fo.check(i); err != nil {
+func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
+	for i, fd := range rs.feeds {
+		if err := rs.check(i); err != nil {
 			return false, err
 		}
-		if len(fd.batches) == 0 && fd.position == fo.store.offsets[i] {
+		if len(fd.batches) == 0 && fd.position == rs.store.offsets[i] {
 			continue
 		}
 		progress = progress || len(fd.batches) > 0
-		err := fo.store.update(func() error {
-			for len(fd.batches) > 0 && fo.store.batch.Len() < restoreBatchBytes {
-				if err := fd.read(codecs, fo.apply); err != nil {
+		err := rs.store.update(func() error {
+			for len(fd.batches) > 0 && rs.store.batch.Len() < restoreBatchBytes {
+				if err := fd.read(codecs, rs.apply); err != nil {
 					return err
 				}
 			}
-			fo.store.offsets[i] = fd.position
-			fo.store.epochs[i] = fd.cursor.PositionAt(fd.position).Epoch
+			rs.store.offsets[i] = fd.position
+			rs.store.epochs[i] = fd.cursor.PositionAt(fd.position).Epoch
 			return nil
 		})
 		if err != nil {
 			return false, err
 		}
 	}
-	if progress && fo.expired != nil {
-		if to := fo.expired(nil, fo.store.highest); len(to) > 0 {
-			err = fo.store.update(func() error { return fo.store.DeleteRange(nil, to) })
+	if progress && rs.expired != nil {
+		if to := rs.expired(nil, rs.store.highest); len(to) > 0 {
+			err = rs.store.update(func() error { return rs.store.DeleteRange(nil, to) })
 		}
 	}
 	return progress, err
@@ -156,9 +156,9 @@ func (fo *follower) step(codecs *batch.Codecs) (progress bool, err error) {
 
 // check returns the error of a feed. That includes a log that has lost records which the restore has yet to
 // reach, because it would wait for them for ever.
-func (fo *follower) check(i int) error {
-	fd := fo.feeds[i]
-	end := fo.ranges[i].end
+func (rs *restorer) check(i int) error {
+	fd := rs.feeds[i]
+	end := rs.ranges[i].end
 	if fd.err == nil && fd.position < end && fd.highWatermark != unknownOffset && fd.highWatermark < end {
 		return abortError{fd.wrap(fmt.Errorf("the log ends at offset %d, but ended at %d when the restore started",
 			fd.highWatermark, end))}
@@ -167,9 +167,9 @@ func (fo *follower) check(i int) error {
 }
 
 // progress returns the offsets that have been read, and those that remain until the store is restored.
-func (fo *follower) progress() (done, left int64) {
-	for i, fd := range fo.feeds {
-		r := fo.ranges[i]
+func (rs *restorer) progress() (done, left int64) {
+	for i, fd := range rs.feeds {
+		r := rs.ranges[i]
 		done += r.gaps.Count(r.start, fd.position)
 		left += r.gaps.Count(fd.position, r.end)
 	}
@@ -177,9 +177,9 @@ func (fo *follower) progress() (done, left int64) {
 }
 
 // behind returns the number of committed offsets that have not been read.
-func (fo *follower) behind() (n int64) {
-	for i, fd := range fo.feeds {
-		n += fo.ranges[i].gaps.Count(fd.position, fd.lastStable)
+func (rs *restorer) behind() (n int64) {
+	for i, fd := range rs.feeds {
+		n += rs.ranges[i].gaps.Count(fd.position, fd.lastStable)
 	}
 	return n
 }

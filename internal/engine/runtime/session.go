@@ -33,10 +33,10 @@ type session struct {
 	measured time.Time   // only the monitor uses it
 
 	// The rest is guarded by App.mu.
-	claims  map[taskID]*claim
-	joined  []bool  // by worker
-	shares  []share // of the last assignment
-	globals []uint32
+	claims      map[taskID]*claim
+	joined      []bool        // by worker
+	assignments []workerTasks // of the last assignment
+	globals     []uint32
 }
 
 // A claim gives one slot the use of a task's local stores, and holds what it has published.
@@ -65,7 +65,7 @@ func (s *session) run(parent context.Context, c *conn) error {
 	)
 	start := func(f func() error) {
 		wg.Go(func() {
-			switch err := s.contain(f); {
+			switch err := s.catchPanic(f); {
 			case err == nil || errclass.Is(err, errReplan, errFinished):
 				stop(err)
 			case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.As(err, new(abortError))):
@@ -102,8 +102,8 @@ func (s *session) run(parent context.Context, c *conn) error {
 	return failed
 }
 
-// contain calls f, and returns a panic as an error. The process may be a broker, or have other applications.
-func (a *App) contain(f func() error) (err error) {
+// catchPanic calls f, and returns a panic as an error. The process may be a broker, or have other applications.
+func (a *App) catchPanic(f func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			a.log.Error("panic in the application", "cause", cause, "stack", string(debug.Stack()))
@@ -139,7 +139,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 			continue
 		}
 		checked = time.Now()
-		if err := s.retire(unclaimed, checked); err != nil {
+		if err := s.cleanLocalState(unclaimed, checked); err != nil {
 			return err
 		}
 		if err := c.retry(ctx, refresh); err != nil {
@@ -197,8 +197,8 @@ func (s *session) ended(ctx context.Context, group *coordinator) (bool, error) {
 	return true, err
 }
 
-// retire measures the local state, and deletes the stores that no task has used for timing.retire.
-func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
+// cleanLocalState measures the local state, and deletes the stores that no task has used for timing.retire.
+func (s *session) cleanLocalState(unclaimed map[storeID]time.Time, now time.Time) error {
 	changed := s.worked.Swap(false) || len(s.plan.Globals) > 0
 	if !changed && len(unclaimed) == 0 && now.Sub(s.measured) < idleMeasureInterval {
 		return s.storage.failure()
@@ -221,7 +221,7 @@ func (s *session) retire(unclaimed map[storeID]time.Time, now time.Time) error {
 			delete(unclaimed, store.id)
 		case !known:
 			unclaimed[store.id] = now
-		case now.Sub(since) > s.timing.retire:
+		case now.Sub(since) > s.timing.cleanupDelay:
 			delete(unclaimed, store.id)
 			s.worked.Store(true)
 			if err := store.drop(); err != nil {
@@ -267,12 +267,12 @@ func (s *session) unclaim(sl *slot) {
 }
 
 // setJoined notes a worker's assignment, or with nil that it is rebalancing.
-func (s *session) setJoined(worker int, shares []share) {
+func (s *session) setJoined(worker int, assignments []workerTasks) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.joined[worker] = shares != nil
-	if shares != nil {
-		s.shares = shares
+	s.joined[worker] = assignments != nil
+	if assignments != nil {
+		s.assignments = assignments
 	}
 }
 

@@ -31,9 +31,9 @@ type Shared struct {
 
 // common is what the applications of all principals in a process share.
 type common struct {
-	codecs   *batch.Codecs
-	schedule retry.Schedule
-	lender   lender
+	codecs    *batch.Codecs
+	schedule  retry.Schedule
+	fetchPool fetchPool
 
 	awake atomic.Int64 // the number of workers that do not rest
 }
@@ -42,9 +42,9 @@ type common struct {
 // it is first used.
 func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
 	p := &common{
-		codecs:   batch.NewCodecs(),
-		schedule: retry.NewSchedule(),
-		lender:   newLender(cmp.Or(memory, defaultMemory)),
+		codecs:    batch.NewCodecs(),
+		schedule:  retry.NewSchedule(),
+		fetchPool: newFetchPool(cmp.Or(memory, defaultMemory)),
 	}
 	return p.connect(options)
 }

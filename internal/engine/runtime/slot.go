@@ -31,7 +31,7 @@ type slot struct {
 
 	location  location
 	stores    []*localStore
-	followers []*follower
+	restorers []*restorer
 	restored  int64
 	logged    time.Time
 
@@ -72,13 +72,13 @@ func (w *worker) close(s *slot) {
 	s.cancel()
 	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
 	if s.task != nil {
-		w.failure = cmp.Or(w.failure, w.contain(func() error {
+		w.failure = cmp.Or(w.failure, w.catchPanic(func() error {
 			s.task.Close()
 			return nil
 		}))
 		w.storage.tasks.Add(-1)
 	}
-	w.stopFollowing(s)
+	w.closeRestorers(s)
 	for _, fd := range s.feeds {
 		w.fetcher.close(fd)
 	}
@@ -102,11 +102,11 @@ func (s *slot) release() {
 	}
 }
 
-func (w *worker) stopFollowing(s *slot) {
-	for _, fo := range s.followers {
-		w.fetcher.close(fo.feeds[0])
+func (w *worker) closeRestorers(s *slot) {
+	for _, rs := range s.restorers {
+		w.fetcher.close(rs.feeds[0])
 	}
-	s.followers = nil
+	s.restorers = nil
 }
 
 func (w *worker) openStores(s *slot) error {
@@ -128,15 +128,15 @@ func (w *worker) openStores(s *slot) error {
 		if err != nil {
 			return err
 		}
-		fo := w.follow(w.fetcher, store, topic, s.location.changelogs[i:i+1])
+		rs := w.newRestorer(w.fetcher, store, topic, s.location.changelogs[i:i+1])
 		var buf []byte
-		fo.apply = func(r *topology.Record) error {
+		rs.apply = func(r *topology.Record) error {
 			s.location.ends[i].note(r)
 			return task.Restore(spec, store, r, &buf)
 		}
-		fo.expired = spec.Expired
+		rs.expired = spec.Expired
 		s.stores = append(s.stores, store)
-		s.followers = append(s.followers, fo)
+		s.restorers = append(s.restorers, rs)
 	}
 	delete(w.fresh, s.id)
 	s.state = Restoring
@@ -151,8 +151,8 @@ func (w *worker) work(s *slot) (progress bool, err error) {
 	if s.task != nil {
 		return w.process(s)
 	}
-	for _, fo := range s.followers {
-		stepped, err := fo.step(w.codecs)
+	for _, rs := range s.restorers {
+		stepped, err := rs.step(w.codecs)
 		if err != nil {
 			return false, err
 		}
@@ -177,10 +177,10 @@ func (w *worker) work(s *slot) (progress bool, err error) {
 }
 
 func (s *slot) restoreProgress() (done, left int64) {
-	for _, fo := range s.followers {
-		d, n := fo.progress()
+	for _, rs := range s.restorers {
+		d, n := rs.progress()
 		if s.standby {
-			n = max(n, fo.behind())
+			n = max(n, rs.behind())
 		}
 		done = done + d
 		left = left + n
@@ -188,19 +188,19 @@ func (s *slot) restoreProgress() (done, left int64) {
 	return done + s.restored, left
 }
 
-// checkOrigin rejects state without committed offsets, to which the input would be added a second time.
-func (w *worker) checkOrigin(s *slot) error {
+// checkStateHasOffsets rejects state without committed offsets, to which the input would be added a second time.
+func (w *worker) checkStateHasOffsets(s *slot) error {
 	if s.location.committed || w.cfg.AtLeastOnce { // without transactions, changelogs may precede the first offsets
 		return nil
 	}
-	for _, fo := range s.followers {
-		if empty, err := fo.store.isEmpty(); err != nil {
+	for _, rs := range s.restorers {
+		if empty, err := rs.store.isEmpty(); err != nil {
 			return err
 		} else if !empty {
 			return fmt.Errorf(
 				"store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
 					"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)",
-				fo.store.id.name,
+				rs.store.id.name,
 				s.id.Partition,
 				w.cfg.ID,
 				w.layout.ResetAdvice(),
@@ -212,10 +212,10 @@ func (w *worker) checkOrigin(s *slot) error {
 
 // start opens the task on its restored stores.
 func (w *worker) start(s *slot) (err error) {
-	if err := w.checkOrigin(s); err != nil {
+	if err := w.checkStateHasOffsets(s); err != nil {
 		return w.unlessReplaced(err)
 	}
-	w.stopFollowing(s)
+	w.closeRestorers(s)
 	cfg := task.Config{
 		Options:   w.options,
 		Layout:    w.plan.Layout,
@@ -236,7 +236,7 @@ func (w *worker) start(s *slot) (err error) {
 		cfg.Globals = append(cfg.Globals, g)
 	}
 	w.storage.tasks.Add(1)
-	err = w.contain(func() (err error) {
+	err = w.catchPanic(func() (err error) {
 		s.task, err = task.Open(cfg, time.Now().UnixMilli())
 		return err
 	})

@@ -144,7 +144,7 @@ func (s *session) state() State {
 	case slices.Contains(s.joined, false):
 		return Rebalancing
 	}
-	for _, w := range s.shares {
+	for _, w := range s.assignments {
 		for _, id := range w.Active {
 			c := s.claims[id]
 			if w.Instance == s.storage.instance &&

@@ -34,12 +34,12 @@ type worker struct {
 	member   *member
 
 	slots          []*slot
-	turn           int // the slot that works next
-	share          share
+	lastSlot       int // the slot that works next
+	assigned       workerTasks
 	fresh          map[taskID]bool // newly assigned tasks whose stores have not been opened
-	peers          []share
+	peers          []workerTasks
 	stopHeartbeats context.CancelFunc
-	signal         error // why the group must be joined again
+	rejoinCause    error // why the group must be joined again
 	failure        error // the first panic of a task's Close
 
 	nextTick, nextCommit, nextPurge time.Time
@@ -65,7 +65,7 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 		conn:           c,
 		loop:           newLoop(c),
 		stopHeartbeats: func() {},
-		signal:         kerr.RebalanceInProgress,
+		rejoinCause:    kerr.RebalanceInProgress,
 		member: &member{
 			coordinator:    coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator},
 			name:           name,
@@ -130,7 +130,7 @@ func (w *worker) shutDown() {
 	defer timer.Stop()
 	w.stopHeartbeats()
 	w.closeAll()
-	w.fetcher.repayAll()
+	w.fetcher.releaseAll()
 	w.producer.awaitInFlight()
 	if w.producer.txn != nil {
 		_ = w.producer.txn.end(false) // otherwise it times out
@@ -147,7 +147,7 @@ func (w *worker) closeAll() {
 
 // iterate gives each slot one turn, and does what is due.
 func (w *worker) iterate(ctx context.Context) error {
-	if w.signal != nil {
+	if w.rejoinCause != nil {
 		w.noteWork()
 		defer w.noteWork()
 		return w.rebalance(ctx)
@@ -158,8 +158,8 @@ func (w *worker) iterate(ctx context.Context) error {
 	progress := false
 	due := false
 	for range w.slots {
-		w.turn = (w.turn + 1) % len(w.slots)
-		worked, err := w.work(w.slots[w.turn])
+		w.lastSlot = (w.lastSlot + 1) % len(w.slots)
+		worked, err := w.work(w.slots[w.lastSlot])
 		if err = cmp.Or(err, w.producer.failed); err != nil {
 			return err
 		}
@@ -172,7 +172,7 @@ func (w *worker) iterate(ctx context.Context) error {
 	if progress {
 		w.noteWork()
 	} else {
-		w.fetcher.repayAll() // a task may be waiting for another input, which needs a loan too
+		w.fetcher.releaseAll() // a task may be waiting for another input, which needs a loan too
 	}
 	w.setResting(w.cfg.RestAfter > 0 && time.Since(w.lastWork) > w.cfg.RestAfter)
 	w.fetcher.poll()
@@ -260,10 +260,10 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 		_ = retry.Sleep(ctx, min(time.Duration(w.aborts)*abortBackoff, maxAbortBackoff))
 	}
 	if lostMembership(cause) {
-		w.signal = kerr.RebalanceInProgress
+		w.rejoinCause = kerr.RebalanceInProgress
 	}
-	if w.signal == nil {
-		w.adopt(w.share, w.share)
+	if w.rejoinCause == nil {
+		w.applyAssignment(w.assigned, w.assigned)
 	}
 	return nil
 }
@@ -281,7 +281,7 @@ func (w *worker) unlessReplaced(err error) error {
 // rebalance commits and joins the group. Since no member has uncommitted work or processes records until it
 // has its assignment, a task can move in one rebalance, and those that stay keep their caches and buffers.
 func (w *worker) rebalance(ctx context.Context) error {
-	switch cause := w.signal; {
+	switch cause := w.rejoinCause; {
 	case !lostMembership(cause):
 		return w.member.explain(cause)
 	case !errors.Is(cause, kerr.RebalanceInProgress):
@@ -302,17 +302,17 @@ func (w *worker) rebalance(ctx context.Context) error {
 	}
 	var heartbeatCtx context.Context
 	heartbeatCtx, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
-	w.signal = nil
-	isRemote := func(peer share) bool { return peer.Instance != w.storage.instance }
+	w.rejoinCause = nil
+	isRemote := func(peer workerTasks) bool { return peer.Instance != w.storage.instance }
 	w.member.alone.Store(!slices.ContainsFunc(a.Workers, isRemote))
 	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
-	w.member.heartbeats(heartbeatCtx, w.loop, interval, func(err error) { w.signal = err })
-	previous := w.share
+	w.member.heartbeats(heartbeatCtx, w.loop, interval, func(err error) { w.rejoinCause = err })
+	previous := w.assigned
 	if !continuous {
 		w.closeAll()
-		previous = share{}
+		previous = workerTasks{}
 	}
-	w.adopt(previous, mine)
+	w.applyAssignment(previous, mine)
 	w.fenceDeparted(a.Workers)
 	w.setJoined(w.index, a.Workers)
 	w.log.Info(
@@ -322,8 +322,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	return nil
 }
 
-// adopt closes and opens slots to match a share.
-func (w *worker) adopt(previous, next share) {
+// applyAssignment closes and opens slots to match a share.
+func (w *worker) applyAssignment(previous, next workerTasks) {
 	tasks := func(standby bool) []taskID {
 		if standby {
 			return next.Standby
@@ -343,15 +343,15 @@ func (w *worker) adopt(previous, next share) {
 			}
 		}
 	}
-	w.share = next
+	w.assigned = next
 }
 
 // fenceDeparted makes the leader abort the transactions of the workers that have left the group. They
 // would otherwise block restores and all read-committed consumers until they time out.
-func (w *worker) fenceDeparted(peers []share) {
+func (w *worker) fenceDeparted(peers []workerTasks) {
 	for _, old := range w.peers {
 		if !w.member.leads || w.cfg.AtLeastOnce ||
-			slices.ContainsFunc(peers, func(p share) bool { return p.Name == old.Name }) {
+			slices.ContainsFunc(peers, func(p workerTasks) bool { return p.Name == old.Name }) {
 			continue
 		}
 		w.loop.background(func() func() error {
@@ -372,8 +372,8 @@ func (w *worker) subscribe() (subscription, error) {
 		Address:    w.cfg.Address,
 		Standbys:   w.cfg.Standbys,
 		Generation: w.member.generation,
-		Active:     w.share.Active,
-		Standby:    w.share.Standby,
+		Active:     w.assigned.Active,
+		Standby:    w.assigned.Standby,
 	}
 	for _, sub := range w.plan.Subs {
 		info := subInfo{

@@ -67,7 +67,7 @@ func (c *taskContext) Advance(output int, watermark int64) {
 }
 
 func (c *taskContext) Observe(input int, time int64) {
-	c.inputs[input].highest = max(c.inputs[input].highest, (*Task)(c).present(time))
+	c.inputs[input].highest = max(c.inputs[input].highest, (*Task)(c).capAtNow(time))
 }
 
 func (c *taskContext) Save(state []byte) error {

@@ -20,9 +20,9 @@ type input struct {
 	end        int64 // of a bounded run; -1 until it is known
 	drained    bool  // the broker had nothing beyond next
 	emptySince int64 // the wall time at which the queue last became empty
-	heard      int64 // the wall time of the last record
+	lastRecord int64 // the wall time of the last record
 	quiet      Quiet // as last reported by the caller
-	woke       int64 // the wall time at which a writer last ended the silence of all; Start if none has
+	resumedAt  int64 // the wall time at which a writer last ended the silence of all; Start if none has
 	history    history
 
 	highest   int64    // the highest event time so far
@@ -42,8 +42,8 @@ func (t *Task) openInput(i int) error {
 		committed:  pos.Offset,
 		end:        -1,
 		emptySince: t.now,
-		heard:      t.now,
-		woke:       topology.Start,
+		lastRecord: t.now,
+		resumedAt:  topology.Start,
 		highest:    topology.Start,
 		watermark:  topology.Start,
 	}

@@ -163,10 +163,10 @@ func (t *Task) process(i int, batch []topology.Record) error {
 	if highest >= 0 {
 		t.state.streamTime = max(t.state.streamTime, highest)
 		if !in.spec.Observed {
-			in.highest = max(in.highest, t.present(highest))
+			in.highest = max(in.highest, t.capAtNow(highest))
 		}
 	}
-	in.heard = t.now
+	in.lastRecord = t.now
 	in.noteHistory(len(batch))
 	t.counts.Processed += int64(len(batch))
 	return nil

@@ -57,7 +57,7 @@ func (in *input) receive(value []byte, layout *topology.Layout, now int64) error
 	wasIdle := in.own.idle
 	in.own = in.lowestMark()
 	if wasIdle && in.own.counts() {
-		in.woke = now
+		in.resumedAt = now
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (in *input) receive(value []byte, layout *topology.Layout, now int64) error
 // awaitsWriters reports whether a silence of all writers has just ended for only some of them. A load reaches
 // its partitions at slightly different times, and the first must not make the records of the others late.
 func (t *Task) awaitsWriters(in *input) bool {
-	if in.woke == topology.Start || t.now-in.woke >= t.cfg.Idle || !in.own.counts() {
+	if in.resumedAt == topology.Start || t.now-in.resumedAt >= t.cfg.Idle || !in.own.counts() {
 		return false
 	}
 	isIdle := func(m mark) bool { return m.idle }
@@ -112,8 +112,8 @@ func minus(t, d int64) int64 {
 	return t - d
 }
 
-// present limits an event time to the wall time, so that a producer's clock cannot drag the watermark ahead.
-func (t *Task) present(time int64) int64 {
+// capAtNow limits an event time to the wall time, so that a producer's clock cannot drag the watermark ahead.
+func (t *Task) capAtNow(time int64) int64 {
 	if t.cfg.TrustFuture {
 		return time
 	}
@@ -122,7 +122,7 @@ func (t *Task) present(time int64) int64 {
 
 // isIdle reports whether a user topic has been silent for the idle time while it was reachable.
 func (t *Task) isIdle(in *input) bool {
-	silence := in.quiet.Until - max(in.quiet.Since, in.heard)
+	silence := in.quiet.Until - max(in.quiet.Since, in.lastRecord)
 	return t.cfg.Idle > 0 && in.empty() && in.drained && silence >= t.cfg.Idle
 }
 
@@ -139,10 +139,10 @@ func (t *Task) userMark(in *input) mark {
 	case t.isIdle(in) && in.highest == topology.Start: // the wall clock says nothing about a history still to come
 		return mark{time: topology.Start, idle: true}
 	case t.isIdle(in):
-		return mark{time: minus(max(t.present(in.highest), in.quiet.Until), in.spec.Delay), idle: true}
+		return mark{time: minus(max(t.capAtNow(in.highest), in.quiet.Until), in.spec.Delay), idle: true}
 	}
 	return mark{
-		time:   min(minus(t.present(in.highest), in.spec.Delay), topology.End-1), // no time may pass for End
+		time:   min(minus(t.capAtNow(in.highest), in.spec.Delay), topology.End-1), // no time may pass for End
 		holder: holder,
 	}
 }

@@ -13,10 +13,10 @@ import (
 // A broker returns at least one whole batch, whatever the limit of the request. With many workers on a Storage, a batch
 // is larger than a worker's share of the budget. Half of the memory for fetches is then lent to the workers in turn.
 const (
-	// loanBytes is the size of a loan, and of the largest batch that brokers accept by default.
-	loanBytes = 1 << 20
-	// loanTerm is how long a worker that is stuck can keep another one waiting.
-	loanTerm = 2 * time.Second
+	// reservationBytes is the size of a loan, and of the largest batch that brokers accept by default.
+	reservationBytes = 1 << 20
+	// reservationTimeout is how long a worker that is stuck can keep another one waiting.
+	reservationTimeout = 2 * time.Second
 	// slowResponse is how long a request to a broker that hangs can keep the readers of other brokers waiting.
 	slowResponse = 250 * time.Millisecond
 	// decodedRecordBytes estimates what a record takes in the buffers of a task and of its operators.
@@ -25,68 +25,68 @@ const (
 )
 
 // A lender has an element for each outstanding loan. Waiting workers are served in order.
-type lender chan struct{}
+type fetchPool chan struct{}
 
-func newLender(memory int64) lender {
+func newFetchPool(memory int64) fetchPool {
 	whole := (&Storage{memory: memory}).fetchBytes() // a single worker's share
-	return make(lender, max(whole/2/loanBytes, 1))
+	return make(fetchPool, max(whole/2/reservationBytes, 1))
 }
 
-// borrow waits for a loan, or until ctx ends. repay may be called more than once.
-func (l lender) borrow(ctx context.Context) (repay func()) {
+// reserve waits for a loan, or until ctx ends. release may be called more than once.
+func (p fetchPool) reserve(ctx context.Context) (release func()) {
 	select {
-	case l <- struct{}{}:
-		return l.startTerm()
+	case p <- struct{}{}:
+		return p.startTimeout()
 	case <-ctx.Done():
 		return func() {}
 	}
 }
 
-// tryBorrow is like borrow, but returns nil instead of waiting.
-func (l lender) tryBorrow() (repay func()) {
+// tryReserve is like borrow, but returns nil instead of waiting.
+func (p fetchPool) tryReserve() (release func()) {
 	select {
-	case l <- struct{}{}:
-		return l.startTerm()
+	case p <- struct{}{}:
+		return p.startTimeout()
 	default:
 		return nil
 	}
 }
 
-func (l lender) startTerm() (repay func()) {
-	free := sync.OnceFunc(func() { <-l })
-	term := time.AfterFunc(loanTerm, free)
+func (p fetchPool) startTimeout() (release func()) {
+	free := sync.OnceFunc(func() { <-p })
+	timer := time.AfterFunc(reservationTimeout, free)
 	return func() {
-		term.Stop()
+		timer.Stop()
 		free()
 	}
 }
 
 // A loan covers a response until its feeds have been read.
-type loan struct {
-	ends  map[*feed]int64
-	repay func()
+type reservation struct {
+	ends    map[*feed]int64
+	release func()
 }
 
-func newLoan(feeds []*feed, repay func()) loan {
-	l := loan{ends: map[*feed]int64{}, repay: repay}
+func newReservation(feeds []*feed, release func()) reservation {
+	r := reservation{ends: map[*feed]int64{}, release: release}
 	for _, fd := range feeds {
-		l.ends[fd] = fd.cursor.Position().Offset
+		r.ends[fd] = fd.cursor.Position().Offset
 	}
-	return l
+	return r
 }
 
-func (l loan) repayIfRead() (repaid bool) {
-	for fd, end := range l.ends {
+func (r reservation) releaseIfRead() (released bool) {
+	for fd, end := range r.ends {
 		if !fd.closed && fd.position < end {
 			return false
 		}
 	}
-	l.repay()
+	r.release()
 	return true
 }
 
-// weigh estimates the memory that it takes to read a response.
-func weigh(results []fetch.Result) (bytes int64) {
+// responseMemory estimates the memory that it takes to read a response.
+func responseMemory(results []fetch.Result) (bytes int64) {
 	var mostCompressed int64 // records in one batch; they are decompressed together
 	for i := range results {
 		for _, b := range results[i].Batches {
@@ -99,14 +99,14 @@ func weigh(results []fetch.Result) (bytes int64) {
 	return bytes + mostCompressed*decodedRecordBytes
 }
 
-// crowded reports whether there are so many workers that they need loans.
-func (f *fetcher) crowded() bool {
-	return f.shared != nil && f.storage.workers.Load() > 1 && f.storage.fetchBytes() < 2*loanBytes
+// lowOnMemory reports whether there are so many workers that they need loans.
+func (f *fetcher) lowOnMemory() bool {
+	return f.shared != nil && f.storage.workers.Load() > 1 && f.storage.fetchBytes() < 2*reservationBytes
 }
 
 // batchRecords returns how many records a task gets at once. Its buffers grow to that size, and keep it.
 func (f *fetcher) batchRecords() int {
-	if !f.crowded() {
+	if !f.lowOnMemory() {
 		return topology.MaxBatch
 	}
 	share := f.storage.memory / 16 / max(f.storage.tasks.Load(), 1)

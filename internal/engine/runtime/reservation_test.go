@@ -22,15 +22,15 @@ func (b oneBatch) Request(context.Context, kmsg.Request) (kmsg.Response, error) 
 
 func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 	const workers = 20
-	const loans = 2 // half of the memory for fetches
+	const reservations = 2 // half of the memory for fetches
 	var builder batch.Builder
 	builder.Reset(batch.Plain(0, 0))
-	builder.Add(0, nil, make([]byte, loanBytes/2))
+	builder.Add(0, nil, make([]byte, reservationBytes/2))
 	large, err := builder.Build()
 	must(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		storage := &Storage{memory: 32 << 20}
-		shared := &Shared{common: &common{lender: newLender(storage.memory)}}
+		shared := &Shared{common: &common{fetchPool: newFetchPool(storage.memory)}}
 		storage.workers.Store(workers)
 		c := &conn{ctx: t.Context()}
 		c.cluster.Broker = func(int32) kmsg.Requestor { return oneBatch(large) }
@@ -39,8 +39,8 @@ func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 		for i := range workers {
 			go func() {
 				f := newFetcher(newLoop(c), storage, shared)
-				_, repay := f.fetchWithinBudget(&fetchRound{requests: requests, behind: i%2 == 0})
-				served <- repay
+				_, release := f.fetchWithinBudget(&fetchRound{requests: requests, behind: i%2 == 0})
+				served <- release
 			}()
 		}
 		expect := func(when string, want int) {
@@ -49,13 +49,13 @@ func TestWorkersTakeTurnsWithLargeBatches(t *testing.T) {
 				t.Fatalf("%s, %d workers hold a batch, want %d", when, len(served), want)
 			}
 		}
-		expect("at first", loans)
-		repay := <-served
-		repay()
-		repay()
-		expect("after one has read its batch", loans)
-		time.Sleep(loanTerm)
-		expect("after the term", 2*loans)
+		expect("at first", reservations)
+		release := <-served
+		release()
+		release()
+		expect("after one has read its batch", reservations)
+		time.Sleep(reservationTimeout)
+		expect("after the timeout", 2*reservations)
 	})
 }
 
@@ -73,7 +73,7 @@ func TestALoanKeepsThePartitionLimitAndDoesNotWaitForAHungBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		storage := &Storage{memory: minMemory}
 		storage.workers.Store(20)
-		shared := &Shared{common: &common{lender: newLender(storage.memory)}}
+		shared := &Shared{common: &common{fetchPool: newFetchPool(storage.memory)}}
 		broker := make(hungBroker, 1)
 		c := &conn{ctx: t.Context()}
 		c.cluster.Broker = func(int32) kmsg.Requestor { return broker }
@@ -85,9 +85,9 @@ func TestALoanKeepsThePartitionLimitAndDoesNotWaitForAHungBroker(t *testing.T) {
 		if got := <-broker; got != limit {
 			t.Errorf("the partition's limit is %d bytes, want %d", got, limit)
 		}
-		time.Sleep(loanTerm / 2)
-		if len(shared.lender) > 0 {
-			t.Error("the request still holds its loan")
+		time.Sleep(reservationTimeout / 2)
+		if len(shared.fetchPool) > 0 {
+			t.Error("the request still holds its reservation")
 		}
 	})
 }
