@@ -1,4 +1,12 @@
-// Package event has the operators of package streams, which emit an update for each input, as Kafka Streams does.
+// Package event has the operators of package streams: tables, aggregations, windows and joins that behave as in Kafka
+// Streams.
+//
+// They differ from the SQL operators of package engine in when they emit. If three records fall into one window, a
+// count here emits 1, 2 and 3, whereas package engine waits for the watermark and emits only 3. An operator here also
+// judges lateness by stream time, the highest event time that has reached it, unless Policy.Watermarks is set.
+//
+// An operator is a Flow that writes to the next Flow through an Outlet. All operators of a task share a Scope, which
+// opens their stores and saves their clocks with each commit. One goroutine drives them.
 package event
 
 import (
@@ -14,12 +22,8 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// Event is a keyed record for the operators with Kafka Streams' emission policy: they emit an update
-// for each input, and judge lateness by the highest time that has reached them, unless their Scope has
-// watermarks. They share the cache, the timeline, the schedule and the window rules with the operators
-// that emit by watermark.
-//
-// The key and the value are immutable once they have been emitted.
+// Event is a decoded record, or a change of a table's row. Its key and value must not be modified once it has been
+// emitted, because caches and other operators may share them.
 type Event[K, V any] struct {
 	Key   K
 	Value V
@@ -34,7 +38,8 @@ type Meta struct {
 	// RawKey and RawValue are the encoded key and value, or nil if they are not known.
 	RawKey, RawValue []byte
 	Headers          []topology.Header
-	// Source is the input record that caused the event, or nil if the passing of time did.
+	// Source is the input record that caused the event. It is nil if the passing of time caused the event, as when a
+	// window closes.
 	Source *topology.Record
 	// NullKey and Null mean that the key or the value is null. In a table, a null value is a tombstone.
 	NullKey, Null bool
@@ -61,7 +66,7 @@ type Outlet[K, V any] struct {
 	next  Flow[K, V]
 	limit int
 	batch []Event[K, V]
-	olds  []V // what the Old fields of batch point to; reused, so that Keep seldom allocates
+	olds  []V // holds the values to which the Old fields of batch point; reused, so that Keep seldom allocates
 }
 
 // NewOutlet returns an Outlet that writes to next, or discards its events if next is nil.
@@ -78,7 +83,8 @@ func (o *Outlet[K, V]) Add(e Event[K, V]) error {
 	return o.Flush()
 }
 
-// Keep returns a pointer to v for the Old field of the next event.
+// Keep returns a pointer to a copy of v, for the Old field of the next event. The pointer is valid until the next
+// Flush.
 func (o *Outlet[K, V]) Keep(v V) *V {
 	o.olds = append(o.olds, v)
 	return &o.olds[len(o.olds)-1]
@@ -112,7 +118,7 @@ func Each[K, V, K2, V2 any](o *Outlet[K2, V2], f func(*Event[K, V]) error) Flow[
 type Format[T any] struct {
 	Append func(dst []byte, v T) ([]byte, error)
 	Decode func(data []byte, v *T) error
-	// Mutable is set if copies of a T can share memory that can be modified.
+	// Mutable is set if copies of a T can share modifiable memory, as with a slice, a map or a pointer.
 	Mutable bool
 }
 
@@ -132,7 +138,7 @@ func (f *Format[T]) Bytes(buf *[]byte, raw []byte, v T) ([]byte, error) {
 	return data, nil
 }
 
-// Private returns a copy of v that its receiver may modify.
+// Private returns a copy of v that the caller may modify. A mutable value is copied by encoding and decoding it.
 func (f *Format[T]) Private(v T) (T, error) {
 	if !f.Mutable {
 		return v, nil
@@ -161,22 +167,25 @@ type Policy struct {
 	Batch int
 	// Watermarks makes time follow the calls of Advance only, and not the events.
 	Watermarks bool
-	// Replay logs the deletion of expired entries. Otherwise changelogs drop them by the highest time in
-	// their store, which can be far ahead of a watermark.
+	// Replay makes the stores of windows log a tombstone for each expired entry. Otherwise changelogs and restores drop
+	// entries by the highest time in the store. While old input is replayed, that time can be far ahead of the
+	// watermark, so windows that are still open would be dropped.
 	Replay bool
 	// Fail handles the error of one record. If it returns nil, the record is skipped.
 	Fail func(source *topology.Record, cause error) error
 }
 
-// Scope is what the operators of a task share.
+// Scope holds the state that the operators of one task share: the memory budget of their caches, the steps to run
+// before a commit, and counters such as their clocks. The counters are saved in the metadata of the task's committed
+// offsets, so a window that has closed stays closed after a restart.
 type Scope struct {
 	Policy
 	Context topology.Context
 
 	env      engine.Env
-	time     int64             // of the record that last changed a store; the timestamp of tombstones
+	time     int64             // the time of the record that last changed a store; the timestamp of tombstones
 	saved    map[uint32]int64  // the counters of the last commit, by the CRC-32 of their names
-	counters map[uint32]*int64 // those in use; only they are saved again
+	counters map[uint32]*int64 // the counters in use; only they are saved again
 	flushers []func() error    // run in this order before each commit
 }
 
@@ -190,7 +199,8 @@ const counterIDSize = 4
 // NewScope returns the scope of a task, with the counters of its last commit.
 func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
-	s.env = engine.Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch} // caches get half of a budget
+	// Caches get half of a Budget. No store counts against this budget, so it is doubled.
+	s.env = engine.Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch}
 
 	data := ctx.Saved()
 	if len(data) == 0 {
@@ -200,6 +210,7 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 		return nil, errFormat
 	}
 	for data = data[1:]; len(data) > 0; {
+		// If the ID is truncated, the slice is empty and Varint fails.
 		v, n := binary.Varint(data[min(counterIDSize, len(data)):])
 		if n <= 0 {
 			return nil, errFormat
@@ -210,14 +221,15 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	return s, nil
 }
 
-// formatVersion is the first byte of the stored values whose layout is not that of Kafka Streams.
+// formatVersion is the first byte of all stored values for which Kafka Streams does not define the layout.
 const formatVersion = 1
 
 var errFormat = errors.New(
 	"unknown format of internal data: it is corrupt, or was written by another application or a newer version",
 )
 
-// Counter returns a number that is stored with each commit under a name.
+// Counter returns a pointer to a named number that is saved with each commit. It starts with the value of the last
+// commit, or else with initial.
 func (s *Scope) Counter(name string, initial int64) *int64 {
 	id := crc32.ChecksumIEEE([]byte(name))
 	if s.counters[id] == nil {
@@ -229,7 +241,9 @@ func (s *Scope) Counter(name string, initial int64) *int64 {
 	return s.counters[id]
 }
 
-// Pin fails if the windows of a store differ from those with which it was written.
+// Pin saves a checksum of the window parameters of a store, and fails if an earlier run has saved different parameters.
+// Stored keys do not include the window's size, so the counts of one-minute windows would otherwise pass for counts of
+// five-minute windows.
 func (s *Scope) Pin(store string, shape ...int64) error {
 	sum := int64(crc32.ChecksumIEEE(fmt.Append(nil, shape)))
 	if *s.Counter(store+"/shape", sum) != sum {
@@ -243,6 +257,7 @@ func (s *Scope) Pin(store string, shape ...int64) error {
 
 // Flush writes the caches and the counters. It precedes each commit.
 func (s *Scope) Flush() error {
+	// The task's share of the memory changes as tasks come and go.
 	s.env.Budget.SetLimit(2 * s.Context.CacheBytes())
 	for _, flush := range s.flushers {
 		if err := flush(); err != nil {
@@ -268,8 +283,8 @@ func (s *Scope) Flush() error {
 	return s.Context.Save(data)
 }
 
-// StreamClock is the time by which one operator judges: the highest time that has reached it, or the
-// watermark.
+// StreamClock is the time by which one operator closes windows and decides that events are late: the highest event time
+// that has reached the operator or, with Policy.Watermarks, the watermark.
 type StreamClock struct {
 	now        *int64
 	watermarks bool

@@ -9,10 +9,16 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// ForeignJoin joins the rows of a left table with the right rows that they refer to (KIP-213). A left
-// row subscribes to its foreign key in the task that owns that key. That task responds with the right
-// row, at once and after each change. A response is stale, and dropped, if the left row no longer has
-// its foreign key. The responses for one foreign key stay in order, so the last one is current.
+// ForeignJoin joins the rows of a left table with the right rows that they refer to (KIP-213), such as orders with
+// their customers. Orders are partitioned by order ID, so the task that has an order usually does not have its
+// customer. The join therefore runs in three parts, with a repartition topic between each two:
+//
+//  1. Subscriber sends a subscription for the order to the task that owns the customer's key.
+//  2. Responder stores the subscription, and responds with the customer, at once and after each change.
+//  3. Resolver, back in the order's task, combines the response with the current order.
+//
+// If the order has moved to another customer meanwhile, the response is stale and is dropped. The responses for one
+// foreign key stay in order, so the last response is current. The formats are:
 //
 //	subscription   foreign key → formatVersion | left partition, or -1 to unsubscribe | left key
 //	store          length | foreign key | left key → formatVersion | left partition
@@ -25,7 +31,8 @@ type ForeignJoin[K, L, F, R, V any] struct {
 	ForeignKey func(K, L) (F, bool)
 	Left       bool // a left join: a left row without a match has a result too
 	Combine    func(L, *R) V
-	// Unhashed is the number of bytes at the end of a foreign key that do not affect its partition.
+	// Unhashed is the number of bytes at the end of a foreign key that do not affect its partition, such as the window
+	// of a windowed key.
 	Unhashed int
 }
 
@@ -75,6 +82,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 			return err
 		}
 
+		// Find the foreign keys of the old and the new row. Either is nil if there is none.
 		var before, now []byte
 		if e.Old != nil {
 			before, err = j.refersTo(&oldBuf, e.Key, *e.Old)
@@ -86,12 +94,15 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 			return s.Fail(e.Source, err)
 		}
 
+		// The row no longer refers to its old foreign key.
 		if before != nil && (now == nil || !bytes.Equal(before, now)) {
 			if err := send(before, key, unsubscribe, e); err != nil {
 				return err
 			}
 		}
-		if now != nil { // the result follows when the response arrives
+		// Subscribe even if the foreign key is unchanged. The right row is not kept here, so the new result can be
+		// computed only from a response.
+		if now != nil {
 			return send(now, key, s.Context.Partition(), e)
 		}
 		return out.Add(j.result(e.Key, e.Value, nil, e.Meta))
@@ -140,6 +151,8 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 			return subscriptions.Delete(stored, r.Time)
 		}
 
+		// Respond with the current right row. The subscription is stored even if there is no such row, because one may
+		// be inserted later.
 		foreign, err := j.ForeignKeys.Parse(r.Key)
 		if err != nil {
 			return err
@@ -160,6 +173,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		return respond(key, header, r.Headers, max(r.Time, found.Time))
 	}
 
+	// A change of a right row goes to all its subscribers, whose entries share the foreign key as their prefix.
 	return subscribe, Each(NewOutlet[F, R](s, nil), func(e *Event[F, R]) error {
 		foreign, err := keys.of(e.Key, &e.Meta)
 		if foreign == nil || e.Stale {
@@ -195,6 +209,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Resolver(left Lookup[K, L], out *Outlet[K, 
 			return err
 		}
 		row, err := left(key, r.Key, engine.End)
+		// If the left row has been deleted meanwhile, Subscriber has already emitted the tombstone.
 		if err != nil || !row.OK {
 			return err
 		}

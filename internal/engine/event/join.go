@@ -10,6 +10,14 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file has three of the joins of Kafka Streams: stream with stream (JoinStreams), stream with table (JoinLookup),
+// and table with table (JoinChanges).
+//
+// Only the first has state of its own. To join an order with a payment within ten minutes, whichever arrives first must
+// wait for the other. So each side buffers its events by key and time, and each new event searches the other side's
+// buffer. In a left join, an order without a payment must be emitted too, but only when its window has closed: an
+// earlier result could be contradicted by a payment. Such events wait in a third store.
+
 // Sides selects the inputs of a join whose events have a result even without a match.
 type Sides struct{ Left, Right bool }
 
@@ -23,10 +31,11 @@ type JoinWindow struct {
 // Delay returns how far the time of an unmatched event can be behind the time that emits it.
 func (w JoinWindow) Delay() int64 { return max(w.Before, w.After) + w.Grace + 1 }
 
-// retention is that of Kafka Streams, but long enough for the last millisecond of a one-sided window.
+// retention returns how long events stay buffered. It is the retention that Kafka Streams uses, extended to cover the
+// last millisecond of a window in which Before or After is 0.
 func (w JoinWindow) retention() int64 { return max(w.Before+w.After+w.Grace, w.Delay()) }
 
-// names returns the stores of both sides, and that of the unmatched events, as Kafka Streams names them.
+// names returns the names that Kafka Streams gives to the stores of both sides and of the unmatched events.
 func (w JoinWindow) names() (left, right, unmatched string) {
 	switch {
 	case w.Outer.Right:
@@ -59,11 +68,11 @@ type StreamJoin[K, L, R, V any] struct {
 	Keys   Format[K]
 	Lefts  Format[L]
 	Rights Format[R]
-	// Combine returns a result. It may retain its arguments, of which that of a missing side is nil.
+	// Combine returns a result. The argument for a missing side is nil. Combine may retain its arguments.
 	Combine func(*L, *R) V
 }
 
-// windowJoin is what the inputs of a StreamJoin share. An entry of unmatched is
+// windowJoin is the state that both inputs of a StreamJoin share. An entry of unmatched is
 //
 //	last time that matches | side | key | time | sequence → formatVersion | value
 //
@@ -75,7 +84,8 @@ type windowJoin[K, V any] struct {
 	keys      keyEncoder[K]
 	out       *Outlet[K, V]
 	unmatched *engine.Schedule // nil in an inner join
-	// alone returns the result for an unmatched value, and is indexed by side. It hides the two value types.
+	// alone has, for each side, a function that returns the result for an encoded value without a match. The functions
+	// spare windowJoin the type parameters of the two sides.
 	alone [2]func(value []byte) (V, error)
 }
 
@@ -94,7 +104,7 @@ type joinBuffer[T any] struct {
 	lower    int64 // an event matches if lower ≤ the other side's time − this side's time ≤ upper
 	upper    int64
 	outer    bool
-	clock    StreamClock // of this side alone, by which its events expire
+	clock    StreamClock // the stream time of this side alone, by which its events expire
 	sequence *int64      // distinguishes events with the same key and time
 	buf      []byte
 }
@@ -122,6 +132,7 @@ func JoinStreams[K, L, R, V any](
 		j.unmatched = s.schedule(unmatchedName)
 	}
 
+	// Each side sees the window from its own events, so the bounds of the right side are mirrored.
 	left := newJoinBuffer(s, j.JoinWindow, leftName, spec.Lefts)
 	right := newJoinBuffer(s, j.JoinWindow, rightName, spec.Rights)
 	left.side = leftSide
@@ -149,8 +160,8 @@ func JoinStreams[K, L, R, V any](
 	return leftInput, rightInput, advance, s.Pin(leftName, spec.Before, spec.After)
 }
 
-// joinSide returns the input of one side. Each event is joined with the buffer of the other side, and stored
-// in its own. If it is an outer event without a match, it is also added to the unmatched ones.
+// joinSide returns the input of one side. Each event is joined with the other side's buffer, and stored in this side's
+// buffer. An event of an outer side that finds no match is also added to the store of unmatched events.
 func joinSide[K, T, O, V any](
 	j *windowJoin[K, V], this *joinBuffer[T], other *joinBuffer[O], combine func(*T, *O) V,
 ) Flow[K, T] {
@@ -175,7 +186,8 @@ func joinSide[K, T, O, V any](
 			return err
 		}
 		if e.Null {
-			*this.sequence++ // as in Kafka Streams
+			// A null value is skipped, but uses up a sequence number, as in Kafka Streams.
+			*this.sequence++
 			return nil
 		}
 		value, err := this.format.Bytes(&this.buf, e.RawValue, e.Value)
@@ -183,8 +195,8 @@ func joinSide[K, T, O, V any](
 			return j.scope.Fail(e.Source, err)
 		}
 
-		// An event at the front of the stream time may have closed windows, whose results precede its own. A
-		// late event is counted, but still joined with what is stored.
+		// An event that has the highest time so far may have closed windows, whose results must precede the event's own
+		// results. A late event is counted, but is still joined with the buffered events.
 		if e.Time == j.clock.Now() {
 			err = j.expire()
 		} else if e.Time < engine.Add(j.clock.Now(), -j.Grace) {
@@ -199,6 +211,7 @@ func joinSide[K, T, O, V any](
 		if err != nil {
 			return err
 		}
+		// Buffer the event even if it has matched, because more partners may follow.
 		stored, err := this.put(key, value, e.Time)
 		switch last := engine.Saturate(e.Time, this.upper); {
 		case err != nil || matched || !this.outer:
@@ -209,6 +222,7 @@ func joinSide[K, T, O, V any](
 			return alone()
 		}
 
+		// Wait for a match. probeBuffer removes this entry if a partner arrives, and otherwise expire emits it.
 		id := this.unmatchedKey(stored)
 		j.unmatched.Expect(store.ReadTime(id))
 		return j.unmatched.Put(id, store.TimeKey("", e.Time)+string(rune(formatVersion))+string(value))
@@ -219,11 +233,12 @@ func joinSide[K, T, O, V any](
 func (b *joinBuffer[T]) put(key, value []byte, t int64) (string, error) {
 	*b.sequence = (*b.sequence + 1) & math.MaxInt32 // it is logged as a non-negative 32-bit integer
 	stored := binary.BigEndian.AppendUint32([]byte(b.events.At(delimit(key), t)), uint32(*b.sequence))
-	b.store.expired = min(b.store.expired, string(stored[:store.TimeSize])) // a late event must expire too
+	// A late event may lie in a range that has already expired. Make the next expiry cover that range again.
+	b.store.expired = min(b.store.expired, string(stored[:store.TimeSize]))
 	return string(stored), b.store.store.Put(stored, value, t)
 }
 
-// unmatchedKey returns the key of a stored event among the unmatched ones.
+// unmatchedKey converts the key of a buffered event to its key in the store of unmatched events.
 func (b *joinBuffer[T]) unmatchedKey(stored string) string {
 	t := store.ReadTime(stored[len(stored)-windowSuffix:])
 	id := store.AppendTime(nil, engine.Saturate(t, b.upper))
@@ -239,6 +254,7 @@ func probeBuffer[K, T, O, V any](
 	from = max(from, 0, engine.Add(other.clock.Now(), 1-j.retention()))
 	err = other.events.Between(delimit(key), from, to, func(stored, data string) (bool, error) {
 		partner, err := decodeRow(&other.format, other.store.name, data)
+		// The partner has a match now, so it must not be emitted alone when its window closes.
 		if err == nil && other.outer {
 			err = j.forget(other.unmatchedKey(stored))
 		}
@@ -253,8 +269,9 @@ func probeBuffer[K, T, O, V any](
 	return matched, err
 }
 
-// forget removes an event from the unmatched ones.
+// forget removes an event from the store of unmatched events.
 func (j *windowJoin[K, V]) forget(id string) error {
+	// Read first, because deleting a missing key would still write a tombstone to the changelog.
 	if _, found, err := j.unmatched.Get(id); err != nil || !found {
 		return err
 	}
@@ -285,11 +302,13 @@ func (j *windowJoin[K, V]) expire() error {
 	})
 }
 
-// ErrBadRow marks the error of a Lookup that concerns one row only.
+// ErrBadRow marks an error of a Lookup that concerns only one row. Policy.Fail may then skip the event, instead of
+// stopping the task.
 var ErrBadRow = errors.New("invalid row")
 
-// JoinLookup returns an operator that joins each event with the row of a table as of its time. key
-// returns the row's key, its encoded form or nil, and whether there is one. Tombstones are dropped.
+// JoinLookup returns an operator that joins each event with a table's row as of the event's time. key returns the key
+// of that row, its encoded form or nil, and false if the event has no such key. With left set, an event without a row
+// has a result too. Events with a null value are dropped.
 func JoinLookup[K, V, TK, R, Out any](
 	s *Scope, key func(*Event[K, V]) (TK, []byte, bool), table Lookup[TK, R], left bool, combine func(V, *R) Out,
 	next Flow[K, Out],
@@ -344,7 +363,7 @@ func JoinChanges[K, T, O, V any](
 			return err
 		}
 		change := Event[K, V]{Key: e.Key, Meta: e.Derived()}
-		alone := found.OK && outer.Right // the other row has a result even without this one
+		alone := found.OK && outer.Right // the other table's row has a result even without a row on this side
 		if found.OK {
 			change.Time = max(e.Time, found.Time)
 		}
@@ -356,6 +375,7 @@ func JoinChanges[K, T, O, V any](
 		default:
 			change.Null = true
 		}
+		// The join does not store its results, so compute the previous result again.
 		if e.Old != nil {
 			change.Old = out.Keep(combine(new(*e.Old), found.pointer()))
 		} else if alone {
@@ -365,7 +385,7 @@ func JoinChanges[K, T, O, V any](
 	})
 }
 
-// LookupJoin returns the Lookup of a join of two tables.
+// LookupJoin returns the Lookup of a join of two tables. It computes each result from the current rows of both.
 func LookupJoin[K, L, R, V any](
 	left Lookup[K, L], right Lookup[K, R], outer Sides, combine func(*L, *R) V,
 ) Lookup[K, V] {

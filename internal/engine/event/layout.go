@@ -8,7 +8,11 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// The stores of windows order their local keys for scans and expiry, and log them as Kafka Streams does:
+// An entry of a window store has two keys. Its changelog record has the key that Kafka Streams uses, which starts with
+// the record's key. That order would be poor for the local store: to find the windows that have expired, a task would
+// have to visit every key. So most local keys start with a time, and expiry deletes one range. A segment is a fixed
+// span of time within which entries are ordered by record key, so that a join also finds the events of one key in a few
+// short scans. This file converts between the two forms:
 //
 //	            local key                                  changelog key
 //	hopping     start | key                                key | start | 0
@@ -22,8 +26,8 @@ import (
 // windowSuffix is the length of the time and the sequence number that end a key of a window store.
 const windowSuffix = store.TimeSize + 4
 
-// appendPlainTime converts the time at the start of ordered from the form of appendTime to that of a
-// changelog.
+// appendPlainTime converts the time at the start of ordered from the form of store.AppendTime to the plain big-endian
+// integer of a changelog key.
 func appendPlainTime(dst, ordered []byte) []byte {
 	return binary.BigEndian.AppendUint64(dst, binary.BigEndian.Uint64(ordered)^store.SignBit)
 }
@@ -34,9 +38,11 @@ func plainTime(data []byte) int64 { return int64(binary.BigEndian.Uint64(data)) 
 // expiring completes the spec of a store whose local keys start with a time, and whose entries are
 // needed until the stream time is retention past that time.
 func expiring(spec topology.StoreSpec, p Policy, retention int64) topology.StoreSpec {
+	// With Replay, the operator logs a tombstone for each expired entry, so a compacted changelog is enough.
 	if p.Replay {
 		return spec
 	}
+	// A Retention of 0 would mean that entries never expire.
 	spec.Retention = max(retention, 1)
 	spec.Expired = func(dst []byte, t int64) []byte {
 		return store.AppendTime(dst, engine.Floor(max(engine.Saturate(t, -retention), 0), minSegment))
@@ -62,7 +68,8 @@ func hoppingStore(name string, p Policy, retention int64) topology.StoreSpec {
 	}, p, retention)
 }
 
-// segmented returns the timeline of a store whose scans cover about span milliseconds.
+// segmented returns the timeline of a store whose scans cover about span milliseconds. Segments are at least that wide,
+// so a scan touches only about two of them.
 func segmented(s store.Store, span int64) engine.Timeline {
 	return engine.Timeline{Store: s, Width: max(span, minSegment)}
 }
@@ -110,7 +117,8 @@ func sessionLocalKey(dst, logged []byte) ([]byte, error) {
 func sessionStore(name string, p Policy, retention int64) topology.StoreSpec {
 	spec := topology.StoreSpec{Name: name, ChangelogKey: sessionChangelogKey, LocalKey: sessionLocalKey}
 	spec = expiring(spec, p, retention)
-	spec.Expired = nil // timers delete the sessions
+	// The local keys of sessions do not start with a time, so they cannot expire by range. Timers delete them.
+	spec.Expired = nil
 	return spec
 }
 
@@ -130,12 +138,13 @@ func (c committed) Scan(from, to string, f func(key, value string) (bool, error)
 	})
 }
 
-// Fetch calls f for the stored windows of a key whose starts are in [from, to], in order.
+// Fetch calls f for the stored windows of a key whose starts are in [from, to], in order. It serves interactive
+// queries, which read a store from outside its task.
 func (w Windows) Fetch(
 	r topology.Reader, key []byte, from, to int64, f func(start, end, time int64, value []byte) error,
 ) error {
 	if w.Kind == SessionWindows {
-		// Sessions are ordered by their ends. One that starts at from or later also ends there or later.
+		// Sessions are ordered by their ends. A session that starts at from or later also ends there or later.
 		sessions := engine.Timeline{Store: committed{reader: r}}
 		return sessions.Between(delimit(key), from, engine.End, func(stored, data string) (bool, error) {
 			if start, end := sessionBounds(stored); start >= from && start <= to {
@@ -144,7 +153,8 @@ func (w Windows) Fetch(
 			return true, nil
 		})
 	}
-	// Keys start with the window or its segment. Seek from each one that exists to the next.
+	// Local keys start with the window's start or its segment, so the windows of one record key are not adjacent.
+	// [from, to] may span years, so seek from each start or segment that exists to the next, instead of trying all.
 	for next, more := from, true; more; {
 		var first int64
 		more = false

@@ -7,21 +7,27 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// slider aggregates in sliding windows (KIP-450). An event at t has a left window [t-Size, t], and a
-// right window [t+1, t+1+Size] once that contains an event. A new window gets its other events from
-// the aggregate of its neighbor. Events before Size share the left window [0, Size].
+// slider aggregates in sliding windows (KIP-450). A window of 10 ms could start at any millisecond, but its contents
+// change only when an event enters or leaves it. So only these windows are stored: an event at t has a left window
+// [t-Size, t], which it has just entered, and a right window [t+1, t+1+Size], which it has just left. A right window
+// exists only once it contains an event. Events at 100 and 104 thus make the windows [90, 100], [94, 104] and [101,
+// 111].
+//
+// The events themselves are not stored. A new window starts from the aggregate of a neighboring window that has the
+// same earlier events: [94, 104] is [90, 100] plus the event at 104. No window starts before time 0, so all events
+// before Size share the left window [0, Size].
 type slider[K, W, V, A any] struct {
 	*windower[K, W, V, A]
 	store   *timestampedStore
 	windows engine.Timeline
-	timers  Timers // of the windows that have not been emitted; unused without Finals
+	timers  Timers // a timer for each window whose final result is still to come; unused without Finals
 
-	key   string         // delimited, of the current event
-	found []storedWindow // the key's windows that the event can affect, by start, as they were before it
+	key   string         // the key of the current event, with its length in front
+	found []storedWindow // the windows near the current event, ordered by start, as they were before the event
 }
 
-// storedWindow is a window as read from the store. The time of its entry is that of its latest event. Empty
-// data means that the window has no events yet.
+// storedWindow is a window as read from the store. data starts with the time of the window's latest event, and is empty
+// if the window has no events yet.
 type storedWindow struct {
 	start int64
 	data  string
@@ -75,12 +81,14 @@ func (s *slider[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	}
 }
 
-// addRegular adds an event at or after Size. It extends the windows that contain the event, and then creates
-// those that are missing: the right window of the previous event, and the event's own left and right windows.
+// addRegular adds an event at or after Size.
 func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
-	var right, left storedWindow // the last window that contains the event, and the last one that ends before it
-	previous := engine.Start     // the time of the latest event before e
+	// The new right window starts from the aggregate of right, the last window that contains the event. The new left
+	// window starts from left, the last window that ends before the event.
+	var right, left storedWindow
+	previous := engine.Start // the time of the latest event before e
 	hasLeft := false
+	// Add the event to all existing windows that contain it, from the latest to the earliest.
 	for _, w := range slices.Backward(s.found) {
 		end := w.start + s.Size
 		if w.start > e.Time {
@@ -97,7 +105,7 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 		switch {
 		case end > e.Time && right.data == "":
 			right = w
-		case end == e.Time && w.latest() == e.Time: // an event at the same time made all windows
+		case end == e.Time && w.latest() == e.Time: // an earlier event with this time has created all windows
 			return nil
 		case end == e.Time:
 			hasLeft = true
@@ -105,6 +113,7 @@ func (s *slider[K, W, V, A]) addRegular(e *Event[K, V]) error {
 		}
 	}
 
+	// Create the missing windows: the right window of the previous event, and this event's left and right windows.
 	if err := s.addPreviousRight(e, previous); err != nil {
 		return err
 	}
@@ -153,7 +162,7 @@ func (s *slider[K, W, V, A]) exists(start int64) bool {
 	return slices.ContainsFunc(s.found, func(w storedWindow) bool { return w.start == start })
 }
 
-// addPreviousRight creates the right window of the previous event, if e is its first event.
+// addPreviousRight creates the right window of the previous event, if e is the first event in that window.
 func (s *slider[K, W, V, A]) addPreviousRight(e *Event[K, V], previous int64) error {
 	if previous == engine.Start || previous+1+s.Size < e.Time || s.exists(previous+1) {
 		return nil
@@ -161,7 +170,8 @@ func (s *slider[K, W, V, A]) addPreviousRight(e *Event[K, V], previous int64) er
 	return s.extend(e, storedWindow{start: previous + 1})
 }
 
-// addRight creates the right window of e, if a window that contains e has later events.
+// addRight creates the right window of e if e is out of order, so that later events already fall into that window.
+// source is the last window that contains e, as it was before e was added, and supplies their aggregate.
 func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source storedWindow) error {
 	if source.data == "" || source.latest() <= e.Time || s.exists(e.Time+1) {
 		return nil
@@ -173,7 +183,7 @@ func (s *slider[K, W, V, A]) addRight(e *Event[K, V], source storedWindow) error
 	return s.put(e, e.Time+1, r)
 }
 
-// extend adds e to a window, which may be empty, unless that has closed.
+// extend adds e to a window, which may be new. It does nothing if the window has closed.
 func (s *slider[K, W, V, A]) extend(e *Event[K, V], w storedWindow) (err error) {
 	if s.closes(w.start) <= s.clock.Now() {
 		return nil
@@ -187,6 +197,7 @@ func (s *slider[K, W, V, A]) extend(e *Event[K, V], w storedWindow) (err error) 
 	return s.put(e, w.start, row[A]{s.Fold.Add(r.value, w.data == "", e.Value), max(r.time, e.Time)})
 }
 
+// put stores a window and emits its update. A new window also gets the timer for its final result.
 func (s *slider[K, W, V, A]) put(e *Event[K, V], start int64, r row[A]) error {
 	err := write(s.store, &s.Fold.Format, s.windows.At(s.key, start)+noSequence, r)
 	if err == nil && s.Finals != nil && !s.exists(start) {
@@ -198,10 +209,13 @@ func (s *slider[K, W, V, A]) put(e *Event[K, V], start int64, r row[A]) error {
 	return s.update(e, start, start+s.Size, r.time, &r.value)
 }
 
+// close emits the final results of the windows that have closed. They stay stored until they expire, because new
+// windows may start from their aggregates.
 func (s *slider[K, W, V, A]) close() error {
 	if s.Finals == nil {
 		return nil
 	}
+	// A timer has the start of its window, so subtract the time from a window's start to its closing.
 	return s.timers.Fire(engine.Add(s.clock.Now(), -s.closes(0)), func(start int64, rawKey string) error {
 		data, found, err := s.store.Get(s.windows.At(delimit([]byte(rawKey)), start) + noSequence)
 		if err != nil || !found {

@@ -10,18 +10,25 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// timestampedStore adapts a store of a task to Store. Each value starts with the time of its entry.
+// This file gives the operators access to the durable stores of their task. Those stores hold bytes, and a timestamp
+// for each entry. Rows puts a cache of decoded values in front of a store, so that 1,000 updates of a key between two
+// commits cost one read and one write. Timers uses a store as a queue that is ordered by due time, and so survives a
+// restart. Both are built on timestampedStore.
+
+// timestampedStore adapts a store of a task to store.Store. That interface has no timestamps, so each value starts with
+// the timestamp of its entry.
 type timestampedStore struct {
 	scope      *Scope
 	name       string
 	store      topology.Store
 	key, value []byte // reused buffers
-	// If sealed is set, Get finds no key above highest. A cache seals its store whenever it is empty:
-	// all keys that are added later stay in the cache, so new keys cost no lookup.
+	// If sealed is set, Get reports a key above highest as missing, without a lookup. Rows seals its store whenever its
+	// cache is empty. Every key that is added afterwards stays in the cache until the next seal, so Get is never called
+	// for it. Ascending keys, such as new windows, thus cost no read.
 	sealed  bool
 	highest string
-	expired string // no key below it remains
-	err     error  // of Clear
+	expired string // all keys below this key have been expired
+	err     error  // the error of Clear
 }
 
 // open returns a store of the task. Clear cannot return an error, so the next Flush reports it.
@@ -98,6 +105,7 @@ const minSegment = 60_000
 
 // expire removes the entries whose keys start with a time before t, rounded down to a segment.
 func (s *timestampedStore) expire(t int64) error {
+	// The end of a bounded run expires nothing, so its results stay readable.
 	if t <= 0 || t == engine.End {
 		return nil
 	}
@@ -107,6 +115,7 @@ func (s *timestampedStore) expire(t int64) error {
 		return nil
 	}
 	s.expired = to
+	// DeleteRange logs a tombstone for each entry, whereas Expire only removes the entries locally.
 	if s.scope.Replay {
 		return s.store.DeleteRange([]byte(from), []byte(to), s.scope.time)
 	}
@@ -131,7 +140,8 @@ func write[V any](s *timestampedStore, f *Format[V], key string, r row[V]) (err 
 	return s.store.Put(s.key, s.value, r.time)
 }
 
-// delimit returns a key with its length in front, so that it is no prefix of another.
+// delimit returns a key with its length in front. Otherwise a scan for the entries of key "a" would also find the
+// entries of "ab".
 func delimit(key []byte) string {
 	var buf [64]byte // on the stack, so that a short key costs one allocation
 	return string(append(binary.BigEndian.AppendUint32(buf[:0], uint32(len(key))), key...))
@@ -152,7 +162,7 @@ type Rows[V any] struct {
 	cache  *store.Cache[row[V]]
 	sizer  cacheSizer
 	format Format[V]
-	size   int // of a V itself
+	size   int // the bytes of a V, without the memory that it points to
 }
 
 // NewRows opens a store of the task.
@@ -174,8 +184,8 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 	return r
 }
 
-// beginAccess empties the cache if it is full. That is done before an access and not after a change, so that the
-// entry stays in the cache.
+// beginAccess empties the cache if it is full. This happens before an access and not after it, so that the entry which
+// the caller then gets stays valid.
 func (r *Rows[V]) beginAccess() error {
 	if !r.store.sealed || r.sizer.full(r.cache.Share) {
 		r.sizer.adapt(len(r.cache.Entries))
@@ -198,7 +208,7 @@ func (r *Rows[V]) entry(key []byte) (*store.CacheEntry[row[V]], error) {
 	return r.cache.Get(key)
 }
 
-// replace is set without a read of the key's earlier value.
+// replace sets the value of a key without reading its earlier value from the store.
 func (r *Rows[V]) replace(key []byte, v V, t int64, size int) error {
 	if err := r.beginAccess(); err != nil {
 		return err
@@ -247,6 +257,7 @@ func (r *Rows[V]) Delete(key []byte, t int64) error {
 
 // Scan calls f for the keys in [from, to) in order. An empty to means no bound. f may change the store.
 func (r *Rows[V]) Scan(from, to string, f func(key string, v V, t int64) (more bool, err error)) error {
+	// The cache has no order, so scan the store after bringing it up to date.
 	if err := r.cache.Flush(); err != nil {
 		return err
 	}
@@ -291,8 +302,8 @@ func (t Timers) Fire(now int64, f func(due int64, key string) error) error {
 	})
 }
 
-// Pop removes and returns the first timer, if it is due. Unlike Fire, it lets the caller set timers in
-// between.
+// Pop removes and returns the first timer, if it is due. Unlike with Fire, the caller may set timers while it handles a
+// timer.
 func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	s := t.schedule
 	if now < s.Next || now == engine.Start {
@@ -300,6 +311,7 @@ func (t Timers) Pop(now int64) (due int64, key string, found bool, err error) {
 	}
 	from := store.TimeKey("", s.Next)
 	s.Next = engine.End
+	// Read only the first timer, and remember its time, so that calls before that time need no scan.
 	err = s.Scan(from, "", func(timer, _ string) (bool, error) {
 		due = store.ReadTime(timer)
 		key = timer[store.TimeSize:]

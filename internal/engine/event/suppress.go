@@ -8,16 +8,23 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// An aggregation emits an update for each input, so a count that goes from 5 to 1,005 sends 1,000 records downstream.
+// The two operators here reduce them to one change, with the value 1,005 and the old value 5. Suppressor waits for a
+// span of event time, which can cover many commits, so it keeps the pending changes in a store. Coalescer waits only
+// until the next commit, like the record cache of Kafka Streams, so memory is enough.
+
 // held is the pending change of a key: its latest value, and the value that was last emitted.
 type held[V any] struct {
 	value, old       V
 	hasValue, hasOld bool
 }
 
-// merge replaces the value with that of a change. first is set if nothing was pending.
+// merge folds a change into the pending change. first is set if nothing was pending.
 func (h *held[V]) merge(first, null bool, value V, old *V) {
 	h.value = value
 	h.hasValue = !null
+	// Keep the old value of the first change only. Later operators have never seen the values in between, and must not
+	// subtract them from an aggregate.
 	if first && old != nil {
 		h.old = *old
 		h.hasOld = true
@@ -76,11 +83,12 @@ func heldFormat[V any](f Format[V]) Format[held[V]] {
 	}
 }
 
-// Suppressor holds back the changes of each key for a time after the first, and then emits the last.
+// Suppressor holds back the changes of a key until wait milliseconds of event time after the first of them, and then
+// emits the latest value.
 type Suppressor[K, V any] struct {
 	scope  *Scope
 	rows   *Rows[held[V]]
-	timers Timers // by the time of the first change
+	timers Timers // a timer for each pending key, at the time of its first change
 	keys   keyEncoder[K]
 	clock  StreamClock
 	wait   int64
@@ -97,6 +105,7 @@ func NewSuppressor[K, V any](s *Scope, name string, keys Format[K], values Forma
 // Operator returns the input, and the function that passes a watermark.
 func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) error) {
 	out := NewOutlet(p.scope, next)
+	// fire emits the keys whose wait is over.
 	fire := func() error {
 		return p.timers.Fire(engine.Add(p.clock.Now(), -p.wait), func(_ int64, raw string) error {
 			key, err := p.keys.format.Parse([]byte(raw))
@@ -118,6 +127,7 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 			return err
 		}
 		entry, err := p.rows.entry(key)
+		// Only the first change sets a timer, so a key that changes constantly is still emitted.
 		if err == nil && !entry.Present {
 			err = p.timers.Set(e.Time, entry.Key)
 		}
@@ -140,7 +150,8 @@ func (p *Suppressor[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func(int64) er
 	}
 }
 
-// Lookup returns the Lookup of the table as it has been emitted, given that of its input.
+// Lookup wraps the Lookup of the input table, so that a key with a pending change still has its last emitted value. A
+// join downstream thus does not see a value before it has been emitted.
 func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 	pending := LookupRows(p.rows, p.keys.format)
 	return func(key K, raw []byte, _ int64) (Found[V], error) {
@@ -152,16 +163,15 @@ func (p *Suppressor[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 	}
 }
 
-// Coalescer holds back the changes of each key until the next commit, and then emits the last. It
-// needs no store.
+// Coalescer holds back the changes of each key until the next commit, and then emits the latest value.
 type Coalescer[K, V any] struct {
 	scope   *Scope
 	keys    keyEncoder[K]
 	share   *store.Share
 	index   map[string]int // into pending
 	pending []coalesced[K, V]
-	// emitted counts the entries of pending that a running flush has released. Operators downstream may call
-	// Lookup during the flush, and must then see the new values of those keys.
+	// emitted counts the entries of pending that a running flush has released. Operators downstream may call Lookup
+	// during the flush, and must then see the new values of the released keys.
 	emitted int
 }
 
@@ -182,7 +192,7 @@ func NewCoalescer[K, V any](s *Scope, keys Format[K]) *Coalescer[K, V] {
 	}
 }
 
-// Operator returns the input, and the function that emits what is pending.
+// Operator returns the input, and a function that emits the pending changes, which must be called before each commit.
 func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 	out := NewOutlet(c.scope, next)
 	size := store.CacheEntryOverhead + int(reflect.TypeFor[coalesced[K, V]]().Size())
@@ -214,6 +224,7 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 		}
 		c.pending[i].time = e.Time
 		c.pending[i].merge(!known, e.Null, e.Value, e.Old)
+		// There is no store to spill to, so emit early when the memory is used up.
 		if c.share.Full() {
 			return flush()
 		}
@@ -221,7 +232,7 @@ func (c *Coalescer[K, V]) Operator(next Flow[K, V]) (Flow[K, V], func() error) {
 	}), flush
 }
 
-// Lookup returns the Lookup of the table as it has been emitted, given that of its input.
+// Lookup wraps the Lookup of the input table, so that a key with a pending change still has its last emitted value.
 func (c *Coalescer[K, V]) Lookup(input Lookup[K, V]) Lookup[K, V] {
 	var buf []byte
 	return func(key K, raw []byte, _ int64) (Found[V], error) {

@@ -8,6 +8,13 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// A table, like a KTable, has two faces: a Flow of its changes, and a Lookup through which joins read its rows. A
+// change carries the old value as well as the new. When a user moves from Oslo to Rome, a count by city needs the old
+// value to subtract the user from Oslo.
+//
+// This file has the operators that store a table: Materialize for the last value of each key, AggregateByKey for an
+// aggregate, and Versions for values with their history.
+
 // Found is the result of a Lookup.
 type Found[V any] struct {
 	Value V
@@ -15,8 +22,8 @@ type Found[V any] struct {
 	OK    bool
 }
 
-// Lookup returns a table's row for a key, of which raw is the encoded form or nil. A versioned table
-// returns the row as of a time, and the latest one for End.
+// Lookup returns a table's row for a key. raw is the encoded key, or nil if the caller does not have it. A versioned
+// table returns the row as of a time, or the latest row if asOf is engine.End. Other tables ignore asOf.
 type Lookup[K, V any] func(key K, raw []byte, asOf int64) (Found[V], error)
 
 // LookupRows returns the Lookup of a stored table.
@@ -49,6 +56,7 @@ func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], o TableOptio
 	k := keyEncoder[K]{scope: s, format: keys}
 	return Each(out, func(e *Event[K, V]) error {
 		key, err := k.of(e.Key, &e.Meta)
+		// A stale event is an older version of the row, and must not overwrite the latest version.
 		if key == nil || e.Stale {
 			return err
 		}
@@ -79,7 +87,7 @@ func Materialize[K, V any](s *Scope, rows *Rows[V], keys Format[K], o TableOptio
 
 // Fold describes an aggregation of values of type V into a value of type A.
 type Fold[V, A any] struct {
-	// Add returns the aggregate with v added. If first is set, there was none, and acc is the zero value.
+	// Add returns the aggregate with v added. If first is set, there is no aggregate yet, and acc is the zero value.
 	Add func(acc A, first bool, v V) A
 	// Subtract returns the aggregate without v, for the changes of a table.
 	Subtract func(acc A, v V) A
@@ -137,7 +145,7 @@ const (
 	newAndOld // preceded by the length of the new value as a varint, the new value and the old value
 )
 
-// AppendChange encodes the new and the old value of an event, of which one must exist.
+// AppendChange encodes the new and the old value of an event for a repartition topic. At least one of them must exist.
 func AppendChange[K, V any](dst []byte, f *Format[V], e *Event[K, V]) (_ []byte, err error) {
 	switch {
 	case e.Old == nil:
@@ -178,16 +186,19 @@ func DecodeChange[K, V any](data []byte, f *Format[V], e *Event[K, V]) (err erro
 	default:
 		return errFormat
 	}
+	// The remaining data is the old value.
 	old, err := f.Parse(data)
 	e.Old = &old
 	return err
 }
 
-// Versions is a table that keeps the earlier values of its keys. An entry is
+// Versions is a table that keeps the earlier values of its keys, so that an order from 10:00 that arrives at 10:05 is
+// joined with the price of 10:00. An entry is
 //
 //	length | key | time → formatVersion | 0 for a tombstone, or 1 and the value
 //
-// Timers after the byte versionTimers prune the keys that get no further events.
+// Timers delete the outdated versions, even of a key that gets no further events. They are in the same store, under the
+// prefix versionTimers.
 type Versions[K, V any] struct {
 	scope     *Scope
 	store     topology.Store
@@ -199,7 +210,8 @@ type Versions[K, V any] struct {
 	buf       []byte
 }
 
-// versionTimers is above the first byte of every length.
+// versionTimers is the prefix of the timers. It is above the first byte of any key's length, so timers and versions do
+// not mix.
 const versionTimers = "\xff"
 
 // The second byte of a stored version.
@@ -255,7 +267,7 @@ func ScanVersions(r topology.Reader, f topology.Visitor) error {
 	})
 }
 
-// Lookup is the Lookup of the table. Before the retention period, only a key's latest version is found.
+// Lookup returns the row of a key as of a time.
 func (v *Versions[K, V]) Lookup(key K, raw []byte, asOf int64) (Found[V], error) {
 	raw, err := v.keys.format.Bytes(&v.buf, raw, key)
 	if err != nil {
@@ -264,6 +276,8 @@ func (v *Versions[K, V]) Lookup(key K, raw []byte, asOf int64) (Found[V], error)
 	if asOf >= engine.Add(*v.highest, -v.retention) {
 		return ReadVersion(v.store, &v.values, raw, asOf)
 	}
+	// The time is before the retention period, so its version may have been pruned. The answer is certain only if the
+	// key's latest version was already current then.
 	found, err := ReadVersion(v.store, &v.values, raw, engine.End)
 	found.OK = found.OK && found.Time <= asOf
 	return found, err
@@ -293,6 +307,8 @@ func (v *Versions[K, V]) Writer(next Flow[K, V]) Flow[K, V] {
 			data = append(append(data[:1], valueVersion), value...)
 		}
 
+		// An out-of-order event is stored as an older version. It is emitted as Stale, so that operators which keep
+		// only the latest row can ignore it.
 		latest, err := ReadVersion(v.store, &v.values, key, engine.End)
 		if err != nil {
 			return err

@@ -6,6 +6,13 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file aggregates events by key and window. A count in windows of one minute with ten seconds of grace emits an
+// update of [10:00, 10:01) for each event in that window. When the operator's clock reaches 10:01:10, the window
+// closes: its final result is emitted, and further events for it are dropped as late.
+//
+// AggregateByWindow does the common work, and leaves the assignment to windows to a hopper, a sessioner, or a slider
+// (see sliding.go).
+
 // WindowKind is a way to assign events to windows.
 type WindowKind int
 
@@ -40,6 +47,7 @@ func (w Windows) Stores(name string, p Policy, final bool) []topology.StoreSpec 
 	timers := topology.StoreSpec{Name: TimersOf(name)}
 	switch {
 	case w.Kind == HoppingWindows:
+		// These keys start with the window's start, so a range scan finds the closing windows without timers.
 		return []topology.StoreSpec{hoppingStore(name, p, w.retention())}
 	case w.Kind == SessionWindows:
 		return []topology.StoreSpec{sessionStore(name, p, w.retention()), timers}
@@ -91,6 +99,7 @@ func AggregateByWindow[K, W, V, A any](s *Scope, spec Windowing[K, W, V, A]) (Fl
 		if err := op.add(key, e); err != nil {
 			return err
 		}
+		// Close windows after each event and not after each batch, so that results do not depend on batch sizes.
 		return op.close()
 	})
 	push := func(batch []Event[K, V]) error {
@@ -109,7 +118,7 @@ func AggregateByWindow[K, W, V, A any](s *Scope, spec Windowing[K, W, V, A]) (Fl
 	return push, advance, s.Pin(spec.Name, int64(spec.Kind), spec.Size, spec.Slide)
 }
 
-// windower is what the operators of all kinds of windows have in common.
+// windower holds the settings, the clock and the outputs that all kinds of windows need.
 type windower[K, W, V, A any] struct {
 	Windowing[K, W, V, A]
 	scope           *Scope
@@ -118,7 +127,7 @@ type windower[K, W, V, A any] struct {
 	updates, finals *Outlet[W, A]
 }
 
-// update emits a change that e caused. An absent value makes it a tombstone.
+// update emits a change of a window that e caused. If value is nil, the change is a tombstone.
 func (w *windower[K, W, V, A]) update(e *Event[K, V], start, end, t int64, value *A) error {
 	if w.Updates == nil {
 		return nil
@@ -146,7 +155,7 @@ func (w *windower[K, W, V, A]) final(rawKey string, start, end int64, r row[A]) 
 type hopper[K, W, V, A any] struct {
 	*windower[K, W, V, A]
 	rows  *Rows[A]
-	open  *int64 // the windows that start before it have closed
+	open  *int64 // all windows that start before this time have closed
 	swept int    // the size of the cache after closed windows were last evicted
 	key   []byte
 }
@@ -164,6 +173,7 @@ func newHopper[K, W, V, A any](w *windower[K, W, V, A]) *hopper[K, W, V, A] {
 func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 	// As in Kafka Streams, no window starts before time 0.
 	first := max(engine.FirstWindow(e.Time, h.Size, h.Slide), 0)
+	// The event counts as late if its first window has closed, but it is still added to its open windows.
 	if first < *h.open {
 		h.scope.Context.Late(1)
 	}
@@ -215,8 +225,10 @@ func (h *hopper[K, W, V, A]) close() error {
 	)
 }
 
-// sweep follows a flush. It expires closed windows, and evicts them whenever the cache has doubled.
+// sweep runs before each commit, after the cache has been flushed. It removes closed windows from the cache, and
+// expired windows from the store.
 func (h *hopper[K, W, V, A]) sweep() error {
+	// Eviction visits the whole cache, so wait until the cache has doubled.
 	if c := h.rows.cache; len(c.Entries) > 2*h.swept {
 		for key := range c.Entries {
 			if store.ReadTime(key) < *h.open {
@@ -228,8 +240,8 @@ func (h *hopper[K, W, V, A]) sweep() error {
 	return h.rows.store.expire(engine.Add(*h.open, -h.Retain))
 }
 
-// sessioner aggregates in session windows. Each session has one timer, whose key is the session's
-// changelog key followed by what is due.
+// sessioner aggregates in session windows. Each session has one timer, whose key is the session's changelog key
+// followed by the action that is due: closeSession or deleteSession.
 type sessioner[K, W, V, A any] struct {
 	*windower[K, W, V, A]
 	store    *timestampedStore
@@ -268,18 +280,20 @@ func (s *sessioner[K, W, V, A]) closes(end int64) int64 {
 	return engine.SessionCloses(end, s.Size+s.Grace)
 }
 
-// add merges an event with the open sessions within the gap of it. Those sessions are retracted with
-// tombstones, and the merged one is emitted. The event is late only if the merged session would already be
-// closed.
+// add merges an event with the open sessions that are within the gap of it. With a gap of 5, an event at 14 joins the
+// sessions [8, 10] and [18, 20] into [8, 20]. The bounds are part of a result's key, so the old sessions are deleted
+// with tombstones before the merged session is emitted.
 func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	key := delimit(rawKey)
 	start := e.Time
 	end := e.Time
 	type session struct{ key, value string }
 	var merged []session
+	// Find the sessions to merge. They are ordered by their ends.
 	err := s.sessions.Between(key, e.Time-s.Size, engine.End, func(stored, data string) (bool, error) {
 		first, last := sessionBounds(stored)
-		if s.closes(last) <= s.clock.Now() { // it is retained, and may lie within an open one
+		// Skip a closed session, which is kept only for queries. It may lie within an open session.
+		if s.closes(last) <= s.clock.Now() {
 			return true, nil
 		}
 		if first >= engine.SessionCloses(e.Time, s.Size) {
@@ -293,11 +307,13 @@ func (s *sessioner[K, W, V, A]) add(rawKey []byte, e *Event[K, V]) error {
 	if err != nil {
 		return err
 	}
+	// The event is late only if even the merged session would already be closed.
 	if s.closes(end) <= s.clock.Now() {
 		s.scope.Context.Late(1)
 		return nil
 	}
 
+	// Merge the aggregates in the order of time, and add the event last.
 	var acc A
 	for i, old := range merged {
 		r, err := decodeRow(&s.Fold.Format, s.Name, old.value)
@@ -345,6 +361,7 @@ func (s *sessioner[K, W, V, A]) retract(e *Event[K, V], stored string) error {
 func (s *sessioner[K, W, V, A]) close() error {
 	now := s.clock.Now()
 	for {
+		// Pop and not Fire, because closing a session may set another timer.
 		due, timer, found, err := s.timers.Pop(now)
 		if err != nil || !found {
 			return err
@@ -361,7 +378,7 @@ func (s *sessioner[K, W, V, A]) close() error {
 			err = s.emit(rawKey, stored)
 		}
 		switch {
-		case err != nil || now == engine.End: // the sessions stay readable
+		case err != nil || now == engine.End: // after the end of a bounded run, the sessions stay readable
 		case action == closeSession && s.Retain > 0:
 			err = s.timers.Set(engine.Saturate(due, s.Retain), id+deleteSession)
 		default:

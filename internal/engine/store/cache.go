@@ -2,8 +2,12 @@ package store
 
 import "slices"
 
-// Cache is a write-back cache of decoded values in front of a store. A value is decoded once when it
-// is first read, and encoded once for each flush in which it has changed.
+// Cache is a write-back cache of decoded values in front of a store. Without it, 1,000 records for one group would
+// decode, encode and store the group's accumulator 1,000 times. With it, a value is decoded when it is first read, and
+// encoded once for each flush before which it has changed.
+//
+// A caller gets an entry, changes its Value in place, and calls Touch. The cache never evicts on its own, because the
+// caller may still hold an entry. The caller calls Trim at a safe point, which empties the whole cache if it is full.
 type Cache[V any] struct {
 	store  Store
 	Share  *Share
@@ -15,11 +19,12 @@ type Cache[V any] struct {
 	buf     []byte
 }
 
-// CacheEntry is an entry of a cache. A key that is not in the store is cached too, with present false.
+// CacheEntry is an entry of a cache. A key that is not in the store is cached too, with Present false, so that a second
+// read of the missing key does not reach the store.
 type CacheEntry[V any] struct {
 	Key     string
 	Value   V
-	Size    int  // the estimated memory of value, as charged to the share
+	Size    int  // the estimated memory of Value, as charged to the share
 	Present bool // the key exists, counting changes that have not been flushed
 	stored  bool // the store has the key, or may have it
 	dirty   bool
@@ -28,6 +33,8 @@ type CacheEntry[V any] struct {
 // CacheEntryOverhead estimates the bytes of an entry and of its place in the map.
 const CacheEntryOverhead = 112
 
+// NewCache returns an empty cache that charges its memory to share. encode appends the stored form of a value, and
+// decode parses that form and returns the memory that the value takes.
 func NewCache[V any](
 	share *Share, store Store, encode func([]byte, *V) ([]byte, error), decode func(string, *V) (int, error),
 ) *Cache[V] {
@@ -40,7 +47,8 @@ func NewCache[V any](
 	}
 }
 
-// Get returns the entry of a key, which is valid until the next trim or evict.
+// Get returns the entry of a key, and loads it from the store if necessary. The entry is valid until the cache is
+// emptied or the key is evicted.
 func (c *Cache[V]) Get(key []byte) (*CacheEntry[V], error) {
 	if e := c.Entries[string(key)]; e != nil {
 		return e, nil
@@ -60,7 +68,8 @@ func (c *Cache[V]) Get(key []byte) (*CacheEntry[V], error) {
 	return e, nil
 }
 
-// GetNew is get for a key that is in the store only if it is also in the cache.
+// GetNew is like Get, but does not read the store. The caller must know that the key is either cached or does not
+// exist.
 func (c *Cache[V]) GetNew(key []byte) *CacheEntry[V] {
 	e := c.Entries[string(key)]
 	if e == nil {
@@ -71,17 +80,17 @@ func (c *Cache[V]) GetNew(key []byte) *CacheEntry[V] {
 	return e
 }
 
-// GetUnread is get for a caller that replaces the value without looking at it. It does not read the store.
+// GetUnread is like Get, for a caller that overwrites the value without reading it. It does not read the store.
 func (c *Cache[V]) GetUnread(key []byte) *CacheEntry[V] {
 	cachedBefore := len(c.Entries)
 	e := c.GetNew(key)
 	if len(c.Entries) > cachedBefore {
-		e.stored = true // it may be, so a deletion must reach the store
+		e.stored = true // the store may have the key, so a later deletion must reach the store
 	}
 	return e
 }
 
-// Touch marks an entry as changed. The key is deleted unless present is set.
+// Touch marks an entry as changed. The next Flush stores its value if present is true, and otherwise deletes the key.
 func (c *Cache[V]) Touch(e *CacheEntry[V], present bool) {
 	e.Present = present
 	if !e.dirty {
@@ -106,6 +115,7 @@ func (c *Cache[V]) Flush() (err error) {
 			}
 			// Callers may not know the size of a value until it is encoded, so correct a low estimate.
 			c.Grow(e, max(len(c.buf)-e.Size, 0))
+		// A key that was added and deleted between two flushes never reached the store, and needs no deletion.
 		case e.stored:
 			err = c.store.Delete(e.Key)
 		}

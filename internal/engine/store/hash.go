@@ -9,21 +9,26 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// hashTable is a map of strings without a pointer for each entry, so it costs the garbage collector almost nothing.
-// Entries are appended to chunks, and never changed: each is the lengths of its key and value, and then those.
+// hashTable is the map of strings in which a memtable starts. In a Go map of ten million entries, the garbage collector
+// would follow twenty million string pointers in each cycle. This table packs its entries into large chunks and refers
+// to them by number, so the collector sees one pointer for each chunk.
+//
+// An entry is the length of its key, the length of its value, the key and the value. Entries are appended and never
+// changed, so get can return a substring of a chunk without a copy. A new value for a key is a new entry, and compact
+// reclaims the old entries. There is no deletion.
 type hashTable struct {
 	slots  []hashSlot // open addressing with linear probing; the length is a power of 2
 	chunks []string
-	open   *strings.Builder // of the last chunk
+	open   *strings.Builder // builds the last chunk
 	count  int
-	bytes  int    // of the entries, including the replaced ones
+	bytes  int    // the size of all entries, including replaced entries
 	unused int    // the bytes of the replaced entries
 	loaded uint32 // keeps the compiler from dropping the loads of prefetch
 }
 
 type hashSlot struct {
 	hash  uint32 // 0 if the slot is free
-	place uint32 // the index of a chunk, and then offsetBits for the offset in it
+	place uint32 // the chunk's index in the high bits, and the entry's offset in the low offsetBits
 }
 
 const (
@@ -38,6 +43,7 @@ const (
 
 func (t *hashTable) size() int64 { return int64(t.bytes + hashOverhead*t.count) }
 
+// isFull reports whether hashSlot.place could not address another chunk.
 func (t *hashTable) isFull() bool { return len(t.chunks) == maxChunks }
 
 func cutEntry(data string) (key, value, rest string) {
@@ -61,11 +67,14 @@ func (t *hashTable) keyAt(place uint32) string {
 	return key
 }
 
+// hashOf never returns 0, which marks a free slot.
 func hashOf(key string) uint32 { return max(uint32(xxh3.HashString(key)&math.MaxUint32), 1) }
 
-// prefetch loads the slots of keys. It hashes them first, so that the loads follow each other closely.
+// prefetch brings the slots of keys into the CPU's cache. It hashes all keys first, so that the loads follow each other
+// closely and the CPU waits for them in parallel.
 func (t *hashTable) prefetch(keys []string) {
 	const cachedSlots = 1 << 14
+	// A small table is likely to be in the CPU's cache already.
 	if len(t.slots) <= cachedSlots {
 		return
 	}
@@ -79,10 +88,11 @@ func (t *hashTable) prefetch(keys []string) {
 	}
 }
 
-// find returns the slot of a key, or the free one in which it belongs, and the key's hash.
+// find returns the slot of a key, or the free slot in which the key belongs, and the key's hash.
 func (t *hashTable) find(key string) (*hashSlot, uint32) {
 	hash := hashOf(key)
 	mask := len(t.slots) - 1
+	// makeRoom keeps some slots free, so the loop ends. Comparing the hashes first avoids most reads of chunks.
 	for i := int(hash) & mask; ; i = (i + 1) & mask {
 		if s := &t.slots[i]; s.hash == 0 || s.hash == hash && t.keyAt(s.place) == key {
 			return s, hash
@@ -102,7 +112,7 @@ func (t *hashTable) get(key string) (value string, found bool) {
 	return value, true
 }
 
-// add is set, unless the table has the key.
+// add inserts an entry unless the table has the key, and reports whether it did.
 func (t *hashTable) add(key, value string) bool {
 	t.makeRoom()
 	s, hash := t.find(key)
@@ -120,11 +130,13 @@ func (t *hashTable) set(key, value string) {
 	if s.hash == 0 {
 		t.count++
 	} else {
+		// An estimate: each of the two lengths usually takes one byte.
 		const lengths = 2
 		_, old := t.at(s.place)
 		t.unused += lengths + len(key) + len(old)
 	}
 	*s = hashSlot{hash, t.append(key, value)}
+	// Reclaim the replaced entries once they take a third of the table's memory.
 	if 3*t.unused > t.bytes+hashOverhead*t.count {
 		t.compact()
 	}
@@ -134,6 +146,8 @@ func (t *hashTable) append(key, value string) (place uint32) {
 	var buf [2 * binary.MaxVarintLen64]byte
 	lengths := binary.AppendUvarint(binary.AppendUvarint(buf[:0], uint64(len(key))), uint64(len(value)))
 	size := len(lengths) + len(key) + len(value)
+	// Start a new chunk instead of letting the builder reallocate. Chunks grow with the table, so that a small table
+	// stays small.
 	if t.open == nil || t.open.Len()+size > min(t.open.Cap(), maxChunk) {
 		t.open = new(strings.Builder)
 		t.open.Grow(max(size, min(max(t.bytes/4, minChunk), maxChunk)))
@@ -180,7 +194,7 @@ func (t *hashTable) compact() {
 	}
 }
 
-// sortEntry is an entry with eight bytes of its key, so that most of a sort does not read the chunks.
+// sortEntry refers to an entry and carries eight bytes of its key, so that most steps of a sort do not read the chunks.
 type sortEntry struct {
 	digits uint64
 	place  uint32
@@ -189,12 +203,13 @@ type sortEntry struct {
 // sort returns the entries whose values pass a test, in the order of their keys. The result is not nil.
 func (t *hashTable) sort(test func(value string) bool) []sortEntry {
 	entries := []sortEntry{}
-	// Unlike the slots, the chunks are read in the order of memory.
+	// Walk the chunks and not the slots, because that reads memory sequentially.
 	for i, chunk := range t.chunks {
 		for rest := chunk; rest != ""; {
 			place := uint32(i<<offsetBits | (len(chunk) - len(rest)))
 			var key, value string
 			key, value, rest = cutEntry(rest)
+			// If the key's slot points elsewhere, this entry has been replaced.
 			if test(value) && (t.unused == 0 || t.placeOf(key) == place) {
 				entries = append(entries, sortEntry{place: place})
 			}
@@ -204,12 +219,13 @@ func (t *hashTable) sort(test func(value string) bool) []sortEntry {
 	return entries
 }
 
-// sortFrom sorts entries whose keys are equal up to an offset, if a key that ends is followed by zeros.
+// sortFrom sorts entries whose keys are equal in their first offset bytes. For that purpose, a short key counts as
+// padded with zeros. spare is working space, at least as long as entries.
 func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
 	const (
 		digitBytes = 8
 		fewEntries = 64
-		longPrefix = 64 // bytes; beyond it a comparison is cheaper than a pass for every eight
+		longPrefix = 64 // bytes; with a longer common prefix, comparing keys is cheaper than more radix passes
 	)
 	if len(entries) <= fewEntries || offset >= longPrefix {
 		slices.SortFunc(entries, func(a, b sortEntry) int {
@@ -217,6 +233,8 @@ func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
 		})
 		return
 	}
+
+	// Sort by the next eight bytes of the keys.
 	for i, e := range entries {
 		var digits [digitBytes]byte
 		key := t.keyAt(e.place)
@@ -224,6 +242,8 @@ func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
 		entries[i].digits = binary.BigEndian.Uint64(digits[:])
 	}
 	radixSort(entries, spare[:len(entries)])
+
+	// Sort each group that ties in these eight bytes by the bytes that follow.
 	for len(entries) > 0 {
 		n := 1
 		for n < len(entries) && entries[n].digits == entries[0].digits {
@@ -234,7 +254,8 @@ func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
 	}
 }
 
-// radixSort sorts by digits, with a pass for each byte in which they differ.
+// radixSort sorts by sortEntry.digits, from the least significant byte on. It skips the bytes in which all entries
+// agree.
 func radixSort(entries, spare []sortEntry) {
 	var differing uint64
 	for _, e := range entries {
@@ -246,6 +267,8 @@ func radixSort(entries, spare []sortEntry) {
 		if byte(differing>>shift) == 0 {
 			continue
 		}
+		// A stable counting sort by this byte: count each value, turn the counts into start positions, and move the
+		// entries there.
 		var next [256]int
 		for _, e := range from {
 			next[byte(e.digits>>shift)]++

@@ -2,6 +2,9 @@ package store
 
 import "encoding/binary"
 
+// Stores order their keys as bytes. These helpers build and parse keys so that this order is useful: for example, keys
+// that start with an encoded time are scanned in the order of time.
+
 // TimeSize is the length of a time in a key or a value.
 const TimeSize = 8
 
@@ -21,9 +24,11 @@ func ReadTime(key string) int64 {
 	return int64(binary.BigEndian.Uint64([]byte(key[:TimeSize])) ^ SignBit)
 }
 
-// PrefixEnd returns the lowest key that is above all keys with a prefix, or "" if there is none.
+// PrefixEnd returns the lowest key that is above all keys with a prefix, such as "ac" for "ab". If there is no such key
+// it returns "", which Scan takes as no bound. So Scan(p, PrefixEnd(p), f) visits exactly the keys that start with p.
 func PrefixEnd(prefix string) string {
 	for i := len(prefix) - 1; i >= 0; i-- {
+		// The byte 0xff cannot be incremented, so it is dropped and the byte before it is incremented.
 		if prefix[i] != 0xff {
 			return prefix[:i] + string([]byte{prefix[i] + 1})
 		}

@@ -7,18 +7,23 @@ import (
 	"github.com/tidwall/btree"
 )
 
-// memtable has the entries of a scratchStore that are in memory. Most stores of a query over history are filled and
-// then read, by key or once in order. A hash table that is sorted on demand does that several times faster than a
-// tree, and in half the memory. So a memtable becomes a tree only at a deletion, or when writes and scans alternate.
+// memtable holds the entries of a scratchStore that are still in memory. It has two forms.
+//
+// Most stores of a query over existing records are first filled and then read, either by key, as in a join, or once in
+// order, as in ORDER BY. A hash table that is sorted on demand does that several times faster than a B-tree, and in
+// half the memory, so a memtable starts as a hash table. But a store of timers alternates between writes and scans, and
+// would be sorted again for each scan. So the memtable turns into a B-tree at the first deletion, reverse scan, or
+// write after a scan, and then stays a tree.
 type memtable struct {
 	hashed hashTable
-	sorted []sortEntry // of hashed; nil until it is scanned
+	sorted []sortEntry // the entries of hashed in key order; nil until the first scan
 
 	tree      *btree.Map[string, cell] // nil while hashed is in use
 	treeBytes int64
 }
 
-// treeOverhead is the bytes for an entry's share of a half-full tree node, and for rounding.
+// treeOverhead estimates the extra bytes of an entry in the tree: its part of a half-full node, and the allocator's
+// rounding.
 const treeOverhead = 96
 
 func (m *memtable) size() int64 { return m.hashed.size() + m.treeBytes }
@@ -51,6 +56,7 @@ func (m *memtable) get(key string) (cell, bool) {
 func (m *memtable) isHashed() bool { return m.tree == nil && m.sorted == nil && !m.hashed.isFull() }
 
 func (m *memtable) set(key string, c cell) {
+	// The hash table cannot represent a tombstone.
 	if m.isHashed() && !c.deleted {
 		m.hashed.set(key, c.value)
 		return
@@ -68,7 +74,7 @@ func (m *memtable) delete(key string) {
 	}
 }
 
-// ordered returns the tree, to which it first moves the entries of the hash table.
+// ordered returns the tree. The first call converts the hash table into that tree.
 func (m *memtable) ordered() *btree.Map[string, cell] {
 	if m.tree != nil {
 		return m.tree
@@ -77,7 +83,8 @@ func (m *memtable) ordered() *btree.Map[string, cell] {
 	var bytes int64
 	for _, e := range m.sortedEntries() {
 		key, v := m.hashed.at(e.place)
-		tree.Load(strings.Clone(key), cell{value: strings.Clone(v)}) // one entry must not keep a whole chunk
+		// The strings point into a chunk of the hash table. Copy them, or one entry would keep the whole chunk alive.
+		tree.Load(strings.Clone(key), cell{value: strings.Clone(v)})
 		bytes += int64(treeOverhead + len(key) + len(v))
 	}
 	*m = memtable{tree: tree, treeBytes: bytes}
@@ -91,7 +98,8 @@ func (m *memtable) sortedEntries() []sortEntry {
 	return m.sorted
 }
 
-// ascend calls f for the entries from a key on, until it returns false. f must not change the memtable.
+// ascend calls f for the entries with keys of at least from, in order, until f returns false. f must not change the
+// memtable.
 func (m *memtable) ascend(from string, f func(key string, c cell) bool) {
 	if m.tree != nil {
 		m.tree.Ascend(from, f)

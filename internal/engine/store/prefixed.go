@@ -1,12 +1,17 @@
 package store
 
-// Prefixed returns the part of a store whose keys start with prefix.
+// Prefixed returns a view of the keys of a store that start with prefix. The view adds the prefix on writes and strips
+// it in scans.
+//
+// This lets several logical stores share one durable store, and so one changelog topic. A SQL join, for example, keeps
+// the records and the timers of both its sides under different one-byte prefixes. No prefix in a store may be the start
+// of another.
 func Prefixed(store Store, prefix string) Store { return &prefixed{store: store, prefix: prefix} }
 
 type prefixed struct {
 	store  Store
 	prefix string
-	err    error // of Clear, which cannot return it; the next Get, Put or Scan does
+	err    error // the error of Clear, which cannot return it; later reads and Puts do
 }
 
 func (p *prefixed) Get(key string) (string, bool, error) {
@@ -30,6 +35,7 @@ func (p *prefixed) Scan(from, to string, f func(key, value string) (bool, error)
 		return p.err
 	}
 	end := p.prefix + to
+	// A scan without an upper bound must still stop before the keys of the next view.
 	if to == "" {
 		end = PrefixEnd(p.prefix)
 	}
@@ -38,6 +44,7 @@ func (p *prefixed) Scan(from, to string, f func(key, value string) (bool, error)
 	})
 }
 
+// Clear deletes the keys one by one, because the Clear of the underlying store would empty the other views too.
 func (p *prefixed) Clear() {
 	p.err = p.Scan("", "", func(key, _ string) (bool, error) { return true, p.Delete(key) })
 }

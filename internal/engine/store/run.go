@@ -12,27 +12,33 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// run is an immutable file of entries in key order, in blocks of about blockSize bytes. An entry is
+// run is an immutable file of entries in key order, like an SSTable. A temporary store writes a run when its entries no
+// longer fit into memory. The file consists of blocks of about blockSize bytes, and a lookup finds its block by a
+// binary search of the index. An entry is
 //
 //	key length (uvarint) | value length + 1, or 0 for a deletion (uvarint) | key | value
 //
-// The index, the checksums and the Bloom filter are only in memory.
+// The file does not outlive its query and is never opened again, so the index, the checksums and the Bloom filter are
+// kept only in memory.
 type run struct {
 	file         File
 	level, count int   // level is the tier of compaction, 0 for a new run; count is the number of entries
 	deletions    int   // included in count
-	size, memory int64 // the bytes of the file, and those of blocks and filter
+	size, memory int64 // the bytes of the file, and the bytes that blocks and filter take in memory
 	blocks       []block
 	lastKey      string
 	filter       []uint64 // nil if the store has no lookups
 
-	cachedIndex int // of the last block that was read, which is in cached; -1 at first
+	cachedIndex int // the index of the block in cached, which was read last; -1 at first
 	cached      string
 	buf         []byte
 }
 
+// block is an entry of a run's index.
 type block struct {
-	separator string // above the keys of earlier blocks, and at most the block's first key; cut at maxSeparator
+	// separator is above the keys of all earlier blocks and not above this block's first key, unless it has been
+	// truncated to maxSeparator bytes.
+	separator string
 	offset    int64
 	checksum  uint32
 }
@@ -42,7 +48,7 @@ const (
 	blockOverhead = 48       // the estimated memory of an entry of run.blocks
 	maxSeparator  = 128      // keeps the index small when keys have long common prefixes
 	writeSize     = 64 << 10 // finished blocks are buffered up to this size
-	keysPerWord   = 5        // of the filter, with four bits for each key: about 1% false positives
+	keysPerWord   = 5        // keys in each 64-bit word of the filter; about 1% false positives
 )
 
 // filterBits returns the word of the filter and the bits in it that stand for a key. All four bits are in one
@@ -55,10 +61,11 @@ func (r *run) filterBits(key string) (word *uint64, bits uint64) {
 	return word, bits
 }
 
+// runWriter writes a run's file, and builds its index and filter.
 type runWriter struct {
 	*run
 	pending []byte // not yet written
-	start   int    // of the open block in pending; -1 if none is open
+	start   int    // the offset of the open block in pending; -1 if no block is open
 }
 
 func newRunWriter(file File, level, count int, filter bool) *runWriter {
@@ -115,7 +122,7 @@ func (w *runWriter) endBlock() {
 	}
 }
 
-// finish ends the open block and writes what is pending. More entries may follow.
+// finish ends the open block and writes the buffered blocks to the file. More entries may follow.
 func (w *runWriter) finish() error {
 	w.endBlock()
 	n, err := w.file.Write(w.pending)
@@ -137,6 +144,7 @@ func (r *run) readBlock(i int) (string, error) {
 		end = r.blocks[i+1].offset
 	}
 	r.buf = append(r.buf[:0], make([]byte, end-b.offset)...)
+	// Test the count and not the error: ReadAt may return io.EOF together with a complete last block.
 	if n, err := r.file.ReadAt(r.buf, b.offset); n < len(r.buf) {
 		return "", fmt.Errorf("cannot read state from a temporary file: %w", err)
 	}
@@ -166,8 +174,8 @@ type cursor struct {
 	entry
 	valid bool
 	run   *run
-	block int    // the next one to read
-	rest  string // of the current block
+	block int    // the index of the next block to read
+	rest  string // the undecoded part of the current block
 }
 
 // seek returns a cursor at the first key that is at least key.
@@ -176,11 +184,12 @@ func (r *run) seek(key string) (cursor, error) {
 		return cursor{}, nil
 	}
 	var failure error
+	// Find the first block that starts above the key. The search continues in the block before it.
 	above := sort.Search(len(r.blocks), func(i int) bool {
 		if s := r.blocks[i].separator; len(s) < maxSeparator || !strings.HasPrefix(key, s) {
 			return s > key
 		}
-		// The separator was cut and cannot decide, so read the block's first key.
+		// The separator was truncated and is a prefix of the key, so only the block's real first key can decide.
 		first := cursor{run: r, block: i}
 		failure = cmp.Or(failure, first.next())
 		return first.key > key

@@ -13,9 +13,13 @@ type File interface {
 	io.Closer
 }
 
-// Scratch provides stores that last as long as one query. They stay in memory while they fit into
-// the budget. Beyond it, the largest one is written to a file as a sorted run, and runs of similar
-// size are merged (a size-tiered log-structured merge tree). There is no log and no fsync.
+// Scratch provides temporary stores, which last as long as one query. It lets a query sort or join 10 GB of records
+// with a budget of 64 MiB.
+//
+// The stores stay in memory while they fit into the budget together. Beyond that, the largest store spills: its entries
+// are written to a file in key order, as a run. A read merges the entries in memory with all runs of the store. To keep
+// the runs few, runs of similar size are merged, which makes each store a size-tiered log-structured merge tree. The
+// state is of no use after a crash, so there is no write-ahead log and no fsync.
 type Scratch struct {
 	budget    *Budget
 	create    func() (File, error)
@@ -66,12 +70,12 @@ func (s *Scratch) step(entries int) error {
 	return s.interrupt()
 }
 
-// enforceBudget spills stores until they fit into the budget. The indexes of runs cannot be spilled. They
-// count for at most half of the allowance, since otherwise they could leave no room and every write would
-// become a run.
+// enforceBudget spills stores until they fit into the budget.
 func (s *Scratch) enforceBudget() error {
 	exceeded := func() bool {
 		allowed := s.budget.ForStores()
+		// The indexes of runs cannot be spilled. They count for at most half of the allowance, since otherwise they
+		// could leave no room at all, and every write would become a run.
 		return s.buffered > allowed-min(s.indexes, allowed/2)
 	}
 	for exceeded() {
@@ -86,17 +90,19 @@ func (s *Scratch) enforceBudget() error {
 	return nil
 }
 
-// scratchStore is one log-structured merge tree: recent is its memtable, and hides the entries of the runs.
+// scratchStore is one log-structured merge tree. recent is its memtable, whose entries override the entries of the
+// runs.
 type scratchStore struct {
 	*Scratch
 	recent  memtable
-	size    int64   // of recent, in bytes
+	size    int64   // the bytes of recent, as counted in Scratch.buffered
 	runs    []*run  // oldest first
-	lookups bool    // Get is in use, so runs need filters
-	floor   string  // merges drop the keys below it
+	lookups bool    // Get has been called, so new runs get Bloom filters
+	floor   string  // merges drop the keys below this key; see DiscardBelow
 	page    []entry // the buffer of Scan, kept for reuse
 }
 
+// cell is a value or a tombstone.
 type cell struct {
 	value   string
 	deleted bool // hides the key in older runs
@@ -117,7 +123,7 @@ const (
 	MaxPageBytes = 256 << 10
 )
 
-// measure must follow each use of recent that can change its size.
+// measure updates the memory accounting. It must follow each operation that can change the size of the memtable.
 func (s *scratchStore) measure() {
 	size := s.recent.size()
 	s.buffered += size - s.size
@@ -130,6 +136,7 @@ func (s *scratchStore) Get(key string) (string, bool, error) {
 		return "", false, err
 	}
 	c, found := s.recent.get(key)
+	// Search from the newest run to the oldest. The first hit decides, even if it is a tombstone.
 	for i := len(s.runs) - 1; i >= 0 && !found; i-- {
 		var err error
 		if c, found, err = s.runs[i].get(key); err != nil {
@@ -175,10 +182,11 @@ func (s *Scratch) release(r *run) {
 	_ = r.file.Close() // its contents are no longer needed
 }
 
-// Scan reads a page of entries at a time, so that no cursor is open while f runs.
+// Scan copies a page of entries at a time, so that no cursor is open while f runs. f may write to any store, which can
+// spill this store and replace its runs.
 func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, error)) (err error) {
 	page := s.page
-	s.page = nil // f may start another scan
+	s.page = nil // f may start another scan of this store, which must not share the buffer
 	defer func() {
 		clear(page)
 		s.page = page[:0]
@@ -218,6 +226,8 @@ func (s *scratchStore) readPage(page []entry, from, to string, n int) (_ []entry
 	if len(s.runs) == 0 {
 		return page, len(page) == n, nil
 	}
+
+	// The first n entries of the memtable are enough for the first n entries of the merge.
 	m, err := newMerger(s.runs, from, slices.Clone(page))
 	clear(page)
 	page = page[:0]
@@ -251,8 +261,8 @@ func (s *scratchStore) spill() error {
 	return s.compact()
 }
 
-// BulkLoad adds count entries with new keys in ascending order. A temporary store writes them straight to
-// a run.
+// BulkLoad adds count entries, which at returns in ascending order. Their keys must not be in the store yet. A
+// temporary store writes them straight to a run, without a detour through its memtable.
 func BulkLoad(store Store, count int, at func(i int) (key, value string)) error {
 	s, temporary := store.(*scratchStore)
 	for i := 0; !temporary && i < count; i++ {
@@ -295,12 +305,13 @@ func DiscardBelow(store Store, floor string) error {
 	return nil
 }
 
-// compact merges the newest runs as long as they have the same level.
+// compact merges the newest mergeWidth runs into one run of the next level, for as long as they have the same level.
 func (s *scratchStore) compact() error {
 	for len(s.runs) >= mergeWidth {
 		first := len(s.runs) - mergeWidth
 		level := s.runs[first].level
 		count := 0
+		// Merging a large old run with small new runs would rewrite much data for little gain.
 		if level > s.runs[len(s.runs)-1].level {
 			break
 		}
@@ -318,8 +329,9 @@ func (s *scratchStore) compact() error {
 	return nil
 }
 
-// purge merges all runs if a third of their entries are deletions, which only that merge removes.
-// The level of the result follows from its size, given the number of entries in a new run.
+// purge merges all runs if at least a third of their entries are tombstones. Only a merge that includes the oldest run
+// can drop tombstones, so without purge a store that is used as a queue would grow on disk although it has few live
+// entries. spilled is the number of entries of the last spill.
 func (s *scratchStore) purge(spilled int) error {
 	count := 0
 	deletions := 0
@@ -334,6 +346,7 @@ func (s *scratchStore) purge(spilled int) error {
 	if err == nil {
 		err = s.replaceRuns(0, 0, count-deletions, m.next)
 	}
+	// Give the result the level that ordinary merges would have given a run of its size.
 	if err == nil && len(s.runs) > 0 {
 		for n := s.runs[0].count / max(spilled, 1); n >= mergeWidth; n /= mergeWidth {
 			s.runs[0].level++
@@ -342,7 +355,8 @@ func (s *scratchStore) purge(spilled int) error {
 	return err
 }
 
-// replaceRuns replaces s.runs[first:] with one run of at most count entries.
+// replaceRuns replaces s.runs[first:] with one run of the entries that next returns. If first is len(s.runs), it only
+// adds a run. count is an upper bound of the number of entries, and sizes the Bloom filter.
 func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, bool, error)) error {
 	file, err := s.create()
 	if err != nil {
@@ -369,12 +383,15 @@ func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, 
 		_ = file.Close()
 		return err
 	}
+
+	// next may have been reading the old runs, so they can be deleted only now.
 	s.dropRuns(first)
 	if w.count == 0 {
 		_ = file.Close()
 		return nil
 	}
-	w.lastKey = strings.Clone(w.lastKey) // it may be part of a large buffer
+	// The key may be a substring of a large buffer, which it must not keep alive.
+	w.lastKey = strings.Clone(w.lastKey)
 	s.runs = append(s.runs, w.run)
 	s.indexes += w.memory
 	s.onDisk += w.size

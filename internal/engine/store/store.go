@@ -1,7 +1,15 @@
-// Package store has the ordered key-value stores, caches and memory budget in which operators keep their state.
+// Package store has the ordered key-value stores, caches and memory budget in which stream operators keep their state.
+//
+// An operator is written once, against the Store interface, and runs on two kinds of storage. An ad hoc query gets its
+// stores from a Scratch, which keeps them in memory, spills them to temporary files, and deletes them at the end. A
+// persistent query gets adapters to the durable stores of its task, which package runtime keeps in Pebble and in
+// changelog topics. A Cache of decoded values can sit in front of either kind.
+//
+// Nothing here is safe for concurrent use: one goroutine drives all operators of a query.
 package store
 
-// Store is a map with ordered keys. Keys and values are arbitrary bytes.
+// Store is a map with ordered keys. Keys and values are arbitrary bytes. They are passed as strings, which are
+// immutable, so the caller and the store can both keep them without a copy.
 type Store interface {
 	Get(key string) (value string, found bool, err error)
 	Put(key, value string) error
@@ -11,6 +19,6 @@ type Store interface {
 	Scan(from, to string, f func(key, value string) (more bool, err error)) error
 	// ReverseScan is Scan in descending order. The bound to must not be empty.
 	ReverseScan(from, to string, f func(key, value string) (more bool, err error)) error
-	// Clear removes all entries.
+	// Clear removes all entries. An implementation in which this can fail reports the error from a later call.
 	Clear()
 }
