@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// This file implements GROUP BY, in two modes. A count per minute has groups that close: each is emitted once, when the
+// watermark reaches the end of its minute, and is then deleted. A count per user never becomes final, so each record
+// retracts the old count and emits the new count (see aggregate_update.go).
+//
+// A group's key in the store starts with its closing time. The groups that a watermark closes are therefore at the
+// start of the store, and need no timers.
+
 // Aggregation describes how records are grouped, and folded into an accumulator of type Acc.
 type Aggregation[In, Acc, Out any] struct {
 	Key func(dst []byte, v In) []byte // appends the key of v's group
@@ -19,7 +26,8 @@ type Aggregation[In, Acc, Out any] struct {
 	New func(v In) Acc
 	// Add applies a change, and returns by how many bytes the accumulator grew.
 	Add func(acc Acc, c Change[In], sets *Sets) (grown int, err error)
-	// Merge adds the accumulator of later records. It is nil if Add needs Sets, or gets retractions.
+	// Merge adds the accumulator from, which has later records, to into. It must be nil if Add needs Sets, or if the
+	// input has retractions.
 	Merge  func(into, from Acc)
 	Result func(Acc) Out
 	// ResultWithSets, if it is set, replaces Result for accumulators whose values are in Sets. Merge must be nil.
@@ -28,17 +36,18 @@ type Aggregation[In, Acc, Out any] struct {
 	Codec          Codec[Acc]
 	// Size returns the number of bytes that an accumulator takes in memory.
 	Size func(Acc) int
-	// Empty returns the result for an input without records. It is nil if there is none.
+	// Empty returns the result for an input without records, such as 0 for count(*) without GROUP BY. It is nil if such
+	// an input has no result.
 	Empty func() Out
-	// Correction applies if Closes is set.
+	// Correction lets late records change closed groups. It applies only if Closes is set.
 	Correction Correction
 }
 
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late: it corrects the result, or is dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
-	// Merging sorted runs avoids a lookup for each record, but keeps its table only in memory, so it cannot
-	// serve a query that must resume from its stores, or correct a group.
+	// The merging operator is faster, since it never reads a single group from the store. But it keeps its newest
+	// groups only in memory, so it cannot serve a query that must resume from its stores, or correct a group.
 	if spec.Merge != nil && spec.Closes != nil && !env.Durable && spec.Correction.Keep == 0 {
 		return newMerging(env, spec, out)
 	}
@@ -48,7 +57,7 @@ func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out S
 	}
 	a.cache = store.NewCache(env.Budget.NewShare(), a.groups.Store, a.encode, a.decode)
 	env.persist(&a.started, &a.latest)
-	a.uncached = a.latest // after a restart, the groups up to here may be in the store
+	a.uncached = a.latest // after a restart, any group that closes up to this time may be in the store
 	env.OnFlush(a.cache.Flush)
 	env.OnFlush(a.release)
 	a.late = env.takeLateHandler()
@@ -73,8 +82,9 @@ type aggregate[In, Acc, Out any] struct {
 	watermark int64
 	started   int64 // 1 once a record has arrived, or the result of Empty was emitted
 	latest    int64 // the highest closing time so far
-	uncached  int64 // all groups that close later are in the cache
-	key       []byte
+	// A group that closes after uncached is either in the cache or does not exist.
+	uncached int64
+	key      []byte
 }
 
 type group[Acc any] struct {
@@ -88,6 +98,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 		if a.Closes != nil {
 			closes = a.Closes(c.Value)
 		}
+		// The group has already been emitted, so the record is late.
 		if closes <= a.watermark {
 			if err := a.correct(c, closes); err != nil {
 				return err
@@ -95,6 +106,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 			continue
 		}
 
+		// Apply the change to its group. Only a group that never closes emits a result right away.
 		a.groups.Expect(closes)
 		a.latest = max(a.latest, closes)
 		a.key = a.Key(store.AppendTime(a.key[:0], closes), c.Value)
@@ -111,7 +123,7 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 
 		a.started = 1
 		if err == nil && a.cache.Share.Full() {
-			a.uncached = a.latest // trim moves every group to the store
+			a.uncached = a.latest // Trim moves every group out of the cache
 			err = a.cache.Trim()
 		}
 		if err != nil {
@@ -121,7 +133,9 @@ func (a *aggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 	if err := a.closed.endBatch(); err != nil {
 		return err
 	}
-	if !a.env.Durable { // no Flush will come
+	// Large groups hold back their changes until the next Flush. Without durable stores there is no Flush, so emit
+	// these changes now.
+	if !a.env.Durable {
 		return a.release()
 	}
 	return a.out.flush()
@@ -173,8 +187,8 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 			return err
 		}
 	}
-	// A result that can be retracted starts as that of an empty input. A final one must wait for End, because
-	// only then is the input known to be empty.
+	// An updating aggregate emits the result of an empty input right away, and retracts it when a record arrives. A
+	// final result must wait for End, because only then is the input known to be empty.
 	if a.Empty != nil && a.started == 0 && (a.Closes == nil || watermark == End) {
 		a.started = 1
 		if err := a.out.add(a.Empty(), false, 0); err != nil {
@@ -192,9 +206,9 @@ func (a *aggregate[In, Acc, Out]) Advance(watermark int64) error {
 	return a.out.advance(watermark)
 }
 
-// close emits the final groups, in the order of their closing times and keys. It merges the groups in the
-// cache with those in the store instead of flushing first, so a group that opens and closes between two
-// flushes is never written. If both have a group, the cache has the newer state.
+// close emits the groups that have become final, in the order of their closing times and keys. It merges the cached
+// groups with the stored groups instead of flushing the cache first, so a group that opens and closes between two
+// flushes is never written.
 func (a *aggregate[In, Acc, Out]) close() (err error) {
 	due, next := a.takeDue()
 	// emitUpTo emits the cached groups up to a key, and reports whether that key was among them.
@@ -209,6 +223,7 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 	}
 
 	err = a.groups.Drain(a.watermark, func(key, data string) error {
+		// If the group is both cached and stored, the cache has the newer state.
 		if cached, err := emitUpTo(key); cached || err != nil {
 			return err
 		}
@@ -224,7 +239,8 @@ func (a *aggregate[In, Acc, Out]) close() (err error) {
 		}
 		return a.emitFinal(key, acc, len(data))
 	})
-	a.groups.Expect(next) // drain saw only the stored groups
+	a.groups.Expect(next) // Drain saw only the closing times of the stored groups
+	// Emit the cached groups that sort after the last stored group.
 	if err == nil && len(due) > 0 {
 		_, err = emitUpTo(due[len(due)-1].Key)
 	}
@@ -249,8 +265,9 @@ func (a *aggregate[In, Acc, Out]) takeDue() (due []*store.CacheEntry[group[Acc]]
 	return due, next
 }
 
-// Sets are the ordered multisets of the group that is being updated, for state that grows with the
-// input, such as the distinct values of a column. Each set has a number.
+// Sets gives an accumulator ordered multisets for state that grows with the input, such as the values of count(DISTINCT
+// x). Each member is an entry of a store, so a set can be larger than memory. The methods act on the group that is
+// being updated, whose sets are identified by numbers.
 type Sets struct {
 	entries Schedule // closing time, group, set, member → count, payload
 	group   []byte   // the closing time and key of the group that is being updated
@@ -263,8 +280,8 @@ func (s *Sets) prefix(set int) []byte {
 	return s.buf
 }
 
-// Update adds a member to a set or removes it, and reports whether this was its first or last
-// occurrence. It returns the payload that was added with the first occurrence.
+// Update adds an occurrence of a member to a set, or removes one. changed reports whether the member has thereby
+// entered or left the set. stored is the payload that was given with the member's first occurrence.
 func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool, err error) {
 	s.buf = append(s.prefix(set), member...)
 	key := string(s.buf)

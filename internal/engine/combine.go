@@ -2,12 +2,19 @@ package engine
 
 import "ottla.dev/ottla/internal/engine/store"
 
+// Combine pre-aggregates, like the combiner of MapReduce. To count a million clicks by country, a task need not send a
+// million records through a repartition topic: it sends one partial count for each country at each commit, and the next
+// step adds the partial counts up. Emitting a partial result early is always correct, so the operator needs no store,
+// and simply emits everything when its memory is full.
+
 // Combining describes how records are folded into partial results, which a later step merges.
 type Combining[In, Acc, Out any] struct {
 	Key func(dst []byte, v In) (key []byte, ok bool) // false drops the record
-	// Due returns the watermark before which a record must have been passed on. It may be nil.
+	// Due returns the watermark at which the later step would treat a record as late. The record must be emitted before
+	// that watermark is passed on. Due may be nil.
 	Due func(In) int64
-	// Hold means that the output passes on no watermark before the next Flush, so nothing is due earlier.
+	// Hold means that the output forwards watermarks only after a Flush, as a repartition topic does. Partial results
+	// can then wait for the Flush even if they are due.
 	Hold bool
 	// Ordered means that whether a record is late depends on the records before it, as in sessions.
 	Ordered bool
@@ -17,10 +24,9 @@ type Combining[In, Acc, Out any] struct {
 	Emit    func(acc Acc, emit func(Out) error) error
 }
 
-// Combine returns an operator that folds the records of each key in memory, and emits the partial
-// results when they are due, at each Flush, and when they exceed its share of the budget. It has no
-// store. A record that is already due is emitted alone, so that a later step can count it as late.
-// The input must have no retractions.
+// Combine returns an operator that folds the records of each key in memory. It emits the partial results when any of
+// them is due, at each Flush, and when they exceed the operator's share of the budget. The input must have no
+// retractions.
 func Combine[In, Acc, Out any](env *Env, spec Combining[In, Acc, Out], out Sink[Out]) Sink[In] {
 	c := &combiner[In, Acc, Out]{
 		Combining: spec,
@@ -61,6 +67,7 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 	}
 	if c.Due != nil {
 		due := c.Due(v)
+		// Do not fold a record that may be late, so that the later step can count and report it individually.
 		if due <= c.watermark {
 			return c.emitAlone(v)
 		}
@@ -80,9 +87,9 @@ func (c *combiner[In, Acc, Out]) add(v In) error {
 	return c.flush()
 }
 
-// emitAlone emits a record as a partial result of its own. If the order matters, the table goes first, so that
-// the later step judges the record with all earlier ones in place.
+// emitAlone emits a record as a partial result of its own.
 func (c *combiner[In, Acc, Out]) emitAlone(v In) error {
+	// An earlier record may keep this record's session open, so the later step must get the earlier records first.
 	if c.Ordered && !c.Hold {
 		if err := c.flush(); err != nil {
 			return err
@@ -108,6 +115,7 @@ func (c *combiner[In, Acc, Out]) flush() error {
 
 func (c *combiner[In, Acc, Out]) Advance(watermark int64) error {
 	c.watermark = watermark
+	// Partial results must precede the watermark that closes their windows.
 	if watermark == End || watermark >= c.due && !c.Hold {
 		if err := c.flush(); err != nil {
 			return err
@@ -116,7 +124,8 @@ func (c *combiner[In, Acc, Out]) Advance(watermark int64) error {
 	return c.out.advance(watermark)
 }
 
-// table holds accumulators in the order of their first records.
+// table is an in-memory map of accumulators. It also lists them in the order of their first records, so that the output
+// does not depend on the order of a Go map.
 type table[Acc any] struct {
 	index   map[string]Acc
 	entries []tableEntry[Acc]
@@ -147,7 +156,7 @@ func (t *table[Acc]) add(key []byte, acc Acc, size int) {
 	t.share.Grow(groupOverhead + len(key) + size)
 }
 
-// reset keeps the capacity unless most of it was unused.
+// reset empties the table. It keeps the allocated memory for reuse, unless most of that memory was unused.
 func (t *table[Acc]) reset() {
 	if len(t.entries) < cap(t.entries)/4 {
 		t.index = map[string]Acc{}

@@ -6,11 +6,18 @@ import (
 	"slices"
 )
 
-// Flush makes the operators emit what they hold back only for speed, and write their caches to their
-// stores. Operators that are built again on those stores then continue where these stopped, once
-// they have been given the same watermarks.
+// A persistent query can be stopped after any commit, and must continue from its stores alone. But operators keep part
+// of their state in memory, such as cached groups and sequence numbers. A join that restarted its sequence at 0, for
+// example, could overwrite stored records. So each operator registers a step with OnFlush or persist, and the task
+// calls Flush before each commit.
+
+// Flush makes the operators emit the results that they have delayed only for speed, and write their caches to their
+// stores. New operators that are built on the same stores and get the same watermarks then continue where the old
+// operators stopped.
 func (e *Env) Flush() error {
-	for _, flush := range slices.Backward(e.flushes) { // an operator is built after the one it writes to
+	// A pipeline is built from its output to its input, so the reverse order follows the flow of records. Records that
+	// one step emits thus reach the next operator before that operator is flushed.
+	for _, flush := range slices.Backward(e.flushes) {
 		if e.failure == nil {
 			e.failure = flush()
 		}
@@ -18,7 +25,7 @@ func (e *Env) Flush() error {
 	return e.failure
 }
 
-// Err returns the error from building the operators, or that of an earlier Flush.
+// Err returns the error from building the operators or from an earlier Flush.
 func (e *Env) Err() error { return e.failure }
 
 // OnFlush adds a step to Flush. It runs before the steps that were added earlier.
@@ -50,12 +57,14 @@ func (e *Env) persist(variables ...*int64) {
 		*variables[i] = n
 		data = data[size:]
 	}
+	// The constructors of operators return no errors. Their caller checks Err.
 	if err != nil {
 		e.failure = err
 	}
 
 	saved := encode()
 	e.OnFlush(func() error {
+		// Write only after a change, so that an idle task adds nothing to its changelog.
 		if current := encode(); current != saved {
 			saved = current
 			return store.Put("", current)

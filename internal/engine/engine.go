@@ -5,8 +5,9 @@
 // An operator is a Sink that writes to another Sink. Its input is a sequence of batches and
 // watermarks. A watermark W promises that later records have a time of at least W; a record that
 // breaks the promise is late. Operators hold back a result until the watermark shows that it is
-// final. A query over history is the case in which the only watermark is End, so nothing is late.
-// A result that cannot become final is emitted at once, and retracted when it changes.
+// final: the count for 10:00 to 10:01 is emitted when the watermark reaches 10:01. A query that reads only the existing
+// records is the case in which the only watermark is End, so nothing is late. A result that cannot become final, such
+// as a count without a window, is emitted at once, and retracted when it changes.
 //
 // Operators keep their state in ordered stores, under keys that the caller encodes. Keys compare as
 // bytes, and no key of an operator may be a prefix of another. All stores and caches of a query
@@ -14,8 +15,8 @@
 //
 // The operators of package streams, which emit an update for each input, are in package event. The files here are:
 //
-//	basics       engine.go, stateless.go, watermark.go
-//	state        durable.go, timeline.go
+//	basics       engine.go, stateless.go, time.go, watermark.go
+//	state        durable.go, schedule.go, timeline.go
 //	aggregation  aggregate*.go, merging.go, combine.go
 //	windows      window.go, pane.go, session_fold.go
 //	joins        join*.go
@@ -41,7 +42,8 @@ import (
 // ErrSatisfied is returned by a Sink that needs no more input. It is not a failure.
 var ErrSatisfied = errors.New("no more input is needed")
 
-// Change adds a record to a result or, if Retract is set, removes one that was added before.
+// Change adds a record to a result or, if Retract is set, removes an equal record that was added before. An update is a
+// retraction followed by an addition.
 type Change[T any] struct {
 	Value   T
 	Retract bool
@@ -61,22 +63,23 @@ type Codec[T any] interface {
 	Decode(data string) (T, error)
 }
 
-// Env is what the operators of a query share.
+// Env holds the settings, resources and counters that the operators of a query share.
 type Env struct {
 	Budget *store.Budget
-	// Open returns the next store, which is empty unless the stores are durable.
+	// Open returns another store with each call. The store is empty unless the stores are durable.
 	Open func() store.Store
 	// Batch is the maximum number of records in an emitted batch, except that a batch does not end
 	// between a retraction and its replacement.
 	Batch int
-	// Bounded promises that the only watermark is End, which saves the timers.
+	// Bounded promises that the only watermark is End. Nothing expires before then, so operators need no timers.
 	Bounded bool
 	// Durable means that the stores outlive the operators; see Flush. The order in which an operator
 	// opens its stores is then part of the stored format.
 	Durable bool
 	// Late counts the late records.
 	Late int64
-	// OnLate gets the late records of the operator that is built next. It may be nil.
+	// OnLate receives the late records of the operator that is built next, which takes the function and resets this
+	// field. It may be nil.
 	OnLate func(v any, watermark int64) error
 	// Corrected counts the records that changed a closed window, and Now returns the wall time; see Correction.
 	Corrected int64
@@ -101,11 +104,12 @@ func newEmitter[T any](env *Env, sink Sink[T]) emitter[T] {
 	return emitter[T]{sink: sink, limit: env.Batch}
 }
 
-// add emits a record that keeps size bytes of state in memory. A retraction never ends a batch, so that the
-// consumer gets it together with its replacement.
+// add appends a change to the batch, and pushes the batch if it is full. size estimates the bytes that the record keeps
+// in memory until then.
 func (e *emitter[T]) add(v T, retract bool, size int) error {
 	e.batch = append(e.batch, Change[T]{v, retract})
 	e.bytes += size
+	// A retraction never ends a batch, so that the next operator gets it together with its replacement.
 	if retract || len(e.batch) < e.limit && e.bytes < maxBatchBytes {
 		return nil
 	}

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// This file joins two streams on a key and a range of time, such as each order with the payments of the following hour.
+// Either record of a pair may arrive first, so both sides store their records, and each new record searches the other
+// side's store. The time range keeps the state bounded: once the watermark of the payments has passed 11:00, an order
+// from 10:00 can match nothing more and is deleted. Only then can an outer join know that the order has no payment.
+
 // JoinSide describes one input of a join.
 type JoinSide[T any] struct {
 	// Key appends the join key and returns the record's time. If ok is false, the record matches
@@ -16,7 +21,7 @@ type JoinSide[T any] struct {
 	Codec Codec[T]
 	// Outer emits the records of this side that matched nothing.
 	Outer bool
-	// Retracts means that the side has retractions. That needs an inner join without time bounds.
+	// Retracts means that the side has retractions. Join supports them only in an inner join without time bounds.
 	Retracts bool
 	// Late gets the records behind the watermark of their side. It may be nil.
 	Late func(v any, watermark int64) error
@@ -31,8 +36,8 @@ type Joining[L, R, Out any] struct {
 	// Combine returns the result for a pair, or false if the pair does not match after all. For an
 	// unmatched record of an outer side, the other argument is nil.
 	Combine func(left *L, right *R) (Out, bool)
-	// Paired may be nil. UpdatingJoin calls it after each Combine of two records, with the number of such pairs that
-	// are added, or retracted.
+	// Paired may be nil. UpdatingJoin calls it after each Combine of two records, with the number of copies of that
+	// pair, and whether they are retracted. The caller can thus withdraw the error of a pair that no longer exists.
 	Paired func(pairs int64, retract bool)
 }
 
@@ -41,7 +46,7 @@ type Joining[L, R, Out any] struct {
 // that it can match no more, and is then emitted if it is an unmatched outer record. So once one
 // input has ended, the other needs no state.
 //
-// A record behind the watermark of its own input is late. It is joined with what is still stored.
+// A record behind the watermark of its own input is late. It is still joined with the records that have not expired.
 func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink[L], Sink[R]) {
 	e := newEmitter(env, out)
 	left := &joinInput[L, R, Out]{
@@ -54,6 +59,7 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
+	// If records neither expire nor are retracted, the stores need no order; see addByLookup.
 	if env.Bounded && spec.Lower == Start && spec.Upper == End && !spec.Left.Retracts && !spec.Right.Retracts {
 		left.counts = env.Open()
 		right.counts = env.Open()
@@ -70,20 +76,20 @@ func negate(d int64) int64 {
 	return -d
 }
 
-// joinInput is one side of a Join. It stores its own records and probes those of the other side.
+// joinInput is one side of a Join. It stores its own records, and searches the records of the other side.
 type joinInput[T, Other, Out any] struct {
 	JoinSide[T]
 	env          *Env
 	out          *emitter[Out]
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
-	lower, upper int64       // of the other side's time − this side's time
+	lower, upper int64       // the bounds of the other side's time − this side's time
 	records      Timeline    // key, time, hash (if it Retracts), sequence → whether it matched, record
-	timers       Schedule    // expiry, key in records
+	timers       Schedule    // expiry time, key in records → nothing
 	counts       store.Store // nil unless the join is by lookup; see addByLookup
 	watermark    int64
 	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
-	partner      Other // a field, because a variable would be allocated for each pair
+	partner      Other // the decoded record in pair; a local variable would be allocated for each pair
 	buf          []byte
 }
 
@@ -105,6 +111,7 @@ func (j *joinInput[T, Other, Out]) Push(batch []Change[T]) error {
 func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	buf, t, ok := j.Key(j.buf[:0], *v)
 	j.buf = buf
+	// A record without a usable key, such as NULL, can never match, and need not wait.
 	if !ok {
 		return j.emitUnmatched(v, 0)
 	}
@@ -159,6 +166,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 // remove deletes one stored copy of a record.
 func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
 	return j.records.Scan(prefix, store.PrefixEnd(prefix), func(key, data string) (bool, error) {
+		// Different records can have the same hash.
 		if data[1:] != record {
 			return true, nil
 		}
@@ -166,8 +174,7 @@ func (j *joinInput[T, Other, Out]) remove(prefix, record string) error {
 	})
 }
 
-// probe joins v with a range of the other side's records, and returns matched or unmatched for v. It marks the
-// partners of an outer side as matched, so that they are not emitted alone when they expire.
+// probe joins v with the other side's records in a range of time, and returns matched or unmatched for v.
 func (j *joinInput[T, Other, Out]) probe(v *T, joinKey string, from, to int64, retract bool) (state string, err error) {
 	state = unmatched
 	err = j.other.records.Between(joinKey, from, to, func(key, data string) (bool, error) {
@@ -189,6 +196,7 @@ func (j *joinInput[T, Other, Out]) pair(v *T, key, data string, retract bool) (p
 	if !ok {
 		return false, nil
 	}
+	// Mark the partner as matched, so that it is not emitted alone when it expires.
 	if j.other.Outer && data[:1] == unmatched {
 		if err := j.other.records.Put(key, matched+data[1:]); err != nil {
 			return false, err
@@ -207,6 +215,7 @@ func (j *joinInput[T, Other, Out]) emitUnmatched(v *T, size int) error {
 
 func (j *joinInput[T, Other, Out]) Advance(watermark int64) error {
 	j.watermark = watermark
+	// This side's watermark limits which of the other side's records can still get a partner.
 	if err := j.other.expire(watermark); err != nil {
 		return err
 	}
@@ -215,6 +224,7 @@ func (j *joinInput[T, Other, Out]) Advance(watermark int64) error {
 
 // expire removes the records that cannot match after the other side's watermark.
 func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
+	// Not all records have timers, so the end of the input scans the records themselves.
 	if watermark == End {
 		j.timers.Clear()
 		if j.Outer {

@@ -6,9 +6,12 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// addByLookup is add for a join of bounded inputs without time bounds. It never scans a store, which therefore stays
-// a hash table; see memtable. The first record of a join key is stored under that key, and the others under the key
-// and their number. counts has the highest number of each key that has several.
+// This file is the fast path of Join for a plain equi-join of bounded inputs, such as all existing orders with their
+// customers. The general path finds a record's partners with a range scan, and scans between writes force a temporary
+// store to turn its hash table into a much slower B-tree. This path uses only Get and Put: the records of join key k
+// are stored under k, (k, 1), (k, 2) and so on, and a probe reads these keys until one is missing.
+
+// addByLookup joins v with the other side's records of a join key, and stores v if it is still needed.
 func (j *joinInput[T, Other, Out]) addByLookup(v *T, key string) error {
 	state := unmatched
 	for n := uint64(0); ; n++ {
@@ -29,6 +32,7 @@ func (j *joinInput[T, Other, Out]) addByLookup(v *T, key string) error {
 		}
 	}
 
+	// Once the other input has ended, v has met all its partners and need not be stored.
 	switch {
 	case j.other.watermark != End:
 		return j.storeNumbered(v, key, state)
@@ -38,6 +42,7 @@ func (j *joinInput[T, Other, Out]) addByLookup(v *T, key string) error {
 	return nil
 }
 
+// numbered returns the store's key for record n of a join key, counting from 0.
 func (j *joinInput[T, Other, Out]) numbered(key string, n uint64) string {
 	if n == 0 {
 		return key
@@ -46,11 +51,13 @@ func (j *joinInput[T, Other, Out]) numbered(key string, n uint64) string {
 	return string(j.buf)
 }
 
+// storeNumbered stores v under the next free number of its join key. state is matched or unmatched.
 func (j *joinInput[T, Other, Out]) storeNumbered(v *T, key, state string) error {
 	_, taken, err := j.records.Get(key)
 	if err != nil {
 		return err
 	}
+	// counts has the highest number only for keys with several records, so a unique key costs a single entry.
 	if taken {
 		data, _, err := j.counts.Get(key)
 		if err != nil {

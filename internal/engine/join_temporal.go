@@ -6,25 +6,31 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// A temporal join gives an order from 10:03 the exchange rate that was valid at 10:03. Simply looking up the latest
+// rate would make the result depend on which topic happens to be read faster. So the right side keeps each key's
+// versions by their start times, and the order waits until the right watermark has passed 10:03, when no earlier rate
+// is still to come.
+
 // Versioning describes a join of each left record with the version of a key that was current at its time.
 type Versioning[L, R, Out any] struct {
-	// Left may be Outer, and may have retractions. The time of Right is that at which a version begins.
+	// Left may be Outer, and may have retractions. The time of a Right record is the start of its version.
 	Left  JoinSide[L]
 	Right JoinSide[R]
 	// Deleted reports whether a right record only ends the previous version.
 	Deleted func(R) bool
 	// Combine is as for Joining.
 	Combine func(left *L, right *R) (Out, bool)
-	// Keep is for how many milliseconds a version stays after the left watermark has passed its end: of wall time
-	// if the stores are durable, and otherwise of event time. With 0, versions stay forever.
+	// Keep is how many milliseconds a replaced version stays after the watermarks have passed its end. It is wall time
+	// if the stores are durable, and otherwise event time. With 0, versions stay forever.
 	Keep int64
 }
 
-// TemporalJoin returns the two inputs of the join. A left record waits until the right watermark has passed its
-// time, so the result does not depend on the order of the inputs. Of versions with one time, the last counts.
+// TemporalJoin returns the two inputs of the join. If several versions of a key have the same time, the last to arrive
+// counts.
 //
-// A result is never changed by the right side. A version is late if it begins at or before the time of a record
-// that has been joined; it then counts only for later records. A left record is late if its version may have expired.
+// The right side never changes an emitted result. A version is late if it starts at or before the time of a left record
+// that has already been joined; it then applies only to records that are joined afterwards. A left record is late if
+// its version may have expired.
 func TemporalJoin[L, R, Out any](env *Env, spec Versioning[L, R, Out], out Sink[Out]) (Sink[L], Sink[R]) {
 	j := &temporalJoin[L, R, Out]{spec: spec, env: env, out: newEmitter(env, out)}
 	j.leftWatermark = Start
@@ -47,9 +53,9 @@ type temporalJoin[L, R, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	versions  store.Store // key, inverted time → version; so the newest comes first
-	begins    Schedule    // time, key → nothing; at the horizon, a version makes the older ones expire
+	begins    Schedule    // start of a version, key → nothing; timers that delete the key's older versions
 	waiting   Schedule    // time, left record → copies
-	partners  store.Store // left record → copies, version; if it may be retracted
+	partners  store.Store // left record → copies, the version that it was joined with; only if Left.Retracts
 	retention *retention
 
 	leftWatermark, rightWatermark int64
@@ -64,6 +70,8 @@ const (
 	hasRecord = "\x01"
 )
 
+// versionKey inverts the time, so that a forward scan from versionKey(key, t) first finds the version that was current
+// at t.
 func versionKey(key string, t int64) string { return store.TimeKey(key, ^t) }
 
 type temporalRight[L, R, Out any] struct{ *temporalJoin[L, R, Out] }
@@ -111,6 +119,7 @@ func reportLate[T any](env *Env, side JoinSide[T], v T, watermark int64) error {
 
 func (j temporalRight[L, R, Out]) Advance(watermark int64) error {
 	j.rightWatermark = watermark
+	// A version with exactly the watermark's time may still arrive, so join only the records before that time.
 	err := j.waiting.Drain(Add(watermark, -1), func(entry, data string) error {
 		v, err := j.spec.Left.Codec.Decode(entry[store.TimeSize:])
 		copies, _ := store.Uvarint(data)
@@ -154,7 +163,8 @@ func (j temporalLeft[L, R, Out]) Advance(watermark int64) error {
 	return j.advance()
 }
 
-// wait adds a left record to those that wait for the right watermark, or removes it.
+// wait stores a left record until the right watermark has passed its time. A retraction cancels a waiting copy, for
+// which nothing has been emitted yet.
 func (j *temporalJoin[L, R, Out]) wait(c Change[L], t int64) error {
 	j.buf = j.spec.Left.Codec.Append(store.AppendTime(j.buf[:0], t), c.Value)
 	entry := string(j.buf)
@@ -188,6 +198,7 @@ func (j *temporalJoin[L, R, Out]) join(v L) error {
 	if err != nil {
 		return err
 	}
+	// The key may have had a version that has expired since. Treating the record as unmatched could be wrong.
 	if version == "" && t < j.expired {
 		return reportLate(j.env, j.spec.Left, v, j.leftWatermark)
 	}
@@ -196,7 +207,8 @@ func (j *temporalJoin[L, R, Out]) join(v L) error {
 		return j.emit(v, version, false)
 	}
 
-	// The retraction must have the same partner, even if a late version has arrived since.
+	// Remember the version. A retraction must repeat the emitted result exactly, even if a late version has arrived
+	// since. Equal records cannot be told apart, so all copies use the version of the first.
 	record := string(j.spec.Left.Codec.Append(nil, v))
 	data, found, err := j.partners.Get(record)
 	if err != nil {
@@ -215,6 +227,7 @@ func (j *temporalJoin[L, R, Out]) join(v L) error {
 func (j *temporalJoin[L, R, Out]) retract(v L) error {
 	record := string(j.spec.Left.Codec.Append(nil, v))
 	data, found, err := j.partners.Get(record)
+	// A record that was dropped as late has no entry, and no result to retract.
 	if err != nil || !found {
 		return err
 	}
@@ -248,7 +261,8 @@ func (j *temporalJoin[L, R, Out]) emit(v L, version string, retract bool) error 
 	return j.out.add(result, retract, 0)
 }
 
-// advance lets versions expire, and passes on the watermark. No waiting record is older than it.
+// advance deletes expired versions, and passes on the lower of the two watermarks. No waiting record is older than that
+// watermark.
 func (j *temporalJoin[L, R, Out]) advance() error {
 	watermark := min(j.leftWatermark, j.rightWatermark)
 	if j.spec.Keep > 0 && watermark != End {
@@ -269,7 +283,8 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 	return j.out.advance(watermark)
 }
 
-// expireBefore deletes the versions of a key before the one that begins at t, and that one if it is a deletion.
+// expireBefore deletes the versions of a key that start before t. The version at t stays, since it may still be
+// current, unless it only marks a deletion.
 func (j *temporalJoin[L, R, Out]) expireBefore(key string, t int64) error {
 	current := versionKey(key, t)
 	return j.versions.Scan(current, store.PrefixEnd(key), func(stored, version string) (bool, error) {

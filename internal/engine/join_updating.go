@@ -7,10 +7,14 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// UpdatingJoin returns the two inputs of a join whose result is always that of the current records of both sides.
-// Either side may retract records, and either may be outer: an unmatched record is emitted at once, retracted when
-// it gets a partner, and emitted again when it loses the last one. Times and their bounds are ignored, and records
-// are kept until they are retracted.
+// This file joins two tables whose rows change. In customers LEFT JOIN orders, a customer without orders has the result
+// (Ann, NULL). Her first order must retract that row and add (Ann, 17), and deleting her last order must bring (Ann,
+// NULL) back. So both sides store all their current records, and an outer side also stores each record's number of
+// partners, which shows when the record gets its first partner or loses its last.
+
+// UpdatingJoin returns the two inputs of a join whose result always reflects the current records of both sides. Either
+// side may retract records, and either may be outer. Times and their bounds are ignored, and records are kept until
+// they are retracted.
 //
 // A retraction that is followed by an addition with the same join key is one update. Its old and new results are
 // emitted next to each other, and its partners do not become unmatched in between.
@@ -40,7 +44,7 @@ func UpdatingJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out
 	return left, right
 }
 
-// errNotAdded means that a step before the operator, or its state, is at fault.
+// errNotAdded reports the retraction of an unknown record. An earlier operator has a bug, or the stored state is wrong.
 var errNotAdded = errors.New("internal error: a row was retracted that had not been added")
 
 // updatingInput is one side of an UpdatingJoin.
@@ -50,15 +54,15 @@ type updatingInput[T, Other, Out any] struct {
 	other     *updatingInput[Other, T, Out]
 	combine   func(*T, *Other) (Out, bool)
 	paired    func(pairs int64, retract bool)
-	records   store.Store // join key, record → tally
+	records   store.Store // join key, record → joinCounts
 	watermark int64
 	buf       []byte
 	changes   []joinChange[T]
 }
 
-// joinCounts is what an UpdatingJoin stores with a record.
+// joinCounts is the value that an UpdatingJoin stores for a distinct record.
 type joinCounts struct {
-	copies   uint64 // of the record
+	copies   uint64 // how often this side has the record
 	partners uint64 // the records of the other side that match it; counted only on an outer side
 }
 
@@ -76,7 +80,7 @@ func decodeJoinCounts(data string) (c joinCounts) {
 type joinChange[T any] struct {
 	value    *T
 	retract  bool
-	joinable bool   // false if it matches nothing, as with a NULL key
+	joinable bool   // false if the record can match nothing, as with a NULL key
 	key      string // the join key
 	stored   string // the join key and the record
 }
@@ -93,6 +97,7 @@ func (j *updatingInput[T, Other, Out]) Push(batch []Change[T]) error {
 			err = j.emitAlone(first.value, first.retract, 1)
 		case !first.retract:
 			err = j.replace(first.key, nil, first)
+		// A retraction and an addition with the same join key are handled together, as an update.
 		case len(rest) > 0 && !rest[0].retract && rest[0].joinable && rest[0].key == first.key:
 			err = j.replace(first.key, first, &rest[0])
 			rest = rest[1:]
@@ -106,8 +111,8 @@ func (j *updatingInput[T, Other, Out]) Push(batch []Change[T]) error {
 	return j.out.flush()
 }
 
-// netChanges encodes a batch, without the neighbors that cancel each other. So a series of updates of one record,
-// which is what an aggregate emits, costs one pass over its partners.
+// netChanges encodes a batch, and drops adjacent changes that cancel each other. An aggregate emits series such as -1
+// +2 -2 +3. That becomes -1 +3, which costs one pass over the partners.
 func (j *updatingInput[T, Other, Out]) netChanges(batch []Change[T]) []joinChange[T] {
 	j.changes = j.changes[:0]
 	for i := range batch {
@@ -136,7 +141,9 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 		}
 	}
 
-	var partners uint64 // of the added record
+	// Visit each record of the other side with this join key. It may lose its pair with the removed record, and gain a
+	// pair with the added record. partners counts the matches of the added record.
+	var partners uint64
 	err := j.other.records.Scan(key, store.PrefixEnd(key), func(stored, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(stored[len(key):])
 		if err != nil {
@@ -165,7 +172,7 @@ func (j *updatingInput[T, Other, Out]) replace(key string, removed, added *joinC
 			if err := j.other.records.Put(stored, now.encode()); err != nil {
 				return false, err
 			}
-			// The partner's row alone is what the first pair replaces, and what replaces the last pair.
+			// The partner's first pair replaces its unmatched row, and that row returns when the last pair is lost.
 			if before.partners == 0 {
 				lost = j.other.alone(&partner)
 			} else if now.partners == 0 {
@@ -246,7 +253,8 @@ func (j *updatingInput[T, Other, Out]) emitUpdate(lost, gained *Out, copies uint
 				return err
 			}
 		}
-		// The emitter ends no batch at a retraction, and a deleted record may have any number of partners.
+		// The emitter never ends a batch at a retraction. A deleted record may have any number of partners, so end the
+		// batch here to bound its size.
 		if gained == nil && len(j.out.batch) > j.out.limit {
 			if err := j.out.flush(); err != nil {
 				return err

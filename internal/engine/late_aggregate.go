@@ -7,7 +7,13 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// closedGroups keeps the groups that an aggregate has emitted, and applies late records to them.
+// closedGroups keeps the groups that a windowed aggregate has emitted, so that late records can correct them. If a sum
+// of 70 has been emitted and a late record adds 5, the group's accumulator is loaded again, 70 is retracted and 75 is
+// emitted.
+//
+// Every group must be kept, but few are ever corrected. So closed groups go to an archive, which is cheap to write and
+// slower to read. They are deleted when they fall behind the horizon, the watermark as it was Correction.Keep ago. A
+// nil *closedGroups means that results are final.
 type closedGroups[In, Acc, Out any] struct {
 	*retention
 	archive *archive
@@ -25,6 +31,7 @@ func newClosedGroups[In, Acc, Out any](env *Env, a *aggregate[In, Acc, Out]) *cl
 // correct handles a change to a group that has closed.
 func (a *aggregate[In, Acc, Out]) correct(c Change[In], closes int64) error {
 	closed := a.closed
+	// Without the group's state, the record can only be dropped.
 	if closed == nil || closes <= closed.horizon {
 		return a.late(c.Value, a.watermark)
 	}
@@ -40,7 +47,8 @@ func (a *aggregate[In, Acc, Out]) correct(c Change[In], closes int64) error {
 		g.Value.acc = a.New(c.Value)
 	}
 
-	// update marks and charges the group in a.cache.
+	// update emits the retraction and the new result, but records the change in a.cache. Swap the caches for the call,
+	// so that the group returns to the archive and does not become an open group.
 	open := a.cache
 	a.cache = closed.cache
 	err = a.update(g, c)
@@ -48,7 +56,7 @@ func (a *aggregate[In, Acc, Out]) correct(c Change[In], closes int64) error {
 	return errors.Join(err, closed.cache.Trim())
 }
 
-// keep adds a group that is being emitted to the archive, if there is one.
+// keep adds a group that is being emitted to the archive, if corrections are enabled.
 func (a *aggregate[In, Acc, Out]) keep(g *store.CacheEntry[group[Acc]]) (err error) {
 	if a.closed == nil {
 		return nil
@@ -67,7 +75,8 @@ func (c *closedGroups[In, Acc, Out]) endBatch() error {
 	return c.cache.Empty()
 }
 
-// advanceTo stores the groups that have just closed, and deletes those beyond the horizon with their sets.
+// advanceTo stores the groups that have just closed, moves the horizon, and deletes the groups behind it with their
+// sets.
 func (c *closedGroups[In, Acc, Out]) advanceTo(watermark int64, sets *Sets) error {
 	if c == nil {
 		return nil
@@ -81,12 +90,13 @@ func (c *closedGroups[In, Acc, Out]) advanceTo(watermark int64, sets *Sets) erro
 	)
 }
 
-// archive stores entries that are added in the order of their keys, and seldom read. It packs them into blocks,
-// so that a closed window costs one write for hundreds of groups. Keys start with a time.
+// archive stores entries that are added in the order of their keys, and seldom read. It packs them into blocks, so that
+// hundreds of groups cost one write and one changelog record. Blocks are never rewritten: a later change of an entry
+// goes to a second store, which is read first. Keys start with the group's closing time.
 type archive struct {
 	store.Store          // nil; a cache uses only Get, Put and Delete
 	blocks      Schedule // the last key of a block → for each entry, its key and its value, each after its length
-	changed     Schedule // key → the value that replaces the one in a block; empty if the entry was deleted
+	changed     Schedule // key → a value that overrides the block's; empty if the entry was deleted
 	block       []byte
 	lastKey     string
 }
@@ -100,7 +110,8 @@ func appendSized(dst []byte, data string) []byte {
 
 var errCorruptBlock = errors.New("corrupt block in the state of closed windows")
 
-// cutSized splits a block after what appendSized has written.
+// cutSized returns the length-prefixed string at the start of a block, as written by appendSized, and the rest of the
+// block.
 func cutSized(block string) (data, rest string, err error) {
 	size, rest := store.Uvarint(block)
 	if block == "" || size > uint64(len(rest)) {
@@ -119,6 +130,8 @@ func (a *archive) append(key, value string) error {
 	return a.seal()
 }
 
+// seal writes the current block under its last key. That key has the highest closing time, so the block expires only
+// when all its entries have.
 func (a *archive) seal() error {
 	if len(a.block) == 0 {
 		return nil
@@ -133,6 +146,7 @@ func (a *archive) Get(key string) (value string, found bool, err error) {
 	if value, found, err = a.changed.Get(key); found || err != nil {
 		return value, value != "", err
 	}
+	// Only the first block whose last key is at least key can have the entry.
 	err = a.blocks.Scan(key, "", func(_, block string) (_ bool, err error) {
 		for block != "" && !found {
 			var stored string

@@ -9,11 +9,14 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// CorrectedJoin is Join for records with equal times, such as the ends of their windows, whose results late
-// records correct. The sides may have retractions, and Lower and Upper must be 0.
+// CorrectedJoin joins two inputs window by window, and lets late records correct the result. Say a left join of hourly
+// clicks with hourly sales has emitted (10:00, 50 clicks, NULL), and then a late sale arrives. Join would have deleted
+// the clicks by then. CorrectedJoin keeps all records for Correction.Keep after their window has closed, so it can
+// retract the row with NULL and emit the pair.
 //
-// A pair is emitted when its second record arrives, and an unmatched outer record when the watermarks of both
-// sides have passed its time. Keys start with the time, so the records need no timers.
+// Records match only if their times are equal, such as the ends of their windows, so Lower and Upper must be 0. Both
+// sides may have retractions. A pair is emitted when its second record arrives, and an unmatched outer record when the
+// watermarks of both sides have passed its time. Stored keys start with the time, so the records need no timers.
 func CorrectedJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], c Correction, out Sink[Out]) (Sink[L], Sink[R]) {
 	shared := &correctedJoin[Out]{out: newEmitter(env, out), closed: Start}
 	left := &correctedSide[L, R, Out]{
@@ -36,7 +39,7 @@ func CorrectedJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], c Correctio
 	return left, left.other
 }
 
-// correctedJoin is what the sides of a CorrectedJoin share.
+// correctedJoin is the state that both sides of a CorrectedJoin share.
 type correctedJoin[Out any] struct {
 	*retention
 	out      emitter[Out]
@@ -69,12 +72,14 @@ func (j *correctedSide[T, Other, Out]) group(v *T) (prefix string, t int64, ok b
 	return store.TimeKey("", t) + string(j.buf), t, ok
 }
 
+// apply adds or retracts a record, and emits the resulting changes.
 func (j *correctedSide[T, Other, Out]) apply(v *T, retract bool) error {
 	prefix, t, ok := j.group(v)
 	switch {
 	case !ok:
 		return j.emitAlone(v, retract)
 	case t <= j.horizon:
+		// The window's records are no longer kept, so it cannot be corrected.
 		j.env.Late++
 		if j.Late == nil {
 			return nil
@@ -84,7 +89,8 @@ func (j *correctedSide[T, Other, Out]) apply(v *T, retract bool) error {
 		j.count()
 	}
 
-	// The record is not in the store while its partners look for other matches.
+	// emitPairs checks whether each partner has a match other than v, so v must not be in the store during that call. A
+	// retracted record is therefore removed before the call, and a new record is stored after it.
 	if retract {
 		if err := j.remove(prefix, v); err != nil {
 			return err
@@ -122,7 +128,7 @@ func (j *correctedSide[T, Other, Out]) remove(prefix string, v *T) error {
 	})
 }
 
-// eachMatch calls f for the partners of a record, until it returns false or an error.
+// eachMatch calls f with each partner of a record and their result, until f returns false or an error.
 func (j *correctedSide[T, Other, Out]) eachMatch(prefix string, v *T, f func(*Other, Out) (bool, error)) error {
 	return j.other.records.Scan(prefix, store.PrefixEnd(prefix), func(_, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(data)
@@ -141,10 +147,12 @@ func (j *correctedSide[T, Other, Out]) emitPairs(prefix string, v *T, retract, c
 	found := false
 	err := j.eachMatch(prefix, v, func(partner *Other, pair Out) (bool, error) {
 		found = true
+		// An open window has emitted no unmatched records yet, so there are none to correct.
 		if !closed {
 			return true, j.out.add(pair, retract, 0)
 		}
-		// The retraction goes first, because the pair and the unmatched partner may have the same key in a result.
+		// If v is the partner's only match, the pair and the partner's unmatched row replace each other. The retraction
+		// goes first, because both rows may have the same key in the result.
 		if retract {
 			return true, errors.Join(j.out.add(pair, true, 0), j.other.emitIfUnmatched(prefix, partner, false))
 		}
@@ -156,6 +164,7 @@ func (j *correctedSide[T, Other, Out]) emitPairs(prefix string, v *T, retract, c
 	return j.emitAlone(v, retract)
 }
 
+// emitIfUnmatched emits or retracts the unmatched row of an outer record, unless the record has a stored partner.
 func (j *correctedSide[T, Other, Out]) emitIfUnmatched(prefix string, v *T, retract bool) error {
 	if !j.Outer {
 		return nil
@@ -183,6 +192,7 @@ func (j *correctedSide[T, Other, Out]) emitAlone(v *T, retract bool) error {
 func (j *correctedSide[T, Other, Out]) Advance(watermark int64) error {
 	j.watermark = watermark
 	both := min(watermark, j.other.watermark)
+	// Records with exactly the watermark's time may still arrive, so only earlier times close.
 	if closes := Add(both, -1); closes > j.closed {
 		if err := errors.Join(j.close(closes), j.other.close(closes)); err != nil {
 			return err
@@ -195,7 +205,7 @@ func (j *correctedSide[T, Other, Out]) Advance(watermark int64) error {
 	return j.out.advance(both)
 }
 
-// close emits the unmatched records after j.closed, up to a time.
+// close emits the unmatched outer records with times in (j.closed, upTo].
 func (j *correctedSide[T, Other, Out]) close(upTo int64) error {
 	if !j.Outer {
 		return nil

@@ -7,12 +7,17 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// closedSessions keeps the sessions that have been emitted. A late record reopens those within a gap of it: their
-// results are retracted, and they merge with the record and close again like any open session.
+// closedSessions keeps the session windows that have been emitted, so that late records can correct them. A late record
+// can change the bounds of sessions: with a gap of 5, a record at 14 joins the emitted sessions [8, 10] and [18, 20]
+// into [8, 20].
+//
+// So the sessions within a gap of the record are reopened. Their results are retracted, and they move back among the
+// open sessions, where the ordinary code merges and closes them again. Both Session and FoldSessions work this way. A
+// session is deleted when it falls behind the horizon, the watermark as it was Correction.Keep ago.
 type closedSessions struct {
 	*retention
 	gap    int64
-	spans  Timeline // key, last time → first time, the record of a folded session
+	spans  Timeline // key, last time → first time, and with FoldSessions the session's record
 	expiry Schedule // closing time, key
 }
 
@@ -38,8 +43,7 @@ func (s *closedSessions) put(key string, closed span) error {
 // tooLate reports whether a record may belong to a session that has been deleted.
 func (s *closedSessions) tooLate(t int64) bool { return t < s.horizon }
 
-// take removes the sessions of a key that are within a gap of a record's time, and returns them in order. It counts
-// the record if that corrects a result.
+// take removes the closed sessions of a key that are within a gap of the time t, and returns them in order.
 func (s *closedSessions) take(key string, t, watermark int64) (near []span, err error) {
 	err = s.spans.Between(key, t-s.gap, End, func(stored, data string) (bool, error) {
 		closed := span{
@@ -54,13 +58,15 @@ func (s *closedSessions) take(key string, t, watermark int64) (near []span, err 
 		timer := store.TimeKey("", SessionCloses(closed.last, s.gap)) + key
 		return true, errors.Join(s.spans.Delete(stored), s.expiry.Delete(timer))
 	})
+	// The record counts as a correction if it changes an emitted session, or if a session of its own would have closed.
 	if len(near) > 0 || SessionCloses(t, s.gap) <= watermark {
 		s.count()
 	}
 	return near, err
 }
 
-// advanceTo deletes the sessions beyond the horizon. It calls forget for each first, unless that is nil.
+// advanceTo moves the horizon, and deletes the sessions behind it. If forget is not nil, it is called before each
+// deletion.
 func (s *closedSessions) advanceTo(watermark int64, forget func(key string, last int64) error) error {
 	if s == nil {
 		return nil
@@ -70,6 +76,7 @@ func (s *closedSessions) advanceTo(watermark int64, forget func(key string, last
 	}
 	return s.expire(&s.expiry, func(timer, _ string) error {
 		key := timer[store.TimeSize:]
+		// The inverse of SessionCloses.
 		last := store.ReadTime(timer) - s.gap - 1
 		if forget != nil {
 			if err := forget(key, last); err != nil {
@@ -95,6 +102,8 @@ func (s *foldedSessions[In, Out]) reopen(e *store.CacheEntry[sessionKey], t int6
 		if err := s.out.add(s.Assign(v, closed.first, closed.last), true, len(closed.data)); err != nil {
 			return err
 		}
+		// The key's cache entry holds its newest open session. Whichever of the two sessions is older goes to the
+		// store.
 		earlier := closed
 		if newest.last < closed.last {
 			earlier = *newest
@@ -109,7 +118,7 @@ func (s *foldedSessions[In, Out]) reopen(e *store.CacheEntry[sessionKey], t int6
 	return nil
 }
 
-// correct adds a record behind the watermark, and emits its session at once if that has closed.
+// correct adds a record that is behind the watermark.
 func (s *session[In, Out]) correct(key string, v In, t int64) error {
 	if s.kept.tooLate(t) {
 		return s.dropped(v, s.watermark)
@@ -132,6 +141,8 @@ func (s *session[In, Out]) correct(key string, v In, t int64) error {
 	if err := s.setTimer(key, t); err != nil {
 		return err
 	}
+	// The merged session may already be over. Emit it now, so that its retracted records are not missing from the
+	// result until the next watermark.
 	return s.timers.Drain(s.watermark, s.fire)
 }
 

@@ -9,11 +9,14 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// CorrectedSort is Sort for results that late records correct, and for an input that may have retractions.
-// The Offset must be 0.
+// CorrectedSort ranks the records of each window like Sort, and lets late records correct the result. If the top 3 of
+// an hour have been emitted and a late record belongs in second place, the affected rows are retracted and replaced.
+// The input may have retractions, and the Offset must be 0.
 //
-// Open windows go through Sort. Their records are also packed into a journal, which is cheap. Only when a late
-// record arrives is the journal of its window loaded into Top, which then keeps the result up to date.
+// Top could do all of that, but it stores each record separately and emits every intermediate result, and most windows
+// never get a late record. So open windows go through Sort, and their records are also packed into the blocks of a
+// journal, which is cheap. Only when a late record arrives is the journal of its window loaded into Top, which keeps
+// that window's result up to date from then on.
 func CorrectedSort[T any](
 	env *Env, spec Ordering[T], closes func(T) int64, retractions bool, c Correction, out Sink[T],
 ) Sink[T] {
@@ -26,12 +29,15 @@ func CorrectedSort[T any](
 		watermark:   Start,
 	}
 	if retractions && spec.Ranking == RowNumber {
-		// Top breaks ties by the records' bytes, and must find the ranks that Sort has emitted.
+		// With retractions, Top breaks ties by the records' bytes. Sort must do the same, or Top would retract ranks
+		// that Sort has not emitted.
 		order := spec.Order
 		spec.Order = func(dst []byte, v T) []byte { return s.codec.Append(order(dst, v), v) }
 	}
 	final := spec
-	if !retractions { // a record outside the result can never enter it, so the journal needs only the result
+	// Without retractions, a record outside the result can never enter it, so the journal needs only the result. Sort
+	// calls Number for exactly these records.
+	if !retractions {
 		final.Number = func(v T, rank int64) T {
 			s.addToJournal(v)
 			if spec.Number == nil {
@@ -45,6 +51,8 @@ func CorrectedSort[T any](
 	s.journal = newSchedule(env)
 	s.deferred = newSchedule(env)
 	s.loaded = newSchedule(env)
+	// Top knows nothing of windows. With the closing time in front of its partitions, it keeps the windows apart, and
+	// its records can expire by time.
 	updating := spec
 	updating.Partition = func(dst []byte, v T) []byte { return spec.Partition(store.AppendTime(dst, closes(v)), v) }
 	s.top = &top[T]{Ordering: updating, out: newEmitter(env, out), records: s.loaded.Store, retractions: retractions}
@@ -64,11 +72,11 @@ type correctedSort[T any] struct {
 	top         *top[T]
 
 	journal  Schedule         // closing time, sequence → records, each after its length
-	deferred Schedule         // closing time, record, sequence: it was retracted while its window was open
+	deferred Schedule         // closing time, record, sequence → nothing; the retractions in open windows
 	loaded   Schedule         // the records of top
-	blocks   map[int64][]byte // what has not been written to the journal, by closing time
+	blocks   map[int64][]byte // the journal's unwritten records, by closing time
 	buffered int              // the bytes in blocks
-	failure  error            // of a write to the journal
+	failure  error            // the error of a write in addToJournal, which cannot return it
 
 	watermark   int64
 	sequence    int64
@@ -82,11 +90,12 @@ func (s *correctedSort[T]) Push(batch []Change[T]) error {
 		var err error
 		switch closes := s.closes(c.Value); {
 		case closes <= s.horizon:
+			// The window closed so long ago that its state is no longer kept.
 			err = s.late(c.Value, s.watermark)
 		case closes <= s.watermark:
 			s.count()
 			s.corrections = append(s.corrections, c)
-		case c.Retract: // Sort cannot take it, so it waits until the window closes
+		case c.Retract: // Sort accepts no retractions; applyDeferred handles them before the window closes
 			s.deferred.Expect(closes)
 			err = s.deferred.Put(s.nextKey(s.codec.Append(store.AppendTime(nil, closes), c.Value)), "")
 		default:
@@ -137,6 +146,7 @@ func (s *correctedSort[T]) correct() error {
 	if len(s.corrections) == 0 {
 		return nil
 	}
+	// load reads the journal's store, so the buffered blocks must be there.
 	if err := s.writeJournal(); err != nil {
 		return err
 	}
@@ -151,7 +161,7 @@ func (s *correctedSort[T]) correct() error {
 	return err
 }
 
-// load moves what the journal has of a window into top.
+// load moves the journal's records of a window into top. A second call for the window finds nothing to move.
 func (s *correctedSort[T]) load(closes int64) error {
 	s.loaded.Expect(closes)
 	window := store.TimeKey("", closes)
@@ -169,12 +179,14 @@ func (s *correctedSort[T]) load(closes int64) error {
 	})
 }
 
-// restore stores an encoded record that the emitted results already reflect.
+// restore stores an encoded record in the format of top.apply, but emits nothing, because Sort has already emitted the
+// window's result.
 func (t *top[T]) restore(record string) error {
 	v, err := t.Codec.Decode(record)
 	if err != nil {
 		return err
 	}
+	// Make the next Push read the result from the store again.
 	t.loaded = false
 	t.buf = t.Order(t.Partition(t.buf[:0], v), v)
 	split := len(t.buf)
@@ -196,6 +208,7 @@ func (t *top[T]) restore(record string) error {
 
 func (s *correctedSort[T]) Advance(watermark int64) error {
 	s.watermark = watermark
+	// Retractions must be applied before Sort emits their windows.
 	for watermark >= s.deferred.Next && s.deferred.Next != End {
 		if err := s.applyDeferred(); err != nil {
 			return err
@@ -207,8 +220,9 @@ func (s *correctedSort[T]) Advance(watermark int64) error {
 	return errors.Join(s.failure, s.advance(watermark), s.expire(&s.journal, nil), s.expire(&s.loaded, nil))
 }
 
-// applyDeferred finds the first window with retractions. If it is about to close, it feeds Sort again from the
-// journal, without the retracted records.
+// applyDeferred finds the first window with pending retractions. If that window is about to close, its state in Sort is
+// rebuilt from the journal, without the retracted records. Deleting these records would not be enough: Sort has
+// discarded the records beyond its limit, which may now move up.
 func (s *correctedSort[T]) applyDeferred() error {
 	closes := End
 	err := s.deferred.Scan(store.TimeKey("", s.deferred.Next), "", func(key, _ string) (bool, error) {
@@ -232,12 +246,14 @@ func (s *correctedSort[T]) applyDeferred() error {
 		if err != nil {
 			return false, err
 		}
+		// Drop the retracted records from the journal too, since a late record may yet load it into top.
 		return true, s.journal.Put(key, string(kept))
 	})
 	return errors.Join(err, deletePrefix(s.deferred, window))
 }
 
-// replay passes the records of a block to Sort unless they have been retracted, and returns a block of them.
+// replay passes the records of a journal block to Sort, except for retracted records. It returns a block of the records
+// that it has passed.
 func (s *correctedSort[T]) replay(window, block string) (kept []byte, err error) {
 	for block != "" {
 		var data string
@@ -245,6 +261,7 @@ func (s *correctedSort[T]) replay(window, block string) (kept []byte, err error)
 			return nil, err
 		}
 		retracted := false
+		// Each retraction cancels one copy of the record.
 		err = s.deferred.Scan(window+data, store.PrefixEnd(window+data), func(key, _ string) (bool, error) {
 			retracted = true
 			return false, s.deferred.Delete(key)

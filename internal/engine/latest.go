@@ -6,10 +6,18 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// Latest reads a stream of upserts, such as a compacted topic, as a table. If k=1 is followed by k=2, a sum over the
+// table must be 2 and not 3. The second record does not carry the value that it replaces, so Latest stores the last
+// record of each key, and retracts k=1 before it emits k=2. It trusts the order of arrival; CurrentRows handles keys
+// whose records may arrive out of order.
+//
+// Occurrences serves the opposite direction: it gives rows without a unique key an identity under which they can be
+// written as upserts.
+
 // Upserts describes a stream in which a record replaces the previous one of its key.
 type Upserts[T any] struct {
 	Key     func(dst []byte, v T) (key []byte, ok bool) // false drops the record
-	Deleted func(T) bool                                // the record only removes the previous one
+	Deleted func(T) bool                                // reports whether the record is a tombstone
 	Codec   Codec[T]
 }
 
@@ -81,8 +89,9 @@ func (l *latest[T]) Advance(watermark int64) error {
 	return l.out.advance(watermark)
 }
 
-// Occurrences returns an operator that numbers the records of each key from 1. A retraction takes
-// back the highest number, so a key and a number identify a record of the result.
+// Occurrences returns an operator that numbers the records of each key from 1. Three equal rows become (row, 1), (row,
+// 2) and (row, 3). A retraction takes back the highest number, so the numbers have no gaps, and a key and a number
+// identify a record of the result.
 func Occurrences[T any](env *Env, key func([]byte, T) []byte, number func(T, int64) T, out Sink[T]) Sink[T] {
 	return &occurrences[T]{key: key, number: number, counts: env.Open(), Sink: out}
 }
@@ -104,6 +113,7 @@ func (o *occurrences[T]) Push(batch []Change[T]) error {
 			return err
 		}
 		count, _ := store.Uvarint(data)
+		// An addition gets the count after the change, and a retraction gets the count before it.
 		if !c.Retract {
 			count++
 		}

@@ -8,15 +8,19 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// merging is Aggregate for groups that close, accumulators that can be merged, and temporary stores. It
-// never reads a single group: when its table is full it stores the table as a sorted run of partial
-// results, and when groups close it merges the runs.
+// merging is the faster form of Aggregate for groups that close, accumulators that can be merged, and temporary stores.
+//
+// With far more groups than fit into memory, a cache in front of a store would read a group from disk for almost every
+// record. merging never reads a single group. It aggregates in an in-memory table, and when the table is full, it
+// writes the table to the store as a sorted run and starts afresh. A group may thus have a count of 3 in one run and of
+// 4 in another. When the group closes, one sequential scan finds these partial results next to each other, and merges
+// them into 7.
 type merging[In, Acc, Out any] struct {
 	Aggregation[In, Acc, Out]
 	env       *Env
 	out       emitter[Out]
 	table     table[Acc] // by closing time and key
-	next      int64      // no group in the table closes before it
+	next      int64      // the earliest closing time in the table
 	partials  Schedule   // closing time, key, number of the run → accumulator
 	runs      uint32     // the number of the last run; it makes the keys of a group's partial results distinct
 	watermark int64
@@ -99,7 +103,7 @@ func (m *merging[In, Acc, Out]) Advance(watermark int64) (err error) {
 		if err = m.spill(m.takeDue()); err == nil {
 			err = m.mergeRuns()
 		}
-	case watermark >= m.next: // nothing stored is due
+	case watermark >= m.next: // only groups in the table are due, so the store is not involved
 		due := m.takeDue()
 		sortEntries(due)
 		for i := 0; i < len(due) && err == nil; i++ {
@@ -119,6 +123,7 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 	// The groups that stay are charged again below.
 	t.share.Release()
 	m.next = End
+	// If all groups have closed, as at the end of the input, hand over the whole slice.
 	if !slices.ContainsFunc(t.entries, func(e tableEntry[Acc]) bool { return store.ReadTime(e.key) > m.watermark }) {
 		due = t.entries
 		t.entries = nil
@@ -161,6 +166,7 @@ func (m *merging[In, Acc, Out]) mergeRuns() error {
 		case current.key == "":
 			current = tableEntry[Acc]{key, acc}
 		default:
+			// The next group starts here, so the current group is complete.
 			err = m.out.add(m.Result(current.acc), false, len(key)+len(data))
 			current = tableEntry[Acc]{key, acc}
 		}
@@ -172,6 +178,8 @@ func (m *merging[In, Acc, Out]) mergeRuns() error {
 	if err != nil {
 		return err
 	}
+
+	// Remove the emitted groups in bulk, which avoids a tombstone for each.
 	if !remaining {
 		m.partials.Clear()
 		return nil

@@ -11,14 +11,23 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// This file and over_sweep.go implement SQL's window functions, such as sum(x) OVER (PARTITION BY k ORDER BY t ROWS 2
+// PRECEDING). A record's frame is the range of neighbors that the function covers. A record that is inserted in the
+// middle of its partition needs a result of its own, and in this example also changes the results of the two records
+// after it.
+//
+// So every record is stored in order, together with the results that were emitted for it. A change only updates the
+// store and marks its position. Later, a sweep computes the results around the marked positions, and replaces the
+// results that differ.
+
 // A FrameBound is the first or the last record of a frame, relative to the record whose frame it is.
 type FrameBound[T any] struct {
 	// Unbounded means the start or the end of the partition.
 	Unbounded bool
-	// Order, if it is set, appends the lowest or highest order that the frame of v includes. It must not decrease
-	// from one record to the next.
+	// Order is set for a bound by value, as with RANGE. It appends the lowest or highest sort key that the frame of v
+	// includes, which must not decrease from one record to the next.
 	Order func(dst []byte, v T) []byte
-	// Rows is otherwise the distance in records, which is negative for preceding ones.
+	// Rows applies if Order is nil. It is the distance in records, and is negative for preceding records.
 	Rows int64
 }
 
@@ -26,8 +35,8 @@ type FrameBound[T any] struct {
 type FrameState[T any] interface {
 	// Add appends a record.
 	Add(v T)
-	// Remove removes the first record, v, after which next is the first. It returns false if the state must be
-	// built again instead.
+	// Remove removes the first record, v, after which next is the first. It returns false if the function cannot undo
+	// v, and the caller then builds the state again from the remaining records.
 	Remove(v, next T) bool
 	Reset()
 	AppendResult(dst []byte) []byte
@@ -84,17 +93,17 @@ type over[T any] struct {
 	frames   []*frame[T]
 	sequence int64
 
-	wholePartition bool             // a change can affect all earlier records
+	wholePartition bool             // a frame extends to the partition's end, so a change affects all earlier records
 	started        bool             // the results of the first records have been emitted
-	changed        map[string]place // by key, since the results were last computed
-	share          *store.Share     // of changed
+	changed        map[string]place // the positions that have changed since the last sweep, by key
+	share          *store.Share     // accounts for the memory of changed
 	buf            []byte
 }
 
 // place is a position in a partition, at which there may no longer be a record.
 type place struct {
 	key                    string
-	partitionEnd, orderEnd int // in the key
+	partitionEnd, orderEnd int // the offsets in key at which the partition and the sort key end
 }
 
 func (p place) partition() string { return p.key[:p.partitionEnd] }
@@ -104,8 +113,9 @@ func (p place) order() string     { return p.key[p.partitionEnd:p.orderEnd] }
 type framed[T any] struct {
 	place
 	record  string
-	results string // as they were emitted; empty before that
-	// prefixes has, for each frame with an unbounded start, the state of the partition up to this record.
+	results string // the encoded results as last emitted; empty if none have been
+	// prefixes has, for each frame with an unbounded start, the function's state over all records up to this record. A
+	// running sum can thus continue from here, instead of from the start of the partition.
 	prefixes string
 	value    T
 }
@@ -143,13 +153,14 @@ func (o *over[T]) Push(batch []Change[T]) error {
 			return err
 		}
 	}
+	// Wait for the commit, so that a result which many changes affect is replaced only once.
 	if o.env.Durable && !o.share.Full() {
 		return nil
 	}
 	return o.correct()
 }
 
-// apply stores a record without results, or removes one.
+// apply stores a new record, which has no results yet, or removes a retracted record.
 func (o *over[T]) apply(c Change[T]) error {
 	var f framed[T]
 	o.buf = o.Codec.Append(o.buf[:0], c.Value)
@@ -159,6 +170,7 @@ func (o *over[T]) apply(c Change[T]) error {
 	o.buf = o.Order(o.buf, c.Value)
 	f.orderEnd = len(o.buf)
 	o.buf = o.Tie(o.buf, c.Value)
+	// The hash lets a retraction find its record without a scan of all records that tie with it.
 	o.buf = binary.BigEndian.AppendUint64(o.buf, xxh3.HashString(f.record))
 	if c.Retract {
 		return o.remove(string(o.buf), f.record)
@@ -175,8 +187,7 @@ func (o *over[T]) save(f *framed[T]) error {
 	return o.records.Put(f.key, string(o.buf))
 }
 
-// remove deletes one copy of a record. Its result is retracted at once, and so before that of a replacement at
-// any other place is emitted.
+// remove deletes one copy of a record.
 func (o *over[T]) remove(prefix, record string) error {
 	return o.records.Scan(prefix, store.PrefixEnd(prefix), func(key, data string) (bool, error) {
 		f, err := o.decode(key, data)
@@ -184,6 +195,8 @@ func (o *over[T]) remove(prefix, record string) error {
 			return true, err
 		}
 		o.mark(f.place)
+		// Retract the result now. If this is half of an update, the retraction thus precedes the result of the new
+		// record, wherever that record sorts.
 		if err := o.emit(&f, true); err != nil {
 			return false, err
 		}
@@ -200,7 +213,8 @@ func (o *over[T]) emit(f *framed[T], retract bool) error {
 		return err
 	}
 	size := len(f.record) + len(f.results)
-	if o.out.bytes > 2*maxBatchBytes || len(o.out.batch) > 2*o.out.limit { // a long series of retractions
+	// The emitter never ends a batch at a retraction, so end a long series of retractions here.
+	if o.out.bytes > 2*maxBatchBytes || len(o.out.batch) > 2*o.out.limit {
 		if err := o.out.flush(); err != nil {
 			return err
 		}
@@ -208,6 +222,7 @@ func (o *over[T]) emit(f *framed[T], retract bool) error {
 	return o.out.add(v, retract, size)
 }
 
+// mark notes a changed position for the next sweep. That is needless before computeAll, which visits all records.
 func (o *over[T]) mark(p place) {
 	if o.started {
 		o.changed[p.key] = p

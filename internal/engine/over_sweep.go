@@ -6,19 +6,26 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// A sweep computes the results of consecutive records of a partition. It numbers the records from the first that
-// any of their frames needs.
+// A sweep recomputes the results of window functions around a change, without reading the whole partition. Take a sum
+// over ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING, and a new record at position 50. The results of 49 to 51 change, and
+// to compute 49 the sweep also needs 48.
+//
+// So the sweep first walks back to the earliest record that it needs (rewind). It then moves forward, and slides each
+// function's frame along by adding records at the tail and removing them at the head. It stops once the frames no
+// longer include a change. Within a sweep, records are numbered from 0, starting with the first record that it needs.
 type sweep[T any] struct {
 	*over[T]
-	from, to  string                  // the range of the numbered keys
+	from, to  string                  // the range of keys from record 0 to the partition's end
 	pages     map[int64]*framePage[T] // by the number of the first record; the cursors share them
 	pageBytes int
 }
 
+// framePage is a series of decoded records. Several cursors pass over each record, and sharing pages saves decoding it
+// for each of them.
 type framePage[T any] struct {
 	first   int64
 	records []framed[T]
-	last    bool // of the partition
+	last    bool // the partition ends with this page
 }
 
 // frameCursor is a position in a sweep, which only moves forward.
@@ -40,6 +47,7 @@ func (s *sweep[T]) at(c *frameCursor[T]) (*framed[T], error) {
 			}
 			from = p.records[len(p.records)-1].key + "\x00"
 		}
+		// The cursor needs the next page, which another cursor may have read already.
 		c.page = s.pages[c.index]
 		if c.page == nil {
 			c.page = &framePage[T]{first: c.index, last: true}
@@ -52,6 +60,7 @@ func (s *sweep[T]) at(c *frameCursor[T]) (*framed[T], error) {
 
 // read fills a page. Pages grow with the length of the sweep, because most sweeps are short.
 func (s *sweep[T]) read(p *framePage[T], from string) error {
+	// Bound the memory. Each cursor keeps its current page, and a cursor that lags reads the dropped pages again.
 	if s.pageBytes > maxBatchBytes {
 		clear(s.pages)
 		s.pageBytes = 0
@@ -63,6 +72,7 @@ func (s *sweep[T]) read(p *framePage[T], from string) error {
 		f, err := s.decode(key, data)
 		p.records = append(p.records, f)
 		bytes += store.CacheEntryOverhead + len(key) + len(data)
+		// If the scan runs out of records while the page still has room, last stays true.
 		p.last = int64(len(p.records)) < limit && bytes < store.MaxPageBytes
 		return p.last, err
 	})
@@ -73,8 +83,8 @@ func (s *sweep[T]) read(p *framePage[T], from string) error {
 // frame is the state of a call during a sweep.
 type frame[T any] struct {
 	FrameCall[T]
-	state      FrameState[T]  // of the records from head up to tail
-	prefix     FrameState[T]  // of the records up to the current one; nil unless the start is unbounded
+	state      FrameState[T]  // covers the records in [head, tail)
+	prefix     FrameState[T]  // covers all records up to the current record; nil unless only the start is unbounded
 	head, tail frameCursor[T] // the first record in the frame, and the first after it
 }
 
@@ -86,7 +96,7 @@ func newFrame[T any](call FrameCall[T]) *frame[T] {
 	return f
 }
 
-// edge is a bound of the frame of one record.
+// edge is the start or the end of one record's frame, as a sort key (byOrder) or as a record number.
 type edge struct {
 	unbounded, byOrder bool
 	order              string
@@ -117,7 +127,8 @@ func (e edge) follows(p place, index int64) bool {
 	return !e.unbounded && e.index > index
 }
 
-// reachesBack reports whether a frame of record v has an edge at or before a position.
+// reachesBack reports whether any frame of v, whose number is index, has a bounded edge at or before the position p,
+// whose number is at. An unbounded start does not count, because the stored prefixes cover it.
 func (o *over[T]) reachesBack(v T, index int64, p place, at int64) bool {
 	for _, f := range o.frames {
 		for _, b := range [...]FrameBound[T]{f.Start, f.End} {
@@ -139,8 +150,8 @@ func (o *over[T]) reachesForward(v T, index int64, p place, at int64) bool {
 	return false
 }
 
-// rewind walks back from a change, first over the records whose frames include it, and then over those that their
-// frames include. It returns the lowest key of the first kind, and the record before all of them, if any.
+// rewind finds where a sweep for a change must start. affected is the lowest key whose results may change. before is
+// the last record that the sweep need not read; its key is empty if the sweep starts with the partition.
 func (o *over[T]) rewind(change place) (affected string, before framed[T], err error) {
 	var first framed[T] // the first record to compute
 	err = o.records.Scan(change.key, store.PrefixEnd(change.partition()), func(key, data string) (_ bool, err error) {
@@ -160,10 +171,12 @@ func (o *over[T]) rewind(change place) (affected string, before framed[T], err e
 		case err != nil:
 			return false, err
 		case o.reachesForward(f.value, index, change, 0):
+			// This record's frame includes the change, so its results must be computed again.
 			first = f
 			firstIndex = index
 			affected = key
 		case first.key == "" || !o.reachesBack(first.value, firstIndex, f.place, index):
+			// This record is neither affected, nor in a frame of the first affected record.
 			before = f
 			return false, nil
 		}
@@ -196,6 +209,7 @@ func (o *over[T]) startSweep(change place) (s *sweep[T], affected string, err er
 		if before.key == "" {
 			continue
 		}
+		// A frame with an unbounded start continues from the state that is stored with the preceding record.
 		var state string
 		if state, before.prefixes, err = cutSized(before.prefixes); err != nil {
 			return nil, "", err
@@ -210,7 +224,8 @@ func (o *over[T]) startSweep(change place) (s *sweep[T], affected string, err er
 // sweep corrects the results around the first of the changes, which are in order. It returns the changes that it
 // has not reached.
 func (o *over[T]) sweep(changes []place) ([]place, error) {
-	last := changes[0] // the last change so far, and the number of the record at or after it
+	// last is the latest change that the sweep has reached, and lastIndex is the number of the record at or after it.
+	last := changes[0]
 	lastIndex := End
 	s, affected, err := o.startSweep(last)
 	if err != nil {
@@ -224,35 +239,42 @@ func (o *over[T]) sweep(changes []place) ([]place, error) {
 		if f == nil {
 			break
 		}
+		// This sweep also handles all further changes that it runs into.
 		for ; len(changes) > 0 && changes[0].key <= f.key; changes = changes[1:] {
 			last = changes[0]
 			lastIndex = current.index
 		}
 		prefixes := s.extendPrefixes(f.value)
+		// This record is only read as part of later frames.
 		if f.key < affected {
 			continue
 		}
-		if prefixes != f.prefixes { // the change carries on to the next record
+		// A changed running state, such as a running sum, affects the next record too, and so counts as a change.
+		if prefixes != f.prefixes {
 			last = f.place
 			lastIndex = current.index
 		}
 		if err := s.update(*f, current.index, prefixes); err != nil {
 			return nil, err
 		}
+		// Stop once the frames have left the last change behind. Frames only move forward, so later results are
+		// unaffected.
 		passed := current.index > lastIndex && o.started && !o.wholePartition
 		if passed && !o.reachesBack(f.value, current.index, last, lastIndex) {
 			return changes, nil
 		}
 	}
-	for len(changes) > 0 && strings.HasPrefix(changes[0].key, last.partition()) { // deletions at the end
+	// The partition's remaining changes are deletions after its last record, which this sweep has covered.
+	for len(changes) > 0 && strings.HasPrefix(changes[0].key, last.partition()) {
 		changes = changes[1:]
 	}
 	return changes, nil
 }
 
-// extendPrefixes adds a record to the prefixes, and returns their stored form. They are of no use if every sweep
-// starts with its partition.
+// extendPrefixes adds a record to the running state of each frame with an unbounded start, and returns the stored form
+// of these states.
 func (s *sweep[T]) extendPrefixes(v T) string {
+	// In these cases every sweep starts at the start of its partition, so no state would be read again.
 	if s.env.Bounded || s.wholePartition {
 		return ""
 	}
@@ -281,6 +303,7 @@ func (s *sweep[T]) update(f framed[T], index int64, prefixes string) error {
 			return err
 		}
 		f.results = string(results)
+		// A bounded input is computed once, so its results need not be stored.
 		if err := s.emit(&f, false); err != nil || s.env.Bounded {
 			return err
 		}
@@ -308,7 +331,7 @@ func (s *sweep[T]) slide(f *frame[T], v T, index int64) error {
 	}
 }
 
-// moveHead removes the records before the start of a frame. If the state cannot follow, the frame becomes empty.
+// moveHead removes the records before start from a frame.
 func (s *sweep[T]) moveHead(f *frame[T], start edge) error {
 	intact := true
 	first, err := s.at(&f.head)
@@ -318,6 +341,7 @@ func (s *sweep[T]) moveHead(f *frame[T], start edge) error {
 		first, err = s.at(&f.head)
 		intact = intact && first != nil && f.head.index < f.tail.index && f.state.Remove(removed.value, first.value)
 	}
+	// The frame has become empty, or the function cannot undo a record. Start from an empty frame, which slide fills.
 	if !intact {
 		f.state.Reset()
 		f.tail = f.head

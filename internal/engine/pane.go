@@ -2,6 +2,11 @@ package engine
 
 import "ottla.dev/ottla/internal/engine/store"
 
+// With windows of an hour that start every minute, each record belongs to 60 windows, and would update 60 groups. This
+// file cuts time into panes instead: intervals that do not overlap, here of one minute. A record updates only the
+// partial result of its pane. When a window closes, the partial results of its 60 panes are emitted, and the
+// aggregation that follows merges them.
+
 // Panes describes records that are partial results for intervals of Width, which divides the size and
 // the slide of the windows.
 type Panes[In any] struct {
@@ -11,9 +16,8 @@ type Panes[In any] struct {
 	Merge Merger
 }
 
-// HopPanes is Hop for partial results. It stores one record for each key and pane, and emits the records
-// of a window only when it closes, followed by its end as the watermark. So the next step needs no
-// stored state, where it would have an entry for each of the overlapping windows.
+// HopPanes assigns partial results to hopping windows. It stores one record for each key and pane, and emits the
+// records of a window only when the window closes.
 func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out Sink[Out]) Sink[In] {
 	h := &paneHop[In, Out]{
 		Hopping: spec, Panes: panes, env: env, out: newEmitter(env, out), panes: newSchedule(env),
@@ -42,8 +46,8 @@ type paneHop[In, Out any] struct {
 	panes     Schedule // start of the pane, key → record
 	watermark int64
 	done      int64 // the windows that end up to here have closed
-	latest    int64 // the highest pane so far
-	uncached  int64 // all later panes are in the cache
+	latest    int64 // the start of the latest pane so far
+	uncached  int64 // an entry of a later pane is either in the cache or does not exist
 	buf       []byte
 }
 
@@ -69,15 +73,16 @@ func (h *paneHop[In, Out]) Push(batch []Change[In]) error {
 	return h.out.flush()
 }
 
-// pushLate handles a record whose first window has closed. With KeepLate it emits the record at once for each
-// closed window.
+// pushLate handles a record whose first window has closed. With KeepLate, it emits the record at once for each closed
+// window, so that the next operator can correct these windows.
 func (h *paneHop[In, Out]) pushLate(v In, t int64) error {
 	if !h.KeepLate {
 		return h.late(v, h.watermark)
 	}
 	data := string(h.Codec.Append(nil, v))
 	for start := FirstWindow(t, h.Size, h.Slide); start <= t && start+h.Size <= h.watermark; start += h.Slide {
-		own, err := h.Codec.Decode(data) // Assign may extend the record in place
+		// Each window needs its own copy, because Assign may extend the record in place.
+		own, err := h.Codec.Decode(data)
 		if err != nil {
 			return err
 		}
@@ -88,9 +93,11 @@ func (h *paneHop[In, Out]) pushLate(v In, t int64) error {
 	return nil
 }
 
+// add merges a record into the partial result of its key and pane.
 func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 	var e *store.CacheEntry[string]
 	h.buf = h.Key(store.AppendTime(h.buf[:0], pane), v)
+	// Time mostly moves forward, so most new entries cost no lookup in the store.
 	if pane > h.uncached {
 		e = h.cache.GetNew(h.buf)
 	} else if e, err = h.cache.Get(h.buf); err != nil {
@@ -115,7 +122,7 @@ func (h *paneHop[In, Out]) add(v In, pane int64) (err error) {
 
 func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
 	h.watermark = watermark
-	// A durable store may have panes from before a restart. The loop below needs the exact first one.
+	// A durable store may have panes from before a restart. The loop below needs the exact time of the first pane.
 	if h.panes.Next == Start {
 		err = h.findFirst(Start)
 	}
@@ -133,7 +140,7 @@ func (h *paneHop[In, Out]) Advance(watermark int64) (err error) {
 	return h.out.advance(watermark)
 }
 
-// findFirst sets h.panes.next to the first stored pane from a time on.
+// findFirst sets h.panes.Next to the first stored pane at or after from, or to End.
 func (h *paneHop[In, Out]) findFirst(from int64) error {
 	if err := h.cache.Flush(); err != nil {
 		return err
@@ -145,14 +152,16 @@ func (h *paneHop[In, Out]) findFirst(from int64) error {
 	})
 }
 
-// close emits a window, and deletes the panes that no later window has.
+// close emits the panes of a window.
 func (h *paneHop[In, Out]) close(start int64) error {
+	// The scan sees only the store.
 	if err := h.cache.Flush(); err != nil {
 		return err
 	}
 	end := start + h.Size
 	err := h.panes.Scan(store.TimeKey("", start), store.TimeKey("", end), func(key, data string) (bool, error) {
 		v, err := h.Codec.Decode(data)
+		// A pane before the start of the next window is not needed again.
 		if err == nil && store.ReadTime(key) < start+h.Slide {
 			h.cache.Evict(key)
 			err = h.panes.Delete(key)
@@ -169,5 +178,7 @@ func (h *paneHop[In, Out]) close(start int64) error {
 	if err != nil {
 		return err
 	}
+	// Pass on the window's end as a watermark. The next operator then finishes this window before it gets the next, and
+	// never holds the groups of several overlapping windows.
 	return h.out.advance(end)
 }

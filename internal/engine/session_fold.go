@@ -7,8 +7,12 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// FoldSessions is Session for records that are partial results. It merges those of a session as they
-// arrive, and emits one record for each session, so its state does not grow with the input.
+// FoldSessions assigns partial aggregates to session windows. Session must store every record until its session closes,
+// so counting a visit of 10,000 clicks would store 10,000 records. FoldSessions merges each record into its session on
+// arrival, and stores and emits one record for each session.
+//
+// A key can have several open sessions, because records may be out of order. A record that falls within a gap of two
+// sessions merges them.
 func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, out Sink[Out]) Sink[In] {
 	s := &foldedSessions[In, Out]{
 		Sessions:  spec,
@@ -28,7 +32,7 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 	return s
 }
 
-// A Merger returns the encoded partial result of two others. It keeps the key of the first.
+// A Merger merges two encoded partial results. The result has the key of the first.
 type Merger func(first, second string) (string, error)
 
 // foldedSessions keeps the newest session of each key in a cached sessionKey, and any other open sessions in a
@@ -40,26 +44,26 @@ type foldedSessions[In, Out any] struct {
 	out       emitter[Out]
 	keys      *store.Cache[sessionKey]
 	earlier   Timeline // key, last time → first time, record: the open sessions before a key's newest
-	timers    Schedule // sessionKey.timer, key
-	forgotten int64    // the highest end that has expired
+	timers    Schedule // sessionKey.timer, key → nothing
+	forgotten int64    // the highest value of sessionKey.closed that has been discarded, for any key
 	watermark int64
 	key, buf  []byte
 	dropped   lateHandler
-	kept      *closedSessions // nil if results are final; otherwise it replaces sessionKey.closed
+	kept      *closedSessions // nil if results are final; otherwise sessionKey.closed is unused
 }
 
-// span is an open session.
+// span is a session: the times of its first and last records, and its encoded partial result.
 type span struct {
 	first, last int64
 	data        string
 }
 
-// sessionKey is the state of a key. Most records change only this.
+// sessionKey is the state of a key. Most records extend the newest session, and so change only this cached value.
 type sessionKey struct {
 	newest  span  // its last time is Start if no session is open
 	earlier int64 // the number of other open sessions
-	closed  int64 // the end of the last emitted session, for one more gap; otherwise Start
-	timer   int64 // nothing is due before it. It does not move when a session grows.
+	closed  int64 // the last emitted session's last time plus the gap; reset to Start one gap later
+	timer   int64 // when the key's timer is due; it is not postponed when a session grows
 }
 
 // numbers lists the fields in their stored order. They are varints, followed by the newest session's record.
@@ -108,6 +112,9 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 	if !e.Present {
 		*k = sessionKey{newest: span{last: Start}, closed: Start, timer: End}
 	}
+
+	// A record behind the watermark may touch an emitted session. It is then dropped or, with corrections, reopens that
+	// session.
 	if t < s.watermark {
 		if late, err := s.late(e, t); err != nil || late {
 			return errors.Join(err, s.dropped(v, s.watermark), s.keys.Trim())
@@ -144,6 +151,7 @@ func (s *foldedSessions[In, Out]) add(v In, t int64) error {
 func (s *foldedSessions[In, Out]) place(e *store.CacheEntry[sessionKey], added span) (_ span, err error) {
 	k := &e.Value
 	t := added.first
+	// Only a record before the newest session can be within a gap of earlier sessions.
 	if k.earlier > 0 && t < k.newest.first {
 		err = s.eachEarlier(e, t-s.Gap, func(stored string, other span) (more bool, err error) {
 			if other.first > t+s.Gap {
@@ -170,6 +178,7 @@ func (s *foldedSessions[In, Out]) place(e *store.CacheEntry[sessionKey], added s
 	return added, err
 }
 
+// join merges two sessions, in the order of their start times.
 func (s *foldedSessions[In, Out]) join(a, b span) (span, error) {
 	if b.first < a.first {
 		a, b = b, a
@@ -195,23 +204,27 @@ func (s *foldedSessions[In, Out]) eachEarlier(
 	})
 }
 
-// late reports whether a record behind the watermark would change a session that may have been emitted. It
-// applies the rules of session.late, which explains them.
+// late reports whether a record behind the watermark must be dropped, because it would change a session that may have
+// been emitted.
 func (s *foldedSessions[In, Out]) late(e *store.CacheEntry[sessionKey], t int64) (bool, error) {
 	if s.kept != nil {
 		return s.kept.tooLate(t), nil
 	}
+	// A session of this record alone would have closed, so an open session must take the record in.
 	if t+s.Gap < s.watermark {
 		if open, err := s.overlaps(e, t, t+s.Gap); err != nil || !open {
 			return true, err
 		}
 	}
+	// The record must also lie after the key's last emitted session.
 	switch closed := e.Value.closed; {
 	case closed != Start:
 		return t <= closed, nil
 	case t > s.forgotten:
 		return false, nil
 	}
+	// The key may have had an emitted session that is no longer remembered. The record is safe only if an open session
+	// starts no later than the record.
 	inside, err := s.overlaps(e, Start, t)
 	return !inside, err
 }
@@ -254,6 +267,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 	}
 	k := &e.Value
 	next := End
+	// emit emits a session if it has closed. Otherwise it lowers next, the time of the key's next timer.
 	emit := func(open span) (emitted bool, err error) {
 		if closes := SessionCloses(open.last, s.Gap); closes > s.watermark {
 			next = min(next, closes)
@@ -271,6 +285,7 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 		return true, s.out.add(s.Assign(v, open.first, open.last), false, len(open.data))
 	}
 
+	// Sessions close in order: first the earlier sessions in the store, and then the newest.
 	err = s.eachEarlier(e, Start, func(stored string, open span) (bool, error) {
 		if emitted, err := emit(open); err != nil || !emitted {
 			return false, err
@@ -285,8 +300,8 @@ func (s *foldedSessions[In, Out]) fire(timer, _ string) error {
 		}
 	}
 
-	// The end of the last emitted session is remembered for one more gap. With that gone and no session open,
-	// the key is deleted.
+	// The end of the last emitted session is remembered for one more gap, to recognize late records. After that, a key
+	// without an open session is deleted.
 	if expires := SessionCloses(k.closed, s.Gap); k.closed != Start && expires <= s.watermark {
 		s.forgotten = max(s.forgotten, k.closed)
 		k.closed = Start

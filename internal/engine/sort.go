@@ -7,6 +7,13 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// Sort implements ORDER BY and rankings whose result becomes final, such as the ten largest orders of each hour. It
+// leaves the sorting to its store: each record is stored under its closing time, partition and sort key, and a scan
+// emits the records in order when the watermark closes them.
+//
+// With a limit of ten, storing a million records would be wasteful. So a heap in memory tracks the ten best keys of
+// each partition, and a record that is worse than all of them is dropped on arrival.
+
 // Ranking selects how records that tie are numbered.
 type Ranking int
 
@@ -39,7 +46,7 @@ func (o *Ordering[T]) decode(data string, rank int64) (T, error) {
 
 // ranker numbers the records of a partition, which it is given in order.
 type ranker struct {
-	order       string // of the previous record
+	order       string // the sort key of the previous record
 	count, rank int64
 }
 
@@ -87,9 +94,10 @@ type sorter[T any] struct {
 	closes  func(T) int64
 	late    lateHandler
 	out     emitter[T]
-	records Schedule // closing time, partition, order, sequence → length up to the order, record
-	// best has the lowest Limit keys of each partition, so that other records need not be stored. It
-	// may be forgotten at any time, and is nil if there is no limit.
+	records Schedule // closing time, partition, sort key, sequence → offset of the sort key, record
+	// best has the lowest Limit keys of each partition. It is only an optimization, and may be dropped at any time:
+	// more records are then stored, and Advance still applies the limit. It is nil if there is no limit, and with
+	// DenseRank.
 	best      map[string]*keyHeap
 	share     *store.Share
 	watermark int64
@@ -123,8 +131,8 @@ func (s *sorter[T]) Push(batch []Change[T]) error {
 	return nil
 }
 
-// admit returns the key under which to store a record, or "" if its rank is beyond the limit. It
-// removes the record that the new one displaces.
+// admit returns the key under which to store a record, or "" if its rank is beyond the limit. It deletes the stored
+// record that the new record displaces. buf is the record's key, whose first split bytes identify the partition.
 func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	if s.best == nil {
 		return string(buf), nil
@@ -145,6 +153,7 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 		return key, nil
 	}
 
+	// The heap is full, so compare the record with the worst record in it.
 	worst := (*h)[0]
 	order := buf[:len(buf)-sequenceSize]
 	if worstOrder := worst[:len(worst)-sequenceSize]; string(order) >= worstOrder {
@@ -159,8 +168,8 @@ func (s *sorter[T]) admit(buf []byte, split int) (string, error) {
 	(*h)[0] = key
 	heap.Fix(h, 0)
 	s.share.Grow(len(key) - len(worst))
-	// The displaced record stays stored if it ties with the new worst one. Advance checks all ranks again, so
-	// storing too much is harmless.
+	// The displaced record stays stored if it ties with the record that is now the worst. Advance checks all ranks
+	// again, so storing too much is harmless.
 	if next := (*h)[0]; s.Ranking == Rank && next[:len(next)-sequenceSize] == worst[:len(worst)-sequenceSize] {
 		return key, nil
 	}
@@ -174,6 +183,7 @@ func (s *sorter[T]) dropHeaps() {
 
 func (s *sorter[T]) Advance(watermark int64) error {
 	s.watermark = watermark
+	// Some partitions are about to close, and their heaps must not stay behind.
 	if s.best != nil && watermark >= s.records.Next {
 		s.dropHeaps()
 	}
@@ -204,7 +214,7 @@ func (s *sorter[T]) Advance(watermark int64) error {
 // heapKeyOverhead estimates the bytes of a key's place in a keyHeap.
 const heapKeyOverhead = 32
 
-// keyHeap has its highest key first.
+// keyHeap is a max-heap: its first key is the highest, and so belongs to the record with the worst rank.
 type keyHeap []string
 
 func (h keyHeap) Len() int           { return len(h) }

@@ -1,5 +1,8 @@
 package engine
 
+// This file has the operators that need no store: Transform and FlatMap for projections, filters and UNNEST, Merge for
+// UNION ALL, Limit, and Shift.
+
 // Transform returns an operator that replaces each batch with the result of f, which may reuse the
 // batch or a buffer of its own.
 func Transform[In, Out any](f func([]Change[In]) []Change[Out], out Sink[Out]) Sink[In] {
@@ -18,7 +21,8 @@ func (t *transform[In, Out]) Push(batch []Change[In]) error {
 	return nil
 }
 
-// FlatMap returns an operator that replaces each record with those that f emits.
+// FlatMap returns an operator that replaces each record with the records that f emits. If the input is a retraction,
+// they are retracted, so f must emit the same records each time.
 func FlatMap[In, Out any](env *Env, f func(v In, emit func(Out) error) error, out Sink[Out]) Sink[In] {
 	return FlatMapChanges(env, func(c Change[In], emit func(Out) error) error { return f(c.Value, emit) }, out)
 }
@@ -47,7 +51,8 @@ func (m *flatMap[In, Out]) Push(batch []Change[In]) error {
 
 func (m *flatMap[In, Out]) Advance(watermark int64) error { return m.out.advance(watermark) }
 
-// Shift returns an operator that adds d to the watermark.
+// Shift returns an operator that adds d to the watermark and leaves the records alone. It is needed where the next
+// operator uses a time that differs from the input's event time by up to a known amount, such as the start of a window.
 func Shift[T any](d int64, out Sink[T]) Sink[T] { return &shift[T]{d, out} }
 
 type shift[T any] struct {
@@ -57,7 +62,8 @@ type shift[T any] struct {
 
 func (s *shift[T]) Advance(watermark int64) error { return s.Sink.Advance(Add(watermark, s.d)) }
 
-// Merge returns n inputs that all write to out, with the lowest of their watermarks.
+// Merge returns n inputs that all write to out. It passes on the lowest of their watermarks, so that a fast input does
+// not make the records of a slow input late.
 func Merge[T any](n int, out Sink[T]) []Sink[T] {
 	watermarks := make([]int64, n)
 	inputs := make([]Sink[T], n)

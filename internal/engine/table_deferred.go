@@ -7,22 +7,27 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// This file has the shortcuts of CurrentRows for a bounded input. Most of its events are then the only ones of their
-// keys, and most of its rows may be of no use to the query.
+// This file is the fast path of CurrentRows for a bounded input, whose rows are emitted only at the end. Take a query
+// that selects a hundred rows from a table of ten million keys. Most keys have a single event, so the general path
+// would look each key up only to find nothing, and would at last sort and decode ten million rows.
+//
+// This path assumes that an event is the first for its key. It encodes the resulting state in advance and inserts it
+// with one probe of the store, and falls back to the general path if the key exists. It also flags the rows that the
+// query's filter rejects, so that the final scan skips them.
 
 // unwantedRow takes the place of keyState.live in the stored state of a row that need not be emitted. It is only a
 // hint: it reads as true, and is lost if the state is saved again.
 const unwantedRow = 2
 
-// firstEvent is an event together with the state that its key gets if it is the first. The offsets are those of the
-// key and the state in a buffer.
+// firstEvent is an event whose state has been encoded on the assumption that its key is new. In currentRows.states, the
+// key is at [start, middle) and the state at [middle, end).
 type firstEvent[V any] struct {
 	TableEvent
 	row                []V
 	start, middle, end int
 }
 
-// pushDeferred prepares a number of events before it looks up their keys, so that the lookups overlap.
+// pushDeferred prepares several events before it looks up their keys, so that the lookups wait for memory in parallel.
 func (t *currentRows[V]) pushDeferred(batch []Change[[]V]) error {
 	const overlapping = 32
 	for _, c := range batch {
@@ -31,11 +36,14 @@ func (t *currentRows[V]) pushDeferred(batch []Change[[]V]) error {
 			return err
 		}
 		t.truncated = t.truncated || e.Kind == Truncate || e.Kind == TruncatePartition
+		// An event is plain if its effect depends on nothing but its own key. After a truncation no event is, because
+		// each must be compared with the truncation.
 		isPlain := !t.truncated && e.FormerKey == "" && (e.Kind == Upsert || e.Kind == Tombstone) &&
 			!slices.ContainsFunc(c.Value, t.Unavailable)
 		if isPlain {
 			t.prepare(e, c.Value)
 		}
+		// To keep the order, apply the prepared events before an event that takes the general path.
 		if !isPlain || len(t.prepared) == overlapping {
 			err = t.applyPrepared()
 		}
@@ -68,6 +76,7 @@ func (t *currentRows[V]) prepare(e TableEvent, row []V) {
 	t.prepared = append(t.prepared, firstEvent[V]{e, row, start, middle, len(t.states)})
 }
 
+// applyPrepared stores the states of the prepared events.
 func (t *currentRows[V]) applyPrepared() error {
 	prepared := t.prepared
 	states := string(t.states)
@@ -83,6 +92,8 @@ func (t *currentRows[V]) applyPrepared() error {
 	for i, key := range t.keys {
 		p := &prepared[i]
 		added, err := store.PutNew(t.rows, key, states[p.middle:p.end])
+		// The key exists, so the versions must be compared. The store may retain the key, which is cloned so that it
+		// does not keep all of states in memory.
 		if !added && err == nil {
 			err = t.apply(strings.Clone(key), p.TableEvent, p.row)
 		}
@@ -98,6 +109,7 @@ func (t *currentRows[V]) emitAll() error {
 	isWanted := func(data string) bool {
 		r := tableReader{data: data}
 		r.version()
+		// Skip deleted and unwanted rows. A corrupt entry passes, so that decode reports it.
 		return r.number() == 1 || r.err != nil
 	}
 	return store.ScanWhere(t.rows, isWanted, func(data string) error {

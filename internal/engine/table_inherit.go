@@ -5,14 +5,19 @@ import (
 	"slices"
 )
 
-// A database may leave a large value out of a change that does not modify it. The row then inherits the value
-// from an earlier version. That can lie in another partition, and so arrive later: the topic may have got more
-// partitions, or the row may have had another key.
+// A database may leave a large value out of a change that does not modify it. If an UPDATE sets an article's title,
+// PostgreSQL's event has only a placeholder for the body. The value is unavailable, and the row inherits it from an
+// earlier version.
+//
+// That version may be in another partition, and so be read later. If the topic has got more partitions, complete fills
+// in the value when the older version arrives. If the row has changed its key, the change consists of a MoveFrom event
+// for the old key and a MoveTo event for the new key. Whichever is read first leaves a moveState under their common
+// position in the database's log, where the other finds it.
 
 // inheritance notes a column that was unavailable in the newest version of a row.
 type inheritance struct {
 	column int
-	from   Version // that gave the column its value; meaningless while it has none
+	from   Version // the version that supplied the value; meaningless while the value is still unavailable
 }
 
 // inherit fills the unavailable values of next from the key's previous state.
@@ -23,6 +28,7 @@ func (t *currentRows[V]) inherit(next *keyState[V], old keyState[V]) {
 			continue
 		}
 		in := inheritance{column: i, from: old.version}
+		// If the previous version had inherited the value too, keep its original source.
 		if at := slices.IndexFunc(old.inherited, func(other inheritance) bool { return other.column == i }); at >= 0 {
 			in = old.inherited[at]
 		}
@@ -33,12 +39,14 @@ func (t *currentRows[V]) inherit(next *keyState[V], old keyState[V]) {
 	}
 }
 
-// complete gives the current row the values that it should have inherited from an older version.
+// complete handles a version that arrives after a newer version of its key. It gives the current row the values that
+// the row would have inherited if the versions had arrived in order.
 func (t *currentRows[V]) complete(key string, current keyState[V], older Version, row []V) error {
 	next := current
 	next.row = slices.Clone(current.row)
 	changed := false
 	for i, in := range next.inherited {
+		// Of all older versions that have the value, the newest counts.
 		isNewer := t.Unavailable(next.row[in.column]) || older.after(in.from)
 		if isNewer && !t.Unavailable(row[in.column]) {
 			next.row[in.column] = row[in.column]
@@ -52,11 +60,11 @@ func (t *currentRows[V]) complete(key string, current keyState[V], older Version
 	return t.replace(key, current, next)
 }
 
-// The states of a key change of which one half has been read. The numbers are stored.
+// The stages of a key change of which only one event has been read. The numbers are stored.
 const (
-	moveDeparted  = iota // row has the values under the old key
-	moveArrived          // target is the new key, whose row waits for those values
-	moveForwarded        // the row has changed its key again: target is that change, and row its values until then
+	moveDeparted  = iota // MoveFrom came first; row has the values under the old key
+	moveArrived          // MoveTo came first; target is the new key, whose row waits for the values
+	moveForwarded        // the waiting row has changed its key again; target is that change, and row has its values
 )
 
 type moveState[V any] struct {
@@ -92,7 +100,7 @@ func (t *currentRows[V]) putMove(id string, m moveState[V]) error {
 	return t.moves.Put(id, string(t.Codec.Append(data, m.row)))
 }
 
-// fill replaces the unavailable values of a row with those of another, and reports whether it had any.
+// fill replaces the unavailable values of row with the values in from, and reports whether any were unavailable.
 func (t *currentRows[V]) fill(row, from []V) (filled bool) {
 	for i, v := range row {
 		if t.Unavailable(v) {
@@ -120,13 +128,16 @@ func (t *currentRows[V]) applyMoveTo(key string, s *keyState[V]) error {
 
 // applyMoveFrom passes the values of a row on to its new key.
 func (t *currentRows[V]) applyMoveFrom(s keyState[V], at Position) error {
+	// The key has changed from A to B and now to C, but the values of A have not been read yet. Redirect them to the
+	// second change.
 	if s.pendingMove != "" && slices.ContainsFunc(s.row, t.Unavailable) {
 		return t.putMove(s.pendingMove, moveState[V]{stage: moveForwarded, target: moveID(at), row: s.row})
 	}
 	return t.deliver(moveID(at), s.row)
 }
 
-// deliver takes the values of a row along its key changes, as far as those have been read.
+// deliver passes the values of a row along its chain of key changes, starting with the change id. They end up in the
+// waiting row, or are stored until the next MoveTo is read.
 func (t *currentRows[V]) deliver(id string, values []V) error {
 	for {
 		m, found, err := t.takeMove(id)
@@ -138,13 +149,14 @@ func (t *currentRows[V]) deliver(id string, values []V) error {
 		case m.stage == moveArrived:
 			return t.receive(m.target, id, values)
 		}
+		// The change was forwarded. Values that were set under the intermediate key take precedence.
 		t.fill(m.row, values)
 		values = m.row
 		id = m.target
 	}
 }
 
-// receive completes the row of a key if it still waits for a key change.
+// receive fills in the unavailable values of a key's row, if the row still waits for the key change id.
 func (t *currentRows[V]) receive(key, id string, values []V) error {
 	current, _, err := t.load(key)
 	if err != nil || current.pendingMove != id {

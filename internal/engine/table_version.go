@@ -6,6 +6,11 @@ import (
 	"errors"
 )
 
+// This file decides which of two changes of a row is newer, and encodes changes for storage. Kafka's offsets alone
+// cannot decide: the changes may be in different partitions, and a connector that restarts writes old changes again at
+// higher offsets. The position in the database's log cannot always decide either, because snapshots and plain upserts
+// have no useful position, and positions can start again after a failover. Version.after combines the two.
+
 // Version locates a change of a table in its topic, and in the database that it comes from.
 type Version struct {
 	Partition int64
@@ -19,17 +24,19 @@ type Version struct {
 type Position struct {
 	File        string
 	Offset, Row int64
-	Time        int64 // of the transaction, in nanoseconds
+	Time        int64 // the time of the transaction, in nanoseconds
 	Transaction int64
-	Table       int64 // a hash of its name; a topic can have the rows of several, and a truncation is of one
-	// Streamed is false for a snapshot. Its position does not order it among the changes, because a transaction
-	// that commits after the snapshot may have written its changes before it.
+	// Table is a hash of the table's name. A topic can have the rows of several tables, and a truncation affects only
+	// one.
+	Table int64
+	// Streamed is false for a row of a snapshot. The snapshot's position does not order the row among the changes,
+	// because a transaction that commits after the snapshot may have written its changes before that position.
 	Streamed bool
 }
 
 func (p Position) compare(other Position) int {
 	return cmp.Or(
-		cmp.Compare(len(p.File), len(other.File)), // the number in the name of a file can gain a digit
+		cmp.Compare(len(p.File), len(other.File)), // a longer name is later, since the number in it can gain a digit
 		cmp.Compare(p.File, other.File),
 		cmp.Compare(p.Offset, other.Offset),
 		cmp.Compare(p.Row, other.Row),
@@ -50,15 +57,19 @@ func (p Position) certainOrder(other Position) int {
 	return 0
 }
 
-// after reports whether v is the later of two changes of a row. Where the database's positions do not decide, the
-// order in which the changes were written does: a connector that repeats a change also repeats all later ones.
+// after reports whether v is the later of two changes of a row.
 func (v Version) after(other Version) bool {
 	if order := v.Source.certainOrder(other.Source); order != 0 {
 		return order > 0
 	}
+
+	// Otherwise the order of writing decides. That gives the right final row even after a connector's restart, because
+	// a connector that repeats a change also repeats all later changes.
 	if v.Partition == other.Partition {
 		return v.Offset > other.Offset
 	}
+	// Between partitions only clocks remain. The further comparisons break ties, so that the result does not depend on
+	// which change is read first.
 	written := cmp.Compare(v.Timestamp, other.Timestamp)
 	if v.Emitted != 0 && other.Emitted != 0 {
 		written = cmp.Compare(v.Emitted, other.Emitted)
@@ -84,11 +95,11 @@ const (
 	Tombstone
 	// MoveFrom is the Delete of a row whose key changes.
 	MoveFrom
-	// MoveTo is the Upsert of that row. It has the same Position as its MoveFrom.
+	// MoveTo is the Upsert of such a row under its new key. It has the same Position as its MoveFrom.
 	MoveTo
 	// Truncate removes all earlier rows.
 	Truncate
-	// TruncatePartition removes the earlier rows that its partition has.
+	// TruncatePartition removes only the earlier rows that came from the event's own partition.
 	TruncatePartition
 )
 
@@ -107,7 +118,7 @@ func (e TableEvent) Append(dst []byte) []byte {
 	return appendTableText(dst, e.FormerKey)
 }
 
-// DecodeTableEvent reads what Append has written.
+// DecodeTableEvent is the reverse of TableEvent.Append.
 func DecodeTableEvent(data string) (e TableEvent, err error) {
 	r := tableReader{data: data}
 	e.Kind = EventKind(r.number())
@@ -116,7 +127,8 @@ func DecodeTableEvent(data string) (e TableEvent, err error) {
 	return e, r.err
 }
 
-// noPosition is the stored form of the zero Position, which all rows but change events have.
+// noPosition is the stored form of the zero Position. Every record that is not a change event has it, so it is written
+// and recognized in one step.
 const noPosition = "\x00\x00\x00\x00\x00\x00\x00"
 
 func (v Version) append(dst []byte) []byte {

@@ -2,16 +2,19 @@ package engine
 
 import "ottla.dev/ottla/internal/engine/store"
 
-// Timeline is a store of entries in the order of their keys and times: the buffer of a join, or the
-// contents of sessions. A stored key is
+// Timeline is a store that finds the entries of a key in a range of time, such as the payments for order 17 between
+// 10:00 and 10:10. Joins and sessions keep their records in it. A stored key is
 //
 //	segment (if there are segments) | key | time | suffix
 //
-// where the suffix distinguishes entries of equal key and time. With segments, entries expire by
-// range and need no timers, but a scan must be bounded in time.
+// where the caller's suffix distinguishes entries with equal keys and times.
+//
+// Without segments, old entries are scattered among all keys, and each needs a timer to be deleted. A segment is a
+// fixed span of time. With segments, all old entries are at the start of the store and expire as one range. In
+// exchange, a search needs one scan for each segment, and so must be bounded in time.
 type Timeline struct {
 	store.Store
-	Width int64 // of a segment; 0 if there are none
+	Width int64 // the length of a segment in milliseconds; 0 if there are no segments
 }
 
 // At returns the prefix of the entries of a key at a time.
@@ -40,6 +43,7 @@ func (l Timeline) Between(key string, from, to int64, f func(stored, data string
 		more, err = f(stored, data)
 		return more, err
 	}
+	// The key's entries are contiguous only within a segment, so scan each segment separately.
 	for more {
 		last := min(l.segment(from), to)
 		if err := l.Scan(l.At(key, from), store.PrefixEnd(l.At(key, last)), visit); err != nil {

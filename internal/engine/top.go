@@ -9,9 +9,12 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// Top returns an operator that keeps the first records of each partition up to date, with
-// retractions. A change of the result may take time in proportion to the limit. If retractions is false,
-// the input has none, and only the records within the limit are stored.
+// Top returns an operator that keeps the first records of each partition up to date, as in a live leaderboard. When a
+// new score enters the top 3, it retracts the former third place and adds the new record. If ranks are part of the
+// result, it also replaces the records whose ranks have shifted, so a change may take time in proportion to the limit.
+//
+// If the input has retractions, all records are stored, because deleting the winner promotes the fourth. If retractions
+// is false, a record beyond the limit can never return, and is not kept.
 func Top[T any](env *Env, spec Ordering[T], retractions bool, out Sink[T]) Sink[T] {
 	t := &top[T]{Ordering: spec, out: newEmitter(env, out), records: env.Open(), retractions: retractions}
 	env.persist(&t.sequence)
@@ -24,20 +27,19 @@ func Top[T any](env *Env, spec Ordering[T], retractions bool, out Sink[T]) Sink[
 type top[T any] struct {
 	Ordering[T]
 	out emitter[T]
-	// records maps partition, order and identity to count, length up to the identity and record. The
-	// identity is the record itself if it may be retracted, and a sequence number otherwise.
+	// records maps (partition, sort key, identity) to (number of copies, offset of the identity in the key, record).
+	// The identity is the record itself if it may be retracted, and a sequence number otherwise.
 	records     store.Store
 	retractions bool
 	sequence    int64
 	buf         []byte
 
-	// The result of the last record's partition, as it was emitted.
+	// The emitted result of the partition that was changed last. It is valid if loaded is set.
 	loaded    bool
 	partition string
 	emitted   []ranked
-	cutoff    string // records with a higher partition and order do not affect it; "" if all do
-	// pending means that it may have changed. Changes are emitted after an addition, so that an
-	// update (a retraction and an addition) does not briefly promote another record.
+	cutoff    string // a record whose partition and sort key are higher cannot enter the result; "" if any can
+	// pending means that the result may have changed since it was emitted.
 	pending bool
 }
 
@@ -61,6 +63,8 @@ func (t *top[T]) Push(batch []Change[T]) (err error) {
 		if err == nil {
 			err = t.apply(c)
 		}
+		// Do not emit after a retraction. It may be the first half of an update, which should not briefly promote
+		// another record.
 		if err == nil && !c.Retract {
 			err = t.emitChanges()
 		}
@@ -97,6 +101,7 @@ func (t *top[T]) apply(c Change[T]) error {
 		return t.insert(key, split, c.Value)
 	}
 
+	// Update the number of copies. emitChanges works out the effect on the result.
 	data, _, err := t.records.Get(key)
 	if err != nil {
 		return err
@@ -114,8 +119,8 @@ func (t *top[T]) apply(c Change[T]) error {
 	return t.records.Put(key, string(t.buf))
 }
 
-// shiftsNoRank reports whether a new record leaves the emitted ranks of the others as they are: it
-// ties with the last one, or rows are not numbered.
+// shiftsNoRank reports whether a new record can take the shortcut of insert, because it changes no emitted rank. That
+// is so if the record ties with the last record of the result, or if row numbers are not emitted.
 func (t *top[T]) shiftsNoRank(order string) bool {
 	switch {
 	case t.retractions || t.Offset > 0:
@@ -133,11 +138,11 @@ func (t *top[T]) insert(key string, split int, v T) error {
 	})
 	added := ranked{key: key, data: string(t.Codec.Append(nil, v))}
 	switch n := len(t.emitted); {
-	case t.Ranking != RowNumber: // it ties with the last record
+	case t.Ranking != RowNumber: // the new record ties with the last record
 		added.rank = t.emitted[n-1].rank
 	case int64(at) >= t.Limit:
 		return nil
-	case int64(n) >= t.Limit: // it displaces the last record
+	case int64(n) >= t.Limit: // the new record displaces the last record
 		err := cmp.Or(t.records.Delete(t.emitted[n-1].key), t.emitDifference(t.emitted[n-1:], nil, true))
 		if err != nil {
 			return err
@@ -167,7 +172,7 @@ func (t *top[T]) readResult() (all []ranked, err error) {
 			switch rank := r.next(t.Ranking, key[:split]); {
 			case rank > t.Limit && t.retractions:
 				return false, nil
-			case rank > t.Limit: // without retractions it can never return to the result
+			case rank > t.Limit: // without retractions, the record can never return to the result
 				return true, t.records.Delete(key)
 			case rank <= t.Offset:
 			case t.Number == nil:
@@ -175,6 +180,8 @@ func (t *top[T]) readResult() (all []ranked, err error) {
 			default:
 				all = append(all, ranked{key, data, rank})
 			}
+			// The result is full. With Rank, ties can skip the limit itself (1, 1, 3 for a limit of 2), so the count
+			// decides too.
 			if r.rank == t.Limit || t.Ranking != DenseRank && r.count >= t.Limit {
 				t.cutoff = key[:split]
 			}
@@ -184,7 +191,7 @@ func (t *top[T]) readResult() (all []ranked, err error) {
 	return all, err
 }
 
-// emitChanges emits how the result of t.partition has changed.
+// emitChanges emits how the result of t.partition has changed: first the retractions, and then the additions.
 func (t *top[T]) emitChanges() (err error) {
 	if !t.pending {
 		return nil

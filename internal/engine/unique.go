@@ -11,37 +11,44 @@ import (
 type Uniqueness[T any] struct {
 	Key   func(dst []byte, v T) []byte
 	Codec Codec[T]
-	// Duplicate is called with one of the records of a key that has several although no round is open.
+	// Duplicate reports a key that still has several records when it is settled, and so really is not unique. v is one
+	// of the records.
 	Duplicate func(v T, records uint64)
 }
 
-// Unique turns changes that arrive in any order into upserts: an addition replaces the record of its key, and a
-// retraction deletes the key. Only a record's own retraction must follow it.
+// Unique is the last step of a view with a key. It turns changes into upserts: an emitted addition replaces the record
+// of its key, and an emitted retraction deletes the key. Changes may arrive in any order, except that a record's
+// retraction must follow its addition.
 //
-// The two halves of an update may take different ways, so for a while a key may have no record, or several. Such a
-// key keeps what it showed. It is settled at the first Flush at which the rounds have ended that were open at its
-// last change. A round is a group of changes that belong together; see Round.
+// Say an order moves to another customer, in a view that joins orders with customers. The retraction of the old row and
+// the addition of the new row pass through different tasks, and either can arrive first. For a while the order thus has
+// no row, or two. Passing that on would briefly delete the order, or let the late retraction delete the new row.
+//
+// So a key with no record or several keeps showing its last emitted record. As soon as it has exactly one record again,
+// that record is emitted. Otherwise the key is settled, which means deleted or reported as a duplicate, once nothing
+// more can be in transit: at the first Flush after all rounds have ended that were open at the key's last change. A
+// round is the changes that result from one commit of an upstream task; see Round.
 type Unique[T any] struct {
 	spec    Uniqueness[T]
 	out     emitter[T]
 	shown   store.Store // key → shownRecord
-	others  store.Store // key, record → copies
+	others  store.Store // key, record → copies; the records of a key other than the shown record
 	waiting Schedule    // number of a round, key → nothing; the keys to settle once that round has ended
 	rounds  store.Store // ID → number, ends; the stored form of open
 	open    map[string]openRound
 	last    int64 // the number of the latest round
 	buf     []byte
 
-	duplicates    store.Store // key → "1", for those that Duplicate has reported and that still have several records
+	duplicates    store.Store // key → "1", for the reported keys that still have several records
 	hasDuplicates bool        // false if there is known to be no such key
 }
 
 // shownRecord is the state of a key.
 type shownRecord struct {
 	record    string // as last emitted
-	retracted bool   // the input no longer has it
+	retracted bool   // the input has retracted record
 	others    uint64 // the number of the key's other records
-	round     int64  // the latest round at the key's last change, if that left it unsettled
+	round     int64  // the latest round when a change last left the key with no record or several
 }
 
 func (s shownRecord) records() uint64 {
@@ -69,8 +76,9 @@ func decodeShown(data string) shownRecord {
 	return shownRecord{record: data, retracted: retracted == 1, others: others, round: int64(round)}
 }
 
-// Round is a notice of a group of changes. One without Ends precedes each of the changes on its way. One with Ends
-// follows them, on every way that they could have taken.
+// Round is a notice that opens or ends a round. A way is a path through the tasks from the round's origin to this
+// operator. A notice whose Ends is 0 precedes the round's changes on each way that they take. A notice with Ends
+// follows them on every way that they could have taken. The round is over when it has ended on all Ways.
 type Round struct {
 	ID   string
 	Ends uint64 // the number of ways on which the round has ended since the previous notice
@@ -91,6 +99,7 @@ func NewUnique[T any](env *Env, spec Uniqueness[T], out Sink[T]) *Unique[T] {
 	u.rounds = env.Open()
 	env.persist(&u.last)
 	u.duplicates = env.Open()
+	// The store may have duplicates from before a restart. FirstDuplicate finds out.
 	u.hasDuplicates = true
 	err := u.rounds.Scan("", "", func(id, data string) (bool, error) {
 		number, data := store.Uvarint(data)
@@ -105,14 +114,14 @@ func NewUnique[T any](env *Env, spec Uniqueness[T], out Sink[T]) *Unique[T] {
 	return u
 }
 
-// Notice opens a round, or counts its ends. It keeps the ID.
+// Notice opens a round, or counts its ends. It retains notice.ID.
 func (u *Unique[T]) Notice(notice Round) error {
 	round, known := u.open[notice.ID]
 	if !known {
 		u.last++
 		round.number = u.last
 	}
-	// With the remainder, two rounds that happen to have one ID still leave nothing open.
+	// Count modulo Ways, so that two rounds that happen to have the same ID still leave nothing open.
 	round.ends = (round.ends + notice.Ends) % notice.Ways
 	if notice.Ends > 0 && round.ends == 0 {
 		delete(u.open, notice.ID)
@@ -125,6 +134,7 @@ func (u *Unique[T]) Notice(notice Round) error {
 }
 
 func (u *Unique[T]) Push(batch []Change[T]) error {
+	// Apply adjacent changes of one key together, so that an ordinary update never leaves its key waiting.
 	for len(batch) > 0 {
 		u.buf = u.spec.Key(u.buf[:0], batch[0].Value)
 		key := string(u.buf)
@@ -159,9 +169,11 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 		record := string(u.buf)
 		switch {
 		case !c.Retract && s.records() == 0:
+			// The key's only record can be shown at once.
 			s = shownRecord{record: record}
 			err = u.out.add(c.Value, false, len(record))
 		case c.Retract && !s.retracted && record == s.record:
+			// Emit nothing yet, because a replacement may be in transit.
 			s.retracted = true
 		default:
 			err = u.countOther(key+record, &s, c.Retract)
@@ -178,10 +190,12 @@ func (u *Unique[T]) change(key string, changes []Change[T]) error {
 	}
 	switch {
 	case s.records() != 1:
+		// Wait for the rounds that are open now.
 		s.round = u.last
 		u.waiting.Expect(s.round)
 		err = u.waiting.Put(store.TimeKey("", s.round)+key, "")
 	case s.retracted:
+		// The replacement arrived before the retraction, and is now the only record.
 		err = u.showOther(key, &s)
 	}
 	if err != nil {
@@ -218,7 +232,7 @@ func (u *Unique[T]) countOther(stored string, s *shownRecord, retract bool) erro
 	return u.others.Put(stored, string(binary.AppendUvarint(nil, copies)))
 }
 
-// showOther emits the first of the key's other records in place of the retracted one.
+// showOther emits the first of the key's other records in place of the retracted record.
 func (u *Unique[T]) showOther(key string, s *shownRecord) error {
 	err := u.others.Scan(key, store.PrefixEnd(key), func(stored, _ string) (bool, error) {
 		s.record = stored[len(key):]
@@ -242,10 +256,11 @@ func (u *Unique[T]) emit(record string, retract bool) error {
 	if err := u.out.add(v, retract, len(record)); err != nil || len(u.out.batch) < u.out.limit {
 		return err
 	}
-	return u.out.flush() // no replacement follows a retraction here
+	// The emitter keeps a full batch open after a retraction, but here no replacement follows.
+	return u.out.flush()
 }
 
-// settleDue settles the keys that wait for no open round.
+// settleDue settles the keys whose last change was before the oldest open round.
 func (u *Unique[T]) settleDue() error {
 	oldest := int64(math.MaxInt64)
 	for _, round := range u.open {
@@ -260,13 +275,14 @@ func (u *Unique[T]) settleDue() error {
 	return u.out.flush()
 }
 
-// settle deletes a key without records and reports one with several, unless it has changed since the round.
+// settle deletes a key that has no record, and reports a key that has several.
 func (u *Unique[T]) settle(key string, round int64) error {
 	data, found, err := u.shown.Get(key)
 	if err != nil || !found {
 		return err
 	}
 	s := decodeShown(data)
+	// The key has changed since this entry was scheduled: it waits for a later round, or is unique again.
 	if s.round != round || s.records() == 1 {
 		return nil
 	}
@@ -294,8 +310,8 @@ func (u *Unique[T]) settle(key string, round int64) error {
 	return u.save(key, s)
 }
 
-// FirstDuplicate returns a record of a key that Duplicate has reported and that still has several, and their number.
-// That is 0 if there is no such key.
+// FirstDuplicate finds a key that Duplicate has reported and that still has several records. It returns one of the
+// records and their number, which is 0 if there is no such key.
 func (u *Unique[T]) FirstDuplicate() (v T, records uint64, err error) {
 	if !u.hasDuplicates {
 		return v, 0, nil
@@ -306,7 +322,8 @@ func (u *Unique[T]) FirstDuplicate() (v T, records uint64, err error) {
 			return true, err
 		}
 		s := decodeShown(data)
-		if s.records() <= 1 { // an earlier release, which ignores the store, has run the task since
+		// The entry can be stale if a release that does not maintain this store has run the task in between.
+		if s.records() <= 1 {
 			return true, nil
 		}
 		records = s.records()

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// In a view with WHERE created > now() - interval '1 hour', a row must leave the result after an hour, although no
+// record arrives to cause that. Evaluating all rows again at each tick would be too slow. So Age computes when the
+// result of each record can next change, and stores the record with a timer for that wall time. When the timer fires,
+// it retracts the old result and emits the new result.
+
 // Aging describes records whose results depend on the wall time.
 type Aging[T any] struct {
 	Now   func() int64
@@ -15,7 +20,7 @@ type Aging[T any] struct {
 	// At returns the result for a record at a time.
 	At    func(v T, now int64) T
 	Equal func(a, b T) bool
-	// Next returns a time after now before which the result stays the same, or End.
+	// Next returns the earliest time after now at which the record's result may change, or End if it never will.
 	Next func(v T, now int64) int64
 }
 
@@ -32,8 +37,8 @@ type aging[T any] struct {
 	out     emitter[T]
 	records store.Store // hash of the record → time of the timer, count, record
 	timers  Schedule    // time, hash of the record
-	// time is one at which all emitted results are right. It moves only when there is work, so that an idle task
-	// has nothing to commit.
+	// time is the wall time as of which all emitted results are correct. It is stored, and moves only when there is
+	// work, so that an idle task has nothing to commit.
 	time int64
 	buf  []byte
 }
@@ -62,6 +67,7 @@ func (a *aging[T]) moveTo(now int64) error {
 		if err != nil {
 			return err
 		}
+		// Next may name a time at which nothing changes after all.
 		changed := !a.Equal(a.At(v, before), a.At(v, a.time))
 		for i := uint64(0); changed && i < count; i++ {
 			if err := a.out.add(a.At(v, before), true, len(record)); err != nil {
@@ -79,6 +85,7 @@ func (a *aging[T]) moveTo(now int64) error {
 	})
 }
 
+// keep stores a record with its number of copies, and sets its timer.
 func (a *aging[T]) keep(key string, due int64, count uint64, record string) error {
 	a.timers.Expect(due)
 	if err := a.timers.Put(store.TimeKey("", due)+key, ""); err != nil {
@@ -89,6 +96,7 @@ func (a *aging[T]) keep(key string, due int64, count uint64, record string) erro
 }
 
 func (a *aging[T]) Push(batch []Change[T]) error {
+	// Bring all results up to date first. A retraction is evaluated at a.time, and must equal the emitted result.
 	if err := a.moveTo(a.Now()); err != nil {
 		return err
 	}
@@ -116,6 +124,7 @@ func (a *aging[T]) count(c Change[T], due int64) error {
 		return err
 	}
 	var count uint64
+	// All copies share the timer that is already set.
 	if found {
 		due = store.ReadTime(data)
 		count, _ = store.Uvarint(data[store.TimeSize:])

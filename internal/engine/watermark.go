@@ -1,38 +1,41 @@
 package engine
 
-// noHolder is the holder of a Clock that follows the wall clock.
+// noHolder is the value of Clock.holder while no partition holds the watermark back.
 const noHolder = -1
 
-// maxUnconfirmed is for how many milliseconds a partition may not be known to be at its end, before it is taken
-// to be unreachable. Its silence then starts again, because producers cannot deliver their records either.
+// maxUnconfirmed is how many milliseconds may pass without a confirmation that a partition has been read to its end.
+// After that, the partition is taken to be unreachable.
 const maxUnconfirmed = 2000
 
-// Clock derives the watermark of a partitioned input: the lowest of the partitions' highest times,
-// minus the grace period. A partition that is read to its end and has been silent for the idle time
-// does not count. If no partition counts, time follows the wall clock, unless there has never been a record.
-// All times are milliseconds.
+// Clock derives the watermark of a topic for a live query. If partition 0 has reached 10:05 and partition 1 only 10:02,
+// records from 10:03 are still to come. So the watermark is the lowest of the partitions' highest event times, minus a
+// grace period.
+//
+// By that rule alone, a partition without traffic would keep all windows open for ever. So a partition that has been
+// read to its end and has been silent for the idle time is ignored. If all partitions are idle, the watermark follows
+// the wall clock, unless there has never been a record. All times are milliseconds.
 type Clock struct {
 	grace, idle int64
 	partitions  map[int32]*partitionTime
 	watermark   int64
-	holder      int32 // the partition with the lowest time; noHolder if none counts
-	stale       bool  // the holder may have changed
+	holder      int32 // the partition with the lowest time; noHolder if all are idle
+	stale       bool  // the watermark and its holder must be computed again
 }
 
 type partitionTime struct {
 	highest     int64 // Start until a record has a time
-	silentSince int64 // the wall time since which it has been silent
-	atEnd       int64 // the wall time at which it was last known to be read to its end
+	silentSince int64 // the wall time from which the idle time is measured
+	atEnd       int64 // the wall time at which the partition was last known to be read to its end
 	idle        bool
 }
 
-// NewClock returns a clock without partitions. If idle is 0, partitions always count.
+// NewClock returns a clock without partitions. If idle is 0, no partition ever becomes idle.
 func NewClock(grace, idle int64) *Clock {
 	return &Clock{grace: grace, idle: idle, partitions: map[int32]*partitionTime{}, watermark: Start, holder: noHolder}
 }
 
-// Report tells the clock the state of a partition at the wall time now: whether it has new records,
-// and whether it is known to have no more. It must precede Observe for those records.
+// Report sets the state of a partition at the wall time now: whether it has new records (active), and whether it is
+// known to have no more (atEnd). It must precede the calls of Observe for the new records.
 func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	p := c.partitions[partition]
 	if p == nil {
@@ -45,6 +48,7 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	if atEnd {
 		p.atEnd = now
 	}
+	// An outage is not silence: producers cannot reach the partition either, and will deliver their records afterwards.
 	if active || now-p.atEnd > maxUnconfirmed {
 		p.silentSince = now
 	}
@@ -52,8 +56,8 @@ func (c *Clock) Report(partition int32, now int64, active, atEnd bool) {
 	c.stale = true
 }
 
-// wake makes all partitions count again. A load reaches them at slightly different times, and the first must
-// not make the records of the others late.
+// wake ends the idleness of all partitions. When traffic resumes, it reaches the partitions at slightly different
+// times, and the first partition must not make the records of the others late.
 func (c *Clock) wake(now int64) {
 	for _, p := range c.partitions {
 		p.silentSince = now
@@ -89,7 +93,8 @@ func (c *Clock) Watermark(now int64) int64 {
 	}
 	switch {
 	case c.holder != noHolder:
-	case highest == Start: // the wall clock says nothing about a history still to come
+	// The topic is still empty. Following the wall clock would make old records late if they are loaded afterwards.
+	case highest == Start:
 		lowest = Start
 	default:
 		lowest = max(highest, now)

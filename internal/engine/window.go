@@ -7,6 +7,12 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
+// The operators in this file label records with their windows, and leave any aggregation to the next operator.
+//
+// A hopping window follows from the record's time alone, so Hop needs no store. The bounds of a session depend on other
+// records: with a gap of 5, records at 10 and 18 are in separate sessions until a record at 14 joins them. So Session
+// stores the records, and labels them only when the watermark shows that their session can no longer grow.
+
 // Hopping describes windows [start, start+Size) whose starts are the multiples of Slide. They are
 // tumbling windows if Slide equals Size.
 type Hopping[In, Out any] struct {
@@ -15,7 +21,8 @@ type Hopping[In, Out any] struct {
 	Time func(In) (int64, bool)
 	// Assign returns the record as a member of a window.
 	Assign func(v In, start, end int64) Out
-	// KeepLate leaves it to a later step to drop records of closed windows.
+	// KeepLate emits records for closed windows too, so that a later operator can correct its results or drop the
+	// records.
 	KeepLate bool
 }
 
@@ -66,9 +73,9 @@ type Sessions[In, Out any] struct {
 	Correction Correction
 }
 
-// Session returns an operator that emits the records of a session when the watermark is more than
-// the gap after its last record. A record is late, and dropped, if that is already true for the
-// session that it would be in, or for one that it would extend. The input must have no retractions.
+// Session returns an operator that emits the records of a session when the watermark is more than the gap after its
+// last record. A record is late if its own session would already have closed, or if it would extend a closed session.
+// Without a Correction it is then dropped. The input must have no retractions.
 func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[In] {
 	s := &session[In, Out]{
 		Sessions: spec, env: env, out: newEmitter(env, out),
@@ -91,16 +98,16 @@ type session[In, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	records   Timeline    // key, time, sequence → record
-	timers    Schedule    // time+Gap+1, key: a session that ends with this record closes
+	timers    Schedule    // time+Gap+1, key → nothing; when a session that ends with this record closes
 	closed    store.Store // key → the end of its last emitted session, for one more gap
-	expiry    Schedule    // end+Gap+1, key: of the entries in closed
-	forgotten int64       // the highest end that has expired
+	expiry    Schedule    // end+Gap+1, key → nothing; when the entry in closed is deleted
+	forgotten int64       // the highest end that has been deleted from closed, for any key
 	watermark int64
 	sequence  int64
 	buf       []byte
 
 	dropped     lateHandler
-	kept        *closedSessions // nil if results are final; otherwise it replaces closed
+	kept        *closedSessions // nil if results are final; otherwise closed is unused
 	keptRecords Timeline        // like records, for the sessions in kept
 }
 
@@ -134,6 +141,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 	s.sequence++
 	stored := string(binary.BigEndian.AppendUint64(store.AppendTime(s.buf, t), uint64(s.sequence)))
 	s.buf = s.Codec.Append(s.buf[:0], v)
+	// A bounded input needs no timers, because closeAll finds all sessions at its end.
 	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
 		return err
 	}
@@ -156,7 +164,7 @@ func (s *session[In, Out]) late(key string, t int64) (bool, error) {
 		}
 	}
 
-	// It must also not touch the key's last emitted session.
+	// The record must also lie after the key's last emitted session.
 	end, known, err := s.closed.Get(key)
 	switch {
 	case err != nil:
@@ -172,7 +180,8 @@ func (s *session[In, Out]) late(key string, t int64) (bool, error) {
 	return !inside, err
 }
 
-// remember notes the end of a key's emitted session.
+// remember stores the end of a key's emitted session, so that late can recognize records that belong to it. The entry
+// expires after one more gap, or the state would grow with every key ever seen.
 func (s *session[In, Out]) remember(key string, end int64) error {
 	if err := s.closed.Put(key, store.TimeKey("", end)); err != nil {
 		return err
@@ -181,7 +190,8 @@ func (s *session[In, Out]) remember(key string, end int64) error {
 	return s.expiry.Put(store.TimeKey("", end+s.Gap+1)+key, "")
 }
 
-// forget removes the entry of closed that a key of expiry stands for, unless it has been replaced.
+// forget handles a timer of s.expiry. It deletes the key's entry in s.closed, unless a later session has replaced that
+// entry.
 func (s *session[In, Out]) forget(timer, _ string) error {
 	key := timer[store.TimeSize:]
 	end := store.ReadTime(timer) - s.Gap - 1
@@ -234,7 +244,8 @@ func (s *session[In, Out]) fire(timer, _ string) error {
 			return err
 		}
 	}
-	return s.emit(key, Start, last) // the key's earlier sessions had earlier timers
+	// The key's earlier sessions had earlier timers and are gone, so all its records up to last are in this session.
+	return s.emit(key, Start, last)
 }
 
 func splitTimedKey(stored string) (key string, t int64) {
@@ -242,7 +253,7 @@ func splitTimedKey(stored string) (key string, t int64) {
 	return stored[:n], store.ReadTime(stored[n:])
 }
 
-// closeAll finds the sessions in one pass over the records.
+// closeAll emits all remaining sessions at the end of the input. It finds their bounds in one pass over the records.
 func (s *session[In, Out]) closeAll() error {
 	var current string
 	first := End
@@ -272,6 +283,7 @@ func (s *session[In, Out]) emit(key string, from, last int64) error {
 		_, t := splitTimedKey(stored)
 		first = min(first, t)
 		v, err := s.Codec.Decode(data)
+		// At End, Advance clears the whole store instead.
 		if err == nil && s.watermark != End {
 			err = s.records.Delete(stored)
 		}
