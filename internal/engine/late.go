@@ -7,9 +7,9 @@ import (
 )
 
 // This file has the handling of late records that all operators share. Say the count for 10:00 to 10:01 has been
-// emitted as 7, and a phone that was offline then delivers a record from 10:00:30. By default the record is counted as
-// late and dropped. With a Correction, the operator keeps the state of the closed window for a while, retracts the 7
-// and emits 8. The other late_*.go files do that for each kind of operator.
+// emitted as 7, and a phone that was offline then delivers a record from 10:00:30. If results are final, the record is
+// counted as late and dropped. With a Correction, the operator keeps the state of the closed window for a while,
+// retracts the 7 and emits 8. The late_*.go files do that for each kind of operator.
 
 // Correction describes how an operator treats the records of windows that have closed. With the zero value its
 // results are final, and it drops such records. Otherwise Env.Now must be set.

@@ -17,7 +17,7 @@ import (
 type closedSessions struct {
 	*retention
 	gap    int64
-	spans  Timeline // key, last time → first time, and with FoldSessions the session's record
+	spans  Timeline // key, span.last → span.first, and with FoldSessions the session's record
 	expiry Schedule // closing time, key
 }
 

@@ -148,7 +148,7 @@ func (m *merging[In, Acc, Out]) takeDue() (due []tableEntry[Acc]) {
 func (m *merging[In, Acc, Out]) mergeRuns() error {
 	var current tableEntry[Acc]
 	from := store.TimeKey("", m.partials.Next)
-	remaining := false // groups that are still open follow those that were emitted
+	remaining := false // groups that are still open follow the emitted groups
 	m.partials.Next = End
 	err := m.partials.Scan(from, "", func(key, data string) (bool, error) {
 		if closes := store.ReadTime(key); closes > m.watermark {

@@ -43,7 +43,7 @@ type foldedSessions[In, Out any] struct {
 	env       *Env
 	out       emitter[Out]
 	keys      *store.Cache[sessionKey]
-	earlier   Timeline // key, last time → first time, record: the open sessions before a key's newest
+	earlier   Timeline // key, span.last → span.first, record: the open sessions before a key's newest
 	timers    Schedule // sessionKey.timer, key → nothing
 	forgotten int64    // the highest value of sessionKey.closed that has been discarded, for any key
 	watermark int64
@@ -60,9 +60,9 @@ type span struct {
 
 // sessionKey is the state of a key. Most records extend the newest session, and so change only this cached value.
 type sessionKey struct {
-	newest  span  // its last time is Start if no session is open
+	newest  span  // newest.last is Start if no session is open
 	earlier int64 // the number of other open sessions
-	closed  int64 // the last emitted session's last time plus the gap; reset to Start one gap later
+	closed  int64 // the last emitted session's span.last plus the gap; reset to Start one gap later
 	timer   int64 // when the key's timer is due; it is not postponed when a session grows
 }
 
@@ -192,7 +192,7 @@ func (s *foldedSessions[In, Out]) putEarlier(e *store.CacheEntry[sessionKey], op
 	return s.earlier.Put(store.TimeKey(e.Key, open.last), store.TimeKey("", open.first)+open.data)
 }
 
-// eachEarlier visits a key's earlier sessions whose last time is at least from, in order.
+// eachEarlier visits a key's earlier sessions whose span.last is at least from, in order.
 func (s *foldedSessions[In, Out]) eachEarlier(
 	e *store.CacheEntry[sessionKey], from int64, f func(stored string, open span) (bool, error),
 ) error {

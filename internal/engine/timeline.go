@@ -28,7 +28,7 @@ func (l Timeline) At(key string, t int64) string {
 	return string(store.AppendTime(prefix, t))
 }
 
-// segment returns the last time of the segment that contains t. Keys start with that time, so a segment
+// segment returns the last millisecond of the segment that contains t. Keys start with that time, so a segment
 // expires only when all its entries have.
 func (l Timeline) segment(t int64) int64 { return Saturate(Floor(t, l.Width), l.Width-1) }
 

@@ -92,7 +92,7 @@ func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[
 }
 
 // session stores records, not sessions. Each record sets a timer; when it fires and no record has followed
-// within the gap, that record was the last of its session. The end of a session is its last time plus the gap.
+// within the gap, that record was the last of its session. The end of a session is its latest time plus the gap.
 type session[In, Out any] struct {
 	Sessions[In, Out]
 	env       *Env

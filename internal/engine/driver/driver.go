@@ -2,8 +2,11 @@
 // only on request. It uses the same task code as the runtime, so merging, watermarks, stores and
 // changelogs behave as on a cluster.
 //
-// Write appends to a topic, Commit processes everything and commits, and Read returns what has been
-// committed. A Driver is not safe for concurrent use. After an error it returns that error until Restart.
+// A test calls Write to append to a topic, Commit to process and commit everything, and Read to get the committed
+// output. As in a transaction, the records that tasks write stay invisible until a commit. So Process followed by
+// Restart simulates a crash, and shows whether an operator keeps state outside its stores.
+//
+// A Driver is not safe for concurrent use. After an error it returns that error until Restart.
 package driver
 
 import (
@@ -24,7 +27,7 @@ type Config struct {
 	Partitions        map[string]int32
 	DefaultPartitions int32
 	Batch             int   // the maximum size of a batch; topology.MaxBatch by default
-	CacheBytes        int64 // of each task; 16 MiB by default
+	CacheBytes        int64 // the cache memory of each task; 16 MiB by default
 	Now               int64 // the initial wall time
 	// Idle, From and Until are as in the runtime's Config. 0 means none.
 	Idle, From, Until int64
@@ -56,7 +59,7 @@ type Driver struct {
 
 type topic struct {
 	partitions [][]topology.Record // the committed log; a record's index is its offset
-	unread     []Output            // what the next Read returns
+	unread     []Output            // the records that the next Read returns
 }
 
 // pending is a record that a task has written and not yet committed.
@@ -67,7 +70,7 @@ type pending struct {
 
 // running is a task, with the committed positions that outlive it at a Restart.
 type running struct {
-	*task.Task // nil while it is closed
+	*task.Task // nil while the task is closed
 	sub        int
 	partition  int32
 	positions  []task.Position // committed
@@ -150,6 +153,7 @@ func (d *Driver) Restart() error {
 	return d.err
 }
 
+// open starts a task at its committed positions.
 func (d *Driver) open(t *running) (err error) {
 	cfg := task.Config{
 		Options: task.Options{
@@ -167,6 +171,8 @@ func (d *Driver) open(t *running) (err error) {
 		Positions: t.positions,
 		Sink:      (*sink)(d),
 	}
+
+	// Start from empty stores, as a new instance would, so that only logged state survives.
 	t.stores = nil
 	t.pushed = nil
 	for i, changelog := range d.layout.Subs[t.sub].Changelogs {
@@ -265,8 +271,8 @@ func (s *sink) Write(topic int, partition int32, r *topology.Record) error {
 	return nil
 }
 
-// Process lets the tasks process all committed records of their inputs, and does not commit. What they
-// write, also to repartition topics, stays invisible until the next commit.
+// Process lets the tasks process all committed records of their inputs, and does not commit. The records that they
+// write, also to repartition topics, stay invisible until the next commit.
 func (d *Driver) Process() error {
 	for _, t := range d.tasks {
 		if d.err == nil {
@@ -276,8 +282,10 @@ func (d *Driver) Process() error {
 	return d.err
 }
 
+// process gives a task the new records of its inputs, and runs it until it has nothing left to do.
 func (d *Driver) process(t *running) error {
 	for i, topic := range d.layout.Subs[t.sub].Inputs {
+		// An input may have fewer partitions than the sub-topology has tasks.
 		if t.partition >= d.layout.Topics[topic].Partitions {
 			continue
 		}
@@ -287,6 +295,7 @@ func (d *Driver) process(t *running) error {
 		}
 		t.Fetched(i, int64(len(log)), true)
 		t.SetLogEnd(i, int64(len(log)))
+		// Only user topics end at an offset. A repartition topic ends when all its writers have sent the watermark End.
 		if d.ending && d.layout.Topics[topic].Role == topology.UserRole && t.End(i) < 0 {
 			t.SetEnd(i, int64(len(log)))
 		}
@@ -346,6 +355,7 @@ func (d *Driver) commit() (wrote bool, err error) {
 		}
 	}
 
+	// Make the transaction's records visible to the tasks and to Read.
 	written := d.pending
 	d.pending = nil
 	for _, p := range written {
@@ -364,6 +374,7 @@ func (d *Driver) AdvanceWallClock(millis int64) error {
 		return err
 	}
 	d.now += millis
+	// Report for how long the inputs have been reachable, because only silence during that time makes them idle.
 	quiet := task.Quiet{Since: d.online, Until: d.now}
 	if d.offline {
 		quiet = task.Quiet{}
@@ -413,8 +424,8 @@ func (d *Driver) Read(topic string) []Output {
 	return unread
 }
 
-// Store returns a partition of a store with the uncommitted writes, but without what the task has not
-// flushed from its caches. It is valid until Restart, and nil if there is no such store or partition.
+// Store returns a partition of a store. It includes uncommitted writes, but not the changes that are still in the
+// operators' caches. It is valid until Restart, and nil if there is no such store or partition.
 func (d *Driver) Store(name string, partition int32) topology.Store {
 	for i, g := range d.layout.Topology.Globals {
 		if g.Store == name {

@@ -6,7 +6,8 @@ import (
 	"ottla.dev/ottla/internal/engine/task"
 )
 
-// memory holds the committed entries of a store.
+// memory holds the committed entries of a store in a B-tree. In tests it takes the place of the runtime's Pebble
+// database: a task reads it as a task.Base, and commits and restores write to it as a task.Writer.
 type memory struct{ entries btree.Map[string, entry] }
 
 type entry struct {
@@ -23,6 +24,8 @@ func (m *memory) Set(key, value []byte, time int64) error {
 	if value == nil {
 		m.entries.Delete(string(key))
 	} else {
+		// The caller reuses its buffer, so copy the value. The copy of an empty value must not be nil, which means
+		// deleted.
 		m.entries.Set(string(key), entry{append([]byte{}, value...), time})
 	}
 	return nil
@@ -57,6 +60,7 @@ func (c *cursor) Next() (key, value []byte, time int64, ok bool) {
 		ok = c.iter.Next()
 	case !c.reverse:
 		ok = c.iter.Seek(c.from)
+	// A reverse scan starts just before the exclusive bound to, or at the last key if no key reaches that bound.
 	case c.to != "" && c.iter.Seek(c.to):
 		ok = c.iter.Prev()
 	default:

@@ -1,7 +1,11 @@
 package driver
 
-// CommitSome lets only the tasks process for which runs returns true, and commits once. So tasks can fall behind each
-// other, as they do on several instances.
+// CommitSome calls runs once for each task, lets the task process its input only if the result is true, and then
+// commits once.
+//
+// Commit runs all tasks in lockstep, which hides bugs that need one task to lag, such as a retraction that arrives
+// several commits after its replacement. With a random runs function, tasks fall behind each other as they do on
+// separate instances.
 func (d *Driver) CommitSome(runs func() bool) error {
 	for _, t := range d.tasks {
 		if d.err == nil && runs() {

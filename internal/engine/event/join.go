@@ -74,7 +74,7 @@ type StreamJoin[K, L, R, V any] struct {
 
 // windowJoin is the state that both inputs of a StreamJoin share. An entry of unmatched is
 //
-//	last time that matches | side | key | time | sequence → formatVersion | value
+//	latest matching time | side | key | time | sequence → formatVersion | value
 //
 // An event of an outer side stays there until it matches, or until its window closes and it is emitted alone.
 type windowJoin[K, V any] struct {

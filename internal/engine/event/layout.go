@@ -168,7 +168,7 @@ func (w Windows) Fetch(
 		}
 		if w.Kind == SlidingWindows {
 			l := segmented(committed{reader: r}, 2*w.Size)
-			segmentStart := first - l.Width + 1 // a key has the last time of its segment
+			segmentStart := first - l.Width + 1 // a key has the last millisecond of its segment
 			visit := func(stored, data string) (bool, error) {
 				start := store.ReadTime(stored[len(stored)-windowSuffix:])
 				return true, f(start, start+w.Size, store.ReadTime(data), []byte(data[store.TimeSize:]))

@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// This file gives the operators access to the durable stores of their task. Those stores hold bytes, and a timestamp
+// This file gives the operators access to the durable stores of their task. These stores hold bytes, and a timestamp
 // for each entry. Rows puts a cache of decoded values in front of a store, so that 1,000 updates of a key between two
 // commits cost one read and one write. Timers uses a store as a queue that is ordered by due time, and so survives a
 // restart. Both are built on timestampedStore.

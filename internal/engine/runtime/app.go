@@ -25,7 +25,13 @@ const (
 	brokerDefault = -1
 )
 
-// An App is one instance of an application.
+// An App is one instance of a stream processing application. New checks its configuration, and Run opens the local
+// state and runs the workers.
+//
+// The number of tasks follows from the partition counts of the topics, and these can grow while the application runs.
+// Workers do not adapt to that in place. Run consists of sessions, each with a fixed plan of the topics: when an input
+// grows from 4 to 8 partitions, the session ends and the next session starts with a new plan. The App holds everything
+// that outlives a session, such as the storage and the counters.
 type App struct {
 	cfg     Config
 	layout  *topology.Layout
@@ -33,8 +39,8 @@ type App struct {
 	log     *slog.Logger
 	codecs  *batch.Codecs
 	timing  timing
-	storage *Storage // set by Run
-	reads   sync.WaitGroup
+	storage *Storage       // set by Run
+	reads   sync.WaitGroup // the calls of Read in progress
 
 	// dialing serializes the creation of clients. They share cfg.Client, and kgo.NewClient writes to
 	// the slice of codecs in a ProducerBatchCompression option.
@@ -82,6 +88,7 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 		a.cfg.Client = cfg.Shared.options
 		a.codecs = cfg.Shared.codecs
 	}
+	// A negative duration of less than a millisecond would have been rounded to 0.
 	if cfg.MaxTaskIdle < 0 {
 		a.options.MaxTaskIdle = -1
 	}
@@ -124,9 +131,9 @@ func (c *Config) complete() error {
 	return nil
 }
 
-// Run runs the instance, once. It returns nil after a last commit when ctx is canceled or a bounded
-// run has ended. It retries the failures of brokers, and returns those of tasks and of the setup, which
-// include a panic in the topology's code, and a cluster that cannot be reached for the first 30 seconds.
+// Run runs the instance, and may be called only once. It returns nil after a last commit when ctx is canceled or a
+// bounded run has ended. Failures of brokers are retried. Run returns an error if a task fails or panics, or if the
+// setup fails, as when the cluster cannot be reached for the first 30 seconds.
 func (a *App) Run(ctx context.Context) error {
 	a.mu.Lock()
 	again := a.started
@@ -151,6 +158,8 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
+// runWithStorage opens the state directory unless the caller has supplied one, and runs sessions until the application
+// stops.
 func (a *App) runWithStorage(ctx context.Context) (err error) {
 	if a.storage = a.cfg.Storage; a.storage == nil {
 		dir := a.cfg.StateDir
@@ -174,18 +183,21 @@ func (a *App) runWithStorage(ctx context.Context) (err error) {
 		return err
 	}
 	defer a.storage.leave(a.cfg.ID)
+	// Interactive queries hold snapshots of the database, which must stay open until they return.
 	defer a.reads.Wait()
 	a.options.CacheBytes = a.storage.cacheBytes
 	for first := true; ; first = false {
 		if err = a.runSession(ctx, first); err == nil || errors.Is(err, errFinished) {
 			return err
 		} else if !errors.Is(err, errReplan) {
-			return cmp.Or(a.storage.failure(), err) // a failed write also makes reads fail
+			// After a failed write to the disk, reads fail too. Report the write, which is the cause.
+			return cmp.Or(a.storage.failure(), err)
 		}
 		a.log.Info("restarting the workers, because the topics have changed")
 	}
 }
 
+// runSession checks and creates the topics, and runs the workers until they stop or the topics change.
 func (a *App) runSession(ctx context.Context, first bool) error {
 	c, err := a.dial(ctx)
 	if err != nil {
@@ -193,6 +205,7 @@ func (a *App) runSession(ctx context.Context, first bool) error {
 	}
 	defer c.close()
 	setup := ctx
+	// Only the first setup has a time limit. An application that has been running waits out an outage.
 	if first {
 		var cancel context.CancelFunc
 		setup, cancel = context.WithTimeout(ctx, setupTimeout)
@@ -205,6 +218,7 @@ func (a *App) runSession(ctx context.Context, first bool) error {
 		}
 		return err
 	}
+	// A topology with only global stores needs no workers, and joins no group.
 	if len(s.plan.Subs) > 0 {
 		s.joined = make([]bool, a.cfg.Workers)
 	}
@@ -233,7 +247,7 @@ func (a *App) dial(ctx context.Context) (*conn, error) {
 	return dial(ctx, a.cfg.Client, names, a.report)
 }
 
-// report notes an error from which the instance recovers. It logs at most one each second.
+// report records an error from which the instance recovers. It logs at most one error each second.
 func (a *App) report(err error) {
 	a.mu.Lock()
 	a.totals.LastError = err.Error()

@@ -5,7 +5,12 @@ import (
 	"slices"
 )
 
-// protocolVersion is that of subscriptions and assignments; see docs/formats/streams.md.
+// This file is the assignor that the group's leader runs at each rebalance. An ordinary consumer can take over any
+// partition at no cost, but a task with 10 GB of state pauses until its new instance has restored that state from the
+// changelog. So each worker reports its current tasks and the state on its disk, and the assignor moves as little state
+// as an even load allows.
+
+// protocolVersion is the format version of subscriptions and assignments; see docs/formats/streams.md.
 const protocolVersion = 1
 
 // A taskID names a task among instances: a sub-topology by its name, and a partition number.
@@ -14,21 +19,22 @@ type taskID struct {
 	Partition int32  `json:"partition"`
 }
 
-// A subscription is what a worker sends when it joins the group.
+// A subscription is the user data that a worker sends in JoinGroup.
 type subscription struct {
 	Version  int    `json:"version"`
 	Name     string `json:"name"`     // the worker's group instance ID and transactional ID
 	Instance string `json:"instance"` // shared by the workers of a state directory
-	Nonce    string `json:"nonce"`    // differs in each request
+	Nonce    string `json:"nonce"`    // random for each join; the assignment repeats it
 	Address  string `json:"address,omitempty"`
 	Standbys int    `json:"standbys,omitempty"`
 	// Subs are the sub-topologies that the worker can run.
 	Subs []subInfo `json:"subs"`
-	// Active and Standby are its tasks in the last generation that it took part in.
+	// Active and Standby are the worker's tasks in Generation, the last generation that it took part in.
 	Generation int32    `json:"generation"`
 	Active     []taskID `json:"active,omitempty"`
 	Standby    []taskID `json:"standby,omitempty"`
-	// Local has the sum of the changelog offsets for each task with state on the instance.
+	// Local lists the tasks with state on the instance. The higher the sum of a task's changelog offsets, the less
+	// remains to restore.
 	Local []localTask `json:"local,omitempty"`
 }
 
@@ -56,7 +62,7 @@ type assignment struct {
 	Workers []workerTasks `json:"workers"`
 }
 
-// A share is one worker's part of an assignment.
+// workerTasks is one worker's part of an assignment.
 type workerTasks struct {
 	Name     string   `json:"name"`
 	Instance string   `json:"instance"`
@@ -66,17 +72,18 @@ type workerTasks struct {
 	Standby  []taskID `json:"standby,omitempty"`
 }
 
-// A balancer assigns tasks. Loads differ by at most one task, in all and if possible for each
-// sub-topology. Within that, a task stays with its worker, or else goes to the instance with most of its state.
+// A balancer assigns tasks. The workers' task counts differ by at most one, in total and if possible for each
+// sub-topology. Within that limit, a task stays with its worker, or else goes to the instance with most of its state.
 type balancer struct {
 	workers []candidate
 	tasks   []taskID
-	counts  map[string]int32 // of tasks, by sub-topology
+	counts  map[string]int32 // the number of tasks of each sub-topology
 	logged  map[string]bool
 	owner   map[taskID]*candidate
 	larger  int // how many more workers may get one task above the average
 }
 
+// A candidate is a worker with the tasks that it has been given so far.
 type candidate struct {
 	workerTasks
 	subscription *subscription
@@ -85,14 +92,15 @@ type candidate struct {
 	perSub       map[string]int32
 }
 
-// balance assigns the tasks of the leader's sub-topologies to the workers that have the same ones. The
-// shares are in the order of the subscriptions.
+// balance assigns the tasks of the leader's sub-topologies. The workers in the result are in the order of the
+// subscriptions.
 func balance(leader *subscription, subscriptions []subscription) assignment {
 	b := balancer{counts: map[string]int32{}, logged: map[string]bool{}, owner: map[taskID]*candidate{}}
 	for i := range subscriptions {
 		b.workers = append(b.workers, newCandidate(leader, &subscriptions[i]))
 	}
 	for _, sub := range leader.Subs {
+		// Workers notice new partitions at different times, so take the highest count that any of them has seen.
 		for _, w := range b.workers {
 			b.counts[sub.Name] = max(b.counts[sub.Name], w.runs[sub.Name])
 		}
@@ -102,6 +110,7 @@ func balance(leader *subscription, subscriptions []subscription) assignment {
 		}
 	}
 	b.larger = len(b.tasks) % len(b.workers)
+	// Each pass places only the tasks that the earlier passes have left.
 	b.keep()
 	b.followState()
 	b.spread()
@@ -118,6 +127,8 @@ func newCandidate(leader, s *subscription) candidate {
 		workerTasks:  workerTasks{Name: s.Name, Instance: s.Instance, Nonce: s.Nonce, Address: s.Address},
 		subscription: s, runs: map[string]int32{}, local: map[taskID]int64{}, perSub: map[string]int32{},
 	}
+	// During a rolling upgrade, instances may have different topologies. A worker can run a sub-topology only if the
+	// leader has a sub-topology with the same input topics.
 	for _, sub := range s.Subs {
 		same := func(other subInfo) bool {
 			for topic := range other.Inputs {
@@ -159,16 +170,18 @@ func (b *balancer) assign(w *candidate, t taskID) {
 	w.perSub[t.Sub]++
 }
 
-// keep leaves tasks where they are. A worker gives up stateless tasks first, and a claim of a later
-// generation wins.
+// keep leaves tasks with their current workers, as far as the balance allows.
 func (b *balancer) keep() {
 	order := make([]*candidate, len(b.workers))
 	for i := range order {
 		order[i] = &b.workers[i]
 	}
+	// A worker that has missed a rebalance may still list a task that has moved. The later generation wins.
 	slices.SortStableFunc(order, func(x, y *candidate) int {
 		return cmp.Compare(y.subscription.Generation, x.subscription.Generation)
 	})
+	// Tasks with changelogs go first, so that a worker with too many tasks gives up stateless tasks, which are cheap to
+	// move.
 	for _, logged := range []bool{true, false} {
 		for _, w := range order {
 			for _, t := range w.subscription.Active {
@@ -180,6 +193,7 @@ func (b *balancer) keep() {
 	}
 }
 
+// followState gives unassigned tasks to workers that have their state on disk, the most recent state first.
 func (b *balancer) followState() {
 	type option struct {
 		worker *candidate
@@ -199,7 +213,8 @@ func (b *balancer) followState() {
 	}
 }
 
-// best returns the worker with the lowest cost, or nil if the cost of all is nil.
+// best returns the worker with the lowest cost, or nil if no worker is eligible. A cost is a list of criteria, the most
+// important first, and is nil for a worker that is not eligible.
 func (b *balancer) best(cost func(*candidate) []int) (best *candidate) {
 	var lowest []int
 	for i := range b.workers {
@@ -211,6 +226,7 @@ func (b *balancer) best(cost func(*candidate) []int) (best *candidate) {
 	return best
 }
 
+// unless returns a cost of 1 unless the condition holds.
 func unless(condition bool) int {
 	if condition {
 		return 0
@@ -218,6 +234,7 @@ func unless(condition bool) int {
 	return 1
 }
 
+// spread gives each remaining task to the least loaded worker that can run it.
 func (b *balancer) spread() {
 	for _, t := range b.tasks {
 		if b.owner[t] != nil {
@@ -237,8 +254,7 @@ func (b *balancer) spread() {
 	}
 }
 
-// addStandbys places copies on other instances. Those of one instance's tasks are spread, so that after
-// its failure the balanced assignment finds the state where it needs it.
+// addStandbys gives each task with a changelog up to n standbys, each on another instance.
 func (b *balancer) addStandbys(n int) {
 	type pair struct{ active, standby string }
 	pairs := map[pair]int{}
@@ -251,6 +267,8 @@ func (b *balancer) addStandbys(n int) {
 					return nil
 				}
 				return []int{
+					// Spread the standbys of one instance's tasks. If that instance fails, its tasks are divided
+					// evenly, and each survivor should already have the state for its part.
 					pairs[pair{owner, w.Instance}],
 					unless(w.local[t] > 0),
 					unless(slices.Contains(w.subscription.Standby, t)),

@@ -8,13 +8,17 @@ const (
 	bloomKeysPerWord = 6
 )
 
-// A bloomFilter keeps all bits of a key in one word, so that an access costs at most one cache miss. Unlike
-// Pebble's filters, it takes more keys after it has been read.
+// A bloomFilter is an in-memory set of keys that may report an absent key as present, but never the reverse. A running
+// task uses it to skip the lookup in Pebble for a key that its store has never had; see filteredStore. Pebble's own
+// filters are immutable once built, whereas this filter keeps accepting keys.
+//
+// All bits of a key are in one 64-bit word, so an access costs at most one miss of the CPU's cache.
 type bloomFilter struct {
-	words []uint64 // their number is a power of two
-	keys  int      // an estimate of the distinct keys: those that have set a bit
+	words []uint64 // the length is a power of two
+	keys  int      // an estimate of the number of distinct keys
 }
 
+// locate returns a key's word and its bits in that word. They come from separate parts of one hash.
 func (f *bloomFilter) locate(key []byte) (word *uint64, mask uint64) {
 	const (
 		bitsPerKey   = 4
@@ -30,6 +34,7 @@ func (f *bloomFilter) locate(key []byte) (word *uint64, mask uint64) {
 
 func (f *bloomFilter) add(key []byte) {
 	word, mask := f.locate(key)
+	// Count only a key that sets a new bit, so that repeated writes of one key do not make the filter look full.
 	if *word&mask != mask {
 		*word |= mask
 		f.keys++
@@ -41,4 +46,5 @@ func (f *bloomFilter) mayContain(key []byte) bool {
 	return *word&mask == mask
 }
 
+// overloaded reports whether the filter has so many keys that it should be rebuilt.
 func (f *bloomFilter) overloaded() bool { return f.keys > bloomKeysPerWord*len(f.words) }

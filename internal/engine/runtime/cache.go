@@ -13,8 +13,11 @@ import (
 	"ottla.dev/ottla/internal/sys/pebbledisk"
 )
 
-// A Cache is an ordered store on disk that starts empty, and is deleted when it is closed. It is safe for concurrent
-// use. Once a write has failed, all later ones fail too.
+// A Cache is an ordered store on disk for data that can be rebuilt from topics. The SQL server keeps its indexes in it;
+// stream tasks do not use it. It is a Pebble database that starts empty and is deleted when it is closed, so it needs
+// no write-ahead log, no fsync and no recovery.
+//
+// A Cache is safe for concurrent use. Once a write to the disk has failed, all later operations fail too.
 type Cache struct {
 	dir  string
 	disk *pebbledisk.Disk
@@ -25,7 +28,8 @@ type Cache struct {
 
 var errCacheClosed = errors.New("the cache is closed")
 
-// OpenCache replaces a directory, which no other process may be using.
+// OpenCache creates an empty cache in dir, and deletes any earlier contents. No other process may be using the
+// directory.
 func OpenCache(dir string, memory int64) (*Cache, error) {
 	c := &Cache{dir: dir, disk: &pebbledisk.Disk{FS: vfs.Default}}
 	err := c.disk.RemoveAll(dir)
@@ -52,9 +56,12 @@ func (c *Cache) options(memory int64) *pebble.Options {
 		CacheSize:                   memory,
 		MemTableSize:                uint64(min(memory/memTablesInBudget, maxMemTable)),
 		MemTableStopWritesThreshold: 3,
-		L0CompactionThreshold:       2,             // a read visits each overlapping table
-		L0StopWritesThreshold:       math.MaxInt32, // Pebble's wait would not end after a failure
-		FlushDelayDeleteRange:       time.Second,   // the space is freed only after a flush
+		// Compact early, because a read visits each overlapping table of level 0.
+		L0CompactionThreshold: 2,
+		// Never stall writes. After a disk failure no compaction succeeds, so the stall would not end.
+		L0StopWritesThreshold: math.MaxInt32,
+		// The space of a deleted range is freed only after a flush.
+		FlushDelayDeleteRange: time.Second,
 		EventListener: &pebble.EventListener{
 			BackgroundError: c.disk.Fail,
 			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns the error
@@ -62,7 +69,8 @@ func (c *Cache) options(memory int64) *pebble.Options {
 	}
 }
 
-// use calls f unless the cache is closed or has failed.
+// use calls f unless the cache is closed or has failed. Close waits for f, because Pebble panics if it is used after
+// closing.
 func (c *Cache) use(f func() error) error {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -75,7 +83,7 @@ func (c *Cache) use(f func() error) error {
 	return f()
 }
 
-// A CacheBatch collects changes, and reads through them.
+// A CacheBatch collects the changes of an Update. Its Get sees these changes on top of the cache's contents.
 type CacheBatch struct{ batch *pebble.Batch }
 
 // Get returns a copy of the value of a key.
@@ -98,13 +106,13 @@ func (c *Cache) Update(f func(CacheBatch) error) error {
 	})
 }
 
-// A KeyRange is the keys from From up to, but without, To.
+// A KeyRange is the keys in [From, To).
 type KeyRange struct{ From, To []byte }
 
-// Scan passes the values in some ranges to f, as they all were at one time, until f returns false. f must not
-// retain a value.
+// Scan passes the values in the ranges to f, until f returns false. f must not retain a value.
 func (c *Cache) Scan(ranges []KeyRange, f func(value []byte) bool) error {
 	return c.use(func() error {
+		// One iterator serves all ranges, so they are read from the same snapshot.
 		it, err := c.db.NewIter(nil)
 		if err != nil {
 			return err
@@ -115,6 +123,7 @@ func (c *Cache) Scan(ranges []KeyRange, f func(value []byte) bool) error {
 			for more && f(it.Value()) {
 				more = it.Next()
 			}
+			// If more is still true, f has stopped the scan. Close returns the iterator's error.
 			if more || it.Error() != nil {
 				break
 			}

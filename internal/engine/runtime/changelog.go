@@ -9,16 +9,22 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// If a changelog loses its last records, the input that caused them stays committed, and so their updates are not
-// repeated. To notice that also without local state, a task commits the end of each changelog with its offsets.
+// Say a task commits a count of 8, and an unclean leader election then removes that record from the changelog. The
+// input offset stays committed, so the update is never repeated, and an instance that restores the store silently
+// continues from 7.
+//
+// The update cannot be recovered, but the loss can be reported. A task commits the end of each changelog in the
+// metadata of its input offsets. The next owner validates that end with the changelog's leader, which works even
+// without local state. A running task notices a loss when a new record gets an offset below the previous end.
 
 // A changelogEnd is the position after the last record that a task has committed to a changelog. Its offset is 0 if
 // that is unknown.
 type changelogEnd struct {
 	fetch.Position
-	// truncation is set from when the record is found to be missing until that is reported or disproved.
+	// truncation is set while the last record appears to be lost, until the loss is reported or disproved.
 	truncation *fetch.TruncationError
-	// restored means that the record is there after all. Its epoch was stale; see outPartition.end.
+	// restored means that the restore has found the record after all. The committed leader epoch comes from cached
+	// metadata, and a stale epoch looks like a truncation; see outPartition.end.
 	restored bool
 }
 
@@ -38,20 +44,21 @@ func (w *worker) locateEnd(
 	case end.Offset > r.end:
 		end.truncation = &fetch.TruncationError{Offset: end.Offset, Divergence: r.end}
 	default:
+		// The log is long enough, but may have been truncated and grown again. The leader epoch shows that.
 		_, end.truncation, err = w.conn.validate(ctx, w.plan.cursor(w.partitionsOf(id, topic)[0], end.Position))
 	}
 	return end, err
 }
 
-// note is called with each record that restores the store.
+// note is called with each changelog record during a restore, and looks for the record that appears to be lost.
 func (e *changelogEnd) note(r *topology.Record) {
 	if e.truncation != nil && r.Offset == e.Offset-1 {
 		e.restored = true
 	}
 }
 
-// advanceEnds takes the ends of a task's changelogs from the producer, which has been flushed, and returns those that
-// are known.
+// advanceEnds updates the ends of a task's changelogs from the producer, which must have been flushed. It returns the
+// known ends, for the commit.
 func (w *worker) advanceEnds(s *slot) (known []task.ChangelogEnd) {
 	for i, topic := range w.plan.Subs[s.sub].Changelogs {
 		if topic < 0 {
@@ -79,14 +86,14 @@ func (w *worker) reportLostUpdates(s *slot) {
 		end := &s.location.ends[i]
 		switch {
 		case end.truncation == nil:
-		case end.restored: // the epoch of a later record confirms it too
+		case end.restored: // a false alarm; replace the stale epoch with the epoch that the restore has reached
 			*end = changelogEnd{Position: fetch.Position{Offset: end.Offset, Epoch: store.epochs[0]}}
 		default:
 			changelog := w.partitionsOf(store.id, w.plan.Subs[s.sub].Changelogs[i])[0]
 			consequence := fmt.Sprintf("store %q is restored without those updates, and they are not repeated; %s",
 				store.id.name, w.layout.ResetAdvice())
 			s.task.ReportLoss(w.reportTruncation(changelog, end.truncation, consequence))
-			*end = changelogEnd{} // or each start would report it again
+			*end = changelogEnd{} // forget the lost end, or each start would report the loss again
 		}
 	}
 }

@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
+// A checkpoint lets a task reuse its local state after a restart. If the store on disk reflects the changelog up to
+// offset 1,000,000 and the changelog ends at 1,000,050, only 50 records must be restored. The checkpoint is written in
+// the same Pebble batch as the entries, so the two agree after any crash.
+//
+// Continuing is not always safe: the changelog may have been recreated, truncated or compacted in the meantime.
+// checkpoint.outdated decides that, and the store is then restored from scratch.
+
 // globalPartition is the partition number under which a global store is kept.
 const globalPartition = -1
 
@@ -29,12 +36,12 @@ func (id storeID) key(kind byte) []byte {
 	)
 }
 
-// A checkpoint records what the entries of a local store correspond to. It is written with them.
+// A checkpoint records up to where a local store reflects its topic.
 type checkpoint struct {
 	number  uint32   // the prefix of the entries' keys
-	topicID [16]byte // of the changelog
+	topicID [16]byte // the ID of the changelog or global topic
 	highest int64    // the highest time of an entry
-	saved   int64    // the wall time
+	saved   int64    // the wall time at which the checkpoint was written
 	offsets []int64  // the next offset of the changelog, or of each partition of a global topic; -1 if none was read
 	epochs  []int32  // for each offset, the leader epoch before it: fetch.NoEpoch if unknown, or divergedEpoch
 }
@@ -46,6 +53,7 @@ func (c *checkpoint) position(i int) fetch.Position {
 	return fetch.Position{Offset: c.offsets[i], Epoch: c.epochs[i]}
 }
 
+// checkpointSize is the encoded size of the fields before the offsets.
 const checkpointSize = 4 + 16 + 8 + 8
 
 func (c *checkpoint) encode() []byte {
@@ -69,8 +77,9 @@ func (c *checkpoint) decode(b []byte) error {
 	return nil
 }
 
-// encodeEpochs returns the value of the epochs' key. It starts with a copy of the checkpoint, because an older
-// version updates the checkpoint alone, and the epochs then no longer apply.
+// encodeEpochs returns the stored form of the leader epochs, which have a key of their own. It starts with a copy of
+// the checkpoint. After a downgrade, an older release updates only the checkpoint, and the differing copy then shows
+// that the epochs are stale.
 func (c *checkpoint) encodeEpochs() []byte {
 	b := c.encode()
 	for _, epoch := range c.epochs {
@@ -94,8 +103,8 @@ func (c *checkpoint) decodeEpochs(value []byte) {
 // A logRange describes one partition of the topic from which a store is restored.
 type logRange struct {
 	start, end int64
-	gaps       gap.List
-	diverged   bool // the leader does not confirm the position in the store's checkpoint
+	gaps       gap.List // the offsets that a restore of the cluster from a backup has skipped
+	diverged   bool     // the leader does not confirm the position in the store's checkpoint
 }
 
 // outdated returns why the local entries cannot be brought up to date from a topic, or "" if they can.
@@ -107,14 +116,17 @@ func (c *checkpoint) outdated(topic topicInfo, ranges []logRange, now int64) str
 		r := ranges[i]
 		_, lost := r.gaps.Lost(offset)
 		switch {
-		case offset < 0:
+		case offset < 0: // nothing has been read from this partition
 		case r.diverged || c.epochs[i] == divergedEpoch:
 			return "its topic may have been truncated"
 		case offset > r.end || lost:
 			return "it is ahead of its topic"
-		case offset < r.start-1: // one offset is the marker of the last transaction
+		// A running task's checkpoint points at the marker of its last transaction. Missing that one offset loses
+		// nothing, here and in the next case.
+		case offset < r.start-1:
 			return "its topic has deleted records that it has not read"
 		case offset < r.end-1 && now-c.saved > topic.tombstoneRetention:
+			// After delete.retention.ms, a tombstone may be gone, and the store would keep the deleted key for ever.
 			return "compaction may have removed tombstones that it has not read"
 		}
 	}
@@ -179,6 +191,8 @@ func (l *localStore) recreate(topicID [16]byte) error {
 		}
 	}
 	s := l.storage
+	// Hold the lock until the batch is committed, so that the stored counter never goes back and no number is used
+	// twice.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.counter++
@@ -201,7 +215,7 @@ func (l *localStore) save(b *pebble.Batch) error {
 	)
 }
 
-// size estimates the bytes of the store. A small store may have no files yet, so its entries are added up.
+// size estimates the bytes of the store.
 func (l *localStore) size() int64 {
 	const sample = 1000
 	onDisk, _ := l.storage.db.EstimateDiskUsage(l.lower, l.upper) // it is only a statistic
@@ -209,6 +223,7 @@ func (l *localStore) size() int64 {
 	sum := 0
 	defer e.release()
 	c := e.Cursor(nil, nil, false)
+	// A small store may still be in Pebble's memtable and have no files. Add up its first entries instead.
 	for i := 0; i < sample && onDisk == 0; i++ {
 		key, value, _, ok := c.Next()
 		if !ok {

@@ -10,9 +10,19 @@ import (
 	"ottla.dev/ottla/internal/engine/task"
 )
 
+// A commit makes three things take effect together for all tasks of a worker: their output records, their changelog
+// records and their input offsets. If the offsets were committed separately, a crash in between would count an input
+// twice or not at all. So all three are in one Kafka transaction. With at-least-once there is no transaction, and the
+// offsets are committed after the records have been acknowledged.
+//
+// The local stores are updated last, and so never hold uncommitted data. After a crash they are at worst behind their
+// changelogs, and catch up from there.
+
 // purgeInterval is how often processed records are deleted from repartition topics.
 const purgeInterval = 30 * time.Second
 
+// commitIsDue reports whether the commit interval has passed, a task has requested a commit, or the uncommitted store
+// writes exceed their share of the memory.
 func (w *worker) commitIsDue() bool {
 	dirty := int64(0)
 	for _, s := range w.slots {
@@ -29,6 +39,8 @@ func (w *worker) commitIsDue() bool {
 // commit commits the outputs, changelog records and offsets of all tasks, and then updates the local stores.
 func (w *worker) commit() error {
 	defer func() { w.nextCommit = time.Now().Add(w.cfg.CommitInterval) }()
+
+	// Let each running task flush its caches, and hand its changelog records to the producer.
 	prepared := map[*slot][]task.Position{}
 	for _, s := range w.slots {
 		if s.task == nil {
@@ -42,10 +54,13 @@ func (w *worker) commit() error {
 			prepared[s] = positions
 		}
 	}
-	// After a failure reads fail too, and a task might have skipped a record for that.
+	// Commit nothing after a disk failure. Reads of the stores fail too, and a task may have taken such an error for a
+	// bad record and skipped the record.
 	if err := w.storage.failure(); err != nil || len(prepared) == 0 {
 		return err
 	}
+
+	// All records must be acknowledged before the offsets are committed.
 	err := w.producer.flush()
 	switch {
 	case err != nil:
@@ -58,6 +73,8 @@ func (w *worker) commit() error {
 	if err != nil {
 		return w.member.explain(needs("Read", err))
 	}
+
+	// The commit has succeeded.
 	w.aborts = 0
 	w.promptCommits = max(w.promptCommits-1, 0)
 	if w.fetcher.lowOnMemory() {
@@ -77,6 +94,8 @@ func (w *worker) commit() error {
 func (w *worker) offsetsOf(prepared map[*slot][]task.Position) positions {
 	offsets := positions{}
 	for s, inputs := range prepared {
+		// The ends of the changelogs are known only now. They go into the offsets' metadata, so that the next owner can
+		// detect a truncated changelog.
 		if ends := w.advanceEnds(s); len(ends) > 0 {
 			inputs = s.task.Positions(ends)
 		}
@@ -100,6 +119,7 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 		if !s.task.Store(i).Dirty() {
 			continue
 		}
+		// Move the checkpoint past the task's own changelog records, so that a restart does not read them again.
 		if topic := w.plan.Subs[s.sub].Changelogs[i]; topic >= 0 {
 			if written := w.producer.partition(topic, s.id.Partition).end; written.Offset > store.offsets[0] {
 				store.offsets[0] = written.Offset
@@ -110,13 +130,15 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 			return err
 		}
 	}
+	// Only this application reads its repartition topics, so their records can be deleted up to the committed offsets.
 	for i, in := range w.plan.Topology.Subtopologies[s.sub].Inputs {
 		if in.Internal {
 			s.purge[i] = positions[i].Offset
 		}
 	}
 	if w.fetcher.lowOnMemory() {
-		s.task.ReleaseBuffers() // or each task would keep as much as all of the worker's may use together
+		// Otherwise each task could keep buffers as large as the share of the whole worker.
+		s.task.ReleaseBuffers()
 	}
 	counts := s.task.Committed()
 	lastBad := s.task.Status().LastBad
@@ -132,7 +154,8 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 	return nil
 }
 
-// purge returns a function that deletes the records that have been processed from repartition topics.
+// purge returns a function that deletes the processed records of repartition topics. purge itself must run on the
+// worker's goroutine, but the function may run in the background.
 func (w *worker) purge() func() {
 	offsets := kadm.Offsets{}
 	for _, s := range w.slots {
@@ -153,6 +176,7 @@ func (w *worker) purge() func() {
 		if err == nil {
 			err = resp.Error()
 		}
+		// A failure only costs disk space, and the next purge of the partition covers these records too.
 		if err != nil && w.conn.ctx.Err() == nil {
 			w.log.Warn("cannot delete the processed records of repartition topics", "error", needs("Delete", err))
 		}

@@ -1,7 +1,7 @@
 // Package runtime runs a topology on a Kafka cluster. Instances with the same application ID form a
 // consumer group, and share the tasks. Outputs, changelogs and input offsets are written in one
-// transaction, and only then does state reach the local Pebble database, so a crash costs at most the
-// tail of the changelogs.
+// transaction, and only then does state reach the local Pebble database. So that database never has uncommitted data,
+// and after a crash only the tail of each changelog has to be read again.
 //
 // New returns an App, whose Run blocks; Status and the reads of local stores may be called
 // concurrently with it. Each worker is a goroutine with its own group member, transactional producer
@@ -23,7 +23,8 @@ type Config struct {
 	Client []kgo.Opt
 	// Shared replaces Client for applications that share connections. They all act as its principal.
 	Shared *Shared
-	// Storage holds the local state. If it is nil, Run opens one from StateDir and Memory, and closes it.
+	// Storage holds the local state. If it is nil, Run opens a Storage from StateDir and Memory, and closes it at the
+	// end.
 	Storage *Storage
 	// StateDir is the state directory. The default is ottla/streams/<ID> in the user's cache directory.
 	StateDir string
@@ -41,9 +42,10 @@ type Config struct {
 	TransactionTimeout time.Duration
 	// Standbys is the number of other instances that keep a copy of each task's stores.
 	Standbys int
-	// ReplicationFactor is that of internal topics. 0 means the broker's default.
+	// ReplicationFactor applies to internal topics. 0 means the broker's default.
 	ReplicationFactor int16
-	// Address is how other instances reach this one. The runtime only passes it on, in Owner.
+	// Address is where other instances can reach this instance, for interactive queries. The runtime does not listen
+	// there; it only publishes the address in Owner.
 	Address string
 
 	// From skips the records of user topics with an earlier event time, except in tables.
@@ -55,14 +57,15 @@ type Config struct {
 	Until time.Time
 	// ToEnd makes the run bounded like Until, but ends at the current last stable offsets and skips nothing.
 	ToEnd bool
-	// Idle is how long an input that is read to its end must be silent until it stops holding back the
-	// watermark. 0 means for ever. It needs Topology.Watermarks.
+	// Idle is how long an input that has been read to its end must be silent before it stops holding back the
+	// watermark. With 0, a silent input holds the watermark back for ever. Idle needs Topology.Watermarks.
 	Idle time.Duration
 	// MaxTaskIdle is how long a task waits for an empty input that has no records on the broker either,
 	// before it processes its other inputs. If it is negative, a task never waits for an input.
 	MaxTaskIdle time.Duration
-	// RestAfter is how long a worker must be without work before it rests: it then passes the wall time to its
-	// tasks only every RestInterval, and its fetches wait longer. A new record still wakes it at once. 0 means never.
+	// RestAfter is how long a worker must be without work before it rests, which saves CPU time in a process with many
+	// quiet applications. A resting worker passes the wall time to its tasks only every RestInterval, and its fetches
+	// wait longer. A new record still wakes it at once. 0 means never.
 	RestAfter time.Duration
 	// RestInterval is 1 s by default.
 	RestInterval time.Duration

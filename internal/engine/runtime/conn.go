@@ -19,14 +19,17 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// A conn sends requests to the right brokers. kgo provides the connections; the runtime schedules its own
-// fetches, and does its own producing and group membership, which lets it work on whole batches and decide
-// every retry.
-// It is safe for concurrent use.
+// A conn sends requests to partition leaders and coordinators, and retries them when these move. It is safe for
+// concurrent use.
+//
+// It uses kgo only for connections, and not as a consumer or producer. That lets the runtime work on whole batches, and
+// decide every retry itself. A ListOffsets request without a response can simply be repeated, for example, but a
+// repeated EndTxn could end the next transaction. Errors thus fall into three classes: retriable errors, abortErrors,
+// after which a worker starts again from its last commit, and all others, which stop the application.
 type conn struct {
 	cl *kgo.Client
-	// ctx is that of requests. Canceling a request closes its connection, which others share, so a
-	// caller's context only ends the retries.
+	// ctx is the context of all requests. Canceling a request closes its connection, which other requests share, so a
+	// caller's own context only ends the retries.
 	ctx    context.Context
 	cancel context.CancelFunc
 	report func(error) // gets the errors that are retried
@@ -38,10 +41,11 @@ type conn struct {
 const (
 	minRetryDelay = 2 * time.Millisecond
 	maxRetryDelay = 500 * time.Millisecond
-	// quietRetryTime is the sum of the delays that is routine, as in a leader change, and so is not reported.
+	// quietRetryTime is how long retries go unreported. Short failures are routine, as in a leader change.
 	quietRetryTime = 250 * time.Millisecond
 )
 
+// dial creates a client whose metadata covers the given topics.
 func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(error)) (*conn, error) {
 	versions := kversion.Stable()
 	for key, version := range map[kmsg.Key]int16{
@@ -60,12 +64,14 @@ func dial(ctx context.Context, opts []kgo.Opt, topics []string, report func(erro
 	} {
 		versions.SetMaxKeyVersion(key.Int16(), version)
 	}
+	// Later options win: the user's options override the first list, but not the last.
 	cl, err := kgo.NewClient(slices.Concat(
 		[]kgo.Opt{kgo.ClientID("ottla-streams"), kgo.ProducerBatchCompression(kgo.NoCompression())}, opts,
 		[]kgo.Opt{kgo.MaxVersions(versions), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.RequestRetries(1)})...)
 	if err != nil {
 		return nil, fmt.Errorf("invalid client options: %w", err)
 	}
+	// Such a client would start to consume on its own.
 	if group, _ := cl.OptValue(kgo.ConsumerGroup).(string); group != "" || len(cl.GetConsumeTopics()) > 0 {
 		cl.Close()
 		return nil, errors.New("invalid client options: they must not set a consumer group or topics to consume")
@@ -92,6 +98,7 @@ type abortError struct{ error }
 func (e abortError) Unwrap() error { return e.error }
 
 func retriable(err error) bool {
+	// An abortError may wrap an error that would be retriable by itself.
 	if errors.As(err, new(abortError)) {
 		return false
 	}
@@ -155,8 +162,8 @@ func (p partitionID) wrap(err error) error {
 // leader returns the leader of a partition as of the last refresh.
 func (c *conn) leader(p partitionID) fetch.Leader { return c.topic(p.topic).Leader(p.partition) }
 
-// listOffset returns the first offset with a timestamp, or -1 if there is none. The timestamp may be
-// fetch.Earliest or fetch.Latest.
+// listOffset returns the offset of the first record at or after a timestamp, or -1 if there is none. The timestamp may
+// be fetch.Earliest or fetch.Latest.
 func (c *conn) listOffset(
 	ctx context.Context, p partitionID, timestamp int64, isolation fetch.Isolation,
 ) (offset int64, err error) {
@@ -168,7 +175,8 @@ func (c *conn) listOffset(
 	return offset, err
 }
 
-// refreshAfter refreshes the metadata if err may be due to stale leaders, and returns the error to act on.
+// refreshAfter refreshes the metadata if err may be due to stale leaders. It returns err, unless the refresh fails with
+// an error that is not retriable.
 func (c *conn) refreshAfter(err error) error {
 	if err != nil && retriable(err) {
 		if failed := c.refresh(); failed != nil && !retriable(failed) {
@@ -192,7 +200,8 @@ func (c *conn) listRange(ctx context.Context, p partitionID, isolation fetch.Iso
 	return r, err
 }
 
-// listGaps returns the offsets that restores of the cluster have skipped in a partition with the given end.
+// listGaps returns the ranges of offsets that were skipped in a partition when the cluster was restored from a backup.
+// end is the partition's end offset.
 func (c *conn) listGaps(ctx context.Context, p partitionID, end int64) (gaps gap.List, _ error) {
 	err := c.retry(ctx, func() (err error) {
 		if gaps, err = fetch.PartitionGaps(ctx, c.cl, p.topic, p.partition, end); err != nil {
@@ -209,7 +218,7 @@ type coordinator struct {
 	key  string
 	kind int8
 	node atomic.Pointer[kgo.Broker]
-	// nodeID is that of the last coordinator that was found.
+	// nodeID is the broker ID of the last coordinator that was found.
 	nodeID atomic.Int32
 }
 
@@ -238,6 +247,7 @@ func (co *coordinator) call(ctx context.Context, f func(*kgo.Broker) error) erro
 			co.nodeID.Store(resp.NodeID)
 		}
 		err := f(node)
+		// The coordinator may have moved, so make the next attempt look it up again.
 		if errors.As(err, new(transportError)) || errclass.Is(err, kerr.NotCoordinator, kerr.CoordinatorNotAvailable) {
 			co.node.Store(nil)
 			err = co.conn.refreshAfter(err) // the broker may have a new address

@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/engine/task"
 )
 
+// This file reads and writes the committed entries of one store. All stores share one Pebble database, so each key has
+// the store's number as a prefix, and each value starts with the entry's timestamp.
+//
+// Operators do many short scans, and two things keep them cheap. Iterators are reused until the next write. And a store
+// that serves as a queue, such as a store of timers, has thousands of tombstones before its first live key until Pebble
+// compacts them. A scan remembers such a range as a gap, and later scans start behind it.
+
 const (
 	prefixSize = 5 // dataKey and the store's number
 	timeSize   = 8 // before each value
@@ -18,16 +25,16 @@ const (
 // entries is a task.Base on the keys of one store in Pebble, for one goroutine.
 type entries struct {
 	reader       pebble.Reader
-	lower, upper []byte // the prefix of the keys, and the next one
+	lower, upper []byte // the store's keys in Pebble are in [lower, upper); lower is their prefix
 	key, value   []byte
-	idle         []*cursor // keep their iterators until release
-	// gaps are ranges that have only tombstones, which a queue would otherwise step over in each scan.
-	// They are used only if all writes go through this object.
+	idle         []*cursor // closed cursors, whose iterators are reused until release
+	// gaps are ranges that are known to have no live entry. They are recorded only if findGaps is set, which requires
+	// that all writes go through this object, because a write must shrink the gap that it falls into.
 	gaps     [4]keyGap
 	nextGap  int
 	findGaps bool
-	// fewKeys is set if the filters of Pebble's last level are known to fit into its block cache. Otherwise a scan
-	// might load a whole filter in order to skip one block.
+	// fewKeys lets scans use the Bloom filters of Pebble's last level. It is set if these filters are known to fit into
+	// the block cache. Otherwise a scan might load a whole filter in order to skip one block.
 	fewKeys bool
 }
 
@@ -48,7 +55,7 @@ func (e *entries) setNumber(n uint32) {
 	e.upper = binary.BigEndian.AppendUint32([]byte{dataKey}, n+1)
 }
 
-// bounds appends the keys in Pebble for a range of the store.
+// bounds appends the Pebble keys for the store's range [from, to) to lower and upper.
 func (e *entries) bounds(lower, upper, from, to []byte) ([]byte, []byte) {
 	lower = append(append(lower, e.lower...), from...)
 	if len(to) == 0 {
@@ -82,6 +89,7 @@ func (e *entries) Cursor(from, to []byte, reverse bool) task.Cursor {
 	c.reverse = reverse
 	c.started = false
 	c.gap = nil
+	// If the range starts in a gap, start at the gap's end.
 	for i := range e.gaps {
 		if g := &e.gaps[i]; g.contains(c.lower) {
 			c.lower = append(c.lower[:0], g.to...)
@@ -102,7 +110,8 @@ func (e *entries) Cursor(from, to []byte, reverse bool) task.Cursor {
 	return c
 }
 
-// release closes the iterators, which see the database as it was when they were created.
+// release closes the reusable iterators. An iterator sees the database as it was when the iterator was created, so
+// release must follow each write.
 func (e *entries) release() {
 	for _, c := range e.idle {
 		if c.it != nil {
@@ -117,7 +126,7 @@ type cursor struct {
 	entries                 *entries
 	it                      *pebble.Iterator
 	lower, upper            []byte
-	gap                     *keyGap // that ends at lower
+	gap                     *keyGap // the gap that ends at lower, or nil
 	reverse, started, empty bool
 	err                     error
 }
@@ -145,7 +154,8 @@ func (c *cursor) Next() (key, value []byte, time int64, ok bool) {
 	return c.it.Key()[prefixSize:], value, time, true
 }
 
-// first moves to the first entry, and notes the gap before it if that took many steps.
+// first moves to the first entry. If Pebble had to step over many tombstones, it records the range before the entry as
+// a gap. A gap at whose end the cursor started is always extended.
 func (c *cursor) first() bool {
 	const manySteps = 32
 	e := c.entries
@@ -155,6 +165,7 @@ func (c *cursor) first() bool {
 		c.gap == nil && c.it.Stats().ForwardStepCount[pebble.InternalIterCall] < manySteps {
 		return ok
 	}
+	// Replace the oldest gap.
 	if c.gap == nil {
 		c.gap = &e.gaps[e.nextGap]
 		e.nextGap = (e.nextGap + 1) % len(e.gaps)
@@ -168,7 +179,8 @@ func (c *cursor) first() bool {
 	return ok
 }
 
-// seekLower moves to the first entry. Within a scan prefix, that reads only the tables whose filters have it.
+// seekLower moves to the first entry. If the range lies within one scan prefix (see prefix.go), Bloom filters let
+// Pebble skip the tables without that prefix.
 func (c *cursor) seekLower() bool {
 	if sharedPrefix(storeKey(c.lower), storeKey(c.upper)) != nil {
 		return c.it.SeekPrefixGE(c.lower)
@@ -184,7 +196,8 @@ func (c *cursor) Close() error {
 	return c.err
 }
 
-// A localStore is one partition of a store, with its checkpoint. It is a task.Writer to its batch.
+// A localStore is one partition of a store, with its checkpoint. During update it is a task.Writer, whose writes go to
+// batch.
 type localStore struct {
 	entries
 	checkpoint
@@ -199,6 +212,7 @@ func (l *localStore) Set(key, value []byte, time int64) error {
 	if value == nil {
 		return l.batch.Delete(l.key, nil)
 	}
+	// End any gap at the new key, or scans would skip the key.
 	for i := range l.gaps {
 		if g := &l.gaps[i]; g.contains(l.key) {
 			g.to = append(g.to[:0], l.key...)
@@ -208,6 +222,7 @@ func (l *localStore) Set(key, value []byte, time int64) error {
 		l.filter.noteWrite(key)
 	}
 	l.highest = max(l.highest, time)
+	// Build the value directly in the batch, which saves a copy.
 	op := l.batch.SetDeferred(len(l.key), timeSize+len(value))
 	copy(op.Key, l.key)
 	binary.BigEndian.PutUint64(op.Value, uint64(time))
@@ -215,9 +230,10 @@ func (l *localStore) Set(key, value []byte, time int64) error {
 	return op.Finish()
 }
 
-// DeleteRange starts at the first committed entry, because overlapping range tombstones slow all reads.
-// It must precede the batch's writes to the range.
+// DeleteRange deletes the entries in [from, to). It must precede the batch's writes to that range.
 func (l *localStore) DeleteRange(from, to []byte) error {
+	// Start the range tombstone at the first committed entry. Expiry deletes from the start of the store again and
+	// again, and overlapping range tombstones slow down all reads.
 	c := l.Cursor(from, to, false)
 	var err error
 	if first, _, _, ok := c.Next(); ok {

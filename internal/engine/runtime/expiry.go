@@ -13,19 +13,24 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// The changelog of a store with a retention has no tombstones for expired entries. Its task deletes their records
-// by the time of the store, because the wall clock is ahead of that while the input is old or quiet.
+// Expired windows get no tombstones, so compaction alone would let their changelog grow for ever. Kafka Streams relies
+// on retention.ms for that, but the broker measures it by the wall clock. An application that processes last month's
+// input writes changelog records with last month's timestamps, and the broker would delete them while their windows are
+// still open.
+//
+// So these changelogs have unlimited retention, and each task calls DeleteRecords itself. It measures age by the
+// store's time, which is the highest timestamp of the store's entries.
 
 // expiryStep is how far a store's time advances, in milliseconds, before more records are deleted.
 const expiryStep = 10 * 60 * 1000
 
 // expiry is the progress of a task in deleting expired changelog records.
 type expiry struct {
-	next   time.Time     // of the next attempt
-	before map[int]int64 // by store, the time up to which that has been tried
+	next   time.Time     // the earliest time of the next attempt
+	before map[int]int64 // for each store, the timestamp up to which a deletion has been attempted
 }
 
-// expire starts to delete the records that a task's stores no longer need, if that is due.
+// expire starts to delete the changelog records that a task's stores no longer need, if an attempt is due.
 func (w *worker) expire(s *slot, now time.Time) {
 	if now.Before(s.expiry.next) {
 		return
@@ -35,6 +40,7 @@ func (w *worker) expire(s *slot, now time.Time) {
 			continue
 		}
 		t := &w.plan.Topics[topic]
+		// A single entry with a timestamp in the future must not expire the current windows.
 		storeTime := min(s.stores[i].highest, now.UnixMilli())
 		before := storeTime - topology.RetentionMargin - t.Retention
 		if before < s.expiry.before[i]+expiryStep {
@@ -47,6 +53,7 @@ func (w *worker) expire(s *slot, now time.Time) {
 		s.expiry.next = now.Add(purgeInterval)
 		changelog := partitionID{t.Name, s.id.Partition}
 		w.loop.background(func() func() error {
+			// A failure only costs disk space, and the next attempt covers these records too.
 			if err := w.conn.deleteOlder(s.ctx, changelog, before); err != nil && s.ctx.Err() == nil {
 				w.log.Warn("cannot delete the expired records of a changelog", "topic", t.Name, "error", err)
 			}
@@ -55,7 +62,7 @@ func (w *worker) expire(s *slot, now time.Time) {
 	}
 }
 
-// deleteOlder deletes the records of a partition up to the first whose timestamp is at least the given one.
+// deleteOlder deletes the records of a partition that precede the first record at or after a timestamp.
 func (c *conn) deleteOlder(ctx context.Context, p partitionID, timestamp int64) error {
 	ctx, cancel := context.WithTimeout(ctx, purgeInterval)
 	defer cancel()
@@ -69,8 +76,8 @@ func (c *conn) deleteOlder(ctx context.Context, p partitionID, timestamp int64) 
 	return needs("Delete", errors.Join(err, resp.Error()))
 }
 
-// endTimedRetention removes the retention.ms with which earlier releases have created a changelog. Any other value
-// is the user's choice.
+// endTimedRetention sets retention.ms to -1 on a changelog that still has the value with which earlier releases created
+// it. Any other value is the user's choice, and stays.
 func endTimedRetention(c *conn, t *topology.Topic, retentionMs string) {
 	if t.Retention == 0 || retentionMs != strconv.FormatInt(t.Retention+topology.RetentionMargin, 10) {
 		return

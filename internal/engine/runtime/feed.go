@@ -15,8 +15,8 @@ import (
 const (
 	unknownOffset = -1
 
-	// maxUnpausedSteps is the size of a compressed batch that is still decoded in one call, because a
-	// paused decompressor takes more memory than a few thousand records.
+	// A compressed batch of up to maxUnpausedSteps times feed.step records is decoded in one call, because a paused
+	// decompressor takes more memory than a few thousand records.
 	maxUnpausedSteps   = 8
 	smallSlabBytes     = 4 << 10
 	fillBytesPerRecord = fillBytes / topology.MaxBatch
@@ -24,26 +24,31 @@ const (
 	maxSlabHeaders     = 256
 )
 
-// A feed buffers the committed records of one partition, from some offset on.
+// A feed is the buffer between the fetcher and the reader of one partition, which is a task or a store that is being
+// restored. The fetcher appends committed batches with add, and the reader takes records with read.
+//
+// Batches stay encoded until they are read. A batch of 1 MiB can hold 100,000 tiny records, which take ten times as
+// much memory once they are decoded. So even a single batch is decoded in steps if it is large.
 type feed struct {
 	partitionID
 	position int64         // the offset after the records that have been read
 	batches  []fetch.Batch // from position up to cursor
-	bytes    int64         // of batches
+	bytes    int64         // the total size of batches
 	cursor   fetch.Cursor  // where the next fetch starts
 	// The leader's offsets as of its last response; unknownOffset before the first.
 	lastStable, highWatermark int64
 
-	quiet task.Quiet // during which the leader has kept confirming that nothing follows the cursor
+	quiet task.Quiet // the span during which the leader has kept confirming that nothing follows the cursor
 
 	truncated func(*fetch.TruncationError)
 	fetching  bool
 	closed    bool
-	served    int64 // orders the partitions in a request, so that each gets to be first
+	served    int64 // when the feed last got records; the feed that has waited longest is first in a request
 	err       error
 
 	batchRecords int // see step
-	// detach makes the records copies. Otherwise the last ones in a task's buffers keep their whole response in memory.
+	// detach makes read copy each record's bytes. Otherwise a few records in a task's buffers keep their whole fetch
+	// response in memory. It is set when memory is short.
 	detach bool
 
 	decoded int64 // the cost of all records that have been read
@@ -55,8 +60,8 @@ type feed struct {
 // step returns the number of records after which the decoding of a large batch pauses.
 func (f *feed) step() int { return cmp.Or(f.batchRecords, topology.MaxBatch) }
 
-// cost returns what a record counts towards fillBytes: the size of its key and value. With a smaller step it counts
-// more, so that a task gets fewer records and fewer bytes at once.
+// cost returns how much a record counts towards fillBytes, the amount that a task gets at once. Normally that is the
+// size of its key and value. With a smaller step the cost is scaled up, so that a task gets fewer records and bytes.
 func (f *feed) cost(r *topology.Record) int64 {
 	size := int64(len(r.Key) + len(r.Value))
 	if f.step() == topology.MaxBatch {
@@ -76,10 +81,12 @@ func (f *feed) drained() bool { return f.lastStable != unknownOffset && f.positi
 // maxQuietGap is the longest time between two fetches, in milliseconds, that is not taken for an outage.
 const maxQuietGap = 5000
 
-// noteQuiet updates the quiet span with the result of a fetch that was sent at a wall time. The records of an
-// open transaction are still to come, so the log must be read up to its high watermark.
+// noteQuiet updates the quiet span, by which a task decides that an input is idle. sent is the wall time at which the
+// fetch was sent.
 func (f *feed) noteQuiet(r *fetch.Result, sent int64) {
 	switch {
+	// Compare with the high watermark and not the last stable offset: the records of an open transaction are still to
+	// come.
 	case r.Err != nil || r.Next() < r.HighWatermark:
 		f.quiet = task.Quiet{}
 	case sent-f.quiet.Until > maxQuietGap:
@@ -103,7 +110,8 @@ func (f *feed) add(r *fetch.Result) {
 	f.skipToCursorIfEmpty()
 }
 
-// skipToCursorIfEmpty passes the markers, aborted records and gaps that follow the last batch.
+// skipToCursorIfEmpty moves the position past the transaction markers, aborted records and unused offsets that follow
+// the last batch.
 func (f *feed) skipToCursorIfEmpty() {
 	if len(f.batches) == 0 {
 		f.position = f.cursor.Position().Offset
@@ -124,7 +132,8 @@ func (f *feed) truncate(cursor fetch.Cursor, truncation *fetch.TruncationError) 
 	}
 	f.cursor = cursor
 	f.skipToCursorIfEmpty()
-	// Until the new leader reports its end, the old one keeps the feed from looking drained.
+	// Until the new leader reports its end, use the offset that had been reached, so that the feed does not look
+	// drained.
 	f.lastStable = truncation.Offset
 	f.truncated(truncation)
 }
@@ -137,6 +146,7 @@ func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) er
 		if !f.isLarge(f.batches[0]) {
 			return f.decode(codecs, yield, func(error) bool { return true })
 		}
+		// Run decode as a coroutine, so that it can pause in the middle of the batch.
 		f.resume, f.stop = iter.Pull(func(pause func(error) bool) {
 			if err := f.decode(codecs, yield, pause); err != nil {
 				pause(err)
@@ -153,7 +163,7 @@ func (f *feed) read(codecs *batch.Codecs, yield func(*topology.Record) error) er
 func (f *feed) isLarge(b fetch.Batch) bool {
 	switch {
 	case b.Legacy():
-		return false // decoding it fails
+		return false // the old message formats are not supported, and decode reports that
 	case b.Data.Codec() == batch.None:
 		return int(b.Data.Count()) > f.step() || f.detach && len(b.Data) > f.step()*fillBytesPerRecord
 	}
@@ -179,6 +189,7 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 		copies  slab
 		headers []topology.Header // allocated for many records at once
 	)
+	// Records point into the fetched batch, unless one of these cases requires copies.
 	if f.detach {
 		copies.size = min(len(b.Data), smallSlabBytes)
 	} else if !b.Legacy() && b.Data.Codec() != batch.None { // the decompressor reuses its buffer
@@ -188,6 +199,7 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 		if err != nil {
 			return f.wrap(fmt.Errorf("batch at offset %d: %w", b.Data.BaseOffset(), err))
 		}
+		// A fetch returns whole batches, so the first batch may start before the position.
 		if int64(record.Offset) < f.position {
 			continue
 		}
@@ -223,6 +235,8 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 			return nil
 		}
 	}
+
+	// The batch is finished. Compaction may have removed its last records, so the position moves to the batch's end.
 	f.batches[0] = fetch.Batch{} // lets the garbage collector free the response
 	f.batches = f.batches[1:]
 	f.bytes -= int64(len(b.Data))
@@ -231,13 +245,14 @@ func (f *feed) decode(codecs *batch.Codecs, yield func(*topology.Record) error, 
 	return nil
 }
 
-// A slab copies small slices into chunks of a given size. If that is 0, it copies nothing.
+// A slab copies small slices into shared chunks of a given size, which saves an allocation for each. If the size is 0,
+// it copies nothing.
 type slab struct {
 	size  int
 	chunk []byte
 }
 
-// keep returns b without spare capacity, so that an append cannot overwrite its neighbor.
+// keep returns b or its copy, without spare capacity, so that an append cannot overwrite its neighbor.
 func (s *slab) keep(b []byte) []byte {
 	if s.size == 0 || len(b) == 0 {
 		return slices.Clip(b)

@@ -13,19 +13,27 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// A fetcher keeps feeds filled, with at most one request to each broker. Only its loop uses it.
+// A fetcher sends the Fetch requests of one worker, and fills a buffer, called a feed, for each partition.
+//
+// Each feed has its own limit. A join may need the next record of a slow input while a fast input has gigabytes ready.
+// With a common limit, the fast input would fill the memory and block the fetch that the join waits for. Here a full
+// feed is just left out of the next request.
+//
+// At most one request to each broker is in flight. Requests run in the background, but only the goroutine of the loop
+// changes the fetcher and its feeds.
 type fetcher struct {
 	loop         *loop
 	storage      *Storage
 	shared       *Shared // may be nil
-	watches      bool    // while it rests, it waits for records through shared
+	watches      bool    // while resting, wait for records on the shared connections
 	reservations []reservation
 	feeds        []*feed
 	rounds       map[int32]*fetchRound // by broker; fetch.NoLeader stands for the partitions without a leader
 	serial       int64                 // the last value of feed.served
-	// nextRefresh is when the leaders are checked, since a former one may keep responding without records.
+	// nextRefresh is when the metadata is next loaded. Waiting for an error is not enough, since a former leader may
+	// keep responding without records.
 	nextRefresh time.Time
-	resting     bool // see Config.RestAfter
+	resting     bool // the worker has had no work for Config.RestAfter
 }
 
 // A fetchRound is a request in flight.
@@ -34,7 +42,8 @@ type fetchRound struct {
 	requests []fetch.Request
 	opts     fetch.Options
 	behind   bool // the leader is expected to have records
-	// idle is set if the round uses the shared watcher. It then has no time limit, and lasts until wake is called.
+	// idle is set if the round waits through the shared watcher, which polls for all resting workers together. Such a
+	// round has no time limit: it lasts until a partition has news, or wake is called.
 	idle context.Context
 	wake context.CancelFunc
 }
@@ -64,7 +73,8 @@ func newFetcher(l *loop, storage *Storage, shared *Shared) *fetcher {
 	return &fetcher{loop: l, storage: storage, shared: shared, rounds: map[int32]*fetchRound{}}
 }
 
-// budget returns the bytes that all feeds may hold without a loan.
+// budget returns the bytes that all feeds may hold without a reservation. When memory is short, half of the worker's
+// share goes to the pool for reservations.
 func (f *fetcher) budget() int64 {
 	if f.lowOnMemory() {
 		return f.storage.fetchBytes() / 2
@@ -81,6 +91,7 @@ func (f *fetcher) setResting(resting bool) {
 	f.resting = resting
 }
 
+// releaseAll returns all reserved memory to the pool.
 func (f *fetcher) releaseAll() {
 	for _, r := range f.reservations {
 		r.release()
@@ -117,7 +128,7 @@ func (f *fetcher) poll() {
 		f.refreshLeaders()
 	}
 	f.reservations = slices.DeleteFunc(f.reservations, reservation.releaseIfRead)
-	// A feed holds at most two responses: it is fetched again as soon as it has less than one.
+	// A feed is fetched again as soon as it holds less than limit, so it can hold up to twice the limit.
 	share := f.budget() / int64(2*max(len(f.feeds), 1))
 	limit := min(max(share, minPartitionBytes), maxPartitionBytes)
 	for _, fd := range f.feeds {
@@ -126,7 +137,7 @@ func (f *fetcher) poll() {
 		}
 		leader := f.loop.conn.leader(fd.partitionID).ID
 		if round := f.rounds[leader]; round != nil {
-			round.interrupt() // it lacks this feed
+			round.interrupt() // the request in flight lacks this feed, and must not wait indefinitely
 		} else {
 			f.start(leader, limit)
 		}
@@ -175,6 +186,9 @@ func (f *fetcher) start(leader int32, limit int64) {
 			}
 		}
 	}
+
+	// A broker fills a response in the order of the request, and exceeds the limits only for its first batch. Put the
+	// feed that has waited longest first, so that no partition starves.
 	slices.SortStableFunc(feeds, func(a, b *feed) int { return cmp.Compare(a.served, b.served) })
 	requests := make([]fetch.Request, len(feeds))
 	for i, fd := range feeds {
@@ -201,6 +215,7 @@ func (f *fetcher) start(leader int32, limit int64) {
 	f.loop.background(func() func() error {
 		results, release := f.fetchWithinBudget(round)
 		f.pauseAfterErrors(results)
+		// This part runs on the loop's goroutine.
 		return func() error {
 			round.interrupt()
 			delete(f.rounds, leader)
@@ -216,13 +231,14 @@ func (f *fetcher) start(leader int32, limit int64) {
 	})
 }
 
-// fetchWithinBudget runs in the background. release is nil unless the response needs a loan.
+// fetchWithinBudget sends a request, in the background. If the response exceeds the worker's budget, it is covered by a
+// reservation from the shared pool, which the caller ends with release. Otherwise release is nil.
 func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, release func()) {
 	if !f.lowOnMemory() {
 		return f.fetch(round), nil
 	}
-	// A request that waits for records must not hold a loan meanwhile. If its response is too large and no loan is
-	// free, it is dropped and fetched again.
+	// A request that waits for new records must not hold a reservation meanwhile. If its response turns out too large
+	// and the pool is exhausted, the response is dropped and fetched again below.
 	if !round.behind {
 		results = f.fetch(round)
 		if responseMemory(results) <= f.budget() {
@@ -232,14 +248,18 @@ func (f *fetcher) fetchWithinBudget(round *fetchRound) (results []fetch.Result, 
 			return results, release
 		}
 	}
+
+	// Records are ready, so reserve memory first, and fetch without waiting.
 	c := f.loop.conn
 	release = f.shared.fetchPool.reserve(c.ctx)
 	opts := fetch.Options{
 		Isolation: fetch.ReadCommitted,
 		MaxBytes:  reservationBytes,
-		// A join keeps one input's records without a loan while it waits for the other's.
+		// Keep the limit for each partition: while a join waits for one input, it holds the other input's records
+		// without a reservation.
 		PartitionMaxBytes: round.opts.PartitionMaxBytes,
 	}
+	// A broker that hangs must not block the workers that read from other brokers.
 	slow := time.AfterFunc(slowResponse, release)
 	results = c.cluster.Fetch(c.ctx, round.leader, round.requests, opts)
 	slow.Stop()
@@ -292,7 +312,8 @@ func (f *fetcher) deliver(fd *feed, r *fetch.Result) {
 	case isTruncation:
 		fd.truncate(r.Cursor, truncation)
 	case errors.Is(r.Err, kerr.OffsetOutOfRange):
-		fd.err = abortError{r.Err} // opening the task again finds the remedy
+		// Opening the task again checks its offsets, and either rebuilds the store or fails with a precise error.
+		fd.err = abortError{r.Err}
 	case !retriable(r.Err):
 		fd.err = r.Err
 	}

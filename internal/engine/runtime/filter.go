@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// A miss costs about as much as scanning 64 entries. After missesPerStep of them, a step of the scan adds
-	// stepEntries to the filter, or fewer if they are large.
+	// A miss costs about as much as scanning 64 entries. After missesPerStep misses, the scan adds the next stepEntries
+	// entries to the filter, or fewer if they exceed stepBytes.
 	missesPerStep = 64
 	stepEntries   = 64 * missesPerStep
 	stepBytes     = 1 << 20
@@ -18,19 +18,21 @@ const (
 	filterGrowth     = 4
 )
 
-// A filteredStore is the task.Base of a running task. It answers most reads of absent keys from a Bloom filter in
-// memory. Such a miss is Pebble's slowest read, since it visits every level, and each new key causes one.
+// A filteredStore puts an in-memory Bloom filter in front of the store of a running task. An aggregation by order ID
+// looks up every new ID before it writes the ID, and finds nothing. Such a miss is Pebble's slowest read, since it
+// visits every level. The filter answers most of these reads without Pebble.
 //
-// The filter is not stored. It gets every key that is written, and the older keys from a scan that takes a step
-// whenever misses have cost as much as that step. So a task starts without delay, and a store without misses has no
-// filter. Until the scan is complete, the filter applies only to the keys that it has passed.
+// The filter is not stored, and building it from a large store would delay the task's start. So it gets each key that
+// is written, and the older keys from a scan that proceeds in steps: whenever misses have cost as much as a step, the
+// scan takes one. A store without misses thus never gets a filter. Until the scan is complete, the filter applies only
+// to the keys that the scan has passed.
 type filteredStore struct {
 	store *localStore
 
 	bloom    bloomFilter // has no words before the first step
 	next     []byte      // the key at which the scan continues
 	complete bool
-	misses   int // that reached Pebble since the last step
+	misses   int // the misses that have reached Pebble since the last step
 	// scanned and written count entries since the scan started.
 	scanned, written int
 }
@@ -72,6 +74,7 @@ func (f *filteredStore) Get(key []byte) (value []byte, time int64, found bool, e
 }
 
 func (f *filteredStore) Cursor(from, to []byte, reverse bool) task.Cursor {
+	// The filter can rule out a scan only if all its keys share one scan prefix, as in a join; see prefix.go.
 	prefix := sharedPrefix(from, to)
 	if prefix == nil {
 		return f.store.Cursor(from, to, reverse)
@@ -79,7 +82,7 @@ func (f *filteredStore) Cursor(from, to []byte, reverse bool) task.Cursor {
 	if f.covers(to) && !f.bloom.mayContain(prefix) {
 		return emptyCursor{}
 	}
-	// Pebble's filters take as many bits for a key as this one does.
+	// Pebble's filters take as many bits for a key as this filter. If this filter fits its budget, they are small too.
 	f.store.fewKeys = f.complete && !f.bloom.overloaded()
 	return &watchedCursor{cursor: f.store.Cursor(from, to, reverse), filter: f}
 }
@@ -101,10 +104,11 @@ func (f *filteredStore) noteMiss() error {
 		f.restart(min(firstFilterWords, limit))
 	case !f.bloom.overloaded():
 	case words < limit:
+		// A Bloom filter cannot be resized, so a larger filter needs a new scan.
 		f.restart(min(words*filterGrowth, limit))
 	case f.complete && f.written > f.scanned:
-		// The filter cannot grow, but a new one is rid of the deleted and expired keys. Waiting for that many writes
-		// bounds the cost for a store that simply has too many keys.
+		// The filter cannot grow, but rebuilding it removes the deleted and expired keys. Waiting for as many writes as
+		// the last scan had entries bounds the cost for a store that simply has too many keys.
 		f.restart(limit)
 	}
 	if f.complete {
@@ -113,7 +117,7 @@ func (f *filteredStore) noteMiss() error {
 	return f.step()
 }
 
-// maxWords returns the largest size of a filter within the store's share of the budget.
+// maxWords returns the largest power of two of words that fits into the store's share of the budget.
 func (f *filteredStore) maxWords() int {
 	words := max(f.store.storage.filterBytes()/bloomWordBytes, 1)
 	return 1 << (bits.Len64(uint64(words)) - 1)
@@ -126,7 +130,7 @@ func (f *filteredStore) fitBudget() {
 	}
 }
 
-// restart replaces the filter with an empty one, which covers no keys.
+// restart starts again with an empty filter, which covers no keys.
 func (f *filteredStore) restart(words int) {
 	*f = filteredStore{
 		store: f.store,
@@ -155,7 +159,7 @@ func (f *filteredStore) step() error {
 	}
 }
 
-// A watchedCursor reports a miss if it has no entries.
+// A watchedCursor counts a scan that finds no entry as a miss.
 type watchedCursor struct {
 	cursor task.Cursor
 	filter *filteredStore

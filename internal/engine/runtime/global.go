@@ -9,8 +9,12 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// runGlobals keeps the global stores up to date until ctx ends. It closes loaded once they have reached
-// the last stable offsets of their start.
+// A global store, like a GlobalKTable, holds all partitions of a topic on every instance, so that any task can look up
+// any key. One goroutine fills these stores, outside the consumer group and its transactions. The workers start only
+// after the first load: otherwise an order would be joined with a half-loaded table of products, and miss its product.
+
+// runGlobals keeps the global stores up to date until ctx ends. It closes loaded once the stores have reached the last
+// stable offsets that their topics had at the start.
 func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error {
 	c, err := s.dial(ctx)
 	if err != nil {
@@ -18,6 +22,7 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	}
 	l := newLoop(c)
 	defer l.close()
+	// This goroutine fetches too, so it takes a worker's share of the memory.
 	s.storage.workers.Add(1)
 	defer s.storage.workers.Add(-1)
 	f := newFetcher(l, s.storage, nil)
@@ -34,7 +39,9 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 		left := int64(0)
 		for _, rs := range restorers {
 			progress, err := rs.step(s.codecs)
-			if errors.As(err, new(abortError)) { // retention has overtaken the store, or its topic was truncated
+			// Retention has deleted unread records, or the topic was truncated. The store may have to be rebuilt, but
+			// tasks are reading it, so restart the whole session.
+			if errors.As(err, new(abortError)) {
 				s.report(err)
 				return errReplan
 			} else if err = errors.Join(err, rs.store.touch(time.Now())); err != nil {
@@ -60,6 +67,7 @@ func (s *session) runGlobals(ctx context.Context, loaded chan<- struct{}) error 
 	return err
 }
 
+// restoreGlobals opens the global stores, and returns a restorer for each, which continues from the store's checkpoint.
 func (s *session) restoreGlobals(ctx context.Context, f *fetcher) (restorers []*restorer, err error) {
 	for i, topic := range s.plan.Globals {
 		global := &s.plan.Topology.Globals[i]
@@ -79,6 +87,7 @@ func (s *session) restoreGlobals(ctx context.Context, f *fetcher) (restorers []*
 	return restorers, nil
 }
 
+// publishGlobals makes the loaded stores available to tasks and to App.Read.
 func (s *session) publishGlobals(restorers []*restorer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,36 +12,43 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
-// A location is where a task stands in its topics.
+// Before a task starts, the worker must find its input offsets and the matching ends of its changelogs. The order
+// matters, because the previous owner's last transaction may still be completing. If the ends were listed first, the
+// offsets could include a later commit, and the task would skip input whose updates it has not restored. So locate
+// first waits for stable committed offsets, and only then lists the changelogs.
+
+// A location has the offsets from which a task starts, in its inputs and its changelogs.
 type location struct {
 	inputs     []inputLocation // empty for a standby
-	at         time.Time       // before the last stable offsets were listed
+	at         time.Time       // a time just before the last stable offsets were listed
 	committed  bool            // some input has a committed offset
 	changelogs []logRange      // for each store
-	ends       []changelogEnd  // likewise; each commit advances them
+	ends       []changelogEnd  // for each store; each commit advances them
 }
 
 // An inputLocation is where a task starts in one input. It is zero if the topic lacks the task's partition.
 type inputLocation struct {
 	partitionID
-	position task.Position // the committed offset, or else the first one
-	// cursor is at position, or at the divergence if there is a truncation.
+	position task.Position // the committed offset, or else the offset at which to start
+	// cursor is at position or, if the log has been truncated below that, at the offset where it diverges.
 	cursor     fetch.Cursor
 	truncation *fetch.TruncationError
 	lastStable int64
 	gaps       gap.List
 }
 
-// locate runs in the background. It first waits until the last owner's offsets are final. All that the
-// owner has committed then lies below the changelogs' high watermarks, even if the open transaction of
-// a crashed owner keeps the last stable offsets lower.
+// locate finds the location of a task. It runs in the background.
+//
+// Changelogs are restored up to their high watermarks. Everything that earlier owners have committed lies below these,
+// whereas the open transaction of a crashed owner can keep the last stable offset below committed records.
 func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l location, err error) {
 	if !standby {
 		if l, err = w.locateInputs(ctx, id); err != nil {
 			return l, err
 		}
 	}
-	// A former leader that is cut off from the controller would still respond, with an old high watermark.
+	// Refresh the leaders. A former leader that is cut off from the controller would still respond, with an old high
+	// watermark.
 	if err := w.conn.retry(ctx, w.conn.refresh); err != nil {
 		return l, err
 	}
@@ -61,13 +68,16 @@ func (w *worker) locate(ctx context.Context, id taskID, standby bool) (l locatio
 		if l.ends[i], err = w.locateEnd(ctx, store, topic, l.inputs, ranges[0]); err != nil {
 			return l, err
 		}
-		if l.ends[i].truncation != nil { // only a restore from the start can disprove that
+		// The changelog seems to have lost its last committed record. Only reading that record can disprove the loss,
+		// so discard the local state and restore from the start.
+		if l.ends[i].truncation != nil {
 			l.changelogs[i].diverged = true
 		}
 	}
 	return l, nil
 }
 
+// locateInputs waits until no transaction is about to change the task's committed offsets, and validates them.
 func (w *worker) locateInputs(ctx context.Context, id taskID) (location, error) {
 	inputs := w.plan.inputs(id)
 	present := slices.DeleteFunc(slices.Clone(inputs), func(p partitionID) bool { return p.topic == "" })
@@ -115,10 +125,12 @@ func (w *worker) locateCommitted(ctx context.Context, p partitionID, committed p
 	return in, w.checkOffset(ctx, p, cursor.Position().Offset, r)
 }
 
-// checkOffset rejects a committed offset outside the log, since to skip or repeat records would change the
-// results. It can be beyond the end only if it has no leader epoch that locates the truncation.
+// checkOffset rejects a committed offset outside the log. Unlike a consumer with auto.offset.reset, a task must not
+// skip or repeat records, which would silently change its results. An offset can be beyond the end only if it has no
+// leader epoch with which to locate the truncation.
 func (w *worker) checkOffset(ctx context.Context, p partitionID, offset int64, r logRange) (err error) {
-	if offset > r.end { // an open transaction may keep the last stable offset below it
+	// r.end is the last stable offset, which an open transaction may hold back. Compare with the high watermark.
+	if offset > r.end {
 		if r.end, err = w.conn.listOffset(ctx, p, fetch.Latest, fetch.ReadUncommitted); err != nil {
 			return err
 		}
@@ -143,11 +155,13 @@ func (w *worker) locateFirst(ctx context.Context, p partitionID, spec *topology.
 		return inputLocation{}, err
 	}
 	offset := r.start
-	// A table needs its older records too, and the broker knows nothing of a time that the program extracts.
+	// Seek to the start time if possible. It is not for a table, which needs its older records too, nor for an event
+	// time that the application extracts, which the broker does not know.
 	if w.options.From > 0 && !spec.Internal && !spec.Table && spec.Time == nil {
 		if offset, err = w.conn.listOffset(ctx, p, w.options.From, fetch.ReadCommitted); err != nil {
 			return inputLocation{}, err
 		}
+		// All records are older than the start time.
 		if offset < 0 {
 			offset = r.end
 		}

@@ -7,8 +7,10 @@ import (
 	"ottla.dev/ottla/internal/sys/panics"
 )
 
-// A loop is the goroutine that owns some state. Requests run in the background, and their results come
-// back to it as functions.
+// A loop lets one goroutine own all state of a worker without blocking on the network. A fetch, for example, may wait
+// 200 ms for records, during which the worker should run its other tasks. So the request runs in the background, and
+// returns a function that applies the response. The owning goroutine runs these functions in collect, which is why they
+// can change the worker's state without locks.
 type loop struct {
 	conn    *conn
 	results chan func() error
@@ -17,10 +19,11 @@ type loop struct {
 
 func newLoop(c *conn) *loop { return &loop{conn: c, results: make(chan func() error, 16)} }
 
-// background runs work in another goroutine, and then its result, if that is not nil, in the loop.
+// background runs work in another goroutine. If work returns a function, a later collect runs that function.
 func (l *loop) background(work func() func() error) {
 	l.pending.Go(func() {
 		var result func() error
+		// Turn a panic into an error of the loop, so that it stops this application and not the whole process.
 		failure := panics.Call(func() error {
 			result = work()
 			return nil
@@ -29,6 +32,7 @@ func (l *loop) background(work func() func() error) {
 			result = func() error { return failure }
 		}
 		if result != nil {
+			// After close, nothing collects results, and the send could block for ever.
 			select {
 			case l.results <- result:
 			case <-l.conn.ctx.Done():
@@ -37,7 +41,7 @@ func (l *loop) background(work func() func() error) {
 	})
 }
 
-// collect runs the results that have arrived. If there are none, it waits up to the given time or until done.
+// collect runs the results that have arrived. If there are none, it waits up to the given time or until done is closed.
 func (l *loop) collect(wait time.Duration, done <-chan struct{}) error {
 	if wait > 0 && len(l.results) == 0 {
 		timer := time.NewTimer(wait)
@@ -49,6 +53,8 @@ func (l *loop) collect(wait time.Duration, done <-chan struct{}) error {
 		case <-done:
 		}
 	}
+	// Take only the results that are already there, so that a steady flow of new results cannot keep the caller from
+	// its work.
 	for range len(l.results) {
 		if err := (<-l.results)(); err != nil {
 			return err
@@ -59,6 +65,7 @@ func (l *loop) collect(wait time.Duration, done <-chan struct{}) error {
 
 // close ends the background work, and closes the connections.
 func (l *loop) close() {
+	// Closing first cancels the requests for which the background goroutines wait.
 	l.conn.close()
 	l.pending.Wait()
 }

@@ -21,14 +21,18 @@ import (
 )
 
 const (
-	// protocolType makes tools show the partitions and the lag of the group.
+	// protocolType is the type of ordinary consumers, so that Kafka's tools show the group's partitions and lag.
 	protocolType     = "consumer"
 	protocolName     = "ottla-streams"
 	rebalanceTimeout = time.Minute
 	leaveTimeout     = 2 * time.Second
 )
 
-// A member is a worker's static membership in the classic consumer group protocol.
+// A member is a worker's membership in the application's consumer group. It speaks the classic protocol (JoinGroup,
+// SyncGroup and Heartbeat), and carries the assignment of tasks as JSON in the user data.
+//
+// The membership is static, under a name that derives from the state directory. An instance that restarts after a crash
+// thus replaces its former self at once, and does not wait for the old session to time out.
 type member struct {
 	coordinator
 	name           string // the group instance ID
@@ -38,7 +42,7 @@ type member struct {
 	leads          bool
 
 	shared  *Shared     // may be nil
-	resting atomic.Bool // the heartbeats use shared
+	resting atomic.Bool // the worker has no work, and sends its heartbeats on the shared connections
 	alone   atomic.Bool // the group has no other instance
 }
 
@@ -61,8 +65,9 @@ func (m *member) explain(err error) error {
 	return fmt.Errorf("group %q: %w", m.key, err)
 }
 
-// join takes part in rebalances until it has an assignment. continuous is false if the member has missed
-// the assignment of a generation, in which another one may have run its tasks.
+// join takes part in rebalances until the member has an assignment. continuous is false if the member has missed the
+// assignment of a generation. Another member may have run its tasks in that generation, so the caller must open them
+// again even if they are the same tasks.
 func (m *member) join(ctx context.Context, s subscription) (a assignment, own workerTasks, continuous bool, err error) {
 	previous := m.generation
 	continuous = true
@@ -71,14 +76,16 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, own wo
 		a, err = m.joinOnce(ctx, &s)
 		switch {
 		case errclass.Is(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
+			// The coordinator has dropped the member, which must join as a new member.
 			m.id = ""
 			continuous = false
-		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired):
+		case lostMembership(err) || errors.Is(err, kerr.MemberIDRequired): // join again
 		case err != nil:
 			return a, own, false, m.explain(err)
 		default:
-			// A static member that has restarted gets its old assignment without a rebalance. It requests one
-			// by joining again, because its address or its topology may have changed.
+			// A static member that has restarted gets its old assignment without a rebalance, although its address or
+			// its topology may have changed. The old assignment lacks the current nonce. In that case the member joins
+			// again, which forces a rebalance.
 			if i := slices.IndexFunc(a.Workers, func(w workerTasks) bool { return w.Nonce == s.Nonce }); i >= 0 {
 				return a, a.Workers[i], continuous && m.generation == previous+1, nil
 			}
@@ -89,6 +96,7 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, own wo
 	}
 }
 
+// joinOnce sends one JoinGroup and the SyncGroup that follows it.
 func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, err error) {
 	metadata := kmsg.NewConsumerMemberMetadata()
 	for _, sub := range s.Subs {
@@ -120,13 +128,16 @@ func (m *member) joinOnce(ctx context.Context, s *subscription) (a assignment, e
 		m.leads = joined.LeaderID == joined.MemberID
 		if a, err = m.sync(ctx, node, s, joined); retriable(err) {
 			m.node.Store(nil)
-			return kerr.RebalanceInProgress // the caller counts the generations
+			// Return to join instead of retrying here. The assignment may be lost, and join accounts for missed
+			// generations.
+			return kerr.RebalanceInProgress
 		}
 		return err
 	})
 	return a, err
 }
 
+// sync returns the assignment of the generation that was just joined. The group's leader computes it first.
 func (m *member) sync(
 	ctx context.Context, node *kgo.Broker, s *subscription, joined *kmsg.JoinGroupResponse,
 ) (a assignment, err error) {
@@ -171,6 +182,8 @@ func assign(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.S
 		}
 	}
 	a := balance(own, subscriptions)
+
+	// Every member gets the whole assignment as user data, so that it can find the owner of any task.
 	data, err := json.Marshal(a)
 	var parts []kmsg.SyncGroupRequestGroupAssignment
 	for i, w := range a.Workers {
@@ -198,13 +211,16 @@ func assign(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.S
 	return parts, err
 }
 
-// heartbeats keeps the current generation alive until ctx ends. The first error reaches the loop through
-// signal. The heartbeats continue during a rebalance, while the worker finishes its commit.
+// heartbeats sends heartbeats for the current generation in the background, until ctx ends. signal is called with the
+// first error, on the loop's goroutine. The heartbeats continue after that, so that the session does not expire while
+// the worker finishes its commit before a rebalance.
 func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration, signal func(error)) {
+	// Copy the fields, which the worker's goroutine changes when it joins again.
 	id := m.id
 	generation := m.generation
 	l.background(func() func() error {
 		for signaled := false; retry.Sleep(ctx, m.untilHeartbeat(interval)) == nil; {
+			// A resting worker tries the shared connection first, so that its own connections can close.
 			if m.shared != nil && m.resting.Load() &&
 				m.shared.heartbeat(ctx, m.nodeID.Load(), m.heartbeatRequest(id, generation), interval) {
 				continue
@@ -214,6 +230,7 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 				signaled = true
 				l.background(func() func() error {
 					return func() error {
+						// If the worker has joined again meanwhile, the error concerns an old generation.
 						if ctx.Err() == nil {
 							signal(err)
 						}
@@ -226,8 +243,9 @@ func (m *member) heartbeats(ctx context.Context, l *loop, interval time.Duration
 	})
 }
 
-// untilHeartbeat returns the pause before the next heartbeat. Frequent ones show early that another instance has left
-// its tasks. A resting member without other instances only has to keep its session, and to let new ones join.
+// untilHeartbeat returns the pause before the next heartbeat. Frequent heartbeats let a member learn early of a
+// rebalance, and take over the tasks of a failed instance. A resting member without other instances only has to keep
+// its session alive and let new instances join, so it pauses for longer.
 func (m *member) untilHeartbeat(interval time.Duration) time.Duration {
 	const slowdown = 3 // leaves three heartbeats in a session timeout, as Kafka recommends
 	if m.resting.Load() && m.alone.Load() {

@@ -12,11 +12,15 @@ import (
 	"ottla.dev/ottla/internal/engine/task"
 )
 
-// A position is a committed offset, or one to commit.
+// This file reads and commits the group's offsets, with or without a transaction. Each commit carries the member's ID
+// and generation. If an instance freezes for a minute and its tasks move elsewhere, the coordinator therefore rejects
+// its offsets when it wakes up, and its transaction with the duplicate output is aborted (KIP-447).
+
+// A position is an offset with its metadata, as it is committed.
 type position struct {
 	task.Position
-	// leaderEpoch is that of the batch before the offset. It is fetch.NoEpoch if the task has read none, and in
-	// the commits of older versions.
+	// leaderEpoch is the leader epoch of the batch before the offset, with which the next owner detects a truncation.
+	// It is fetch.NoEpoch if the task has read no batch, and in the commits of older releases.
 	leaderEpoch int32
 	topicID     [16]byte // only in a position to commit
 }
@@ -47,12 +51,14 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 		if err != nil {
 			return err
 		}
+		// Discard the partial result of an earlier attempt.
 		clear(committed)
 		err = kerr.ErrorForCode(resp.ErrorCode)
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				id := partitionID{t.Topic, p.Partition}
 				err = worse(err, id.wrap(kerr.ErrorForCode(p.ErrorCode)))
+				// The partition has no committed offset.
 				if p.Offset < 0 {
 					continue
 				}
@@ -101,8 +107,7 @@ func (m *member) commitOffsets(offsets positions) error {
 	})
 }
 
-// commitTransaction commits a transaction with offsets. The coordinator rejects them if the member has
-// lost its tasks, which is what fences an instance that was only paused.
+// commitTransaction adds offsets to a transaction, and commits the transaction.
 func (m *member) commitTransaction(t *transaction, offsets positions) error {
 	if err := t.addOffsets(m.key); err != nil {
 		return err
@@ -131,6 +136,8 @@ func (m *member) commitTransaction(t *transaction, offsets positions) error {
 	err := m.sendOffsets(offsets, func(node *kgo.Broker) error {
 		resp, err := send[*kmsg.TxnOffsetCommitResponse](m.conn.ctx, node, req)
 		if err != nil {
+			// Abort instead of retrying. If the unanswered request arrived after its retry, it would put these offsets
+			// into the next transaction.
 			return unrepeatable(err)
 		}
 		for _, t := range resp.Topics {
@@ -146,8 +153,9 @@ func (m *member) commitTransaction(t *transaction, offsets positions) error {
 	return t.end(true)
 }
 
-// sendOffsets calls commit with the coordinator until it succeeds, but not once a topic has been deleted:
-// a retry would succeed when another topic takes the name.
+// sendOffsets calls commit with the group's coordinator, and retries it, unless one of the topics has been deleted.
+// Offsets are committed by topic name, so a retry would succeed once a new topic takes the name, and the first records
+// of that topic would be skipped.
 func (m *member) sendOffsets(offsets positions, commit func(*kgo.Broker) error) error {
 	unknownTopic := false
 	return classify(m.call(m.conn.ctx, func(node *kgo.Broker) error {

@@ -8,17 +8,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
-// The stores of joins and sliding windows have keys that start with
+// For each record, a join scans the other side's store for the record's key, and often finds nothing. A Bloom filter of
+// whole keys cannot help, because the stored keys end with times that the join does not know. So each scan would read a
+// block from every level of Pebble.
 //
-//	segment (an ordered time) | length | record key
+// But the keys of joins and sliding windows start with
 //
-// and each of their scans stays within one such scan prefix. Bloom filters therefore hold the prefix instead of the
-// whole key, which lets a scan skip the tables that lack it. Pebble must find the prefix from the key alone. A key
-// of another store that happens to have this form is treated the same way, which affects only speed.
+//	segment (a span of time, encoded in 8 bytes) | length | record key
 //
-// The rule is part of the stored format: another one needs another prefixFilterName.
+// and each of their scans stays within one such scan prefix. This file makes Bloom filters hold the prefix instead of
+// the whole key, so that a scan skips the tables that lack it. Pebble must find the prefix from the key alone. A key of
+// another store that happens to have this form is treated the same way, which affects only speed.
+//
+// The rule that finds the prefix is part of the stored format. A different rule needs a different prefixFilterName.
 const (
-	segmentFirstByte = 0x80 // of every ordered time from 1970 to the year two million
+	segmentFirstByte = 0x80 // the first byte of every encoded time from 1970 to the year two million
 	keyLengthSize    = 4
 	prefixFilterName = "ottla.ScanPrefixBloomFilter"
 	filterBitsPerKey = 10
@@ -46,7 +50,7 @@ func sharedPrefix(from, to []byte) []byte {
 	return nil
 }
 
-// filterKey returns what represents a store's key in a Bloom filter.
+// filterKey returns the bytes that represent a store's key in a Bloom filter: its scan prefix, or else the whole key.
 func filterKey(key []byte) []byte {
 	if prefix := scanPrefix(key); prefix != nil {
 		return prefix
@@ -54,7 +58,8 @@ func filterKey(key []byte) []byte {
 	return key
 }
 
-// storeKey returns the store's key within a key of Pebble, or nil if that belongs to no entry.
+// storeKey strips the store's number from a Pebble key. It returns nil for a key that is not an entry, such as a
+// checkpoint.
 func storeKey(key []byte) []byte {
 	if len(key) < prefixSize || key[0] != dataKey {
 		return nil
@@ -64,7 +69,8 @@ func storeKey(key []byte) []byte {
 
 // filterByPrefix makes Pebble build and use Bloom filters of scan prefixes.
 func filterByPrefix(o *pebble.Options) {
-	// The order of the keys is the default one, so the comparer keeps its name, and older versions open the database.
+	// The order of keys does not change, so the comparer keeps its name, and older releases can still open the
+	// database.
 	comparer := *pebble.DefaultComparer
 	comparer.Split = func(key []byte) int {
 		if prefix := scanPrefix(storeKey(key)); prefix != nil {
@@ -78,13 +84,15 @@ func filterByPrefix(o *pebble.Options) {
 	o.Levels[0].FilterPolicy = prefixFilter{policy} // the other levels inherit it
 	o.Filters = map[string]pebble.FilterPolicy{policy.Name(): wholeKeyFilter{policy}}
 
-	// Pebble would take the keys of a prefix for old versions of the first, and move their values to other blocks.
+	// Pebble assumes that keys with one prefix are versions of one row, and would move all values but the first to
+	// separate blocks. Here they are all current, and are read together.
 	o.Experimental.SpanPolicyFunc = func([]byte) (policy pebble.SpanPolicy, end []byte, err error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
 }
 
-// A prefixFilter has a name of its own, so that older versions ignore it. They would look for whole keys.
+// A prefixFilter is Pebble's Bloom filter under another name, so that older releases ignore it. They would test whole
+// keys against it, and miss entries that exist.
 type prefixFilter struct{ pebble.FilterPolicy }
 
 func (prefixFilter) Name() string { return prefixFilterName }

@@ -31,9 +31,13 @@ const (
 	minSendBytes = 64 << 10
 )
 
-// A producer is the task.Sink of a worker. It encodes records straight into batches, and sends one set
-// of batches in the background while the worker fills the next. Each partition has one request in
-// flight, so a retry with the same sequence number is all that idempotence needs.
+// A producer writes the output and changelog records of all tasks of a worker. It encodes them straight into record
+// batches, with no allocation for each record. When the batches exceed their share of the memory, or at a commit, it
+// sends them in the background, while the worker fills the next set. If that set fills up too, the worker waits, so a
+// slow broker slows the tasks down instead of exhausting the memory.
+//
+// Each partition has at most one batch in flight, so batches cannot be reordered. After a lost response the same batch
+// is sent again, and the broker recognizes a duplicate by its sequence number.
 type producer struct {
 	conn   *conn
 	plan   *plan
@@ -44,25 +48,27 @@ type producer struct {
 
 	id         model.Producer
 	partitions [][]*outPartition // by topic
-	touched    []*outPartition   // with records that have not been sent
+	touched    []*outPartition   // the partitions with records that have not been sent
 	buffered   int64
 	headers    []batch.Header
 	inFlight   []*partitionBatches
-	result     chan error // of sending inFlight
-	failed     error      // records are dropped until init
+	result     chan error // receives the outcome of sending inFlight
+	failed     error      // the first failure; all records are then dropped until init
 }
 
+// An outPartition is the producer's state for one partition.
 type outPartition struct {
 	partitionID
-	limit    int // of a batch
+	limit    int // the maximum size of a batch
 	filling  []*batch.Builder
 	spare    []*batch.Builder
 	sequence int32
-	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. A Produce response
-	// has no leader epoch, so that is the one in the metadata. If it was stale, a local store is restored needlessly.
+	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. It becomes the
+	// checkpoint of a changelog's store. A Produce response has no leader epoch, so the epoch comes from the cached
+	// metadata. If that epoch is stale, the local store is restored needlessly at the next start.
 	end fetch.Position
-	// written is set by an acknowledgement, and cleared by the commit of a changelog. first is the offset of the
-	// first record in between.
+	// written means that records have been acknowledged since advanceEnds last cleared it, and first is the offset of
+	// the first of them. They reveal a truncation of a changelog.
 	written bool
 	first   int64
 }
@@ -72,8 +78,8 @@ type partitionBatches struct {
 	to       *outPartition
 	builders []*batch.Builder
 	sent     int          // the number of acknowledged batches
-	built    batch.Batch  // builders[sent]
-	leader   fetch.Leader // to which built is sent
+	built    batch.Batch  // the encoded form of builders[sent], kept for retries
+	leader   fetch.Leader // the leader to which built is sent
 	first    int64        // the offset of the first acknowledged record, if end is known
 	end      fetch.Position
 }
@@ -84,11 +90,12 @@ func codecOf(cl *kgo.Client) batch.Codec {
 	if compressor == nil {
 		return batch.None
 	}
+	// A Compressor reveals its codec only by compressing something.
 	_, codec := compressor.Compress(new(bytes.Buffer), []byte{0})
 	return max(batch.Codec(codec), batch.None)
 }
 
-// init gets a new producer epoch, which ends any transaction of the previous one, and drops all records.
+// init drops all buffered records and gets a new producer epoch, which ends any transaction of the previous epoch.
 func (p *producer) init() (err error) {
 	p.awaitInFlight()
 	p.partitions = make([][]*outPartition, len(p.plan.Topics))
@@ -123,7 +130,8 @@ func (p *producer) partition(topic int, partition int32) *outPartition {
 	return p.partitions[topic][partition]
 }
 
-// Write implements task.Sink. A failure is kept from the task, which might take it for a bad record.
+// Write implements task.Sink. It never returns an error, because the task might blame its current record and skip it.
+// The worker checks p.failed instead.
 func (p *producer) Write(topic int, partition int32, r *topology.Record) error {
 	if p.failed != nil {
 		return nil
@@ -168,7 +176,7 @@ func (p *producer) startBatch(out *outPartition) {
 	}
 }
 
-// sendAsync starts to send the buffered records, once the previous ones have been acknowledged.
+// sendAsync waits until the batches in flight have been acknowledged, and then starts to send the buffered batches.
 func (p *producer) sendAsync() {
 	p.awaitInFlight()
 	if p.failed != nil || len(p.touched) == 0 {
@@ -201,7 +209,8 @@ func (p *producer) awaitInFlight() {
 			s.to.written = true
 			s.to.end = s.end
 		}
-		// The builders are reused, with at most one that this round did not need.
+		// Keep the builders for reuse, but at most one builder that was not needed this time, so that memory shrinks
+		// after a burst.
 		s.to.spare = append(s.builders, s.to.spare[:min(len(s.to.spare), 1)]...)
 	}
 	p.inFlight = nil
@@ -227,6 +236,7 @@ func (p *producer) releaseBuffers() {
 
 // deliver runs in the background. In each round it sends the next batch of every partition.
 func (p *producer) deliver(pending []*partitionBatches) error {
+	// A partition must be part of the transaction before it gets records.
 	if p.txn != nil {
 		if err := p.txn.addPartitions(pending); err != nil {
 			return err
@@ -245,7 +255,8 @@ func (p *producer) deliver(pending []*partitionBatches) error {
 	return nil
 }
 
-// round returns an error that is not retriable if there is one.
+// round sends the next batch of each partition, with one request to each leader, in parallel. Of several errors, it
+// prefers an error that is not retriable.
 func (p *producer) round(pending []*partitionBatches) (err error) {
 	byLeader := map[int32][]*partitionBatches{}
 	sizes := map[int32]int{}
@@ -256,6 +267,7 @@ func (p *producer) round(pending []*partitionBatches) (err error) {
 			}
 		}
 		s.leader = p.conn.leader(s.to.partitionID)
+		// If the leader's request is full, the batch waits for the next round.
 		if id := s.leader.ID; sizes[id] < maxRequestBytes {
 			byLeader[id] = append(byLeader[id], s)
 			sizes[id] += len(s.built)
@@ -277,7 +289,8 @@ func (p *producer) round(pending []*partitionBatches) (err error) {
 	return err
 }
 
-// worse returns the error to act on: one that is not retriable if there is one.
+// worse returns the more serious of two errors, either of which may be nil. An error that is not retriable is more
+// serious.
 func worse(a, b error) error {
 	if a == nil || b != nil && retriable(a) {
 		return b
@@ -285,6 +298,7 @@ func worse(a, b error) error {
 	return a
 }
 
+// produce sends one Produce request, and applies the response to the batches.
 func (p *producer) produce(leader int32, batches []*partitionBatches) error {
 	if leader == fetch.NoLeader {
 		return batches[0].to.wrap(kerr.LeaderNotAvailable)
@@ -320,16 +334,20 @@ func (p *producer) produce(leader int32, batches []*partitionBatches) error {
 			}
 		}
 	}
+	// A batch without a result may or may not have been written, as if the response had been lost.
 	if len(waiting) > 0 {
 		err = worse(err, transportError{errors.New("the broker's response lacks a requested partition")})
 	}
 	return err
 }
 
+// acknowledge moves on to the partition's next batch if the broker has the current batch, and otherwise returns the
+// error.
 func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) error {
 	err := kerr.ErrorForCode(r.ErrorCode)
 	switch {
 	case err == nil || errors.Is(err, kerr.DuplicateSequenceNumber):
+		// DuplicateSequenceNumber means that an earlier attempt succeeded, but comes without an offset.
 		if err == nil && r.BaseOffset >= 0 {
 			if s.end.Offset == 0 {
 				s.first = r.BaseOffset
@@ -341,7 +359,9 @@ func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) er
 		return nil
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%w (%d bytes); raise the topic's max.message.bytes", err, len(s.built))
-	case errors.Is(err, kerr.CorruptMessage): // retriable by its code, but older brokers reject a null key with it
+	// This code is retriable, but older brokers also use it to reject a null key in a compacted topic. The error is not
+	// wrapped, so that it is not retried for ever.
+	case errors.Is(err, kerr.CorruptMessage):
 		return fmt.Errorf("the broker rejected a batch: %s", err.Error())
 	case len(r.ErrorRecords) > 0 && r.ErrorRecords[0].ErrorMessage != nil:
 		return fmt.Errorf("%w (%s)", err, *r.ErrorRecords[0].ErrorMessage)

@@ -11,6 +11,12 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file serves interactive queries, such as an HTTP handler that returns a user's current count. The handler
+// computes the key's partition with Partitions, finds the instance that has it with Owners, and calls Read there.
+//
+// Read uses a snapshot of Pebble, which holds only committed entries. It therefore never sees the writes of a
+// transaction that is later aborted, and does not block the task.
+
 // ErrNotLocal is returned for a read of a partition of a store that this instance does not serve now.
 var ErrNotLocal = errors.New("the store's partition is not available on this instance")
 
@@ -18,9 +24,9 @@ func (a *App) globalIndex(store string) int {
 	return slices.IndexFunc(a.layout.Topology.Globals, func(g topology.Global) bool { return g.Store == store })
 }
 
-// Read calls f with a snapshot of the committed entries of one partition of a store, which must belong to
-// a running task of this instance, or with stale set to a standby or a task that is being restored. The
-// partition of a global store is ignored. The reader is for one goroutine, and valid until f returns.
+// Read calls f with a snapshot of the committed entries of one partition of a store. The partition must belong to a
+// running task of this instance. With stale set, it may also belong to a standby or to a task that is being restored.
+// For a global store, partition is ignored. The reader is for one goroutine, and is valid until f returns.
 func (a *App) Read(store string, partition int32, stale bool, f func(topology.Reader) error) error {
 	snapshot, number, err := a.snapshot(store, partition, stale)
 	if err != nil {
@@ -33,6 +39,8 @@ func (a *App) Read(store string, partition int32, stale bool, f func(topology.Re
 	return f(task.NewReader(store, e))
 }
 
+// snapshot returns a snapshot of the database, and the number that prefixes the store's keys in it. After a success,
+// the caller must call a.reads.Done.
 func (a *App) snapshot(store string, partition int32, stale bool) (*pebble.Snapshot, uint32, error) {
 	sub, index, ok := a.layout.FindStore(store)
 	global := a.globalIndex(store)
@@ -54,12 +62,15 @@ func (a *App) snapshot(store string, partition int32, stale bool) (*pebble.Snaps
 	if index >= len(numbers) {
 		return nil, 0, fmt.Errorf("store %q, partition %d: %w", store, partition, ErrNotLocal)
 	}
+	// Register the read and take the snapshot under the lock, so that the store cannot be dropped, or the database
+	// closed, in between.
 	a.reads.Add(1)
 	return a.storage.db.NewSnapshot(), numbers[index], nil
 }
 
-// Partitions returns the partition count of a store that is not global, and the count to pass to
-// topology.PartitionOf for its keys. Before the instance has joined its group, the error is ErrNotLocal.
+// Partitions returns the partition count of a store that is not global, and the count to pass to topology.PartitionOf
+// for its keys. The second count is lower if the store's own input has fewer partitions than another input of its task.
+// Before the instance has joined its group, the error is ErrNotLocal.
 func (a *App) Partitions(store string) (all, keyed int32, err error) {
 	sub, index, ok := a.layout.FindStore(store)
 	if !ok {

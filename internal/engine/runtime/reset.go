@@ -16,14 +16,21 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// A ResetPlan lists what a reset deletes.
+// A reset makes an application start from the beginning, by deleting its consumer group and its internal topics. Both
+// must go: with only the offsets deleted, the input would be added to the old counts a second time.
+//
+// A reset does not have the topology, and so finds internal topics by their names. That can be ambiguous:
+// shop-eu-counts-changelog may belong to the application "shop" or to "shop-eu". PlanReset keeps such a topic if the
+// other group exists, and returns a plan that can be shown before Reset carries it out.
+
+// A ResetPlan lists the group and the topics that a reset deletes.
 type ResetPlan struct {
 	ID     string
 	Group  bool     // the group exists; its offsets are deleted with it
 	Inputs []string // the user topics with committed offsets
 	Topics []string // the internal topics
-	// Kept maps topics that are named like internal ones, but are not deleted, to the group with a longer
-	// ID that they may belong to.
+	// Kept has the topics that are named like internal topics of this application, but may belong to another. It maps
+	// each to the group of that other application. They are not deleted.
 	Kept map[string]string
 }
 
@@ -41,7 +48,7 @@ func isInternal(id, topic string) bool {
 		return true
 	}
 	name, ok := strings.CutPrefix(topic, id+"-")
-	join, isTopic := strings.CutSuffix(name, "-topic") // those of a foreign-key join
+	join, isTopic := strings.CutSuffix(name, "-topic") // the topics of a foreign-key join have this suffix
 	return ok && (strings.HasSuffix(name, "-changelog") || strings.HasSuffix(name, "-repartition") ||
 		isTopic && topology.RepartitionTopic(id, join) == topic)
 }
@@ -72,10 +79,12 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 		_, read := offsets[topic]
 		other := slices.IndexFunc(longer, func(g string) bool { return isInternal(g, topic) })
 		switch {
+		// An application commits no offsets for its own changelogs, so a changelog with offsets is an input.
 		case !isInternal(id, topic) || read && strings.HasSuffix(topic, "-changelog"):
 			if read {
 				plan.Inputs = append(plan.Inputs, topic)
 			}
+		// The name also fits an application with a longer ID, and no committed offset shows that the topic is ours.
 		case other >= 0 && !read:
 			if plan.Kept == nil {
 				plan.Kept = map[string]string{}
@@ -88,11 +97,12 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 	return plan, nil
 }
 
-// Reset deletes what the plan lists, so that the application starts from the beginning. Instances
-// discard their local state when they next run. If it fails part way, it can be planned and run again.
+// Reset deletes the group and the topics of a plan. Instances discard their local state when they next run, because the
+// changelogs then have new topic IDs. If Reset fails part way, it can be planned and run again.
 func Reset(ctx context.Context, cl *kgo.Client, plan ResetPlan) error {
 	adm := kadm.NewClient(cl)
-	if plan.Group { // first, because the coordinator rejects it if an instance has started meanwhile
+	// Delete the group first. If an instance has started meanwhile, the coordinator rejects this, and the topics stay.
+	if plan.Group {
 		resp, err := adm.DeleteGroup(ctx, plan.ID)
 		if err == nil {
 			err = resp.Err

@@ -11,17 +11,24 @@ import (
 )
 
 const (
-	// touchInterval is how often the checkpoint of an unchanged store is written, to show that it is current.
+	// touchInterval is how often the checkpoint of an unchanged store is written again. A store with an old checkpoint
+	// may be discarded at the next start, because it could have missed tombstones.
 	touchInterval = 10 * time.Minute
 	// restoreBatchBytes is how much of a topic is written to Pebble at once.
 	restoreBatchBytes = 512 << 10
 )
 
-// A follower applies a topic to a local store: a changelog partition, or all partitions of a global topic.
+// A restorer copies a topic into a local store. When a task moves to this instance, its store is empty or behind, and a
+// restorer applies the changelog from the store's checkpoint up to the end before the task may run. For a standby or a
+// global store, the restorer keeps following the topic. It reads one changelog partition, or all partitions of a global
+// topic.
+//
+// The work is done in small steps, so that the worker's other tasks keep running. Each step saves the checkpoint with
+// the entries, so an interrupted restore continues where it stopped.
 type restorer struct {
 	store  *localStore
 	feeds  []*feed
-	ranges []logRange // from the first offset that is read to the end at which the store is restored
+	ranges []logRange // for each feed, the offset at which the restore started, and the offset that completes it
 	apply  func(*topology.Record) error
 	// expired is StoreSpec.Expired.
 	expired func(dst []byte, time int64) []byte
@@ -47,7 +54,9 @@ func (s *session) locateStore(ctx context.Context, c *conn, id storeID, topic in
 	if err != nil {
 		return nil, err
 	}
-	isolation := fetch.ReadUncommitted // see worker.locate
+	// A changelog is restored up to its high watermark, because committed records can follow the open transaction of a
+	// crashed owner.
+	isolation := fetch.ReadUncommitted
 	if id.partition == globalPartition {
 		isolation = fetch.ReadCommitted // an open transaction of another producer must not delay the start
 	}
@@ -69,7 +78,8 @@ func (s *session) locateStore(ctx context.Context, c *conn, id storeID, topic in
 	return ranges, nil
 }
 
-// openStore loads a local store, and makes it empty unless it can continue in the given ranges of its topic.
+// openStore loads a local store. It empties the store if the checkpoint cannot be continued in the given ranges of its
+// topic.
 func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localStore, error) {
 	store, err := s.storage.load(id)
 	if err != nil {
@@ -84,6 +94,7 @@ func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localSto
 	if store.number == 0 || reason != "" {
 		err = store.recreate(info.id)
 	}
+	// A new store has no offsets yet, and a global topic may have got more partitions.
 	for len(store.offsets) < len(ranges) {
 		store.offsets = append(store.offsets, unknownOffset)
 		store.epochs = append(store.epochs, fetch.NoEpoch)
@@ -91,7 +102,7 @@ func (s *session) openStore(id storeID, topic int, ranges []logRange) (*localSto
 	return store, err
 }
 
-// newRestorer opens the feeds of a store.
+// newRestorer starts to fetch a store's topic from the store's checkpoint. The caller sets apply.
 func (s *session) newRestorer(f *fetcher, store *localStore, topic int, ranges []logRange) *restorer {
 	rs := &restorer{store: store}
 	for i, p := range s.partitionsOf(store.id, topic) {
@@ -109,10 +120,10 @@ func (s *session) newRestorer(f *fetcher, store *localStore, topic int, ranges [
 	return rs
 }
 
-// abandon ends a follower whose topic was truncated, and returns the error that opens its store again. A record
-// cannot be taken out of a store, so one that has lost records is marked to be discarded then. It cannot be
-// discarded now, since it may have readers.
+// abandon ends a restorer whose topic was truncated. It returns an abortError, after which the store is opened again.
 func (rs *restorer) abandon(i int, truncation *fetch.TruncationError) error {
+	// The store has applied records that are now lost, and cannot undo them. It may have readers, so it is only marked
+	// here, and openStore discards it.
 	if rs.store.offsets[i] > truncation.Divergence {
 		rs.store.epochs[i] = divergedEpoch
 		if err := rs.store.saveCheckpoint(); err != nil {
@@ -122,12 +133,13 @@ func (rs *restorer) abandon(i int, truncation *fetch.TruncationError) error {
 	return abortError{rs.feeds[i].wrap(truncation)}
 }
 
-// step applies what has been fetched, and reports whether there was anything.
+// step applies up to about restoreBatchBytes of each feed, and reports whether there were any records.
 func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
 	for i, fd := range rs.feeds {
 		if err := rs.check(i); err != nil {
 			return false, err
 		}
+		// Even without records, the position may have moved past transaction markers, and is then saved.
 		if len(fd.batches) == 0 && fd.position == rs.store.offsets[i] {
 			continue
 		}
@@ -146,6 +158,7 @@ func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
 			return false, err
 		}
 	}
+	// Expired windows have no tombstones in the changelog, so remove them here.
 	if progress && rs.expired != nil {
 		if to := rs.expired(nil, rs.store.highest); len(to) > 0 {
 			err = rs.store.update(func() error { return rs.store.DeleteRange(nil, to) })
@@ -154,11 +167,11 @@ func (rs *restorer) step(codecs *batch.Codecs) (progress bool, err error) {
 	return progress, err
 }
 
-// check returns the error of a feed. That includes a log that has lost records which the restore has yet to
-// reach, because it would wait for them for ever.
+// check returns the error of a feed.
 func (rs *restorer) check(i int) error {
 	fd := rs.feeds[i]
 	end := rs.ranges[i].end
+	// The log has been truncated ahead of the position. The restore would wait for ever for the end that it expects.
 	if fd.err == nil && fd.position < end && fd.highWatermark != unknownOffset && fd.highWatermark < end {
 		return abortError{fd.wrap(fmt.Errorf("the log ends at offset %d, but ended at %d when the restore started",
 			fd.highWatermark, end))}
@@ -166,7 +179,7 @@ func (rs *restorer) check(i int) error {
 	return fd.err
 }
 
-// progress returns the offsets that have been read, and those that remain until the store is restored.
+// progress returns how many offsets have been read, and how many remain until the store is restored.
 func (rs *restorer) progress() (done, left int64) {
 	for i, fd := range rs.feeds {
 		r := rs.ranges[i]

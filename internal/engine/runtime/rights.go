@@ -7,6 +7,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
+// Kafka's authorization errors do not name the missing ACL, and an application needs many: it reads, writes, creates
+// and purges topics, and uses a group and transactional IDs. These helpers add the remedy to such an error. For a
+// topic, the operation depends on the request, so each call site passes it to needs. For other resources the error code
+// is enough, so App.Run calls explainDenial once.
+
 // needs adds the ACL operation that a request needs to an error that denies access to a topic.
 func needs(operation string, err error) error {
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {
@@ -21,8 +26,10 @@ func explainDenial(id string, err error) error {
 	case errors.Is(err, kerr.GroupAuthorizationFailed):
 		return fmt.Errorf("%w; allow the operation Read on the group %q", err, id)
 	case errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
+		// Each worker has its own generated transactional ID, so only a prefixed ACL is practical.
 		return fmt.Errorf("%w; allow the operation Write on the transactional IDs with the prefix %q", err, id+"-")
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		// InitProducerId without a transactional ID fails in this way, and either ACL permits it.
 		return fmt.Errorf("%w; allow the operation Write on the output topics, or IdempotentWrite on the cluster", err)
 	}
 	return err

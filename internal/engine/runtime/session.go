@@ -24,7 +24,12 @@ const maxFailedChecks = 3
 // idleMeasureInterval is how often the local state is measured without any work, since compactions change its size.
 const idleMeasureInterval = 10 * time.Minute
 
-// A session is the part of a run during which the partition counts stay the same.
+// A session is the part of an application's run during which the partition counts stay the same. It supervises the
+// goroutines: the workers, the loader of global stores, and a monitor of the topics. When any of them returns, all
+// stop. If the monitor has found new partitions, for example, the workers commit and the App starts a new session.
+//
+// The session also holds the state that the workers of an instance share, above all which worker may use the local
+// stores of each task.
 type session struct {
 	*App
 	plan *plan
@@ -34,23 +39,27 @@ type session struct {
 
 	// The rest is guarded by App.mu.
 	claims      map[taskID]*claim
-	joined      []bool        // by worker
-	assignments []workerTasks // of the last assignment
-	globals     []uint32
+	joined      []bool        // for each worker, whether it has its assignment
+	assignments []workerTasks // the tasks of all workers in the group, as of the last rebalance
+	globals     []uint32      // the numbers of the global stores, once they are loaded
 }
 
-// A claim gives one slot the use of a task's local stores, and holds what it has published.
+// A claim gives one worker's slot the exclusive use of a task's local stores. When a task moves between two workers of
+// an instance, the new worker must not open the stores before the old worker has closed them. The claim also has copies
+// of the task's status and store numbers, which other goroutines may read.
 type claim struct {
 	slot   *slot
 	status TaskStatus
 	stores []uint32
-	worker *worker // that has published them
+	worker *worker // nil until the worker has published the status
 }
 
 // run runs the workers and the global stores until ctx ends, or one of them or the monitor returns.
 func (s *session) run(parent context.Context, c *conn) error {
 	ctx, stop := context.WithCancelCause(parent)
 	defer stop(nil)
+	// After ctx has ended, the workers still need the cluster for a last commit. Their requests use grace, which ends
+	// later.
 	grace, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
 	context.AfterFunc(ctx, func() {
@@ -68,9 +77,10 @@ func (s *session) run(parent context.Context, c *conn) error {
 			switch err := s.catchPanic(f); {
 			case err == nil || errclass.Is(err, errReplan, errFinished):
 				stop(err)
+			// A cancellation or an abort during the shutdown is no failure: the uncommitted input is processed again.
 			case ctx.Err() != nil && (errors.Is(err, context.Canceled) || errors.As(err, new(abortError))):
 				if grace.Err() != nil || !errors.Is(err, context.Canceled) {
-					s.report(err) // nothing is lost
+					s.report(err)
 				}
 			default:
 				once.Do(func() { failed = err })
@@ -78,6 +88,8 @@ func (s *session) run(parent context.Context, c *conn) error {
 			}
 		})
 	}
+
+	// The workers start only when the global stores are loaded, so that no task sees a partial table.
 	loaded := make(chan struct{})
 	if len(s.plan.Globals) == 0 {
 		close(loaded)
@@ -93,16 +105,19 @@ func (s *session) run(parent context.Context, c *conn) error {
 		}
 	}
 	<-ctx.Done()
-	stopRequests := time.AfterFunc(time.Second, c.cancel) // of the monitor
+	// The monitor may be in a request to a broker that hangs. Cancel it after a second.
+	stopRequests := time.AfterFunc(time.Second, c.cancel)
 	defer stopRequests.Stop()
 	wg.Wait()
+	// The session has ended by itself, with errReplan or errFinished.
 	if failed == nil && parent.Err() == nil {
 		return context.Cause(ctx)
 	}
 	return failed
 }
 
-// catchPanic calls f, and returns a panic as an error. The process may be a broker, or have other applications.
+// catchPanic calls f, and returns a panic as an error. A bug in one application must not end the process, which may be
+// a broker or run other applications.
 func (a *App) catchPanic(f func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -113,7 +128,7 @@ func (a *App) catchPanic(f func() error) (err error) {
 	return f()
 }
 
-// monitor watches the topics and the end of a bounded run, and looks after the local state.
+// monitor returns when the topics have changed or a bounded run has ended. It also cleans up the local state.
 func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) error {
 	group := &coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator}
 	unclaimed := map[storeID]time.Time{}
@@ -123,11 +138,14 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 		pause = min(pause, tickInterval)
 	}
 	refresh := c.refresh
+	// Use the shared connections, on which one Metadata request serves all applications.
 	if s.cfg.Shared != nil && !s.options.Bounded {
-		c.cl.Close() // only the setup needed it
+		c.cl.Close() // only the setup needed this client
 		refresh = func() error { return needs("Describe", c.metadata.RefreshVia(ctx, s.cfg.Shared.metadata)) }
 	}
 	for checked := time.Now(); retry.Sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
+		// An instance whose own tasks have ended stays until all tasks have, so it can still take over from an instance
+		// that fails.
 		if s.options.Bounded && s.endedHere() && isClosed(loaded) {
 			if ended, err := s.ended(ctx, group); err != nil {
 				return err
@@ -145,7 +163,8 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 		if err := c.retry(ctx, refresh); err != nil {
 			return err
 		}
-		// One broker's metadata may lag, and an operator alters co-partitioned topics one after the other.
+		// Tolerate a few failed checks: one broker's metadata may lag, and an operator alters co-partitioned topics one
+		// after the other.
 		if err := s.plan.check(c); err == nil {
 			failedChecks = 0
 		} else if failedChecks++; failedChecks == maxFailedChecks || errors.Is(err, errReplan) {
@@ -164,6 +183,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
+// endedHere reports whether all active tasks of this instance have reached the end of a bounded run.
 func (s *session) endedHere() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,7 +217,8 @@ func (s *session) ended(ctx context.Context, group *coordinator) (bool, error) {
 	return true, err
 }
 
-// cleanLocalState measures the local state, and deletes the stores that no task has used for timing.retire.
+// cleanLocalState measures the local state, and deletes the stores that no task has used for timing.cleanupDelay. The
+// delay spares a task that soon returns a full restore. unclaimed records since when each store has been unused.
 func (s *session) cleanLocalState(unclaimed map[storeID]time.Time, now time.Time) error {
 	changed := s.worked.Swap(false) || len(s.plan.Globals) > 0
 	if !changed && len(unclaimed) == 0 && now.Sub(s.measured) < idleMeasureInterval {
@@ -212,11 +233,13 @@ func (s *session) cleanLocalState(unclaimed map[storeID]time.Time, now time.Time
 	for _, store := range stores {
 		size += store.size()
 	}
+	// Hold the lock while stores are dropped, so that no worker can claim them meanwhile.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.totals.StateBytes = size
 	for _, store := range stores {
 		switch since, known := unclaimed[store.id]; {
+		// During a rebalance or a restore, a store without a claim may be about to get one.
 		case s.state() != Running || s.uses(store.id):
 			delete(unclaimed, store.id)
 		case !known:
@@ -240,10 +263,12 @@ func (s *session) uses(id storeID) bool {
 	return ok && s.claims[taskID{s.plan.Subs[sub].Name, id.partition}] != nil
 }
 
-// claim waits until no other worker of the instance has the slot's task. It runs in the background.
+// claim waits until no other worker of the instance has the slot's task, and then claims the task. It runs in the
+// background.
 func (s *session) claim(sl *slot) error {
 	for {
 		s.mu.Lock()
+		// A slot that has been closed must not take a claim, which would never be released.
 		free := s.claims[sl.id] == nil && sl.ctx.Err() == nil
 		if free {
 			s.claims[sl.id] = &claim{slot: sl, status: startingStatus(sl)}
@@ -266,7 +291,7 @@ func (s *session) unclaim(sl *slot) {
 	}
 }
 
-// setJoined notes a worker's assignment, or with nil that it is rebalancing.
+// setJoined records the assignment that a worker has received. nil means that the worker is rebalancing.
 func (s *session) setJoined(worker int, assignments []workerTasks) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

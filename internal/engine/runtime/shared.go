@@ -15,12 +15,18 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// sharedMetadataAge is long enough for the checks that are due together, and shorter than their interval.
+// sharedMetadataAge is how long a Metadata response is reused. It covers the checks that are due at the same instant,
+// and expires before the next checks.
 const sharedMetadataAge = 1500 * time.Millisecond
 
-// Shared has the connections on which the applications of one principal check their topics, and on which their
-// resting workers send heartbeats and wait for records. Requests that a broker may hold up, such as those of a
-// transaction or a rebalance, stay on each worker's own connections. It is safe for concurrent use.
+// Shared makes quiet applications cheap. A SQL server may run hundreds of views that seldom get a record, and each
+// would keep its own connections to poll for records, send heartbeats and check its topics. With a Shared, the
+// applications of one principal check their topics on common connections. A worker that rests, which means that it has
+// had no work for Config.RestAfter, also sends its heartbeats and waits for records there.
+//
+// A broker handles the requests of a connection in order. So requests that it may hold up, as in a transaction or a
+// rebalance, stay on each worker's own connections, where they delay no other application. Shared is safe for
+// concurrent use.
 type Shared struct {
 	options  []kgo.Opt
 	conn     *conn
@@ -29,7 +35,7 @@ type Shared struct {
 	*common
 }
 
-// common is what the applications of all principals in a process share.
+// common holds the resources that need no credentials, and which the applications of all principals therefore share.
 type common struct {
 	codecs    *batch.Codecs
 	schedule  retry.Schedule
@@ -49,8 +55,8 @@ func NewShared(options []kgo.Opt, memory int64) (*Shared, error) {
 	return p.connect(options)
 }
 
-// As returns connections for another principal, whose options override those of s. The applications of both have one
-// memory budget and one schedule.
+// As returns connections for another principal, with overrides appended to the client options of s. The applications of
+// both principals share one memory budget and one schedule.
 func (s *Shared) As(overrides []kgo.Opt) (*Shared, error) {
 	return s.connect(slices.Concat(s.options, overrides))
 }
@@ -92,7 +98,8 @@ func (s *Shared) noteResting(resting bool) {
 	}
 }
 
-// UntilNext returns the time until periodic work is next due in all applications. s may be nil.
+// UntilNext returns the time until periodic work with the given interval is next due. All applications get the same
+// instants, so the process wakes up once for all of them. s may be nil.
 func (s *Shared) UntilNext(interval time.Duration) time.Duration {
 	if s == nil {
 		return interval

@@ -15,12 +15,20 @@ import (
 const (
 	// progressInterval is how often a long restore is logged.
 	progressInterval = 5 * time.Second
-	// fillBytes is how many bytes of keys and values an empty input gets at once, or a batch more.
+	// fillBytes is how many bytes of keys and values an empty input gets at once. The last batch may exceed it.
 	fillBytes = 256 << 10
 )
 
-// A slot is a task on a worker. It is Starting while it is located in the background, then Restoring and
-// Running, or else a Standby. Only the worker's goroutine uses it.
+// A slot holds everything that a worker has for one assigned task: its stores, its fetched records and, once it runs,
+// the task itself. A newly assigned task cannot run at once, and a long restore must not stop the worker's other tasks.
+// So each slot goes through these states, a bounded step at a time:
+//
+//  1. Starting: the task's offsets are looked up in the background (open).
+//  2. Restoring: its stores catch up with their changelogs (openStores and work).
+//  3. Running: the task processes its inputs (start and process).
+//
+// A standby goes from Starting to Standby, where it keeps following the changelogs. Only the worker's goroutine changes
+// a slot.
 type slot struct {
 	id      taskID
 	sub     int
@@ -36,14 +44,14 @@ type slot struct {
 	logged    time.Time
 
 	task    *task.Task
-	feeds   []*feed // for each input; nil if it has no such partition, and closed once it has ended
+	feeds   []*feed // for each input; nil if the topic lacks the task's partition, and closed at its end
 	globals []*entries
 	ending  bool    // the end offsets of a bounded run have been requested
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
 	expiry  expiry
 }
 
-// open adds a slot.
+// open adds a slot, and starts to look up its offsets.
 func (w *worker) open(id taskID, standby bool) {
 	s := &slot{id: id, sub: w.plan.sub(id), standby: standby, state: Starting, logged: time.Now()}
 	s.ctx, s.cancel = context.WithCancel(w.conn.ctx)
@@ -55,6 +63,7 @@ func (w *worker) open(id taskID, standby bool) {
 			l, err = w.locate(s.ctx, id, standby)
 		}
 		return func() error {
+			// A rebalance or an abort has closed the slot meanwhile.
 			if s.ctx.Err() != nil {
 				return nil
 			}
@@ -72,6 +81,7 @@ func (w *worker) close(s *slot) {
 	s.cancel()
 	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
 	if s.task != nil {
+		// Close runs the application's code. The rest of the slot must be released even if that code panics.
 		w.failure = cmp.Or(w.failure, w.catchPanic(func() error {
 			s.task.Close()
 			return nil
@@ -86,10 +96,12 @@ func (w *worker) close(s *slot) {
 	for _, store := range s.stores {
 		store.dropFilter()
 	}
+	// This comes last, because another worker may then open the stores.
 	w.unclaim(s)
 }
 
-// release closes the iterators of the slot's stores, and frees what their filters have above the budget.
+// release closes the cached iterators of the slot's stores, which pin old data in Pebble and do not see updates of
+// global stores. It also shrinks Bloom filters that exceed their share of the budget.
 func (s *slot) release() {
 	for _, store := range s.stores {
 		store.release()
@@ -109,10 +121,13 @@ func (w *worker) closeRestorers(s *slot) {
 	s.restorers = nil
 }
 
+// openStores opens the local stores of a task whose offsets are known, and starts to restore them.
 func (w *worker) openStores(s *slot) error {
 	for i, topic := range w.plan.Subs[s.sub].Changelogs {
 		spec := &w.plan.Topology.Subtopologies[s.sub].Stores[i]
 		id := storeID{w.cfg.ID, spec.Name, s.id.Partition}
+		// A store without a changelog survives an aborted transaction. It is emptied if the task is newly assigned,
+		// since the task may have run elsewhere in between.
 		if topic < 0 {
 			store, err := w.storage.load(id)
 			if err == nil && (w.fresh[s.id] || store.number == 0) {
@@ -179,6 +194,7 @@ func (w *worker) work(s *slot) (progress bool, err error) {
 func (s *slot) restoreProgress() (done, left int64) {
 	for _, rs := range s.restorers {
 		d, n := rs.progress()
+		// A standby has no fixed end, so report its current lag.
 		if s.standby {
 			n = max(n, rs.behind())
 		}
@@ -188,7 +204,8 @@ func (s *slot) restoreProgress() (done, left int64) {
 	return done + s.restored, left
 }
 
-// checkStateHasOffsets rejects state without committed offsets, to which the input would be added a second time.
+// checkStateHasOffsets fails if a task has state but no committed offsets. The task would read its input from the
+// start, and add it to the state a second time.
 func (w *worker) checkStateHasOffsets(s *slot) error {
 	if s.location.committed || w.cfg.AtLeastOnce { // without transactions, changelogs may precede the first offsets
 		return nil
@@ -227,6 +244,7 @@ func (w *worker) start(s *slot) (err error) {
 		cfg.Positions = append(cfg.Positions, in.position)
 	}
 	for _, store := range s.stores {
+		// From here on only this task writes to the store, so it can remember empty ranges and absent keys.
 		store.findGaps = true
 		cfg.Bases = append(cfg.Bases, store.filtered())
 	}
@@ -235,6 +253,7 @@ func (w *worker) start(s *slot) (err error) {
 		s.globals = append(s.globals, g)
 		cfg.Globals = append(cfg.Globals, g)
 	}
+	// Count the task before it opens, because its operators size their caches by the number of tasks.
 	w.storage.tasks.Add(1)
 	err = w.catchPanic(func() (err error) {
 		s.task, err = task.Open(cfg, time.Now().UnixMilli())
@@ -273,11 +292,14 @@ func (w *worker) openInputs(s *slot) {
 	}
 }
 
-// endsAt reports whether the inputs end at the last stable offsets of the given time.
+// endsAt reports whether the run is bounded and its end time has passed at t. Last stable offsets that are listed from
+// then on are the ends of the inputs.
 func (w *worker) endsAt(t time.Time) bool { return w.options.Bounded && !t.Before(w.cfg.Until) }
 
 func (w *worker) setEnds(s *slot, stable []int64) {
 	for i, in := range w.plan.Topology.Subtopologies[s.sub].Inputs {
+		// An end that an earlier owner has committed stays. A repartition topic ends by watermark, and not at an
+		// offset.
 		if !in.Internal && s.feeds[i] != nil && s.task.End(i) < 0 {
 			s.task.SetEnd(i, stable[i])
 		}
@@ -317,7 +339,7 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 		if fd.err != nil {
 			return false, fd.err
 		}
-		// Only an empty input is filled, so that records do not pile up while the task waits for another one.
+		// Only an empty input is filled, so that decoded records do not pile up while the task waits for another input.
 		empty := s.task.Buffered(i) == 0
 		limit := fd.decoded + fillBytes
 		for empty && len(fd.batches) > 0 && s.task.Buffered(i) < topology.MaxBatch && fd.decoded < limit {
@@ -329,6 +351,7 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 			}
 			progress = true
 		}
+		// The task needs the partition's state to decide whether to wait for this input, and whether the input is idle.
 		s.task.Fetched(i, fd.position, fd.drained())
 		s.task.SetLogEnd(i, fd.lastStable)
 		s.task.SetQuiet(i, fd.quiet)

@@ -8,6 +8,10 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file reports the state, lag and watermark of an instance. Tasks belong to their workers' goroutines, so Status
+// does not read them. It adds up the copies that each worker publishes every 100 ms, and so responds even while a
+// worker is stuck.
+
 // A State is the phase of an instance or a task.
 type State string
 
@@ -27,10 +31,10 @@ const (
 type Status struct {
 	State State
 	Tasks []TaskStatus
-	// Lag is the number of input offsets that have not been processed. It is not 0 during a long batch or commit.
+	// Lag is the number of input offsets that have not been processed. It is at least 1 during a long batch or commit.
 	Lag int64
-	// Watermark is the lowest of the tasks' watermarks, and Holder is the input that determines it. It is
-	// topology.Start if there is none.
+	// Watermark is the lowest of the tasks' watermarks, or topology.Start if there is none. Holder is the partition
+	// that determines it.
 	Watermark int64
 	Holder    Holder
 	// Processed, Late and Bad count the committed records since Run began.
@@ -41,8 +45,8 @@ type Status struct {
 	StateBytes int64
 	// LastBad is the cause of the last bad record. LastError is the last error, even if it was retried.
 	LastBad, LastError string
-	// Truncations counts the times since Run began that a topic was found to have lost records that had been read.
-	// LastTruncation describes the last.
+	// Truncations counts how often, since Run began, a topic has lost records that the instance had read.
+	// LastTruncation describes the most recent case.
 	Truncations    int64
 	LastTruncation string
 }
@@ -59,7 +63,7 @@ type TaskStatus struct {
 	Holder                Holder
 	// Late and Bad count records over the life of the application, on all instances.
 	Late, Bad int64
-	// Corrected counts the late records that were applied to closed windows, likewise.
+	// Corrected counts the late records that were applied to closed windows, also over the life of the application.
 	Corrected int64
 }
 
@@ -74,7 +78,7 @@ type Holder struct {
 type Owner struct {
 	Partition int32
 	Address   string   // its Config.Address
-	Local     bool     // it is this instance
+	Local     bool     // the owner is this instance
 	Standbys  []string // the addresses of the instances with a standby
 }
 
@@ -111,6 +115,7 @@ func (a *App) Status() Status {
 			status.Lag = status.Lag + c.status.Lag
 		}
 	}
+	// A busy worker's published lag may be a stale 0, which a caller would take to mean that all input is processed.
 	if busy {
 		status.Lag = max(status.Lag, 1)
 	}
@@ -128,8 +133,8 @@ func (a *App) Status() Status {
 	return status
 }
 
-// isHeldUp reports whether one batch or commit has taken so long that the published lags are outdated. They may even be
-// those from before its records were fetched.
+// isHeldUp reports whether one batch or commit has taken so long that the worker's published lags are outdated. They
+// may date from before the batch was fetched.
 func (w *worker) isHeldUp() bool {
 	const after = 500 * time.Millisecond
 	since := w.busySince.Load()
@@ -144,6 +149,7 @@ func (s *session) state() State {
 	case slices.Contains(s.joined, false):
 		return Rebalancing
 	}
+	// The instance is Running only if every active task that is assigned to it has started.
 	for _, w := range s.assignments {
 		for _, id := range w.Active {
 			c := s.claims[id]

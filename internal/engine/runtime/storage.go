@@ -41,9 +41,13 @@ const (
 	l0CompactionThreshold = 8
 )
 
-// A Storage is a locked state directory with one Pebble database and one memory budget. It is safe for
-// concurrent use. If a write fails, all its applications fail, and the next one to start opens the
-// database again.
+// A Storage is a locked state directory with one Pebble database and one memory budget, for all stores of all
+// applications that use it. With a database for each store and partition, memory would grow with the number of tasks.
+// Here, more tasks only get smaller shares.
+//
+// The changelogs are the durable copy of the state, so writes do not wait for fsync. If a write fails, as on a full
+// disk, all applications on the Storage fail. The next application to start opens the database again, and restores the
+// missing entries. A Storage is safe for concurrent use.
 type Storage struct {
 	dir    string
 	fs     vfs.FS
@@ -56,10 +60,10 @@ type Storage struct {
 	instance      string // identifies the directory, and with it the instance across restarts
 	stop, stopped chan struct{}
 
-	tasks, workers atomic.Int64 // that share the budget
-	filters        atomic.Int64 // likewise; see filteredStore
-	unsynced       atomic.Bool
-	flushed        atomic.Bool // level 0 has grown since it was checked
+	tasks, workers atomic.Int64 // how many tasks and workers share the budget
+	filters        atomic.Int64 // how many Bloom filters share it; see filteredStore
+	unsynced       atomic.Bool  // a batch has been committed since the last sync
+	flushed        atomic.Bool  // level 0 has grown since it was checked
 
 	mu      sync.Mutex
 	counter uint32 // the highest store number
@@ -134,8 +138,8 @@ func (s *Storage) options() *pebble.Options {
 	return o
 }
 
-// compressLastLevel leaves the other levels uncompressed. They have a small part of a large store, but most of its
-// reads and rewrites.
+// compressLastLevel compresses only Pebble's last level. The other levels hold a small part of a large store, but get
+// most of its reads and rewrites.
 func compressLastLevel(o *pebble.Options) {
 	o.Levels[0].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
 	o.Levels[len(o.Levels)-1].Compression = func() *sstable.CompressionProfile { return sstable.SnappyCompression }
@@ -186,6 +190,9 @@ func (s *Storage) identify() error {
 		s.counter = binary.BigEndian.Uint32(counter)
 		return nil
 	}
+
+	// The directory is new. Its ID becomes part of the workers' group instance IDs and transactional IDs, and must
+	// survive a crash, so this write is synced.
 	s.instance = rand.Text()
 	b := s.db.NewBatch()
 	return s.explain(errors.Join(
@@ -205,6 +212,7 @@ func (s *Storage) syncLoop() {
 		case <-ticker.C:
 		}
 		if s.unsynced.Swap(false) {
+			// An empty synced record makes all earlier writes durable. Fail ignores a nil error.
 			s.disk.Fail(s.db.LogData(nil, pebble.Sync))
 		}
 	}
@@ -213,8 +221,10 @@ func (s *Storage) syncLoop() {
 // failure returns the error after which the database must be opened again, if there is one.
 func (s *Storage) failure() error { return s.explain(s.disk.Err()) }
 
-// throttle waits until compactions have caught up. Pebble's own wait would not end after a failure.
+// throttle waits while level 0 has too many overlapping tables. It replaces Pebble's write stall, which would never end
+// after a disk failure.
 func (s *Storage) throttle() {
+	// Level 0 grows only by a flush, so the metrics need not be read for every batch.
 	for s.flushed.Swap(false) && s.db.Metrics().Levels[0].Sublevels >= maxSublevels && s.disk.Err() == nil {
 		s.flushed.Store(true)
 		time.Sleep(10 * time.Millisecond) //nolint:forbidigo // a polling loop: Pebble has no event for this
@@ -245,7 +255,8 @@ func (s *Storage) Close() error {
 	return errors.Join(s.closeDB(), s.explain(s.lock.Close()))
 }
 
-// enter reserves an application's part of the storage until leave.
+// enter registers an application as running until leave. It fails if the application is already running on this
+// Storage.
 func (s *Storage) enter(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -255,8 +266,9 @@ func (s *Storage) enter(id string) error {
 	case s.running[id]:
 		return fmt.Errorf("application %q is already running in the state directory %s", id, s.dir)
 	}
+	// A failed database can be opened again once no application uses it.
 	if len(s.running) == 0 && s.failure() != nil {
-		_ = s.closeDB() // it returns the failure
+		_ = s.closeDB() // its error is the known failure
 	}
 	if s.db == nil {
 		if err := s.openDB(); err != nil {
@@ -275,7 +287,7 @@ func (s *Storage) leave(id string) {
 	defer s.mu.Unlock()
 	delete(s.running, id)
 	if len(s.running) == 0 && s.failure() != nil {
-		_ = s.closeDB() // or it would keep retrying its compactions
+		_ = s.closeDB() // otherwise Pebble would keep retrying its compactions
 	}
 }
 
@@ -295,7 +307,8 @@ func (s *Storage) Remove(id string) error {
 // filterBytes returns the share of one store's filter.
 func (s *Storage) filterBytes() int64 { return s.memory / 16 / max(s.filters.Load(), 1) }
 
-// The shares of the budget that Pebble leaves.
+// cacheBytes returns the memory for one task's caches. The functions after it return one worker's memory for
+// uncommitted store writes, for fetched batches, and for each of the producer's two sets of batches.
 func (s *Storage) cacheBytes() int64 { return s.memory / 4 / max(s.tasks.Load(), 1) }
 func (s *Storage) dirtyBytes() int64 { return s.memory / 8 / max(s.workers.Load(), 1) }
 func (s *Storage) fetchBytes() int64 { return s.memory / 8 / max(s.workers.Load(), 1) }

@@ -16,7 +16,13 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// A plan is a layout on a cluster. It does not change.
+// This file prepares an application's topics on the cluster. It creates the missing changelog and repartition topics,
+// and checks the existing topics. A changelog that was created by hand with cleanup.policy=delete, for example, would
+// work for a week and then silently lose the keys that had not changed. While the application runs, plan.check notices
+// topics that are deleted or get more partitions.
+
+// A plan is the application's topics as they were on the cluster at the start of a session, with their partition
+// counts, IDs and limits. It is immutable, so all workers read it without a lock.
 type plan struct {
 	*topology.Layout
 	info []topicInfo // parallel to Topics
@@ -24,8 +30,8 @@ type plan struct {
 
 type topicInfo struct {
 	id                 [16]byte
-	maxBatch           int
-	tombstoneRetention int64
+	maxBatch           int   // max.message.bytes
+	tombstoneRetention int64 // delete.retention.ms
 }
 
 const (
@@ -41,7 +47,7 @@ func (p *plan) sub(t taskID) int {
 	return slices.IndexFunc(p.Subs, func(s topology.SubLayout) bool { return s.Name == t.Sub })
 }
 
-// inputs returns the input partitions of a task. The topic of one that does not exist is empty.
+// inputs returns the input partitions of a task. An element is zero if the input topic lacks the task's partition.
 func (p *plan) inputs(t taskID) []partitionID {
 	var inputs []partitionID
 	for _, i := range p.Subs[p.sub(t)].Inputs {
@@ -64,7 +70,7 @@ func resolve(c *conn, l *topology.Layout) (*topology.Layout, error) {
 	return l.Resolve(func(topic string) int32 { return int32(len(c.topic(topic).Leaders)) })
 }
 
-// makePlan checks the user topics, and creates and checks the internal ones.
+// makePlan checks the user topics, and creates and checks the internal topics.
 func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) (*plan, error) {
 	p := &plan{}
 	attempts := 0
@@ -74,6 +80,8 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 		}
 		if p.Layout, err = resolve(c, l); err != nil {
 			attempts++
+			// A topic that has just been created may not be in this broker's metadata yet. Make the error retriable at
+			// first.
 			if attempts < resolveAttempts {
 				return transportError{err}
 			}
@@ -86,6 +94,7 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 			if err := createTopics(c, missing, replicas); err != nil {
 				return err
 			}
+			// This error is retriable, so the loop continues until the new topics appear in the metadata.
 			return fmt.Errorf("topic %q is being created: %w", missing[0].Name, kerr.UnknownTopicOrPartition)
 		}
 		return p.describe(c)
@@ -93,11 +102,13 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 	return p, err
 }
 
-// futureLimit rejects timestamps more than an hour ahead by default, in Kafka 4. Brokers before 3.6 lack it.
+// futureLimit is the config by which Kafka 4 rejects timestamps more than an hour ahead, by default. Internal topics
+// carry event times, and must accept any.
 const futureLimit = "message.timestamp.after.max.ms"
 
 func createTopics(c *conn, topics []topology.Topic, replicas int16) error {
 	err := createTopicsWith(c, topics, replicas, true)
+	// Brokers before 3.6 do not know futureLimit.
 	if errors.Is(err, kerr.InvalidConfig) {
 		err = createTopicsWith(c, topics, replicas, false)
 	}
@@ -124,6 +135,7 @@ func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime 
 		return err
 	}
 	for _, t := range resp.Topics {
+		// Another instance may have created the topic at the same time.
 		if failed := kerr.ErrorForCode(t.ErrorCode); failed != nil && !errors.Is(failed, kerr.TopicAlreadyExists) {
 			if t.ErrorMessage != nil {
 				failed = fmt.Errorf("%w (%s)", failed, *t.ErrorMessage)
@@ -134,7 +146,8 @@ func createTopicsWith(c *conn, topics []topology.Topic, replicas int16, anyTime 
 	return err
 }
 
-// describe reads the topics' configs. Without the right to do so, it assumes Kafka's defaults.
+// describe reads and checks the topics' configs. For a topic without the right DescribeConfigs, it assumes Kafka's
+// defaults.
 func (p *plan) describe(c *conn) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	p.info = nil
@@ -169,6 +182,7 @@ func (p *plan) describe(c *conn) error {
 				configs[config.Name] = *config.Value
 			}
 		}
+		// A config that the broker has not reported keeps its default from above.
 		if n, err := strconv.Atoi(configs["max.message.bytes"]); err == nil {
 			p.info[i].maxBatch = n
 		}
@@ -194,6 +208,8 @@ func checkConfigs(t *topology.Topic, actual map[string]string, reset string) err
 	retention, _ := strconv.ParseInt(actual["retention.ms"], 10, 64)
 	var wrong string
 	switch deletes := has(actual, "delete"); {
+	// A changelog must be compacted, and a repartition topic must not be. An additional policy "delete" is accepted
+	// only with unlimited retention.ms.
 	case has(actual, "compact") != has(t.Configs, "compact"), deletes && !has(t.Configs, "delete") && retention >= 0:
 		wrong = "cleanup.policy"
 	case deletes && t.Role == topology.ChangelogRole && retention >= 0 && retention < t.Retention:
@@ -201,6 +217,7 @@ func checkConfigs(t *topology.Topic, actual map[string]string, reset string) err
 	case actual["message.timestamp.type"] != t.Configs["message.timestamp.type"]:
 		wrong = "message.timestamp.type"
 	}
+	// Either nothing is wrong, or the broker has not reported the config.
 	if _, known := actual[wrong]; !known {
 		return nil
 	}
@@ -208,10 +225,11 @@ func checkConfigs(t *topology.Topic, actual map[string]string, reset string) err
 		t.Name, wrong, actual[wrong], t.Configs[wrong], reset)
 }
 
-// errReplan ends a session, so that the next one starts from the cluster's current topics.
+// errReplan ends a session, so that the next session starts from the cluster's current topics.
 var errReplan = errors.New("the topics have changed")
 
-// check compares the plan with the topics as of the last refresh.
+// check compares the plan with the topics as of the last refresh. It returns errReplan if a topic has more partitions
+// and the application can adapt, and another error if it cannot continue.
 func (p *plan) check(c *conn) error {
 	for i, t := range p.Topics {
 		if now := c.topic(t.Name); len(now.Leaders) == 0 || now.ID != p.info[i].id {

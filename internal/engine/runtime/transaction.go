@@ -15,20 +15,27 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A transaction is the state of one transactional ID. One goroutine at a time uses it.
+// A transaction is the client side of Kafka's transaction protocol for one transactional ID. A worker calls init once,
+// and then for each commit addPartitions, addOffsets and end. One goroutine at a time uses it.
+//
+// In the protocol version used here, consecutive transactions have the same producer epoch, so the broker cannot tell
+// them apart. Say an EndTxn gets no response and its retry succeeds. The first copy could still arrive, and commit half
+// of the next transaction. So such a request is never retried: the worker calls init, whose new epoch fences the stray
+// request, and continues from the offsets that turn out to be committed.
 type transaction struct {
 	coordinator
 	timeout time.Duration
 	id      model.Producer
-	added   map[partitionID]bool
-	open    bool
+	added   map[partitionID]bool // the partitions in the current transaction
+	open    bool                 // the coordinator may have an open transaction for this ID
 }
 
 func newTransaction(c *conn, id string, timeout time.Duration) *transaction {
 	return &transaction{coordinator: coordinator{conn: c, key: id, kind: transactionCoordinator}, timeout: timeout}
 }
 
-// classify marks the errors after which a new producer epoch, or a new group generation, can continue.
+// classify wraps an error in an abortError if the worker can recover from it with a new producer epoch or a new group
+// generation.
 func classify(err error) error {
 	if errclass.Abortable(err) || lostMembership(err) {
 		return abortError{err}
@@ -36,8 +43,8 @@ func classify(err error) error {
 	return err
 }
 
-// unrepeatable keeps a request without a response from being retried. If its first copy arrived late, it
-// would take effect in the next transaction; a new epoch rules that out.
+// unrepeatable turns the error of a request with an unknown outcome into an abortError, so that the request is not
+// retried.
 func unrepeatable(err error) error {
 	if err != nil {
 		return abortError{err}
@@ -68,6 +75,7 @@ func (t *transaction) initUntil(ctx context.Context) (model.Producer, error) {
 	return t.id, err
 }
 
+// addPartitions adds the partitions of the batches to the transaction, unless it already has them.
 func (t *transaction) addPartitions(batches []*partitionBatches) error {
 	req := kmsg.NewPtrAddPartitionsToTxnRequest()
 	req.TransactionalID = t.key
@@ -77,6 +85,7 @@ func (t *transaction) addPartitions(batches []*partitionBatches) error {
 		if t.added[s.to.partitionID] {
 			continue
 		}
+		// Recording this before the request is safe: a failure ends the transaction, and init resets the map.
 		t.added[s.to.partitionID] = true
 		t.open = true
 		i := slices.IndexFunc(req.Topics, func(rt kmsg.AddPartitionsToTxnRequestTopic) bool {
@@ -141,6 +150,7 @@ func (t *transaction) end(commit bool) error {
 		if err != nil {
 			return unrepeatable(err)
 		}
+		// After a timeout on the broker, the outcome is as unknown as after a lost response.
 		if err = kerr.ErrorForCode(resp.ErrorCode); errors.Is(err, kerr.RequestTimedOut) {
 			return unrepeatable(err)
 		}

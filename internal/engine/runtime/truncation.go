@@ -8,11 +8,17 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
+// After an unclean leader election, a log that a task has read up to offset 100 may be truncated to 90, and then grow
+// to 110. Offset 100 looks valid, but continuing there would skip ten new records. So a position includes the leader
+// epoch of the last batch that was read, and the leader reports where that epoch ends (KIP-320). That offset, here 90,
+// is the divergence. The task continues there, and reports the loss.
+
 // validate confirms a cursor with the leader of its partition. If the log was truncated below it, validate
 // returns a cursor at the divergence, and the truncation.
 func (c *conn) validate(ctx context.Context, cursor fetch.Cursor) (fetch.Cursor, *fetch.TruncationError, error) {
 	p := partitionID{cursor.Topic, cursor.Partition}
-	if cursor.Position().Epoch > c.leader(p).Epoch { // the cached leader is a former one
+	// The position has a newer epoch than the cached leader, so the metadata is stale.
+	if cursor.Position().Epoch > c.leader(p).Epoch {
 		if err := c.retry(ctx, c.refresh); err != nil {
 			return cursor, nil, err
 		}
@@ -29,11 +35,12 @@ func (c *conn) validate(ctx context.Context, cursor fetch.Cursor) (fetch.Cursor,
 	return cursor, truncation, err
 }
 
-// rewind makes a task read an input again from where its log diverges from what the task has read. The
-// results of the lost records have been written, and cannot be taken back, so all it can do is report them.
+// rewind makes a task continue an input at the divergence. The results of the lost records have been written and cannot
+// be taken back, so the loss is only reported.
 func (w *worker) rewind(s *slot, input int, truncation *fetch.TruncationError) {
 	s.task.Rewind(input, truncation.Divergence)
-	// The offsets from the divergence on belong to other records now, which must not be deleted.
+	// Processed records of a repartition topic are deleted up to this offset. The offsets from the divergence on now
+	// belong to new records, which must stay.
 	s.purge[input] = min(s.purge[input], truncation.Divergence)
 	cause := w.reportTruncation(s.location.inputs[input].partitionID, truncation,
 		fmt.Sprintf("continuing at offset %d, and the results may include the lost records", truncation.Divergence))
@@ -54,9 +61,9 @@ func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError,
 	return text
 }
 
-// checkTopicIDs returns an abortError if the topic of an offset has been deleted or replaced, as of the last
-// refresh. Offsets are committed by topic name, so a new topic would get the old one's offset, and its first
-// records would be skipped. The monitor ends the run if the topic stays away.
+// checkTopicIDs returns an abortError if the topic of an offset has been deleted or replaced, as of the last refresh.
+// Offsets are committed by topic name, so a new topic would get the old topic's offset, and its first records would be
+// skipped. If the deletion is confirmed, session.monitor stops the application.
 func (c *conn) checkTopicIDs(offsets positions) error {
 	for p, position := range offsets {
 		if now := c.topic(p.topic); len(now.Leaders) == 0 || now.ID != position.topicID {

@@ -23,7 +23,13 @@ const (
 	maxAbortBackoff = 5 * time.Second
 )
 
-// A worker runs its share of the tasks in one goroutine, with its own connections.
+// A worker is the counterpart of a stream thread in Kafka Streams: one goroutine with its own connections, group member
+// and transactional producer. In a loop it fetches, lets each of its tasks work for a while, and commits them all in
+// one transaction. It keeps each assigned task in a slot.
+//
+// A transaction can fail in many ways, such as a timeout, a lost response or a lost membership, and the tasks' caches
+// then hold updates that may not have been committed. The worker does not try to undo them. It closes all tasks, and
+// opens them again from the last commit; see recover.
 type worker struct {
 	*session
 	index    int
@@ -34,19 +40,20 @@ type worker struct {
 	member   *member
 
 	slots          []*slot
-	lastSlot       int // the slot that works next
+	lastSlot       int // the index of the slot that worked last
 	assigned       workerTasks
 	fresh          map[taskID]bool // newly assigned tasks whose stores have not been opened
-	peers          []workerTasks
+	peers          []workerTasks   // all workers of the last assignment
 	stopHeartbeats context.CancelFunc
-	rejoinCause    error // why the group must be joined again
+	rejoinCause    error // why the group must be joined again, or nil
 	failure        error // the first panic of a task's Close
 
 	nextTick, nextCommit, nextPurge time.Time
-	lastWork                        time.Time // of the last record, commit or rebalance
+	lastWork                        time.Time // the time of the last record, commit or rebalance
 	aborts                          int       // since the last commit
-	// promptCommits is the number of commits that do not wait for the interval once the tasks have run out of records.
-	// After a rest there is one for each sub-topology, which makes up for the time that it takes to connect again.
+	// promptCommits is the number of commits that happen as soon as the tasks run out of records, without waiting for
+	// the commit interval. A rest (see Config.RestAfter) grants one for each sub-topology that a record may pass
+	// through, which makes up for the time that it takes to connect again.
 	promptCommits int
 	// busySince is when the worker last stopped waiting, in Unix nanoseconds, or 0 while it waits. Status reads it.
 	busySince atomic.Int64
@@ -58,6 +65,8 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 	if err != nil {
 		return err
 	}
+	// The name is the group instance ID and the transactional ID. It stays the same after a restart, so the worker
+	// fences its predecessor.
 	name := fmt.Sprintf("%s-%s-%d", s.cfg.ID, s.storage.instance, index)
 	w := &worker{
 		session:        s,
@@ -65,7 +74,7 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 		conn:           c,
 		loop:           newLoop(c),
 		stopHeartbeats: func() {},
-		rejoinCause:    kerr.RebalanceInProgress,
+		rejoinCause:    kerr.RebalanceInProgress, // makes the first iteration join the group
 		member: &member{
 			coordinator:    coordinator{conn: c, key: s.cfg.ID, kind: groupCoordinator},
 			name:           name,
@@ -83,7 +92,9 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 		fresh:     map[taskID]bool{},
 	}
 	w.fetcher = newFetcher(w.loop, s.storage, s.cfg.Shared)
-	w.fetcher.watches = s.cfg.Shared != nil && s.cfg.Idle == 0 // an input becomes idle only through regular responses
+	// The shared watcher responds only when there is news. But an input becomes idle only through regular empty
+	// responses, so an application with an idle time must fetch for itself.
+	w.fetcher.watches = s.cfg.Shared != nil && s.cfg.Idle == 0
 	if !s.cfg.AtLeastOnce {
 		w.producer.txn = newTransaction(c, name, s.cfg.TransactionTimeout)
 	}
@@ -93,6 +104,7 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 	defer s.storage.workers.Add(-1)
 	defer func() {
 		w.shutDown()
+		// Report a panic in a task's Close, unless there is a more serious error.
 		if w.failure != nil && (err == nil || errors.Is(err, context.Canceled) || errors.As(err, new(abortError))) {
 			err = w.failure
 		}
@@ -116,6 +128,8 @@ func (w *worker) run(ctx context.Context) error {
 			return err
 		}
 	}
+
+	// The application is stopping. The connections stay usable for a grace period.
 	if err := w.commit(); err != nil {
 		return fmt.Errorf("the last commit failed, so its input will be processed again: %w", err)
 	}
@@ -123,7 +137,7 @@ func (w *worker) run(ctx context.Context) error {
 	return nil
 }
 
-// shutDown aborts what has not been committed, and leaves the group.
+// shutDown aborts the open transaction, and leaves the group.
 func (w *worker) shutDown() {
 	// A timer ends the requests if the cluster cannot be reached.
 	timer := time.AfterFunc(w.timing.grace, w.conn.cancel)
@@ -133,7 +147,7 @@ func (w *worker) shutDown() {
 	w.fetcher.releaseAll()
 	w.producer.awaitInFlight()
 	if w.producer.txn != nil {
-		_ = w.producer.txn.end(false) // otherwise it times out
+		_ = w.producer.txn.end(false) // if the abort fails, the transaction times out
 	}
 	w.member.leave()
 	w.loop.close()
@@ -145,7 +159,8 @@ func (w *worker) closeAll() {
 	}
 }
 
-// iterate gives each slot one turn, and does what is due.
+// iterate is one pass of the worker's loop: it lets the slots work, does the periodic work and the commit if they are
+// due, and waits for responses.
 func (w *worker) iterate(ctx context.Context) error {
 	if w.rejoinCause != nil {
 		w.noteWork()
@@ -157,6 +172,7 @@ func (w *worker) iterate(ctx context.Context) error {
 	w.fetcher.poll()
 	progress := false
 	due := false
+	// A commit can cut the pass short. The next pass continues with the following slot, so that no task starves.
 	for range w.slots {
 		w.lastSlot = (w.lastSlot + 1) % len(w.slots)
 		worked, err := w.work(w.slots[w.lastSlot])
@@ -172,9 +188,11 @@ func (w *worker) iterate(ctx context.Context) error {
 	if progress {
 		w.noteWork()
 	} else {
-		w.fetcher.releaseAll() // a task may be waiting for another input, which needs a loan too
+		// A task may hold fetched records of one input while it waits for another, whose fetch needs a reservation too.
+		w.fetcher.releaseAll()
 	}
 	w.setResting(w.cfg.RestAfter > 0 && time.Since(w.lastWork) > w.cfg.RestAfter)
+	// Refill the buffers that have just been read, so that the fetches overlap with the commit.
 	w.fetcher.poll()
 	if now := time.Now(); !now.Before(w.nextTick) {
 		if err := w.tick(now); err != nil {
@@ -214,6 +232,8 @@ func (w *worker) setResting(resting bool) {
 	}
 }
 
+// tick does the periodic work: it passes the wall time to the tasks, deletes old records of internal topics, and
+// publishes the status.
 func (w *worker) tick(now time.Time) error {
 	w.nextTick = now.Add(tickInterval)
 	for _, s := range w.slots {
@@ -246,8 +266,8 @@ func (w *worker) tick(now time.Time) error {
 	return nil
 }
 
-// recover continues after a failed transaction, whose outcome may be unknown. The new producer epoch
-// settles it, and the tasks then start again from whatever has been committed.
+// recover continues after a failed transaction, whose outcome may be unknown. Getting a new producer epoch makes the
+// coordinator complete or abort that transaction. The tasks then start again from the committed offsets.
 func (w *worker) recover(ctx context.Context, cause error) error {
 	w.report(fmt.Errorf("transaction aborted: %w", cause))
 	w.count(func(s *Status) { s.Aborts++ })
@@ -262,14 +282,16 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 	if lostMembership(cause) {
 		w.rejoinCause = kerr.RebalanceInProgress
 	}
+	// If a rebalance is pending, it opens the tasks of the new assignment instead.
 	if w.rejoinCause == nil {
 		w.applyAssignment(w.assigned, w.assigned)
 	}
 	return nil
 }
 
-// unlessReplaced turns an error about a task's offsets into an abort if the worker has lost its tasks,
-// because their new owner may have committed between two of its requests.
+// unlessReplaced returns err, an error about a task's offsets, unless a heartbeat shows that the worker has lost its
+// tasks. In that case it returns an abortError: the new owner may have committed between two of this worker's requests,
+// so that the offsets only seem inconsistent.
 func (w *worker) unlessReplaced(err error) error {
 	lost := w.member.heartbeat(w.conn.ctx, w.member.id, w.member.generation)
 	if lostMembership(lost) && !errors.Is(lost, kerr.RebalanceInProgress) {
@@ -278,9 +300,11 @@ func (w *worker) unlessReplaced(err error) error {
 	return err
 }
 
-// rebalance commits and joins the group. Since no member has uncommitted work or processes records until it
-// has its assignment, a task can move in one rebalance, and those that stay keep their caches and buffers.
+// rebalance commits and joins the group. No member has uncommitted work or processes records until it has its
+// assignment. So a task can move in a single rebalance, and the tasks that stay keep their caches and buffers.
 func (w *worker) rebalance(ctx context.Context) error {
+	// Only an ordinary rebalance still allows a commit. A member that has been dropped from the group must abort first,
+	// and any other error of a heartbeat is fatal.
 	switch cause := w.rejoinCause; {
 	case !lostMembership(cause):
 		return w.member.explain(cause)
@@ -308,6 +332,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
 	w.member.heartbeats(heartbeatCtx, w.loop, interval, func(err error) { w.rejoinCause = err })
 	previous := w.assigned
+	// The worker has missed a generation, in which another worker may have run its tasks. Their state in memory may be
+	// stale.
 	if !continuous {
 		w.closeAll()
 		previous = workerTasks{}
@@ -322,7 +348,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	return nil
 }
 
-// applyAssignment closes and opens slots to match a share.
+// applyAssignment closes and opens slots to match next. A task that changes between standby and active is closed and
+// opened again, and keeps its logged state on disk.
 func (w *worker) applyAssignment(previous, next workerTasks) {
 	tasks := func(standby bool) []taskID {
 		if standby {
@@ -346,8 +373,8 @@ func (w *worker) applyAssignment(previous, next workerTasks) {
 	w.assigned = next
 }
 
-// fenceDeparted makes the leader abort the transactions of the workers that have left the group. They
-// would otherwise block restores and all read-committed consumers until they time out.
+// fenceDeparted aborts the open transactions of the workers that have left the group, if this worker is the group's
+// leader. These transactions would otherwise block restores and all read-committed consumers until they time out.
 func (w *worker) fenceDeparted(peers []workerTasks) {
 	for _, old := range w.peers {
 		if !w.member.leads || w.cfg.AtLeastOnce ||
@@ -357,6 +384,7 @@ func (w *worker) fenceDeparted(peers []workerTasks) {
 		w.loop.background(func() func() error {
 			ctx, cancel := context.WithTimeout(w.conn.ctx, w.cfg.TransactionTimeout)
 			defer cancel()
+			// InitProducerId with the other worker's ID aborts its transaction. If that fails, the timeout still does.
 			_, _ = newTransaction(w.conn, old.Name, w.cfg.TransactionTimeout).initUntil(ctx)
 			return nil
 		})
@@ -364,6 +392,7 @@ func (w *worker) fenceDeparted(peers []workerTasks) {
 	w.peers = peers
 }
 
+// subscribe returns the subscription with which the worker joins the group.
 func (w *worker) subscribe() (subscription, error) {
 	s := subscription{
 		Version:    protocolVersion,
@@ -386,6 +415,9 @@ func (w *worker) subscribe() (subscription, error) {
 		}
 		s.Subs = append(s.Subs, info)
 	}
+
+	// Report how far the local state of each task has got, so that the leader can assign tasks where they restore
+	// least.
 	stores, err := w.storage.list(w.cfg.ID)
 	index := map[taskID]int{}
 	for _, store := range stores {
@@ -393,6 +425,7 @@ func (w *worker) subscribe() (subscription, error) {
 		if !ok || len(store.offsets) != 1 || store.offsets[0] <= 0 {
 			continue
 		}
+		// State from a changelog that has been recreated is of no use.
 		if topic := w.plan.Subs[sub].Changelogs[i]; topic < 0 || w.plan.info[topic].id != store.topicID {
 			continue
 		}

@@ -6,7 +6,12 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// taskContext is the front end's view of a Task.
+// taskContext implements topology.Context, through which the application's operators (the front end) emit records and
+// reach their stores. It is the Task under another type, so that operators cannot call the methods that drive the task,
+// such as Step and Prepare.
+//
+// A task with no changes skips its commit. So a method that emits a record or changes saved state sets changed: a
+// record that a timer emits must be committed even if no input offset has moved.
 type taskContext Task
 
 func (c *taskContext) Partition() int32            { return c.cfg.Partition }
@@ -47,7 +52,9 @@ func (c *taskContext) EmitTo(output int, r *topology.Record, partition int32) er
 	if r.Time < 0 {
 		return fmt.Errorf("negative timestamp %d in a record for topic %q", r.Time, c.cfg.Layout.Topics[out.topic].Name)
 	}
-	if out.writer >= 0 && IsMark(r) { // a header of the input must not pass for a watermark
+	// Operators pass headers through, so a user's record could look like a watermark record and close windows
+	// downstream. In a repartition topic, such a record loses its header.
+	if out.writer >= 0 && IsMark(r) {
 		r = &topology.Record{Value: r.Value, Time: r.Time}
 	}
 	c.changed = true
@@ -74,6 +81,7 @@ func (c *taskContext) Save(state []byte) error {
 	if len(state) > topology.MaxSaved {
 		return fmt.Errorf("the saved state of a task has %d bytes; the limit is %d", len(state), topology.MaxSaved)
 	}
+	// Operators save their state before every commit. Unchanged state must not make an idle task commit.
 	if string(state) != string(c.state.saved) {
 		c.state.saved = append([]byte(nil), state...)
 		c.changed = true

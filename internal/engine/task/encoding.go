@@ -11,6 +11,13 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// After a restart, a task needs more than its offsets. If it forgot that its watermark had reached 10:05, it would
+// accept a record from 10:00 and emit that window a second time. So the watermarks, the stream time and a few counters
+// are stored in the metadata string of each committed offset, and are thus committed atomically with the offset.
+//
+// This file encodes that metadata, and the records in which tasks send their watermarks (marks) through repartition
+// topics. A writer is a sub-topology that writes such a topic, and each of its tasks has a mark.
+
 // The formats in this file are described in docs/formats/streams.md.
 const (
 	markVersion     = 1
@@ -18,13 +25,13 @@ const (
 	metadataVersion = 1
 	// maxMetadata bytes fit into the default offset.metadata.max.bytes of 4,096 as base64.
 	maxMetadata = 3000
-	// maxSenders bounds what a corrupt record can make a task allocate.
+	// maxSenders limits decoded task counts and lengths, so that corrupt data cannot cause a huge allocation.
 	maxSenders = 1 << 20
 	// maxChangelogEnds fit into maxMetadata together with topology.MaxSaved.
 	maxChangelogEnds = 100
 )
 
-// state is what a task stores with each commit, apart from its inputs.
+// state is the part of the offset metadata that belongs to the whole task, and not to one input.
 type state struct {
 	streamTime int64
 	late, bad  int64
@@ -40,7 +47,7 @@ type ChangelogEnd struct {
 	Epoch  int32
 }
 
-// StoreHash returns what identifies a store in a ChangelogEnd.
+// StoreHash returns the number that identifies a store in a ChangelogEnd.
 func StoreHash(name string) uint32 { return crc32.ChecksumIEEE([]byte(name)) }
 
 // A decoder reads varints and strings. After the first failure it returns zeros.
@@ -130,7 +137,8 @@ const (
 	markKinds
 )
 
-// encodeMetadata returns the offset metadata of an input. Only one input of a task has its state.
+// encodeMetadata returns the offset metadata of an input. Only one input carries the task's state; for the others, s is
+// nil.
 func encodeMetadata(in *input, s *state) string {
 	b := appendInts(nil, metadataVersion, in.watermark, in.highest, in.end, flag(s != nil))
 	if s != nil {
@@ -143,7 +151,8 @@ func encodeMetadata(in *input, s *state) string {
 		corrected = s.corrected
 		ends = encodeChangelogEnds(s.changelogs)
 	}
-	// If the marks do not fit, those of running tasks are left out, since they are sent again.
+	// With many upstream tasks, the marks may not fit. Then leave out the times of the tasks that are still running,
+	// which will send new marks. A task that has ended sends nothing more, so that fact is always stored.
 	full := appendMarks(b, in.marks, true)
 	if len(full)+len(ends) > maxMetadata {
 		full = appendMarks(b, in.marks, false)
@@ -176,7 +185,8 @@ func (d *decoder) changelogEnds() (ends []ChangelogEnd) {
 	return ends
 }
 
-// appendMarks appends each writer's marks as runs of equal ones, with times relative to the previous run.
+// appendMarks appends the marks of each writer's tasks. To save space, consecutive equal marks are stored once with
+// their count, and each time as the difference from the previous time.
 func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
 	kind := func(m mark) (kind, time int64) {
 		switch {
@@ -212,10 +222,10 @@ func appendMarks(b []byte, writers [][]mark, withTimes bool) []byte {
 	return b
 }
 
-// decodeMetadata sets the stored fields of in, and those of s if this input has them. Metadata that another
-// tool committed has no fields. Only the holder of the lowest mark is stored, so only that mark gets one back.
+// decodeMetadata sets the stored fields of in, and also of s if this input carries the task's state.
 func decodeMetadata(metadata string, in *input, s *state) error {
 	text, ours := strings.CutPrefix(metadata, metadataPrefix)
+	// Another tool has committed the offset, as in a reset of offsets. The task starts without a watermark.
 	if !ours {
 		return nil
 	}
@@ -232,6 +242,7 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	}
 	holder := d.holder()
 	writers := d.marks()
+	// The remaining fields are optional.
 	if len(d.b) > 0 {
 		s.corrected += d.int() // 0 in the inputs without the state
 		in.history.steps = d.steps()
@@ -242,8 +253,10 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	if d.failed {
 		return errors.New("corrupt offset metadata")
 	}
-	if len(writers) == len(in.marks) && len(writers) > 0 { // otherwise the topology has changed
+	// If the number of writers differs, the topology has changed and the stored marks do not apply.
+	if len(writers) == len(in.marks) && len(writers) > 0 {
 		in.marks = writers
+		// Only the lowest mark's holder is stored: the partition that holds the watermark back.
 		lowest := in.lowestMark()
 		for _, marks := range writers {
 			for i := range marks {
@@ -286,7 +299,8 @@ func HasEnded(metadata string) bool {
 	return decodeMetadata(metadata, &in, &state{}) == nil && in.watermark == topology.End
 }
 
-// ChangelogEnds returns those in the offset metadata of an input. Open reports metadata that is corrupt.
+// ChangelogEnds returns the changelog ends in the offset metadata of an input. It returns nil for corrupt metadata,
+// which Open reports.
 func ChangelogEnds(metadata string) []ChangelogEnd {
 	var s state
 	if decodeMetadata(metadata, &input{}, &s) != nil {

@@ -6,11 +6,16 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// history is what an input holds when its first record is processed. It may be in any order, so the watermark
-// waits until it has been read. The watermark then crosses it in steps, one for each commit, because closing all
-// its windows at once would need unbounded memory and a single transaction.
+// history describes the records that an input already has when a new application processes its first record. They may
+// be in any order, as after the import of a year of orders sorted by customer. If the watermark followed them, the
+// first December order would make most of the others late. So the watermark does not start until the whole history has
+// been read.
+//
+// Jumping to December at that point would close a year of windows at once, which needs unbounded memory and a single
+// huge transaction. So the task notes the highest event time after every stepRecords records, and the watermark then
+// visits these steps, one for each commit.
 type history struct {
-	end     int64   // the offset after it
+	end     int64   // the offset after the history's last record
 	steps   []int64 // the event times that the watermark has yet to pass, in order
 	records int     // processed since the last step was added
 }
@@ -18,12 +23,13 @@ type history struct {
 const (
 	// stepRecords is the number of records of a history whose windows close in one commit.
 	stepRecords = 1 << 16
-	// maxStoredSteps limits the steps in the offset metadata. After a restart they are larger instead.
+	// maxStoredSteps limits the steps in the offset metadata. If there are more, only every nth step is stored, so the
+	// watermark takes larger steps after a restart.
 	maxStoredSteps = 128
 )
 
-// unknownEnd is the end of a history until the caller has reported it. It is not stored, so a task that is
-// opened again before its watermark has started takes the end at that time.
+// unknownEnd is the value of history.end until SetLogEnd is called. The end is not stored, so a task that is opened
+// again before its watermark has started uses the log's end at that time.
 const unknownEnd = math.MaxInt64
 
 // awaitsHistory reports whether the watermark of an input has yet to start.
@@ -31,10 +37,11 @@ func (t *Task) awaitsHistory(in *input) bool {
 	return t.cfg.Layout.Topology.Watermarks && !in.spec.Internal && in.watermark == topology.Start
 }
 
-// SetLogEnd reports where the log of an input ends, which is the end of its history until a record has a time.
-// A negative offset means that it is not known.
+// SetLogEnd reports the offset at which the log of an input ends. A negative offset means that the end is not known.
 func (t *Task) SetLogEnd(input int, offset int64) {
 	in := &t.inputs[input]
+	// The end follows the log until the first event time has been seen, so data that is loaded into an empty topic
+	// counts as history too. Then it stays fixed, or a busy topic would never get a watermark.
 	if offset >= 0 && t.awaitsHistory(in) && (in.highest == topology.Start || in.history.end == unknownEnd) {
 		in.history.end = offset
 	}

@@ -6,6 +6,11 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file buffers the records of a task's inputs, and merges them by event time. If orders are joined with prices,
+// the price from 10:00 must be processed before the order from 10:01, even if the fetch of the orders returns first. So
+// the task always continues with the input whose next record is oldest, and waits for an empty input while the broker
+// may still have records for it.
+
 // An input is a task's partition of one input topic.
 type input struct {
 	spec     *topology.Input
@@ -15,22 +20,23 @@ type input struct {
 
 	queue      []topology.Record // the records from head on have not been processed
 	head       int
-	next       int64 // the offset after those that were pushed
+	next       int64 // the offset after the records that have been pushed
 	committed  int64 // the position of the last commit
-	end        int64 // of a bounded run; -1 until it is known
+	end        int64 // the offset at which a bounded run ends; -1 until it is known
 	drained    bool  // the broker had nothing beyond next
 	emptySince int64 // the wall time at which the queue last became empty
 	lastRecord int64 // the wall time of the last record
 	quiet      Quiet // as last reported by the caller
-	resumedAt  int64 // the wall time at which a writer last ended the silence of all; Start if none has
+	resumedAt  int64 // the wall time at which an upstream task became active after all were idle, or Start
 	history    history
 
 	highest   int64    // the highest event time so far
-	watermark int64    // as passed to the front end
-	marks     [][]mark // of a repartition topic: by writer and the writer's partition
-	own       mark     // the watermark by this input alone
+	watermark int64    // the watermark that the operators have been given
+	marks     [][]mark // for a repartition topic, each upstream task's watermark, by sub-topology and partition
+	own       mark     // this input's watermark before the other inputs are considered; see Task.advance
 }
 
+// openInput initializes an input from its committed offset and metadata.
 func (t *Task) openInput(i int) error {
 	in := &t.inputs[i]
 	pos := t.cfg.Positions[i]
@@ -48,7 +54,9 @@ func (t *Task) openInput(i int) error {
 		watermark:  topology.Start,
 	}
 	in.present = t.cfg.Partition < in.topic.Partitions
-	if !in.present { // it will never have a record, so it must not hold time back
+	// The topic has fewer partitions than another input. This task will never get a record from it, so it must not hold
+	// the watermark back.
+	if !in.present {
 		if t.cfg.Bounded || t.cfg.Layout.Topology.Watermarks {
 			in.watermark = topology.End
 		}
@@ -60,6 +68,7 @@ func (t *Task) openInput(i int) error {
 	if err := decodeMetadata(pos.Metadata, in, &t.state); err != nil {
 		return fmt.Errorf("committed offset of topic %q, partition %d: %w", in.topic.Name, t.cfg.Partition, err)
 	}
+	// Every upstream task holds the watermark at Start until it has sent a watermark of its own.
 	for w, sub := range in.topic.Writers {
 		in.grow(w, int(t.cfg.Layout.Subs[sub].Tasks))
 	}
@@ -69,6 +78,7 @@ func (t *Task) openInput(i int) error {
 	}
 	if !t.cfg.Bounded {
 		in.end = -1
+		// A watermark never decreases, so after End every new record would be late.
 		if in.watermark == topology.End {
 			return fmt.Errorf("application %q has ended a bounded run and closed its windows; %s, or use another ID",
 				t.cfg.Layout.ID, t.cfg.Layout.ResetAdvice())
@@ -127,13 +137,15 @@ func (t *Task) Push(input int, r *topology.Record) {
 	q := &in.queue[len(in.queue)-1]
 	q.Time = q.Timestamp
 	if in.isMark(q) {
-		q.Time = topology.Start // so that choose takes it as soon as it is first in its queue
+		// Give a watermark record the lowest time, so that choose takes it as soon as it is first in its queue.
+		q.Time = topology.Start
 		return
 	}
 	if in.spec.Time != nil {
 		q.Time = in.spec.Time(q)
 	}
-	// Drop a record outside [From, Until). Its time is known only now that it has been copied.
+	// Drop a record outside [From, Until), now that its event time is known. A table keeps its records before From,
+	// which are still its rows.
 	if !in.spec.Internal && q.Time >= 0 &&
 		(q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
 		*q = topology.Record{}
@@ -141,8 +153,8 @@ func (t *Task) Push(input int, r *topology.Record) {
 	}
 }
 
-// Fetched notes that all records of an input below the offset next have been pushed, and whether the
-// broker is known to have no more.
+// Fetched notes that all records of an input below the offset next have been pushed, and whether the broker is known to
+// have no more. This moves the position past transaction markers and aborted records, which are never pushed.
 func (t *Task) Fetched(input int, next int64, drained bool) {
 	in := &t.inputs[input]
 	if in.end >= 0 {
@@ -152,20 +164,21 @@ func (t *Task) Fetched(input int, next int64, drained bool) {
 	in.drained = drained
 }
 
-// Quiet is a span of wall time throughout which a partition was reachable and read to its end. The zero
-// value means that it is not.
+// Quiet is a span of wall time throughout which a partition was reachable and read to its end. The zero value means
+// that the partition is unreachable, or has unread records.
 type Quiet struct{ Since, Until int64 }
 
 // SetQuiet reports the current span of an input. Only silence within it makes the input idle, because
 // producers cannot deliver their records to an unreachable partition either.
 func (t *Task) SetQuiet(input int, q Quiet) { t.inputs[input].quiet = q }
 
-// choose returns the input with the oldest first record, and how many of its records precede those of the
-// other inputs. A watermark record is a run of its own. n is 0 if the task has to wait.
+// choose returns the input to process next, and how many of its records can be processed before another input has an
+// older record. A watermark record is always returned alone. n is 0 if the task has to wait.
 func (t *Task) choose() (first, n int) {
 	first = -1
 	second := -1
 	headTime := func(i int) int64 { return t.inputs[i].queue[t.inputs[i].head].Time }
+	// Find the two inputs whose next records are oldest.
 	for i := range t.inputs {
 		switch in := &t.inputs[i]; {
 		case in.empty():
@@ -181,6 +194,8 @@ func (t *Task) choose() (first, n int) {
 	if first < 0 {
 		return 0, 0
 	}
+
+	// Take records from the first input until the second input's record is due.
 	in := &t.inputs[first]
 	limit := topology.End
 	run := in.queue[in.head:min(len(in.queue), in.head+t.cfg.Batch)]
@@ -200,11 +215,12 @@ func (t *Task) choose() (first, n int) {
 }
 
 // waitsFor reports whether an empty input keeps the task from processing its other inputs.
-// Unless MaxTaskIdle is negative, it does while the broker may have records for it, and then for MaxTaskIdle
-// more. The second wait does not apply to a feedback input, whose records depend on this task's own progress.
 func (t *Task) waitsFor(in *input) bool {
 	if t.cfg.MaxTaskIdle < 0 || in.exhausted() {
 		return false
 	}
+	// Wait while the broker may have records, and until the input has been empty for MaxTaskIdle, like max.task.idle.ms
+	// in Kafka Streams. The second wait does not apply to a feedback input, whose records depend on this task's
+	// progress.
 	return !in.drained || !in.feedback && t.now-in.emptySince < t.cfg.MaxTaskIdle
 }

@@ -10,14 +10,19 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// Co-partitioned topics must have the same partitioner, but Kafka does not record it. A task therefore tests the first
-// keys of such inputs against the partitioners of the common clients. It fails only if it recognizes two different
-// ones, because inputs that fit none may well share a custom partitioner.
+// If a Java producer writes the orders and a librdkafka producer the customers, the same key usually lands in different
+// partitions, because the clients' default hash functions differ. A join of the two topics would silently miss most
+// matches, and Kafka does not record which partitioner was used.
+//
+// A task therefore tests the first keys of co-partitioned inputs against the partitioners of the common clients. It
+// fails only if it recognizes two different partitioners, because inputs that fit none may well share a custom
+// partitioner.
 
 const (
-	// provingKeys distinct keys fit a partitioner by chance once in 2^32 times, or less with more than two partitions.
+	// provingKeys is the number of distinct keys that identify a partitioner. With two partitions, so many keys fit by
+	// chance once in 2^32 times, and with more partitions even less often.
 	provingKeys = 32
-	// maxSampled ends the test of an input that has fewer keys.
+	// maxSampled is the number of records after which the test gives up on an input with too few distinct keys.
 	maxSampled = 10_000
 )
 
@@ -47,10 +52,10 @@ func commonPartitioners() []partitioner {
 	}
 }
 
-// A keySample is what the keys of one input have shown.
+// A keySample is the state of the test for one input.
 type keySample struct {
-	fitting []partitioner       // those that put all keys so far into the task's partition
-	hashes  map[uint32]struct{} // of the distinct keys; nil once the test has ended
+	fitting []partitioner       // the partitioners that map all keys so far to the task's partition
+	hashes  map[uint32]struct{} // the hashes of the distinct keys; nil once the test has ended
 	records int
 	proven  bool
 }
@@ -59,6 +64,7 @@ type keySample struct {
 func (t *Task) sampleKeys() {
 	t.samples = make([]keySample, len(t.inputs))
 	for _, i := range slices.Concat(t.spec.Copartitioned...) {
+		// With a single partition, all partitioners agree.
 		if t.inputs[i].topic.Partitions > 1 {
 			t.samples[i] = keySample{fitting: commonPartitioners(), hashes: map[uint32]struct{}{}}
 		}
@@ -67,7 +73,7 @@ func (t *Task) sampleKeys() {
 
 func (s *keySample) add(key []byte, partition, count int32) {
 	s.records++
-	if len(key) > 0 { // clients spread the others in ways of their own
+	if len(key) > 0 { // clients differ in how they place null and empty keys
 		s.fitting = slices.DeleteFunc(s.fitting, func(p partitioner) bool {
 			return p.partition(key, count) != partition
 		})
@@ -87,7 +93,8 @@ func (s *keySample) contradicts(other *keySample) bool {
 	return s.proven && other.proven && !slices.ContainsFunc(s.fitting, fitsOther)
 }
 
-// checkPartitioner adds a batch to the sample of its input.
+// checkPartitioner adds a batch to the sample of its input, and fails if a co-partitioned input has another
+// partitioner.
 func (t *Task) checkPartitioner(input int, batch []topology.Record) error {
 	s := &t.samples[input]
 	if s.hashes == nil {

@@ -6,8 +6,12 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// Rewind makes an input continue at an offset, after its log was truncated there. Buffered records from
-// that offset on are dropped; those that have been processed stay in the results.
+// After an unclean leader election, a log that a task has read up to offset 100 may end at 90, and new records then get
+// the offsets from 90 on. A task that stayed at 100 would skip them. The runtime detects the truncation, and calls the
+// methods in this file.
+
+// Rewind makes an input continue at the offset at which its log was truncated. Buffered records from that offset on are
+// dropped. Lost records that have already been processed stay in the results.
 func (t *Task) Rewind(input int, offset int64) {
 	in := &t.inputs[input]
 	for !in.empty() && in.queue[len(in.queue)-1].Offset >= offset {
@@ -19,11 +23,12 @@ func (t *Task) Rewind(input int, offset int64) {
 		// The rest of a bounded run's input is lost, and the new log may never grow that far.
 		in.end = offset
 	}
-	// The position may return to the committed offset, but its leader epoch will differ.
+	// Force a commit. The position may return to the committed offset, but its leader epoch will differ.
 	t.changed = true
 }
 
-// ReportLoss passes the truncation of an input or a changelog to the front end, if that observes it.
+// ReportLoss reports the truncation of an input or a changelog to the application's code (the front end), if that code
+// implements topology.LossObserver.
 func (t *Task) ReportLoss(cause string) {
 	t.changed = true // the front end may save the cause with the next commit
 	if observer, ok := t.front.(topology.LossObserver); ok {

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// If a task wrote straight to its local database, an aborted transaction would leave a count of 8 on disk while the
+// changelog has 7, and the store would have to be rebuilt. So a Store collects the writes of a transaction in memory,
+// and reads merge them with the committed entries in a Base. At a commit, log sends the writes to the changelog, and
+// only after the commit does Apply pass them to the database. An abort simply discards the Store.
+
 // A Base has the committed entries of a store. They do not change while a cursor is open.
 type Base interface {
 	// Get returns a value that is valid until the next Get.
@@ -40,17 +45,17 @@ type Store struct {
 	spec     *topology.StoreSpec
 	base     Base
 	readOnly bool
-	failed   error // the first error of a write, which fails the next commit
+	failed   error // the first error of DeleteRange, which fails the next commit
 
 	writes  []write                  // in the order of the first write to each key
 	index   btree.Map[string, int32] // into writes; the keys point into the arena
-	expired []keyRange               // hide entries of the base
+	expired []keyRange               // ranges that have expired since the last commit, but are still in the base
 	version int                      // changes with the index, so that a scan notices new keys from its visitor
 	arena   arena
 }
 
 type write struct {
-	key, value []byte // a nil value is a deletion; a nil key has expired
+	key, value []byte // a nil value is a deletion; a nil key means that Expire has dropped the write
 	time       int64
 }
 
@@ -116,6 +121,7 @@ func (s *Store) errReadOnly() error { return fmt.Errorf("store %q is read-only",
 
 func (s *Store) set(key, value []byte, time int64) {
 	time = max(time, 0) // a record cannot have a negative timestamp
+	// Overwrite an earlier write to the key, so that only its last value reaches the changelog.
 	if i, ok := s.index.Get(view(key)); ok {
 		s.writes[i].value = value
 		s.writes[i].time = time
@@ -130,6 +136,7 @@ func (s *Store) set(key, value []byte, time int64) {
 // DeleteRange implements topology.Store.
 func (s *Store) DeleteRange(from, to []byte, time int64) error {
 	err := s.Scan(from, to, func(key, _ []byte, _ int64) (bool, error) { return true, s.Delete(key, time) })
+	// The range may be half deleted, and a caller such as Clear cannot return the error. Prevent the commit.
 	if s.failed == nil {
 		s.failed = err
 	}
@@ -153,7 +160,7 @@ func (s *Store) Expire(from, to []byte) error {
 	s.version++
 
 	for i := range s.expired {
-		// A range usually repeats or continues an earlier one.
+		// Every read checks all ranges, so keep them few. A new range usually repeats or continues an earlier range.
 		if old := &s.expired[i]; old.contains(from) || len(old.to) > 0 && bytes.Equal(old.to, from) {
 			if len(old.to) > 0 && (len(to) == 0 || bytes.Compare(to, old.to) > 0) {
 				old.to = r.to
@@ -173,11 +180,13 @@ func (s *Store) ReverseScan(from, to []byte, f topology.Visitor) error {
 	return s.scan(from, to, true, f)
 }
 
-// seek returns the first write in r that follows the key after (if that is not nil), or -1.
+// seek returns the index of the first write in r, in the direction of the scan, or -1. If after is not nil, the search
+// starts behind that key.
 func (s *Store) seek(r keyRange, after []byte, reverse bool) int32 {
 	found := int32(-1)
 	pivot := after
 	visit := func(key string, i int32) bool {
+		// The tree's iteration includes its starting key, but after and r.to are exclusive.
 		if after != nil && key == view(after) || reverse && len(r.to) > 0 && key == view(r.to) {
 			return true
 		}
@@ -206,7 +215,7 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err err
 	if len(to) > 0 && bytes.Compare(from, to) >= 0 {
 		return nil
 	}
-	// The visitor may reuse the caller's buffers.
+	// Copy the bounds, because the visitor may reuse the caller's buffers.
 	var bounds [128]byte
 	both := append(append(bounds[:0], from...), to...)
 	r := keyRange{both[:len(from)], both[len(from):]}
@@ -220,7 +229,8 @@ func (s *Store) scan(from, to []byte, reverse bool, f topology.Visitor) (err err
 		from = to
 	}
 	c := s.base.Cursor(from, to, reverse)
-	defer func() { // also after a panic of the visitor, from which a reader's caller may recover
+	// Close the cursor even if the visitor panics, since the caller of an interactive query may recover.
+	defer func() {
 		closeErr := c.Close()
 		if err == nil {
 			err = closeErr
@@ -235,7 +245,9 @@ func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) er
 	key, value, time, ok := c.Next()
 	next := s.seek(r, nil, reverse)
 	for ok || next >= 0 {
-		order := -1 // of the cursor's key relative to the write's, in the direction of the scan
+		// order is negative if the committed entry comes first in the direction of the scan, positive if the write
+		// does, and 0 if both have the same key.
+		order := -1
 		if !ok {
 			order = 1
 		} else if next >= 0 {
@@ -249,11 +261,13 @@ func (s *Store) merge(c Cursor, r keyRange, reverse bool, f topology.Visitor) er
 		if order >= 0 {
 			w = s.writes[next]
 		}
+		// Skip deletions, and committed entries that have expired.
 		if w.value != nil && (order >= 0 || !s.hidden(key)) {
 			if more, err := f(w.key, w.value, w.time); !more || err != nil {
 				return err
 			}
 		}
+		// Find the next write if this write has been used, or if the visitor has added or removed keys.
 		if order >= 0 || version != s.version {
 			next = s.seek(r, w.key, reverse)
 		}
@@ -295,10 +309,10 @@ func (s *Store) log(sink Sink, topic int, partition int32) error {
 	return nil
 }
 
-// Apply passes the writes to w once they have been committed, and forgets them. They must be in the
-// base before the store is next read.
-// Expired ranges go first, because a write that is still pending was made after any expiry of its key.
+// Apply passes the writes to w once they have been committed, and forgets them. They must be in the base before the
+// store is next read.
 func (s *Store) Apply(w Writer) (err error) {
+	// Expired ranges go first. Expire drops the earlier writes in its range, so any remaining write is newer.
 	for _, r := range s.expired {
 		if err := w.DeleteRange(r.from, r.to); err != nil {
 			return err
@@ -312,23 +326,24 @@ func (s *Store) Apply(w Writer) (err error) {
 	clear(s.writes)
 	s.writes = s.writes[:0]
 	if s.arena.used < int64(cap(s.writes)) {
-		s.writes = nil // a burst has passed
+		s.writes = nil // the capacity is left over from a burst, and far above the current need
 	}
 	s.expired = nil
 	s.arena.reset()
 	return err
 }
 
-// An arena holds copies of keys and values until the next commit.
+// An arena holds copies of keys and values until the next commit. It packs them into reusable chunks, which saves an
+// allocation for each.
 type arena struct {
-	full, free [][]byte // the chunks taken since the last reset, and those left from before it
-	chunk      []byte   // the one being filled
+	full, free [][]byte // the chunks taken since the last reset, and the chunks available for reuse
+	chunk      []byte   // the chunk that is being filled
 	used       int64    // the bytes copied since the last reset
 }
 
 const chunkSize = 16 << 10
 
-// copy returns a copy of b that is never nil.
+// copy returns a copy of b. The copy is never nil, which would mean a deletion.
 func (a *arena) copy(b []byte) []byte {
 	a.used += int64(len(b))
 	if len(b) > chunkSize/8 { // a large value would waste the rest of a chunk

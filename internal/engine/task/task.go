@@ -1,7 +1,9 @@
-// Package task holds what the runtime and the in-memory driver have in common: everything about one
-// task that needs no network, disk or clock. A Task buffers the records of its inputs, merges them by
-// time and passes them to the front end; it derives watermarks and sends them through repartition
-// topics; and it keeps store writes in memory until they are committed.
+// Package task has the logic of one stream processing task that needs no network, disk or clock. The runtime and the
+// in-memory test driver both use it, so a test sees the same order of records and the same watermarks as a cluster.
+//
+// A Task wraps the front end: the operators of a streams application or a SQL query, behind the interface
+// topology.Task. It buffers the records of its inputs, merges them by time and passes them to the front end. It derives
+// watermarks and sends them through repartition topics. And it keeps store writes in memory until they are committed.
 //
 // The caller pushes records, calls Step and Tick, and commits with Prepare, Store.Apply and Committed.
 // After a failed commit it closes the task and opens a new one. One goroutine at a time uses a Task.
@@ -71,7 +73,7 @@ type Task struct {
 	state      state  // stored with each commit
 	counts     Counts // since the last commit
 	lastBad    error
-	idle       bool // no input counts for the watermark
+	idle       bool // the inputs are idle, so downstream tasks need not wait for this task's watermark
 	changed    bool // there is something to commit
 	wantCommit bool
 }
@@ -101,7 +103,7 @@ func Open(cfg Config, now int64) (*Task, error) {
 		return nil, err
 	}
 	t.front = front
-	// Operators do not store their watermarks, so pass them the committed ones again.
+	// Operators do not store their watermarks, so pass them the committed watermarks again.
 	for i := range t.inputs {
 		if w := t.inputs[i].watermark; w != topology.Start {
 			if err := front.Advance(i, w); err != nil {
@@ -116,7 +118,7 @@ func Open(cfg Config, now int64) (*Task, error) {
 // Close closes the front end's task.
 func (t *Task) Close() { t.front.Close() }
 
-// Step processes one batch, or the watermarks that are next. It returns false if it has to wait for records.
+// Step processes one batch of records or one watermark record. It returns false if the task has to wait for input.
 func (t *Task) Step(now int64) (bool, error) {
 	t.now = now
 	i, n := t.choose()
@@ -144,6 +146,7 @@ func (t *Task) Step(now int64) (bool, error) {
 		in.head = 0
 		in.emptySince = now
 	}
+	// Watermarks move after the batch, so a record never makes another record of its batch late.
 	return true, t.advance()
 }
 
@@ -160,8 +163,10 @@ func (t *Task) process(i int, batch []topology.Record) error {
 	if err := t.front.Process(i, batch); err != nil {
 		return err
 	}
+	// A negative time is invalid, and moves no clock.
 	if highest >= 0 {
 		t.state.streamTime = max(t.state.streamTime, highest)
+		// For an Observed input, the front end reports the event times itself.
 		if !in.spec.Observed {
 			in.highest = max(in.highest, t.capAtNow(highest))
 		}
@@ -205,12 +210,11 @@ func (t *Task) WantsCommit() bool { return t.wantCommit }
 // Store returns the store with an index of Subtopology.Stores.
 func (t *Task) Store(i int) *Store { return t.stores[i] }
 
-// Prepare flushes the front end, and writes the changelog records and watermarks to the sink. It returns
-// the position to commit for each input, or nil if the task has nothing to commit.
-// The order matters: the flush writes to the stores and emits records, and a watermark must follow those
-// records.
+// Prepare flushes the front end, and writes the changelog records and watermarks to the sink. It returns the position
+// to commit for each input, or nil if the task has nothing to commit.
 func (t *Task) Prepare(now int64) ([]Position, error) {
 	t.now = now
+	// The flush goes first, because it writes to the stores and may emit records.
 	if err := t.front.Flush(); err != nil {
 		return nil, err
 	}
@@ -227,11 +231,13 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 		}
 	}
 
+	// Watermarks must follow all emitted records, which would otherwise be late downstream.
 	if err := t.sendMarks(); err != nil {
 		return nil, err
 	}
 	for i := range t.inputs {
 		t.inputs[i].takeStep()
+		// A position can move without any processing, past transaction markers and skipped records.
 		t.changed = t.changed || t.inputs[i].position() != t.inputs[i].committed
 	}
 	if !t.changed {
@@ -240,8 +246,8 @@ func (t *Task) Prepare(now int64) ([]Position, error) {
 	return t.Positions(nil), nil
 }
 
-// Positions returns the result of Prepare with the ends of the task's changelogs, which are known only when the
-// sink has delivered their records.
+// Positions returns the same positions as Prepare, with the ends of the task's changelogs added to the metadata. These
+// ends are known only after the sink has delivered the records that Prepare wrote.
 func (t *Task) Positions(changelogs []ChangelogEnd) []Position {
 	t.state.changelogs = changelogs
 	positions := make([]Position, len(t.inputs))

@@ -7,6 +7,15 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file derives the watermarks of a task's inputs. For a user topic, the watermark is the highest event time minus
+// a delay. That rule fails for a repartition topic, which mixes the records of many tasks: if one upstream task has
+// reached 10:05 and another only 10:00, the first would make all records of the second late. So at its commits, each
+// task writes its own watermark, called a mark, to every partition of the repartition topic, and a reader takes the
+// lowest mark of all upstream tasks.
+//
+// A partition without traffic would then stop time for the whole application. So after Options.Idle its mark is flagged
+// as idle, and no longer counts towards the minimum.
+
 // MarkHeader is the only header of a watermark record in a repartition topic. The record's key is null.
 const MarkHeader = "ottla.watermark"
 
@@ -33,7 +42,7 @@ func IsMark(r *topology.Record) bool {
 
 func (in *input) isMark(r *topology.Record) bool { return in.spec.Internal && IsMark(r) }
 
-// grow makes sure that a writer has the marks of n tasks.
+// grow makes room for the marks of n tasks of a writer, which is a sub-topology that writes the input's topic.
 func (in *input) grow(writer, n int) {
 	for len(in.marks[writer]) < n {
 		in.marks[writer] = append(in.marks[writer], mark{time: topology.Start})
@@ -50,6 +59,7 @@ func (in *input) receive(value []byte, layout *topology.Layout, now int64) error
 		return fmt.Errorf("watermark of writer %d, but the topology has %d; %s",
 			writer, len(in.marks), layout.ResetAdvice())
 	}
+	// The writer may have more tasks than this instance knows, if its input has just got more partitions.
 	in.grow(writer, partition+1)
 	old := &in.marks[writer][partition]
 	m.time = max(m.time, old.time) // a writer's time never moves back
@@ -62,8 +72,9 @@ func (in *input) receive(value []byte, layout *topology.Layout, now int64) error
 	return nil
 }
 
-// awaitsWriters reports whether a silence of all writers has just ended for only some of them. A load reaches
-// its partitions at slightly different times, and the first must not make the records of the others late.
+// awaitsWriters reports whether the input's watermark must pause, because all upstream tasks were idle and only some
+// have resumed. New traffic reaches them at slightly different times, and the first task must not make the records of
+// the others late. The pause lasts at most for the idle time.
 func (t *Task) awaitsWriters(in *input) bool {
 	if in.resumedAt == topology.Start || t.now-in.resumedAt >= t.cfg.Idle || !in.own.counts() {
 		return false
@@ -72,7 +83,8 @@ func (t *Task) awaitsWriters(in *input) bool {
 	return slices.ContainsFunc(in.marks, func(marks []mark) bool { return slices.ContainsFunc(marks, isIdle) })
 }
 
-// precedes reports whether m rather than other determines a watermark.
+// precedes reports whether m rather than other determines a watermark. Active marks come first, then idle marks with a
+// time, then empty marks, and last End. Within each kind, the lower time comes first.
 func (m mark) precedes(other mark) bool {
 	switch {
 	case m.counts() != other.counts():
@@ -85,10 +97,10 @@ func (m mark) precedes(other mark) bool {
 	return m.time < other.time
 }
 
-// empty reports whether the source is idle and has never had a time, so it has no say in the watermark.
+// empty reports whether the source is idle and has never had an event time.
 func (m mark) empty() bool { return m.idle && m.time == topology.Start }
 
-// lowestMark returns the lowest mark that counts or, if none does, the lowest of those with a time.
+// lowestMark returns the mark that determines the watermark of a repartition topic; see precedes.
 func (in *input) lowestMark() mark {
 	if !in.spec.Internal {
 		return mark{time: topology.Start}
@@ -112,7 +124,8 @@ func minus(t, d int64) int64 {
 	return t - d
 }
 
-// capAtNow limits an event time to the wall time, so that a producer's clock cannot drag the watermark ahead.
+// capAtNow limits an event time to the wall time. Otherwise one record from a producer whose clock is a year ahead
+// would make all records late for a year.
 func (t *Task) capAtNow(time int64) int64 {
 	if t.cfg.TrustFuture {
 		return time
@@ -131,24 +144,28 @@ func (t *Task) userMark(in *input) mark {
 	holder := Holder{in.topic.Name, t.cfg.Partition}
 	switch {
 	case in.inHistory():
+		// The records that existed at the start may be in any order. The watermark waits for them, and then catches up
+		// in steps; see history.
 		return mark{time: topology.Start, holder: holder}
 	case len(in.history.steps) > 0:
 		return mark{time: minus(in.history.steps[0], in.spec.Delay), holder: holder}
 	case in.empty() && in.exhausted():
 		return mark{time: topology.End}
-	case t.isIdle(in) && in.highest == topology.Start: // the wall clock says nothing about a history still to come
+	// The partition is still empty. Following the wall clock would make old records late if they are loaded afterwards.
+	case t.isIdle(in) && in.highest == topology.Start:
 		return mark{time: topology.Start, idle: true}
 	case t.isIdle(in):
+		// Follow the wall clock, so that the last windows close, but only as far as the broker has confirmed the
+		// silence.
 		return mark{time: minus(max(t.capAtNow(in.highest), in.quiet.Until), in.spec.Delay), idle: true}
 	}
 	return mark{
-		time:   min(minus(t.capAtNow(in.highest), in.spec.Delay), topology.End-1), // no time may pass for End
+		time:   min(minus(t.capAtNow(in.highest), in.spec.Delay), topology.End-1), // an event time must not look like End
 		holder: holder,
 	}
 }
 
-// advance passes the inputs' new watermarks to the front end. An idle input follows the inputs that
-// count, or the wall clock if none does. An input that the task itself feeds cannot keep it from being idle.
+// advance computes the watermark of each input, and passes it to the operators if it has risen.
 func (t *Task) advance() error {
 	continuous := t.cfg.Layout.Topology.Watermarks
 	if !continuous && !t.cfg.Bounded {
@@ -159,6 +176,8 @@ func (t *Task) advance() error {
 	idle := false                      // an input is idle
 	external := false                  // an input is not feedback
 	lowest := mark{time: topology.End} // of all inputs, apart from feedback
+	// Summarize the inputs. A feedback input, which the task's own output can reach, only reflects the task's own
+	// progress. It is left out, or the task would wait for itself.
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		if !in.spec.Internal {
@@ -179,9 +198,11 @@ func (t *Task) advance() error {
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		w := t.timeOf(in)
+		// An idle input that has never had a record takes its time from the other inputs.
 		if in.own.empty() && lowest.time != topology.End {
 			w = lowest.time
 		}
+		// An idle input must not run ahead of the active inputs. It follows the wall clock only if none is active.
 		if in.own.idle && w != topology.End {
 			w = min(w, floor)
 		}
@@ -189,6 +210,7 @@ func (t *Task) advance() error {
 			continue
 		}
 		in.watermark = w
+		// End must be committed, because the instances learn from the offsets that a bounded run is over.
 		t.changed = t.changed || w == topology.End
 		if err := t.front.Advance(i, w); err != nil {
 			return err
@@ -205,7 +227,8 @@ func (t *Task) timeOf(in *input) int64 {
 	return in.own.time
 }
 
-// holder returns the partition with the lowest watermark among those that count.
+// holder returns the partition that holds the task's watermark back, for the status. Marks carry their holder, so this
+// can be a user topic several repartitions upstream.
 func (t *Task) holder() Holder {
 	var lowest *input
 	for i := range t.inputs {
@@ -259,6 +282,8 @@ func (t *Task) sendMarks() error {
 			continue
 		case out.announced && m == out.sent:
 			continue
+		// An idle mark follows the wall clock and so always differs. Limit its rate, or an idle task would commit
+		// constantly.
 		case out.announced && m.idle && out.sent.idle && t.now-out.sentAt < t.cfg.IdleMarkInterval:
 			continue
 		}

@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// A Role is what an application uses a topic for.
+// A Role is the purpose of a topic in an application.
 type Role int
 
 // The roles. A user topic may be both an input and an output.
@@ -24,17 +24,23 @@ type Topic struct {
 	Role       Role
 	Partitions int32
 	Configs    map[string]string // of an internal topic
-	// Writers are the sub-topologies that write a repartition topic, ordered by their lowest input name,
-	// so that the order does not depend on that of the topology.
+	// Writers are the indexes of the sub-topologies that write a repartition topic. Watermark records identify their
+	// writer by its position in this list. The list is therefore sorted by SubLayout.Name, and stays the same if the
+	// program declares its sub-topologies in another order.
 	Writers []int
-	// Retention is that of a changelog's store, if the runtime deletes the expired records.
+	// Retention is the StoreSpec.Retention of a changelog's store if the runtime deletes the expired records, and
+	// otherwise 0.
 	Retention int64
 }
 
 // RetentionMargin is how much longer than its store a changelog keeps records: a day, as in Kafka Streams.
 const RetentionMargin = 24 * 60 * 60 * 1000
 
-// A Layout is a topology with the names and partition counts of its topics.
+// A Layout maps a topology to Kafka topics. A Topology only declares, say, a store "counts". The layout of the
+// application "shop" adds the topic shop-counts-changelog, with its configs and partition count. It lists each topic
+// once, and tasks refer to topics by their indexes in that list.
+//
+// NewLayout derives everything that does not depend on a cluster, and Resolve adds the partition counts.
 type Layout struct {
 	ID       string
 	Topology *Topology
@@ -43,7 +49,7 @@ type Layout struct {
 	Globals  []int       // indexes into Topics, parallel to Topology.Globals
 }
 
-// ResetAdvice returns the clause with which an error says to start the application again without its state.
+// ResetAdvice returns the part of an error message that explains how to start the application again without its state.
 func (l *Layout) ResetAdvice() string {
 	return cmp.Or(l.Topology.ResetAdvice, fmt.Sprintf("reset the application (ottla streams reset %s)", l.ID))
 }
@@ -73,6 +79,7 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 		l.addInternal(RepartitionTopic(id, r.Name), RepartitionRole, configs, r.Configs)
 	}
 
+	// Add the changelogs, inputs and outputs of each sub-topology.
 	for i, sub := range t.Subtopologies {
 		s := &l.Subs[i]
 		for _, store := range sub.Stores {
@@ -101,6 +108,7 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 		l.Globals = append(l.Globals, l.use(g.Topic, false))
 	}
 
+	// Check the full names, which can collide or be too long even if their parts are valid.
 	for i, topic := range l.Topics {
 		if l.Index(topic.Name) != i {
 			return nil, fmt.Errorf("topic %q is used both as a user topic and as an internal topic", topic.Name)
@@ -111,6 +119,8 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 		slices.SortFunc(topic.Writers, func(a, b int) int { return cmp.Compare(l.Subs[a].Name, l.Subs[b].Name) })
 	}
 
+	// Find the inputs that lie on a cycle, as in a foreign-key join. A task must not wait for such an input as it does
+	// for others, because the input depends on the task's own progress.
 	for i := range l.Subs {
 		for _, topic := range l.Subs[i].Inputs {
 			l.Subs[i].Feedback = append(l.Subs[i].Feedback, l.feeds(i, topic, map[int]bool{}))
@@ -161,7 +171,8 @@ func (l *Layout) addChangelog(store StoreSpec) int {
 	if store.Retention <= 0 || store.Retention >= End-RetentionMargin {
 		return l.addInternal(name, ChangelogRole, map[string]string{"cleanup.policy": "compact"}, store.Configs)
 	}
-	// The broker's retention follows the wall clock, and would delete the open windows of old input.
+	// The broker's retention follows the wall clock, and would delete the open windows of old input. So it is turned
+	// off, and the runtime calls DeleteRecords, which needs the policy "delete".
 	configs := map[string]string{"cleanup.policy": "compact,delete", "retention.ms": "-1"}
 	i := l.addInternal(name, ChangelogRole, configs, store.Configs)
 	l.Topics[i].Retention = store.Retention
@@ -184,6 +195,7 @@ func (l *Layout) use(name string, internal bool) int {
 	if internal {
 		return l.Index(RepartitionTopic(l.ID, name))
 	}
+	// A user topic with the name of an internal topic is added a second time, and NewLayout then rejects the duplicate.
 	if i := l.Index(name); i >= 0 && l.Topics[i].Role == UserRole {
 		return i
 	}

@@ -2,9 +2,12 @@ package topology
 
 import "encoding/binary"
 
-// PartitionOf returns the partition that Kafka's default partitioner chooses for a key.
+// PartitionOf returns the partition that the default partitioner of Kafka's Java client chooses for a key. It must
+// agree bit for bit: if a repartitioned stream is joined with a topic that a Java producer has written, equal keys meet
+// only if both sides put them into the same partition.
 func PartitionOf(key []byte, partitions int32) int32 {
-	return int32(murmur2(key)&0x7fffffff) % partitions // Kafka clears the sign bit, and does not negate
+	// Kafka clears the sign bit. Taking the absolute value would give other partitions.
+	return int32(murmur2(key)&0x7fffffff) % partitions
 }
 
 // murmur2 is the 32-bit MurmurHash2 with Kafka's seed.

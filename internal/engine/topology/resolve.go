@@ -6,12 +6,18 @@ import (
 	"slices"
 )
 
-// Resolve returns a copy of the layout with partition counts. existing returns the count of a topic,
-// or 0 if it does not exist. User topics must exist, and internal topics that exist must fit.
+// This file chooses the partition counts of internal topics. A changelog has one partition for each task. A repartition
+// topic is harder: if it is joined with a topic of 12 partitions it needs 12 too, and otherwise it follows the number
+// of tasks that write it. These tasks may read other repartition topics, even in a cycle, so the counts are propagated
+// step by step from the user topics.
+
+// Resolve returns a copy of the layout with partition counts. existing returns the count of a topic, or 0 if it does
+// not exist. User topics must exist, and an internal topic that exists must have the count that the application needs.
 func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	r := *l
 	r.Topics = slices.Clone(l.Topics)
 	r.Subs = slices.Clone(l.Subs)
+	// Start from the counts that the cluster or the topology fixes. 0 means not known yet.
 	for i := range r.Topics {
 		t := &r.Topics[i]
 		t.Partitions = 0
@@ -41,6 +47,7 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 		}
 	}
 
+	// Adding partitions to an internal topic would send keys to tasks that do not have their state.
 	for _, t := range r.Topics {
 		if n := existing(t.Name); n != 0 && n != t.Partitions {
 			return nil, fmt.Errorf(
@@ -60,16 +67,19 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 const (
 	fromSomeWriters = iota + 1 // the task counts that are known so far; in a cycle there is nothing better
 	fromAllWriters
-	fromExistingTopic // it keeps its count, so that a stateless upstream can grow
+	fromExistingTopic // an existing topic keeps its count, so the input of a stateless writer can get more partitions
 )
 
-// resolveRepartitions sets the counts that are still 0. Each round sets the one with the most reliable source,
-// the highest among equals, and passes it on to co-partitioned topics.
+// resolveRepartitions sets the counts that are still 0.
 func (l *Layout) resolveRepartitions(existing func(string) int32) error {
 	for {
+		// Co-partitioning is a requirement, so it goes before any choice.
 		if err := l.copartition(); err != nil {
 			return err
 		}
+
+		// Decide only one topic in each round, because its count may determine others. Take the topic with the most
+		// reliable source, and among equals the highest count.
 		best := -1
 		bestRank := 0
 		count := int32(0)
@@ -125,7 +135,8 @@ func (l *Layout) tasks(sub int) (n int32) {
 	return n
 }
 
-// copartition passes the known counts on within their groups, which may overlap.
+// copartition gives all topics of a co-partitioned group the count that is known for any of them, and fails if known
+// counts differ. Groups may overlap, so it repeats until nothing changes.
 func (l *Layout) copartition() error {
 	for changed := true; changed; {
 		changed = false

@@ -1,5 +1,9 @@
 package topology
 
+// These interfaces are a task's view of its state stores. A store is an ordered local map whose writes also go to a
+// changelog topic, from which another instance can rebuild it. Entries can be removed in two ways. Delete logs a
+// tombstone. Expire logs nothing, so that a million windows that age out do not cost a million changelog records.
+
 // A Visitor gets the entries of a scan until it returns false or an error. The bytes are valid until
 // it returns, and must not be modified.
 type Visitor func(key, value []byte, time int64) (more bool, err error)
@@ -32,7 +36,8 @@ type Store interface {
 	Expire(from, to []byte) error
 }
 
-// Strings adapts a Store to the Store interface of package engine.
+// Strings adapts a Store to the interface store.Store, which has strings and no timestamps. It lets the SQL operators
+// run on the durable stores of a task.
 type Strings struct {
 	Store Store
 	// Time returns the time of the entries that are written. If it is nil, their time is 0, which suits
@@ -40,7 +45,7 @@ type Strings struct {
 	Time func() int64
 
 	key, value []byte
-	err        error // of Clear, which the next call returns
+	err        error // the error of Clear, which all later calls return
 }
 
 func (s *Strings) now() int64 {
@@ -99,8 +104,7 @@ func (s *Strings) ReverseScan(from, to string, f func(key, value string) (more b
 	})
 }
 
-// Clear removes all entries. If that fails, the store reports the error to its runtime, and all
-// later calls return it.
+// Clear removes all entries. If that fails, the task's next commit fails, and all later calls return the error.
 func (s *Strings) Clear() {
 	if s.err == nil {
 		s.err = s.Store.DeleteRange(nil, nil, s.now())

@@ -1,9 +1,15 @@
 package topology
 
+// This file has the two interfaces between an application's code and the runtime. The streams library and SQL implement
+// Task, which the runtime calls with records, watermarks and the wall time. A Task acts only through its Context. The
+// runtime can therefore commit its outputs, state and input offsets in one transaction, and after an abort discard the
+// Task and open a new one.
+
 // MaxBatch is the maximum number of records in a call of Task.Process.
 const MaxBatch = 1024
 
-// MaxSaved is the maximum number of bytes for Context.Save.
+// MaxSaved is the maximum number of bytes for Context.Save. They are stored in the metadata of a committed offset,
+// whose size brokers limit.
 const MaxSaved = 1024
 
 // AllPartitions makes Context.EmitTo write a record to every partition.
@@ -15,7 +21,8 @@ type Record struct {
 	Headers    []Header
 	// Time is the event time of an input record, and becomes the timestamp of an emitted one.
 	Time int64
-	// Timestamp and Offset are those in the input topic. They are ignored in emitted records.
+	// Timestamp and Offset are the record's timestamp and offset in the input topic. They are ignored in emitted
+	// records.
 	Timestamp, Offset int64
 }
 
@@ -32,8 +39,8 @@ type Task interface {
 	// next record is the oldest of the inputs' first records, and the lower index wins a tie. The task
 	// may overwrite the slice, and must not retain it. It must not modify the bytes.
 	Process(input int, batch []Record) error
-	// Advance raises the watermark of an input: later records should have at least this time. It follows
-	// the batch that caused it. A task that is opened gets the committed watermarks again first. In a
+	// Advance raises the watermark of an input: later records should have at least this time. The call follows the
+	// batch that raised the watermark. A task that has just been opened first gets the committed watermarks again. In a
 	// bounded run every input reaches End.
 	Advance(input int, watermark int64) error
 	// Tick passes the wall time, about every 100 ms.
@@ -45,7 +52,8 @@ type Task interface {
 	Close()
 }
 
-// A LossObserver is a Task that must know when an input has lost records that it may have processed.
+// A LossObserver is a Task that wants to know when an input or a changelog has lost records that the task may have
+// used, as after an unclean leader election.
 type LossObserver interface {
 	Lost(cause string)
 }
@@ -76,7 +84,7 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	// task must pass End on as soon as the inputs that feed the output have reached it.
 	Advance(output int, watermark int64)
 
-	// Observe reports an event time of an input that is Observed.
+	// Observe reports the event time of a record, for an input with Input.Observed.
 	Observe(input int, time int64)
 	// StreamTime returns the highest time of the task's records before the current batch, or Start. It
 	// is stored with each commit.

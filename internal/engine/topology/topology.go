@@ -1,7 +1,10 @@
-// Package topology is the contract between the front ends of stream processing (the streams DSL and
-// persistent SQL queries) and what runs them: package runtime on a cluster, and package driver in
-// memory. A front end describes its topics and stores as a Topology, and implements Task. It gets
-// its stores and outputs from a Context.
+// Package topology is the contract between the front ends of stream processing (the streams library and persistent SQL
+// queries) and the code that runs them: package runtime on a cluster, and package driver in memory. A front end
+// describes its topics and stores as a Topology, and implements Task. It gets its stores and outputs from a Context.
+//
+// A word count, for example, has two sub-topologies. The first splits lines and writes the words to a repartition
+// topic. The second reads that topic, and counts in a store. The runtime sees only these topics and stores, and none of
+// the operators between them, so both front ends share one implementation of transactions, restores and rebalances.
 //
 // The package is pure, and works on bytes. All times are milliseconds since the epoch. One goroutine
 // at a time drives a task, so a task needs no locks; different tasks may run concurrently.
@@ -18,8 +21,8 @@ const (
 	End   int64 = math.MaxInt64
 )
 
-// A Topology describes an application. It must not change once it is in use, and all instances of
-// the application must have the same one.
+// A Topology describes an application. It must not change once it is in use, and must be the same on all instances of
+// the application.
 type Topology struct {
 	Subtopologies []Subtopology
 	Repartitions  []Repartition
@@ -28,8 +31,8 @@ type Topology struct {
 	// Context.Advance through repartition topics. Without it, the only watermark is the End of a
 	// bounded run.
 	Watermarks bool
-	// ResetAdvice is how errors say to start the application again without its state, if `ottla streams
-	// reset` does not apply to it.
+	// ResetAdvice replaces the advice to run `ottla streams reset` in error messages, for an application that is reset
+	// in another way.
 	ResetAdvice string
 }
 
@@ -59,7 +62,8 @@ type Input struct {
 	Observed bool
 	// Delay is how far the watermark of a user topic stays behind the highest event time.
 	Delay int64
-	// Table makes a run with a start time read this topic from its beginning all the same.
+	// Table makes even a run with a start time read this topic from its beginning, because older records are still rows
+	// of the table.
 	Table bool
 }
 
@@ -79,8 +83,8 @@ func LateTopic(id string) string { return id + "-ottla-late" }
 // deleted from it once they have been processed.
 type Repartition struct {
 	Name string
-	// Partitions is the partition count. 0 means that of the topics it is co-partitioned with, or else
-	// the highest task count of the sub-topologies that write it.
+	// Partitions is the partition count. With 0, the topic takes the count of the topics that it is co-partitioned
+	// with, or else the highest task count of the sub-topologies that write it.
 	Partitions int32
 	Configs    map[string]string // override the default topic configs
 }
@@ -104,17 +108,18 @@ type StoreSpec struct {
 	// Unlogged stores have no changelog. They are empty whenever a task starts on an instance, and
 	// keep their committed entries when a transaction is aborted.
 	Unlogged bool
-	// Retention, if positive, is how long entries are needed after their time (for windows, size plus
-	// grace). The changelog is then "compact,delete", and the runtime deletes records that the store's
-	// time has passed by that and RetentionMargin.
+	// Retention, if positive, is how long entries are needed after their time (for windows, size plus grace). The
+	// changelog is then "compact,delete". The runtime deletes its records once they are older than the store's highest
+	// time by Retention plus RetentionMargin.
 	Retention int64
 	Configs   map[string]string // override the default configs of the changelog
 	// ChangelogKey and LocalKey append the changelog's key for a local key, and the reverse. Both are nil
 	// if the keys are the same. They may be called concurrently.
 	ChangelogKey func(dst, local []byte) []byte
 	LocalKey     func(dst, logged []byte) ([]byte, error)
-	// Expired, if not nil, appends the local key below which all entries have expired once the store has
-	// held an entry with the given time. It does the work of Store.Expire for restored stores and standbys.
+	// Expired, if not nil, appends the local key below which all entries have expired once the store has held an entry
+	// with the given time. Restores and standbys need it: Store.Expire logs nothing, and they run no operator that
+	// would call it.
 	Expired func(dst []byte, time int64) []byte
 }
 

@@ -6,16 +6,22 @@ import (
 	"strings"
 )
 
+// NewLayout runs these checks before anything is created on a cluster. They catch mistakes that would otherwise show up
+// late or not at all, such as two stores with one name, which would share a changelog. All problems are reported
+// together.
+
 // maxTopicName is Kafka's limit on the length of a topic name.
 const maxTopicName = 249
 
 // checkName rejects a name that cannot be part of a topic name.
 func checkName(what, name string) error {
 	const legal = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	// Trim leaves something exactly if the name has an illegal character.
 	if name == "" || len(name) > maxTopicName || strings.Trim(name, legal) != "" {
 		return fmt.Errorf("invalid %s name %q: use 1 to 249 letters, digits, '.', '_' and '-'", what, name)
 	}
-	if name == "." || name == ".." { // an application's name is also that of its state directory
+	// An application's name is also the name of its default state directory.
+	if name == "." || name == ".." {
 		return fmt.Errorf("invalid %s name %q", what, name)
 	}
 	return nil
@@ -39,6 +45,7 @@ func validate(id string, t *Topology) error {
 		errs = append(errs, errors.New("the topology reads no topic"))
 	}
 
+	// Collect the declared names. Global stores and the stores of all sub-topologies share one namespace.
 	repartitions := names{}
 	stores := names{}
 	for _, r := range t.Repartitions {
@@ -59,6 +66,7 @@ func validate(id string, t *Topology) error {
 		errs = append(errs, validateSub(i, sub, stores))
 		for _, in := range sub.Inputs {
 			topic := Output{Topic: in.Topic, Internal: in.Internal}
+			// The application is one consumer group, which has only one committed offset for each partition.
 			if read[topic] {
 				errs = append(errs, fmt.Errorf("topic %q is an input more than once", in.Topic))
 			}
