@@ -294,7 +294,8 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 	}
 	// No replica may have compacted or deleted beyond the target, and the leader's log must reach it.
 	reached = target == model.NoOffset || target >= max(f.polled.floors[p.id], leader.Start) && target <= leader.End
-	reached = reached || p.isOffline() // canHandOverOffline has checked what can be known
+	// An offline partition has no leader to report its offsets. canHandOverOffline has checked it as far as possible.
+	reached = reached || p.isOffline()
 	if target != model.NoOffset && reached {
 		h.End = target
 		h.Stable = min(saved.Stable, target)

@@ -156,8 +156,8 @@ type keptOffsets struct {
 	unknown error
 }
 
-// findKeptOffsets lists these groups, within a few seconds even if a broker hangs. changed is the result of
-// checkpoint.ChangedTopics for last.
+// findKeptOffsets lists the groups that will keep their local offsets, within a few seconds even if a broker hangs.
+// changed is the result of checkpoint.ChangedTopics for last.
 func (p *promotion) findKeptOffsets(
 	ctx context.Context, last *checkpoint.Checkpoint, changed map[string][]model.UUID, selected func(string) bool,
 ) (k keptOffsets) {

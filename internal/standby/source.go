@@ -230,7 +230,7 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 	for _, t := range topics {
 		index := slices.IndexFunc(t.leaders, func(l fetch.Leader) bool { return l.ID != fetch.NoLeader })
 		if index < 0 {
-			continue // the copy reports what it finds once there is a leader
+			continue // the copier reports a denial once there is a leader
 		}
 		leader := t.leaders[index]
 		// A broker checks the right before the offset, so an offset far beyond the end costs the source no read.

@@ -179,7 +179,7 @@ func choose(topics []topic, patterns []string) ([]topic, error) {
 	return where(topics, func(t topic) bool { return chosen(t.name) }), nil
 }
 
-// unmatched returns the patterns that match none of some names.
+// unmatched returns the patterns that are invalid, or match none of the names.
 func unmatched(patterns, names []string) (unused []string) {
 	for _, pattern := range patterns {
 		matches, err := mirror.Filter{Include: []string{pattern}}.Selector()

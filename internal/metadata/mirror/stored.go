@@ -284,7 +284,7 @@ func (e *Edit) Partition(id model.TopicIDPartition) (p Partition) {
 	return p
 }
 
-// SetPartition replaces what is stored about a partition.
+// SetPartition replaces the state of a partition. The zero value removes it.
 func (e *Edit) SetPartition(id model.TopicIDPartition, p Partition) {
 	if p == (Partition{}) {
 		e.set(topicPrefix+id.ID.String(), keyOfPartition(id.Partition), nil)

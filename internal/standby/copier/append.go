@@ -18,8 +18,8 @@ import (
 // This file appends the result of a fetch to a mirror's log, at the source's offsets. A fetcher calls copy for each
 // partition whose log has passed the comparison in check.go.
 //
-// A consumer does not receive every offset. If the log ends at 100 and the next batch starts at 150, there are two
-// explanations, and both need more than placeholders for the missing offsets:
+// A consumer does not receive every offset. If the log ends at 100 and the next batch starts at a higher offset, there
+// are two explanations, and both need more than placeholders for the missing offsets:
 //
 //   - The offsets are a hole: compaction has removed their records. The copy then depends on the later records with the
 //     same keys (holes.go), and may have missed a tombstone (tombstones.go).

@@ -89,7 +89,7 @@ type status struct {
 	tail *fetcher
 }
 
-// lastSeen returns the last time at which the source is known to have had sourceEnd.
+// lastSeen returns the latest time at which the source is known to have had sourceEnd.
 func (s *status) lastSeen() time.Time {
 	if s.tail == nil {
 		return s.seen

@@ -12,8 +12,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// longestInterruption is how long a read from the start of a partition may pause. Like any consumer, it relies on
-// delete.retention.ms to keep the tombstones of the records that it has read, which is a day by default.
+// longestInterruption is how long a read from the start of a partition may pause. Like any consumer, the read must
+// reach a record's tombstone within delete.retention.ms, which is a day by default.
 const longestInterruption = 10 * time.Minute
 
 // errUnreadable means that a record will not be readable at the next attempt either.

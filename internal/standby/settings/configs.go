@@ -69,7 +69,7 @@ func isPinned(key string, configs map[string]string) bool {
 // Mirror has the settings of a new mirror topic.
 type Mirror struct {
 	// Configs has the overrides: the source's effective retention and cleanup, and its other configs where they differ
-	// from Ottla's defaults. Sync adds those that differ from this cluster's.
+	// from Ottla's built-in defaults. Sync later adds the configs that differ only from this cluster's defaults.
 	Configs map[string]string
 	// OwnPolicy means that the source may compact the topic although Configs does not show it (mirror.Topic.OwnPolicy).
 	OwnPolicy bool
