@@ -22,7 +22,7 @@ const (
 
 // binder builds the plan of a statement. It keeps the first error, and then builds no more.
 type binder struct {
-	source    string
+	*statementText
 	functions function.Index
 	now       int64 // the value of now(), which is constant for the whole query
 	zone      value.SessionZone
@@ -43,6 +43,9 @@ type binder struct {
 	folded     int64 // the bytes of the large constants that it has computed
 	paramBytes int64
 	err        error
+
+	openViews  []string    // the IDs of the plain views that are being bound, the innermost last
+	knownNames []Reference // of the innermost of these views, or Options.KnownNames
 
 	params      parameters
 	destination *destination // of an INSERT, or nil
@@ -122,7 +125,11 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 			b.failAs(sqlstate.DuplicateAlias, n.Name.Span, "duplicate name %q in WITH", n.Name.Text)
 		}
 		visible = &with{Named: n, outer: visible, correlation: b.outer}
-		b.namedQuery(visible, n.Name.Span) // only for its errors, even if it is not used; each use binds it again
+		// This binding is only for the errors, even if the query is not used; each use binds it again. CREATE VIEW has
+		// checked the queries of a plain view, and repeating that at each level of nested views would multiply the steps.
+		if len(b.openViews) == 0 {
+			b.namedQuery(visible, n.Name.Span)
+		}
 		if b.err != nil {
 			break
 		}

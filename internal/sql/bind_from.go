@@ -84,18 +84,28 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 	}
 	// A table counts only if its topic is listed, which it is not for a user who may not describe it.
 	for _, t := range tables {
-		if !slices.Contains(all, t.Name) && slices.Contains(all, t.Topic) {
+		if !slices.Contains(all, t.Name) && t.IsVisible(all) {
 			all = append(slices.Clip(all), t.Name) // Clip, because b.topics returns a shared slice
 		}
 	}
 
-	found := b.topicNamed(name, all)
+	current := b.currentName(name, tables)
+	found := b.topicNamed(current, all)
 	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
+		if strings.EqualFold(found, name.Text) {
+			b.noteReference(found, tables[i])
+		} else { // the statement has the name from before a rename
+			b.noteReference(name.Text, tables[i])
+		}
+		if tables[i].Statement != "" {
+			return b.plainView(tables[i], name)
+		}
 		n, r := b.table(tables[i], name)
 		noteViewKey(n, tables[i], r.outputs)
 		b.noteKey(n, tables[i], r.scan)
 		return n, r
 	}
+	b.noteReference(found, Table{})
 	if b.hiddenView != nil && b.err == nil {
 		t, isView, err := b.hiddenView(found)
 		b.err = err

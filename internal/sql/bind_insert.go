@@ -25,7 +25,7 @@ type destination struct {
 
 // destinationOf returns nil if the rows are written to a topic under the names that the statement gives them.
 func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Options) *destination {
-	if s.Kind != syntax.Insert || b.persistent {
+	if s.Kind != syntax.Insert {
 		return nil
 	}
 	topics, err := b.topics()
@@ -42,7 +42,13 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 	asTable := named(tables, s.Name, func(t Table) string { return t.Name })
 	isDeclared := len(asTable) == 1 && asTable[0].isDeclared() && slices.Contains(topics, asTable[0].Topic)
 	switch {
-	case isDeclared && (hasValues || len(asTopic) == 0):
+	case len(asTable) == 1 && asTable[0].Statement != "":
+		b.failAs(sqlstate.WrongObjectType, s.Name.Span, "cannot insert into %q: it is a view", asTable[0].Name)
+	case b.persistent:
+		if isDeclared && asTable[0].hasNotNull() { // a runner writes to the topic, and knows no constraints
+			b.failLive(s.Name.Span, "INSERT into a table with NOT NULL is not supported")
+		}
+	case isDeclared && (hasValues || len(asTopic) == 0 || asTable[0].hasNotNull()):
 		return b.tableDestination(s, asTable[0], o.Warn)
 	case isDeclared && s.Columns == nil && asTable[0].Format == "" && !asTable[0].InferredColumns:
 		d := b.tableDestination(s, asTable[0], o.Warn)

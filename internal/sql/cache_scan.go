@@ -29,7 +29,7 @@ func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	if b.live || l.together || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
-	if !hasCheckableKey(t) {
+	if !hasCheckableKey(t) || t.Start != nil { // the cache reads a whole topic
 		return
 	}
 	if s.table != nil {

@@ -21,7 +21,12 @@ type Condition struct {
 // CompileCondition compiles e, which was parsed from source. Its columns are the inputs, which have no types. A fault
 // in the expression is a *syntax.Error.
 func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.Time) (*Condition, error) {
-	b := &binder{source: source, functions: function.NewIndex(), now: now.UnixMilli(), whole: e.Span}
+	b := &binder{
+		statementText: &statementText{source: source},
+		functions:     function.NewIndex(),
+		now:           now.UnixMilli(),
+		whole:         e.Span,
+	}
 	if query := firstSubquery(e); query != nil {
 		return nil, syntax.Errorf(source, query.Span, "a subquery is not supported in a filter")
 	}

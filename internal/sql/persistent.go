@@ -16,7 +16,7 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 		switch {
 		case o.star:
 			stars++
-		case o.name == unnamed:
+		case o.name == unnamed && s.Kind != syntax.CreatePlainView:
 			b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
 				"column %d has no name; give it an alias with AS", i+1)
 		case slices.ContainsFunc(outputs[:i], func(other output) bool { return other.name == o.name }):
@@ -24,7 +24,7 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 				"duplicate column %q; give each column its own alias with AS", o.name)
 		}
 	}
-	if stars > 1 {
+	if stars > 1 && s.Kind != syntax.CreatePlainView {
 		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
 			"* can be written to a topic from only one table, "+
 				"because fields of several could have the same name; name the columns")
@@ -124,10 +124,7 @@ func (q *Query) inputsWhere(matches func(*scan) bool) []string {
 
 // Table describes the topic that the query writes.
 func (q *Query) Table() Table {
-	t := Table{Name: q.Target, Topic: q.Target, Keyed: q.Retracts}
-	for _, c := range q.Columns {
-		t.Columns = append(t.Columns, TableColumn{Name: c.Name, Star: c.Star, Result: c.Type.String()})
-	}
+	t := Table{Name: q.Target, Topic: q.Target, Keyed: q.Retracts, Columns: StoredColumns(q.Columns)}
 	hidden := func(name string) bool {
 		return !slices.ContainsFunc(q.Columns, func(c Column) bool { return c.Name == name })
 	}
@@ -135,6 +132,13 @@ func (q *Query) Table() Table {
 		t.ViewKey = q.keyNames
 	}
 	return t
+}
+
+// StoredColumns returns the columns of a view's result in the form in which the catalog stores them.
+func StoredColumns(columns []Column) []TableColumn {
+	return each(columns, func(c Column) TableColumn {
+		return TableColumn{Name: c.Name, Star: c.Star, Result: c.Type.String()}
+	})
 }
 
 // describeTarget returns the first line of EXPLAIN for a query that writes a topic.

@@ -26,6 +26,8 @@ type Options struct {
 	// HidesTables reports whether Tables has returned nothing for lack of permission. A view is then recognized by its
 	// records. It may be nil.
 	HidesTables func(context.Context) (bool, error)
+	// KnownNames has the References of a stored statement that is planned again, so that its names follow renames.
+	KnownNames []Reference
 	// AllowStale lets a query read an input that cannot be trusted, such as a failed view. See session/stale.go.
 	AllowStale bool
 	// BeforeRead may be nil. Prepare calls it when the inputs are known, and before it fixes the end of their history.
@@ -109,6 +111,7 @@ type Query struct {
 	options    Options
 	functions  function.Index
 	source     string
+	references []Reference
 	root       node
 	scans      []*scan
 	params     []*expr     // see replaceableParams
@@ -128,10 +131,14 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		statement:  s.Span,
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
 	}
-	q.options.Follow = o.Follow || q.Persistent
+	q.options.Follow = q.Persistent || o.Follow && s.Kind != syntax.CreatePlainView
 	q.options.NullOnError = isNullOnError(s, o.NullOnError)
 	q.raises = !q.options.NullOnError
-	b := &binder{source: s.Source, now: o.Now.UnixMilli(), whole: s.Query.Span, persistent: q.Persistent}
+	b := binderOf(s)
+	b.now = o.Now.UnixMilli()
+	b.whole = s.Query.Span
+	b.persistent = q.Persistent
+	b.knownNames = o.KnownNames
 	if !o.TransactionStart.IsZero() {
 		b.now = o.TransactionStart.UnixMilli()
 	}
@@ -185,7 +192,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		}
 	})
 	if len(q.scans) > maxScans {
-		return syntax.CodedErrorf(sqlstate.StatementTooComplex, s.Source, q.scans[maxScans].span,
+		return syntax.CodedErrorf(sqlstate.StatementTooComplex, q.source, q.scans[maxScans].span,
 			"query too large: the limit is %d scans of topics",
 			maxScans)
 	}
@@ -245,6 +252,7 @@ func (q *Query) openReaders(ctx context.Context) error {
 			return err
 		}
 		s.reader = reader
+		s.storeStart()
 	}
 	return nil
 }
@@ -252,6 +260,9 @@ func (q *Query) openReaders(ctx context.Context) error {
 // bind runs the passes up to the one for live queries.
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	p := b.withCatalogText(b.query(s.Query, nil))
+	q.source = b.source // with the plain views
+	q.statement.End = b.end
+	q.references = b.references
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)

@@ -36,6 +36,9 @@ type scan struct {
 	keyed       *keyed       // nil unless an index can find the rows
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
 	reader      Reader
+
+	emptied      *Start          // see Table.Start
+	startOffsets map[int32]int64 // see storeStart
 }
 
 func newScan(b base, topic string) *scan {
@@ -176,6 +179,7 @@ func (s *scan) request(q *Query) Request {
 		Partition:   s.partitionTest(q),
 		FirstOffset: s.firstOffset,
 		LastOffset:  s.lastOffset,
+		Start:       s.emptied,
 		Since:       s.since,
 		Follow:      q.options.Follow,
 		Lookup:      s.lookup(q),
@@ -247,5 +251,6 @@ func (s *scan) stored() (string, fields) {
 		"decodes":      &s.decodes,
 		"table":        &s.table,
 		"nested_kinds": &s.nestedKinds,
+		"start":        &s.startOffsets,
 	}
 }

@@ -116,12 +116,17 @@ func isNullOnError(s syntax.Statement, ofSession bool) bool {
 // ExplicitStatement returns the text of a view's statement, with the option null_on_error if its stored plan has that
 // only from the session, or from an earlier release.
 func ExplicitStatement(s syntax.Statement, plan json.RawMessage) string {
-	var stored struct {
-		Raises bool `json:"raises"`
-	}
-	isLenient := s.Kind == syntax.CreateView && json.Unmarshal(plan, &stored) == nil && !stored.Raises
+	isLenient := s.Kind == syntax.CreateView && !Raises(plan)
 	if !isLenient || slices.ContainsFunc(s.Options, isNullOnErrorOption) {
 		return s.Source[s.Start:s.End]
 	}
 	return s.WithOption(nullOnErrorOption + " = true")
+}
+
+// Raises reports whether a stored plan was made without Options.NullOnError. An unreadable plan has that default.
+func Raises(plan json.RawMessage) bool {
+	var stored struct {
+		Raises bool `json:"raises"`
+	}
+	return json.Unmarshal(plan, &stored) != nil || stored.Raises
 }

@@ -27,6 +27,8 @@ type Request struct {
 	Follow                  bool  // continue after the history
 	Tail                    int64 // if positive, only so many offsets at the end of each partition's history
 	Whole                   bool  // the result needs all rows of the table whose change events the topic has
+	// Start may be nil. Unlike the other bounds it is exact: a reader returns no record before it.
+	Start *Start
 	// Latest means that the result needs the last record of each key. The history then grows while
 	// it is read, if compaction may have replaced its records with newer ones.
 	Latest bool

@@ -42,6 +42,14 @@ type Table struct {
 	// ViewKey names the members of the record keys of a Keyed view, if they all are columns.
 	ViewKey []string `json:"view_key,omitempty"`
 
+	// Start is set if the table has been emptied.
+	Start *Start `json:"start,omitempty"`
+	// Revision counts how often the table has been truncated, or the plain view replaced.
+	Revision int64 `json:"-"`
+	// Statement is the CREATE VIEW of a plain view, which has no Topic. Reads has the names in that statement.
+	Statement string      `json:"-"`
+	Reads     []Reference `json:"-"`
+
 	filled, offsetless []string // see rowFormat; Current sets them
 }
 
@@ -61,6 +69,8 @@ type TableColumn struct {
 	Type   string `json:"type,omitempty"`   // of a declared table
 	Result string `json:"result,omitempty"` // the type of a view's column, if it is known
 	Quoted bool   `json:"quoted,omitempty"` // the name of a declared column matches only as written
+	// NotNull makes INSERT reject NULL. A producer can still write a record without the field.
+	NotNull bool `json:"not_null,omitempty"`
 
 	widened bool // it was declared as a smaller integer than its Type; see RecallIntegers
 }
@@ -74,7 +84,7 @@ type storedTable Table
 
 // MarshalJSON returns the stored definition.
 func (t Table) MarshalJSON() ([]byte, error) {
-	if t.Format != "" || t.InferredColumns || t.Placeholder != "" {
+	if t.Format != "" || t.InferredColumns || t.Placeholder != "" || t.Start != nil {
 		t.Columns = slices.Concat([]TableColumn{{Type: guardType}}, t.Columns)
 	}
 	return json.Marshal(storedTable(t))
@@ -107,6 +117,16 @@ func (t Table) checkSupported() error {
 	}
 	return fmt.Errorf("%s in the stored definition of %q; if a newer release wrote it, upgrade this client",
 		unknown, t.Name)
+}
+
+// IsVisible reports whether a user who may describe these topics can name the table.
+func (t Table) IsVisible(topics []string) bool {
+	return t.Statement != "" || slices.Contains(topics, t.Topic)
+}
+
+// hasNotNull reports whether a column is declared NOT NULL.
+func (t Table) hasNotNull() bool {
+	return slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.NotNull })
 }
 
 // isPseudo reports whether a column of a declared table is a pseudo-column of its topic, and not a field.

@@ -28,6 +28,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	s := newScan(b.base(name.Span), t.Topic)
 	s.view = t.View
 	s.tableID = t.ID
+	s.emptied = t.Start
 	p := &project{base: b.base(name.Span), input: s}
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {

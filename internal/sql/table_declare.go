@@ -29,7 +29,7 @@ func hasTopic(topics []string, name syntax.Name) bool {
 // DeclareTable checks a CREATE TABLE, and returns the table as far as the statement defines it. InspectTable
 // completes it.
 func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
-	b := &binder{source: s.Source}
+	b := binderOf(s)
 	t := Table{Name: s.Name.Text, InferredColumns: len(s.Columns) == 0}
 	topic := s.Name
 	b.options(s.Options, map[string]func(syntax.Name){
@@ -62,7 +62,9 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 			b.failAs(sqlstate.DuplicateColumn, name.Span, "duplicate column %q", name.Text)
 		}
 		typ := b.declaredType(s.Types[i])
-		t.Columns = append(t.Columns, TableColumn{Name: name.Text, Type: typ.String(), Quoted: name.Quoted})
+		t.Columns = append(t.Columns, TableColumn{
+			Name: name.Text, Type: typ.String(), Quoted: name.Quoted, NotNull: slices.Contains(s.NotNull, name),
+		})
 	}
 	if !t.InferredColumns {
 		t.PrimaryKey = b.keyColumns(t, s.Key)
@@ -98,7 +100,7 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 		newest, found = registeredShape(t.Topic, o.Registry)
 	}
 
-	b := &binder{source: s.Source}
+	b := binderOf(s)
 	t.OnlyEvents = isDebezium && newest.isEvent
 	if t.InferredColumns {
 		t.Columns = b.inferColumns(s, t, newest, found)
@@ -302,7 +304,7 @@ func (l *textLengths) add(v value.Value) {
 
 // Named returns the one of all that a name in a statement means: a topic, a view or a declared table.
 func Named(s syntax.Statement, all []string) (string, error) {
-	b := &binder{source: s.Source}
+	b := binderOf(s)
 	name := b.topicNamed(s.Name, all)
 	return name, b.err
 }

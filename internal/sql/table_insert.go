@@ -19,6 +19,7 @@ type assignment struct {
 	columns []Column // of the rows that it writes
 	from    []int    // for each column, its index in the query's rows, or -1
 	key     []int    // the indexes of the columns of the primary key
+	notNull []int    // the indexes of the columns that are declared NOT NULL
 	keys    *Encoder // nil unless the last column is a _key that is made of those
 	rows    []Change
 }
@@ -42,6 +43,9 @@ func newAssignment(t *Table, given []Column, zone value.SessionZone) *assignment
 		if slices.Contains(t.PrimaryKey, c.Name) {
 			a.key = append(a.key, len(a.columns))
 			keyColumns = append(keyColumns, Column{Name: c.Name})
+		}
+		if c.NotNull {
+			a.notNull = append(a.notNull, len(a.columns))
 		}
 		typ, _ := value.ParseType(c.Type) // checkSupported has accepted it
 		add(c.Name, typ)
@@ -84,6 +88,12 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 		}
 	}
 
+	for _, i := range a.notNull {
+		if row[i].IsNull() {
+			return nil, sqlstate.Errorf(notNullViolation, "null value in column %q violates its NOT NULL constraint",
+				a.columns[i].Name)
+		}
+	}
 	var key value.Row
 	for _, i := range a.key {
 		if row[i].IsNull() {

@@ -142,7 +142,7 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 	lowest := engine.End
 	for _, s := range t.scans {
 		d := s.decoders[0]
-		d.decode(records)
+		d.decode(s.fromStart(records))
 		if d.failure != nil {
 			return registryFailure(d.failure)
 		}

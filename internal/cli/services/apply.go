@@ -41,12 +41,13 @@ func (services) ParseView(text string) (manifest.View, error) {
 	if err != nil {
 		return manifest.View{}, err
 	}
-	if s.Explain || s.Kind != syntax.CreateView && s.Kind != syntax.CreateTable {
-		return manifest.View{}, errors.New("expected CREATE MATERIALIZED VIEW or CREATE TABLE")
+	if s.Explain || s.Kind != syntax.CreateView && s.Kind != syntax.CreateTable && s.Kind != syntax.CreatePlainView {
+		return manifest.View{}, errors.New("expected CREATE MATERIALIZED VIEW or CREATE TABLE, or CREATE VIEW")
 	}
 	view := manifest.View{
 		Name:      s.Name.Text,
 		Table:     s.Kind == syntax.CreateTable,
+		Plain:     s.Kind == syntax.CreatePlainView,
 		SQL:       s.Source[s.Start:s.End],
 		Canonical: s.Definition(),
 		Reads:     s.Tables(),
@@ -137,6 +138,9 @@ func (v views) Create(ctx context.Context, view manifest.View) error { return v.
 func (v views) Drop(ctx context.Context, view manifest.View) error {
 	if view.Table {
 		return v.run(ctx, `DROP TABLE IF EXISTS "`+view.Name+`"`)
+	}
+	if view.Plain {
+		return v.run(ctx, `DROP VIEW IF EXISTS "`+view.Name+`"`)
 	}
 	return v.run(ctx, `DROP MATERIALIZED VIEW IF EXISTS "`+view.Name+`"`)
 }

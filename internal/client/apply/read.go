@@ -327,7 +327,7 @@ func (r *reader) readViews(ctx context.Context) error {
 	r.have.Inserts = inserts
 	for _, view := range views {
 		r.have.Views[view.Name] = view
-		if !view.Table {
+		if view.IsMaterialized() {
 			r.have.Internal[view.Name] = "the rows of a materialized view"
 		}
 	}

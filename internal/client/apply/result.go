@@ -36,7 +36,7 @@ func (r *Run) conditions(ctx context.Context) (map[manifest.Key]Condition, error
 		all[manifest.Key{Kind: manifest.Connectors, Name: name}] = conditionOf(status)
 	}
 
-	isQuery := func(view manifest.View) bool { return !view.Table }
+	isQuery := func(view manifest.View) bool { return view.IsMaterialized() }
 	if !slices.ContainsFunc(slices.Collect(maps.Values(r.want.Views)), isQuery) {
 		return all, nil
 	}

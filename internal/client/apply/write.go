@@ -464,7 +464,7 @@ func (w *writer) writeView(ctx context.Context, change *plan.Change) error {
 		return w.SQL.Create(ctx, view)
 	case !w.validateOnly:
 		return w.SQL.Drop(ctx, w.have.Views[change.Name])
-	case change.Action == plan.Create && !view.Table && !slices.ContainsFunc(view.Reads, w.isCreated):
+	case change.Action == plan.Create && view.IsMaterialized() && !slices.ContainsFunc(view.Reads, w.isCreated):
 		return w.SQL.Check(ctx, view)
 	}
 	return nil

@@ -253,51 +253,30 @@ func (s *slots) planStatement(r *web.Request) (*web.Plan, error) {
 		Button: "Run the statement",
 		Next:   "/sql",
 	}
-	effect := ""
-	switch kind := statement.Kind; {
-	case statement.Explain || kind == syntax.SelectStatement || kind.Lists():
+	if statement.Explain || statement.Kind == syntax.SelectStatement || statement.Kind.Lists() {
 		return nil, errors.New("this statement changes nothing; run it in the editor, and use EXPLAIN only before a statement with a query")
-	case kind == syntax.CreateView:
-		p.Title = "Create the view " + name
-		effect = "This creates a topic, which a runner keeps up to date until you drop the view."
-	case kind == syntax.CreateTable:
-		p.Title = "Create the table " + name
-		effect = "This declares the columns of a topic for all queries."
-	case kind == syntax.Insert && e.live:
-		p.Title = "Keep inserting into " + name
-		effect = "A runner writes the query's rows to the topic until you drop the query."
+	}
+	change := effectOf(statement, e.live)
+	p.Title = change.title + " " + name
+	p.Danger = change.dangerButton != ""
+	if statement.Kind == syntax.Insert && e.live {
 		flags = []string{"--follow"}
-	case kind == syntax.Insert:
-		p.Title = "Insert into " + name
-		effect = "This writes the query's rows to the topic in one transaction, which must end within 45 seconds."
-	case kind == syntax.DropView:
-		p.Title = "Drop the view " + name
-		effect = "This stops the view, and deletes its topic and its state."
-		p.Danger = true
-	case kind == syntax.DropQuery:
-		p.Title = "Drop the query " + name
-		effect = "This stops the query and deletes its state. The records that it has written stay."
-		p.Danger = true
-	default:
-		p.Title = "Drop the table " + name
-		effect = "This deletes the declaration. The topic stays."
-		p.Danger = true
 	}
 
 	var plan ui.Node
 	tone := ui.Info
 	if p.Danger {
-		p.Button = "Drop"
+		p.Button = change.dangerButton
 		p.Confirm = name
 		tone = ui.Warn
-	} else if statement.Query != nil {
+	} else if statement.Query != nil && statement.Kind != syntax.CreatePlainView {
 		if plan, err = s.explain(e, statement); err != nil {
 			return nil, err
 		}
 		plan = ui.E(".field", ui.E("span.label", "Plan"), plan)
 	}
 
-	p.Preview = []ui.Node{ui.Notice(tone, effect), plan}
+	p.Preview = []ui.Node{ui.Notice(tone, change.text), plan}
 	p.Command = r.CommandOn("sql", []string{e.text}, flags...)
 	p.Apply = func() (err error) {
 		p.Done, err = s.run(e, statement, nil) // these statements have no rows

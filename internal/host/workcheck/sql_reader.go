@@ -46,7 +46,7 @@ func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _
 	if err != nil {
 		return nil, err
 	}
-	queries := slices.DeleteFunc(r.catalog.Entries(), func(e catalog.Entry) bool { return e.Kind == catalog.Table })
+	queries := slices.DeleteFunc(r.catalog.Entries(), func(e catalog.Entry) bool { return !e.IsQuery() })
 	if len(queries) == 0 {
 		r.reports.restart()
 		return nil, nil

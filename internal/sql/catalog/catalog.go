@@ -31,9 +31,12 @@ type Kind string
 
 // The kinds of entries.
 const (
-	View   Kind = "view"
+	View   Kind = "view" // a materialized view
 	Insert Kind = "insert"
 	Table  Kind = "table" // it has no plan
+	// PlainView has neither a plan nor a topic. It is stored as a Table with the field plain_view, because a runner of an
+	// earlier release would try to run any other kind, and a client of one ignores a table without a topic.
+	PlainView Kind = "plain view"
 )
 
 // An Entry is a record of the catalog.
@@ -49,7 +52,7 @@ type Entry struct {
 	Dropping bool `json:"dropping,omitempty"`
 
 	Table    sql.Table       `json:"table"`              // the topic that a query writes, or that a table reads
-	TopicID  []byte          `json:"topic_id,omitempty"` // of the topic that was created for a view, if the cluster has IDs
+	TopicID  []byte          `json:"topic_id,omitempty"` // of the topic that was created for the entry, if the cluster has IDs
 	Inputs   []string        `json:"inputs,omitempty"`
 	Settings sql.Settings    `json:"settings,omitzero"`
 	Plan     json.RawMessage `json:"plan,omitempty"`
@@ -61,6 +64,12 @@ type Entry struct {
 	// AwaitsFill means that a view is incomplete until a runner reports it as filled. Earlier releases do not set it.
 	AwaitsFill bool `json:"awaits_fill,omitempty"`
 
+	// Reads has the names that a view or a query reads. Earlier releases do not set it.
+	Reads    []sql.Reference `json:"reads,omitempty"`
+	Revision int64           `json:"revision,omitempty"` // see sql.Table.Revision
+	// Outdated is why a materialized view needs REFRESH, or "". Catalog.Entries sets it.
+	Outdated string `json:"-"`
+
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
 
 	first int64 // the offset at which the reader first saw it
@@ -69,8 +78,24 @@ type Entry struct {
 // Key returns the key of the entry's records.
 func (e *Entry) Key() string { return e.Name + "/" + e.ID }
 
+// IsQuery reports whether runners run the entry. An entry of an unknown kind counts, so that it is reported as failed.
+func (e *Entry) IsQuery() bool { return e.Kind != Table && e.Kind != PlainView }
+
+// IsRelation reports whether a query can name the entry in FROM.
+func (e *Entry) IsRelation() bool { return e.Kind == View || e.Kind == Table || e.Kind == PlainView }
+
+// storedEntry is the value of a record.
+type storedEntry struct {
+	Entry
+	IsPlainView bool `json:"plain_view,omitempty"`
+}
+
 func (e *Entry) encode() ([]byte, error) {
-	value, err := json.Marshal(e)
+	stored := storedEntry{Entry: *e, IsPlainView: e.Kind == PlainView}
+	if stored.IsPlainView {
+		stored.Kind = Table
+	}
+	value, err := json.Marshal(stored)
 	if err != nil {
 		return nil, fmt.Errorf("cannot encode %s: %w", e.Name, err)
 	}
@@ -93,7 +118,8 @@ type Catalog struct {
 	Gap *statetopic.Gap
 
 	byKey   map[string]Entry
-	removed map[string]bool // the keys that have had a tombstone
+	removed map[string]bool   // the keys that have had a tombstone
+	dropped map[string][]byte // topic IDs by name; see IsLeftOver
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
@@ -108,9 +134,13 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	if c.byKey == nil {
 		c.byKey = map[string]Entry{}
 		c.removed = map[string]bool{}
+		c.dropped = map[string][]byte{}
+	}
+	if c.applyDropped(r) {
+		return nil
 	}
 	key := string(r.Key)
-	e := Entry{first: r.Offset, Ownership: ownershipOf(r)}
+	e := storedEntry{Entry: Entry{first: r.Offset, Ownership: ownershipOf(r)}}
 	if old, known := c.byKey[key]; known {
 		e.first = old.first
 	}
@@ -127,13 +157,19 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	e.Table.Name = e.Name
 	e.Table.View = e.Kind == View
 	e.Table.ID = e.ID
+	e.Table.Revision = e.Revision
+	if e.IsPlainView {
+		e.Kind = PlainView
+		e.Table.Statement = e.Text
+		e.Table.Reads = e.Reads
+	}
 	if e.Kind == Table {
 		e.Table.RecallIntegers(e.Text)
 	}
 	if e.Version > Version {
 		e.Table.Unsupported = fmt.Sprintf("unknown version %d", e.Version)
 	}
-	c.byKey[key] = e
+	c.byKey[key] = e.Entry
 	return nil
 }
 
@@ -142,7 +178,14 @@ func (c *Catalog) Entries() []Entry {
 	all := slices.SortedFunc(maps.Values(c.byKey), func(a, b Entry) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.first, b.first))
 	})
-	return slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
+	all = slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
+	dependencies := DependenciesOf(all)
+	for i := range all {
+		if all[i].Kind == View {
+			all[i].Outdated = dependencies.outdated(&all[i])
+		}
+	}
+	return all
 }
 
 // Removed returns the keys of the entries that a tombstone has removed. Such an entry is not lost.
@@ -151,7 +194,7 @@ func (c *Catalog) Removed() map[string]bool { return maps.Clone(c.removed) }
 // Tables returns the views and declared tables.
 func (c *Catalog) Tables() (tables []sql.Table) {
 	for _, e := range c.Entries() {
-		if e.Kind == View || e.Kind == Table {
+		if e.IsRelation() {
 			tables = append(tables, e.Table)
 		}
 	}

@@ -116,10 +116,11 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 		}
 		r.fixed = fixed
 	}
-	return s.setRanges(ctx, r)
+	return s.setRanges(ctx, r, r.Start.In(topic.Metadata().ID))
 }
 
-func (s *Source) setRanges(ctx context.Context, r *reader) error {
+// setRanges takes the offsets at which an emptied table starts, or nil.
+func (s *Source) setRanges(ctx context.Context, r *reader, tableStart map[int32]int64) error {
 	offsets, err := s.listOffsets(ctx, r)
 	if err != nil {
 		return err
@@ -140,6 +141,9 @@ func (s *Source) setRanges(ctx context.Context, r *reader) error {
 			first = max(first, r.gaps[id].Move(p.end, -r.Tail))
 		}
 		p.start = max(offsets.logStart[id], min(first, p.end))
+		// An open transaction can keep the end of the history before the start of the table.
+		p.start = max(p.start, tableStart[id])
+		p.end = max(p.end, tableStart[id])
 		p.first = p.start
 		if r.LastOffset < p.end && !r.Follow {
 			p.end = r.LastOffset + 1

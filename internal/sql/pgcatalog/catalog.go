@@ -34,7 +34,7 @@ func New(session Session, tables func() ([]Table, error)) *Catalog {
 	}
 	c.classes = sync.OnceValues(func() (*classes, error) {
 		all, err := tables()
-		return newClasses(c.system(), all), err
+		return newClasses(c.system(), all, showsMaterializedViews(session)), err
 	})
 	return c
 }
@@ -43,8 +43,10 @@ type qualifiedName struct{ schema, name string }
 
 // The values of pg_class.relkind.
 const (
-	tableKind = "r"
-	indexKind = "i"
+	tableKind        = "r"
+	indexKind        = "i"
+	viewKind         = "v"
+	materializedKind = "m"
 )
 
 // class is a row of pg_class: a table, a relation of the catalog, or the index of a primary key.
@@ -64,6 +66,7 @@ const (
 	tableBlocks      = (1<<31 - firstTableOID) / oidsPerTable
 	indexOffset      = 1
 	constraintOffset = 2
+	ruleOffset       = 3
 )
 
 // keyName is the name of a table's primary key, and of its index.
@@ -89,15 +92,22 @@ type classes struct {
 	byName map[qualifiedName]*class
 }
 
-func newClasses(system []*class, tables []Table) *classes {
+func newClasses(system []*class, tables []Table, showsMaterialized bool) *classes {
 	c := &classes{byOID: map[int64]*class{}, byName: map[qualifiedName]*class{}}
 	for _, relation := range system {
 		c.add(relation)
 	}
 	for _, t := range tables {
 		table := &class{Table: t, schema: syntax.PublicSchema, oid: c.freeOID(t.Name), kind: tableKind}
+		switch {
+		case t.View != nil && !t.View.Materialized:
+			table.kind = viewKind
+		case t.View != nil && showsMaterialized:
+			table.kind = materializedKind
+			table.Keyed = false
+		}
 		c.add(table)
-		if t.Keyed {
+		if table.Keyed {
 			c.add(indexOf(table))
 		}
 	}

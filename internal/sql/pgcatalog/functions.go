@@ -116,6 +116,8 @@ func objectFunctions(name string) []Function {
 		"pg_opclass_is_visible", "pg_statistics_obj_is_visible", "pg_ts_config_is_visible",
 		"pg_conversion_is_visible":
 		return []Function{{Params: "oid", Returns: "bool", run: always(true)}}
+	case "pg_get_viewdef":
+		return []Function{{Params: "regclass any", Optional: 1, Returns: "text", run: ofClass(0, viewDefinition)}}
 	case "pg_get_indexdef":
 		return []Function{{Params: "oid int bool", Optional: 2, Returns: "text", run: ofClass(0, indexText)}}
 	case "pg_get_constraintdef":
@@ -138,7 +140,7 @@ func objectFunctions(name string) []Function {
 func absentFunctions(name string) []Function {
 	null := always(value.Value{})
 	switch name {
-	case "obj_description", "shobj_description", "col_description", "pg_get_viewdef", "pg_get_ruledef",
+	case "obj_description", "shobj_description", "col_description", "pg_get_ruledef",
 		"pg_get_triggerdef", "pg_get_partkeydef", "pg_get_partition_constraintdef", "pg_get_statisticsobjdef",
 		"pg_get_statisticsobjdef_columns", "pg_get_functiondef", "pg_get_function_result",
 		"pg_get_function_arguments", "pg_get_function_identity_arguments", "pg_tablespace_location":

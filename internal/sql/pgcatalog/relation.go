@@ -106,7 +106,7 @@ func (c *Catalog) newRelation(name qualifiedName, columns []Column) *Relation {
 	r.parts = sync.OnceValues(func() ([]Part, error) { return c.partsOf(r, source) })
 	if source.each != nil {
 		r.shared = map[string]bool{}
-		anyTable := &class{Table: Table{Keyed: true, Readable: true}, kind: tableKind}
+		anyTable := &class{Table: Table{Keyed: true, Readable: true, View: &View{}}}
 		for column := range source.shared(anyTable) {
 			r.shared[column] = true
 		}

@@ -12,6 +12,14 @@ func (c *Catalog) catalogContents(name string) contents {
 		return contents{shared: classRow}
 	case "pg_tables":
 		return contents{shared: c.tableRow}
+	case "pg_views":
+		return contents{shared: c.viewRow}
+	case "pg_matviews":
+		return contents{shared: c.materializedViewRow}
+	case "pg_rewrite":
+		return contents{shared: ruleRow}
+	case "pg_depend":
+		return contents{shared: dependencyShared, each: c.dependencyRows}
 	case "pg_stat_user_tables", "pg_stat_all_tables", "pg_statio_user_tables":
 		return contents{shared: statisticsRow}
 	case "pg_attribute":

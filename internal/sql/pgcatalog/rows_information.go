@@ -16,6 +16,8 @@ func (c *Catalog) informationContents(name string) contents {
 		return contents{fixed: func() []cells { return []cells{{"catalog_name": c.session.Database}} }}
 	case "tables":
 		return contents{shared: c.tableInformation}
+	case "views":
+		return contents{shared: c.viewInformation}
 	case "columns":
 		return contents{shared: c.tableName, each: c.columnRows, cost: DescribesTables}
 	case "table_privileges", "role_table_grants":

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// Table is a topic, a declared table or a materialized view that the user may describe.
+// Table is a topic, a declared table or a view that the user may describe.
 type Table struct {
 	Name string
 	// Readable and Writable are the user's permissions on the topic.
@@ -21,6 +21,14 @@ type Table struct {
 	Keyed bool
 	// Describe may read records. It is safe for concurrent use.
 	Describe func() (Description, error)
+	View     *View // nil for a topic or a declared table
+}
+
+// View is the definition of a view. Few queries need its parts, so they are computed on demand.
+type View struct {
+	Materialized bool
+	Query        func() string
+	Reads        func() []string // the names of the declared tables and views that the query reads
 }
 
 // Description is the shape of a table's rows.

@@ -191,6 +191,16 @@ func writeName(kind syntax.StatementKind) string {
 		return "DROP MATERIALIZED VIEW"
 	case syntax.DropTable:
 		return "DROP TABLE"
+	case syntax.CreatePlainView:
+		return "CREATE VIEW"
+	case syntax.DropPlainView:
+		return "DROP VIEW"
+	case syntax.RenameView:
+		return "ALTER VIEW"
+	case syntax.Truncate:
+		return "TRUNCATE TABLE"
+	case syntax.Refresh:
+		return "REFRESH MATERIALIZED VIEW"
 	case syntax.DropQuery:
 		return "DROP QUERY"
 	}

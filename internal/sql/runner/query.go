@@ -237,7 +237,7 @@ func (q *query) runWatched(app *runtime.App, t *topology.Topology, shared client
 		}
 	})
 	if !q.isFilled() {
-		watcher.Go(func() { q.awaitFill(ctx, shared.direct, q.topicsInOrder(t)) })
+		watcher.Go(func() { q.awaitFill(ctx, shared.direct, t) })
 	}
 	err := app.Run(ctx)
 	cancel()

@@ -159,7 +159,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	wanted := map[string]catalog.Entry{}
 	applications := map[string]bool{}
 	for _, e := range c.entries {
-		if e.Kind != catalog.Table && !e.Dropping {
+		if e.IsQuery() && !e.Dropping {
 			wanted[e.Key()] = e
 			applications[e.Application()] = true
 		}

@@ -55,6 +55,15 @@ func (c *call) access(ctx context.Context, topic string) (access, error) {
 
 // administer checks that the user may change the catalog, and returns its entries.
 func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
+	found, err := c.catalogToChange(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Entries(), nil
+}
+
+// catalogToChange is administer for a caller that needs the whole catalog.
+func (c *call) catalogToChange(ctx context.Context) (*catalog.Catalog, error) {
 	if err := c.checkNotPaused(ctx); err != nil {
 		return nil, err
 	}
@@ -65,13 +74,9 @@ func (c *call) administer(ctx context.Context) ([]catalog.Entry, error) {
 		return nil, errNotAdministrator
 	case !a.exists:
 		c.warnIfDeleted(ctx)
-		return nil, nil
+		return new(catalog.Catalog), nil
 	}
-	found, err := c.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return found.Entries(), nil
+	return c.readCatalog(ctx)
 }
 
 // checkNotPaused rejects a change of a catalog that belongs to another cluster, before any topic is created or deleted.

@@ -15,8 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/data/change"
-	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -57,12 +55,19 @@ func checkName(s syntax.Statement, name string) error {
 
 // noun returns what statements call an entry.
 func noun(kind catalog.Kind) string {
-	return cmp.Or(map[catalog.Kind]string{catalog.View: "materialized view", catalog.Table: "table"}[kind], "query")
+	nouns := map[catalog.Kind]string{
+		catalog.View: "materialized view", catalog.Table: "table", catalog.PlainView: "view",
+	}
+	return cmp.Or(nouns[kind], "query")
+}
+
+func dropStatement(e catalog.Entry) string {
+	return "DROP " + strings.ToUpper(noun(e.Kind)) + " " + syntax.Quote(e.Name)
 }
 
 // exists returns the result of a statement whose name is taken by an entry.
 func exists(s syntax.Statement, e catalog.Entry) (string, error) {
-	drop := "DROP " + strings.ToUpper(noun(e.Kind)) + " " + syntax.Quote(e.Name)
+	drop := dropStatement(e)
 	switch {
 	case e.Dropping:
 		return "", syntax.CodedErrorf(sqlstate.ObjectNotInPrerequisiteState, s.Source, s.Name.Span,
@@ -83,111 +88,41 @@ func find(entries []catalog.Entry, name string) (catalog.Entry, bool) {
 	return catalog.Entry{}, false
 }
 
-func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, error) {
-	topics, err := c.options.Source.Topics(ctx)
-	if err != nil {
-		return "", err
-	}
-	isNew := sql.NeedsTopic(s, topics)
-	if isNew {
-		topics = append(topics, s.Name.Text)
-	}
-	t, err := sql.DeclareTable(s, topics)
-	if err = cmp.Or(err, checkName(s, t.Name)); err != nil {
-		return "", err
-	}
-	entries, err := c.administer(ctx)
-	if err != nil {
-		return "", err
-	}
-	if e, found := find(entries, t.Name); found {
-		return exists(s, e)
-	}
-	if err := checkTopicOfTable(s, t, topics, entries); err != nil {
-		return "", err
-	}
-	if isNew {
-		return c.createTableAndTopic(ctx, s, t)
-	}
-	if t, err = c.inspectTable(ctx, s, t); err != nil {
-		return "", err
-	}
-	if _, err := c.prepareCatalog(ctx); err != nil {
-		return "", err
-	}
-	if err := c.register(ctx, c.newEntry(catalog.Table, s, t)); err != nil {
-		return "", err
-	}
-	if t.Format == sql.FormatDebezium && !t.Partial {
-		// Other errors are left to the queries, because an administrator need not be allowed to read the topic.
-		if err := c.checkWhole(ctx, t.Topic); errors.As(err, new(*change.IncompleteError)) {
-			c.options.Warn(err.Error())
-		}
-	}
-	return fmt.Sprintf("Created table %s.", t.Name), nil
-}
-
-// createTableAndTopic keeps all records of the topic. Compaction would lose rows whose records have other keys than the
-// table, or none.
-func (c *call) createTableAndTopic(ctx context.Context, s syntax.Statement, t sql.Table) (string, error) {
-	const brokersDefault = -1
-	if _, err := c.prepareCatalog(ctx); err != nil {
-		return "", err
-	}
-	configs := map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
-	if _, err := c.createTopic(ctx, t.Topic, brokersDefault, brokersDefault, configs); err != nil {
-		return "", fmt.Errorf("%w; an administrator can create it with `ottla topic create %s`", err, t.Topic)
-	}
-	var inspected sql.Table
-	err := c.retry(ctx, func() (err error) { // until the brokers know the topic, which the next statement needs too
-		inspected, err = c.inspectTable(ctx, s, t)
-		return err
-	})
-	if err == nil {
-		err = c.register(ctx, c.newEntry(catalog.Table, s, inspected))
-	}
-	if err != nil {
-		return "", err
-	}
-	return fmt.Sprintf("Created table %s and its topic.", t.Name), nil
-}
-
-// inspectTable lets an administrator who may not read a topic still declare its columns.
-func (c *call) inspectTable(ctx context.Context, s syntax.Statement, t sql.Table) (sql.Table, error) {
-	inspected, err := sql.InspectTable(ctx, s, t, c.options)
-	complete := !t.InferredColumns && (t.Format == "" || len(t.PrimaryKey) > 0)
-	if complete && (errors.Is(err, kerr.TopicAuthorizationFailed) || decode.IsTemporary(err)) {
-		c.options.Warn(fmt.Sprintf("the columns were not compared with the records: %v", err))
-		return t, nil
-	}
-	return inspected, err
-}
-
-func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (_ string, err error) {
+// queryEntry returns the entry of a planned materialized view or persistent INSERT.
+func (c *call) queryEntry(s syntax.Statement, q *sql.Query) (_ catalog.Entry, err error) {
 	e := c.newEntry(catalog.View, s, q.Table())
 	e.Inputs = q.Inputs()
 	e.WholeInputs = q.WholeInputs()
+	e.Reads = q.References()
 	e.Settings = q.Settings
 	if s.Kind == syntax.Insert {
 		e.Kind = catalog.Insert
 		e.Name = "insert_" + e.ID
 	} else if err := checkName(s, e.Name); err != nil {
-		return "", err
+		return e, err
 	}
 	e.AwaitsFill = e.Kind == catalog.View
 	if c.options.Strict {
-		return "", errors.New(
+		return e, errors.New(
 			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +
 				"SHOW QUERIES counts such records",
 		)
 	}
 	if e.Plan, err = q.Encode(); err != nil {
-		return "", err
+		return e, err
 	}
 	if size := len(e.Plan) + 2*len(e.Text); size > sql.MaxRecordBytes*9/10 {
-		return "", sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
+		return e, sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
 			"query too large to store: its plan has %d bytes; the limit is %d",
 			size, sql.MaxRecordBytes*9/10)
+	}
+	return e, nil
+}
+
+func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query) (string, error) {
+	e, err := c.queryEntry(s, q)
+	if err != nil {
+		return "", err
 	}
 	entries, err := c.administer(ctx)
 	if err != nil {
@@ -213,7 +148,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	}
 	for _, topic := range q.TimedInputs() {
 		if slices.ContainsFunc(entries, func(other catalog.Entry) bool {
-			return other.Kind != catalog.Table && other.Table.Topic == topic
+			return other.IsQuery() && other.Table.Topic == topic
 		}) {
 			c.options.Warn(fmt.Sprintf(
 				"a persistent query writes %s, so its rows can arrive out of order or after a pause, and be late for this query; "+
@@ -223,7 +158,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 		}
 	}
 	// A runner starts when the catalog appears, which may have been just now, for a table that this query reads.
-	hasQueries := slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.Kind != catalog.Table })
+	hasQueries := slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.IsQuery() })
 	c.awaitRunner(ctx, first || (len(entries) > 0 && !hasQueries))
 	if e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
@@ -316,7 +251,7 @@ func (e unknownOutcome) Unwrap() error { return e.error }
 
 // register adds an entry, and removes it again if another with its name came first.
 func (c *call) register(ctx context.Context, e catalog.Entry) error {
-	if e.Kind != catalog.Table {
+	if e.IsQuery() {
 		if err := catalog.Sign(ctx, c.client, c.Timeout, &e); err != nil {
 			return fmt.Errorf("cannot record the owner of %s: %w", e.Name, err)
 		}

@@ -23,47 +23,85 @@ import (
 // stopTimeout is how long DROP waits for runners, including one that has crashed.
 const stopTimeout = 90 * time.Second
 
-// drop writes the tombstone last, so that running it again finishes an interrupted one.
 func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
 	kind := map[syntax.StatementKind]catalog.Kind{
 		syntax.DropView: catalog.View, syntax.DropTable: catalog.Table, syntax.DropQuery: catalog.Insert,
+		syntax.DropPlainView: catalog.PlainView,
 	}[s.Kind]
-	entries, err := c.administer(ctx)
+	current, err := c.catalogToChange(ctx)
 	if err != nil {
 		return "", err
 	}
+	entries := current.Entries()
 	e, found := resolve(entries, s.Name)
-	switch {
-	case !found && s.Conditional:
-		return fmt.Sprintf("The %s %s does not exist.", noun(kind), syntax.Printable(s.Name.Text)), nil
-	case !found:
-		return "", syntax.Errorf(
-			s.Source,
-			s.Name.Span,
-			"%s %q does not exist; SHOW QUERIES lists views and queries, and `ottla topic delete` deletes a topic",
-			noun(kind),
-			s.Name.Text,
-		)
-	case e.Kind != kind:
-		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span, "%q is not a %s; use DROP %s",
-			e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
-	}
-	for _, other := range entries {
-		if kind == catalog.View && slices.Contains(other.Inputs, e.Name) {
-			return "", syntax.CodedErrorf(sqlstate.DependentObjectsStillExist, s.Source, s.Name.Span,
-				"cannot drop %q: the %s %s reads it; drop that first",
-				e.Name, noun(other.Kind), other.Name)
+	if !found && kind == catalog.Table && c.options.Session.Typed && !s.Conditional {
+		// Spark drops a table if it can select from it, which it can from the topic that an earlier DROP has left.
+		if s.Conditional, err = c.isLeftOver(ctx, current, s.Name.Text); err != nil {
+			return "", err
 		}
 	}
-	if kind != catalog.Table {
-		if err := c.stop(ctx, e); err != nil {
-			return "", fmt.Errorf("%w\nRun the statement again to finish dropping %s", err, e.Name)
-		}
+	if !found {
+		return missing(s, kind)
 	}
-	if _, err := c.write(ctx, e, true); err != nil {
+	doomed, err := planDrop(s, kind, e, catalog.DependenciesOf(entries))
+	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Dropped %s %s.", noun(kind), e.Name), nil
+	var dropped []string
+	for _, next := range doomed {
+		if err := c.remove(ctx, next); err != nil {
+			return "", fmt.Errorf("%w\nRun the statement again to finish dropping %s", err, e.Name)
+		}
+		dropped = append(dropped, noun(next.Kind)+" "+next.Name)
+	}
+	return "Dropped " + strings.Join(dropped, ", ") + ".", nil
+}
+
+// missing returns the result of a statement whose name is not in the catalog.
+func missing(s syntax.Statement, kind catalog.Kind) (string, error) {
+	if s.Conditional {
+		return fmt.Sprintf("The %s %s does not exist.", noun(kind), syntax.Printable(s.Name.Text)), nil
+	}
+	hint := "SHOW QUERIES lists views and queries, and `ottla topic delete` deletes a topic"
+	if kind == catalog.PlainView || s.Kind == syntax.Truncate {
+		hint = "SHOW TABLES shows what is a table, a view or only a topic"
+	}
+	return "", syntax.CodedErrorf(sqlstate.UndefinedTable, s.Source, s.Name.Span, "%s %q does not exist; %s",
+		noun(kind), s.Name.Text, hint)
+}
+
+// planDrop returns the entries that a DROP of e removes, in order. The statement has named an entry of a kind.
+func planDrop(s syntax.Statement, kind catalog.Kind, e catalog.Entry, d catalog.Dependencies) ([]catalog.Entry, error) {
+	if e.Kind != kind {
+		return nil, syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span, "%q is not a %s; use DROP %s",
+			e.Name, noun(kind), strings.ToUpper(noun(e.Kind)))
+	}
+	if s.Cascade {
+		return d.Cascade(e), nil
+	}
+	for _, reader := range d.Readers(e) {
+		// A persistent query has a table's definition in its plan, and the topic stays, so the query can go on.
+		if kind != catalog.Table || !reader.IsQuery() {
+			return nil, syntax.CodedErrorf(sqlstate.DependentObjectsStillExist, s.Source, s.Name.Span,
+				"cannot drop %q: the %s %s reads it; drop that first, or add CASCADE",
+				e.Name, noun(reader.Kind), reader.Name)
+		}
+	}
+	return []catalog.Entry{e}, nil
+}
+
+// remove writes the tombstone of an entry last, so that calling it again finishes an interrupted call.
+func (c *call) remove(ctx context.Context, e catalog.Entry) (err error) {
+	switch {
+	case e.IsQuery():
+		err = c.stop(ctx, e)
+	case e.Kind == catalog.Table:
+		err = c.markLeftOver(ctx, e)
+	}
+	if err == nil {
+		_, err = c.write(ctx, e, true)
+	}
+	return err
 }
 
 // resolve finds a name as written or else, unless it is quoted or that is ambiguous, ignoring case.

@@ -57,10 +57,17 @@ func (c *call) isFilled(ctx context.Context, name, id string) bool {
 	return !view.lacksRows() && !isNew
 }
 
-// awaitFill returns an error unless a view is filled soon after the start of a query.
+// awaitFill returns an error unless a view is filled soon after the start of a query. A client of the PostgreSQL
+// protocol waits for as long as the view makes progress, because dbt tests a large view as soon as it has created it. The
+// statement's timeout limits that wait.
 func (c *call) awaitFill(ctx context.Context, name string, started time.Time) error {
+	var lag int64
 	for since := started; ; {
 		view := c.observer().inputStates(ctx, since).byName[name]
+		if c.options.Session.Typed && view.State == catalog.Running && view.Lag != lag {
+			lag = view.Lag
+			started = time.Now()
+		}
 		timeout := fillTimeout
 		if view.Unattended {
 			timeout = runnerTimeout

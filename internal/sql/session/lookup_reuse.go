@@ -39,6 +39,10 @@ func (c *call) planKnown(ctx context.Context, statement syntax.Statement, source
 	}
 	c.reusable = nil
 	q, err := sql.Prepare(ctx, statement, o)
+	// Only a lookup confirms the definitions. A plain view of constants needs none, and may have been replaced.
+	if err == nil && len(q.Inputs()) == 0 && len(q.References()) > 0 {
+		return nil, errNoLookup
+	}
 	if err == nil && q.Reusable() {
 		c.reusable = &keptPlan{query: q, watch: known.watch, zone: o.Zone.Name(), made: o.Now}
 	}

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/pgcatalog"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // sampleLifetime is how long the columns of a topic are used before its records are read again.
@@ -80,18 +81,25 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 	if err != nil {
 		return nil, err
 	}
-	entries, err := c.relationsAmong(ctx, slices.Sorted(maps.Keys(topics)))
+	names := slices.Sorted(maps.Keys(topics))
+	found, err := c.visibleCatalog(ctx, names)
 	if err != nil {
 		return nil, err
 	}
+	stored := found.Entries()
+	entries := relationsAmong(names, stored)
+	dependencies := catalog.DependenciesOf(stored)
 	var tables []pgcatalog.Table
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		e := entries[name]
-		if isInternal(e) {
+		allowed := topics[e.Table.Topic]
+		// A tool that has dropped a table must not find it in the catalog, although its topic stays.
+		if isInternal(e) || e.Kind == plainTopic && found.IsLeftOver(name, allowed.id) {
 			continue
 		}
-		allowed := topics[e.Table.Topic]
+		allowed.read = allowed.read || e.Kind == catalog.PlainView // a query checks the view's inputs
 		tables = append(tables, pgcatalog.Table{
+			View:     viewOf(e, dependencies),
 			Name:     name,
 			Readable: allowed.read,
 			Writable: allowed.write && e.Kind != catalog.View,
@@ -102,6 +110,29 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 		})
 	}
 	return tables, nil
+}
+
+// viewOf returns nil unless an entry is a view.
+func viewOf(e catalog.Entry, dependencies catalog.Dependencies) *pgcatalog.View {
+	if e.Kind != catalog.View && e.Kind != catalog.PlainView {
+		return nil
+	}
+	return &pgcatalog.View{
+		Materialized: e.Kind == catalog.View,
+		Query: func() string {
+			s, err := syntax.ParseAt(e.Text, 0)
+			if err != nil || s.Query == nil { // a newer release has written the statement
+				return e.Text
+			}
+			return e.Text[s.Query.Start:s.Query.End]
+		},
+		Reads: func() (names []string) {
+			for _, input := range dependencies.Inputs(e) {
+				names = append(names, input.Name)
+			}
+			return names
+		},
+	}
 }
 
 // accessToAll returns the permissions on each topic that the user may describe.
@@ -120,7 +151,7 @@ func (c clusterCatalog) accessToAll(ctx context.Context) (map[string]access, err
 			return t.AuthorizedOperations == math.MinInt32 || t.AuthorizedOperations&(1<<op) != 0
 		}
 		if t.Topic != nil {
-			all[*t.Topic] = access{exists: true, read: may(kmsg.ACLOperationRead), write: may(kmsg.ACLOperationWrite)}
+			all[*t.Topic] = access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite), t.TopicID}
 		}
 	}
 	return all, nil
@@ -133,13 +164,13 @@ func (c clusterCatalog) description(
 	t := e.Table
 	if readable && t.Unsupported == "" {
 		// A table that queries reject is still listed as it was declared, and so cannot hide the other tables.
-		if current, err := t.Current(ctx, c.withOwnSource()); err == nil {
+		if current, err := c.currentTable(ctx, e); err == nil {
 			t = current
 		}
 	}
 	var sampled []pgcatalog.Column
 	isUntyped := func(column sql.TableColumn) bool { return column.Type == "" && column.Result == "" }
-	if readable && (e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)) {
+	if readable && t.Topic != "" && (e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)) {
 		sampled, err = c.Sample(ctx, t.Topic)
 		isGone := errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.TopicAuthorizationFailed)
 		if err != nil && !isGone {
@@ -149,7 +180,7 @@ func (c clusterCatalog) description(
 	d.Columns = columnsOf(t, sampled)
 	d.Key, err = keyOf(e, t)
 	for i, column := range d.Columns {
-		d.Columns[i].NotNull = e.Kind == catalog.Table && slices.Contains(d.Key, column.Name)
+		d.Columns[i].NotNull = column.NotNull || e.Kind == catalog.Table && slices.Contains(d.Key, column.Name)
 	}
 	return d, err
 }
@@ -160,7 +191,7 @@ func columnsOf(t sql.Table, sampled []pgcatalog.Column) (columns []pgcatalog.Col
 		return slices.Clone(sampled)
 	}
 	for _, stored := range t.Columns {
-		column := pgcatalog.Column{Name: stored.Name, Type: value.TypeJSONB()}
+		column := pgcatalog.Column{Name: stored.Name, Type: value.TypeJSONB(), NotNull: stored.NotNull}
 		i := slices.IndexFunc(sampled, func(c pgcatalog.Column) bool { return c.Name == stored.Name })
 		if declared, err := value.ParseType(cmp.Or(stored.Type, stored.Result)); err == nil {
 			column.Type = declared

@@ -202,12 +202,23 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 		err = c.describe(ctx, statement, open)
 	case syntax.CreateTable:
 		result.Done, err = c.createTable(ctx, statement)
-	case syntax.DropView, syntax.DropTable, syntax.DropQuery:
+	case syntax.DropView, syntax.DropTable, syntax.DropQuery, syntax.DropPlainView:
 		result.Done, err = c.drop(ctx, statement)
+	case syntax.CreatePlainView:
+		result.Done, err = c.createPlainView(ctx, statement)
+	case syntax.RenameView:
+		result.Done, err = c.renameView(ctx, statement)
+	case syntax.Truncate:
+		result.Done, err = c.truncate(ctx, statement)
+	case syntax.Refresh:
+		result.Done, err = c.refresh(ctx, statement)
 	default:
 		return c.runQuery(ctx, statement, open)
 	}
-	return result, err
+	if err != nil {
+		return Result{}, err
+	}
+	return result, nil
 }
 
 // runQuery runs a statement that has a query.
@@ -275,7 +286,7 @@ func (s *Session) Names(ctx context.Context) ([]string, error) {
 	}
 	tables, err := c.tables(ctx, names)
 	for _, t := range tables {
-		if slices.Contains(names, t.Topic) {
+		if t.IsVisible(names) {
 			names = append(names, t.Name)
 		}
 	}

@@ -137,7 +137,7 @@ func (c *call) reports(ctx context.Context) (reports []catalog.Report, err error
 // other views, has failed too, although its own tasks run.
 func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Query) {
 	for _, e := range entries {
-		if e.Kind != catalog.Table {
+		if e.IsQuery() {
 			all = append(all, Summarize(e, reports))
 		}
 	}
@@ -227,6 +227,9 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 	switch {
 	case e.Dropping:
 		q.State = StateDropping
+	case e.Outdated != "":
+		q.State = catalog.Failed
+		q.LastError = e.Outdated
 	case len(reports) == 0:
 		q.State = StateNoRunner
 	case q.State == "":

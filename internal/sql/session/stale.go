@@ -107,6 +107,14 @@ func (v *verdict) addHidden(topics []string, states *observed[InputState]) {
 			v.faults = append(v.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "%s is a table with a key, "+
 				"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
 				topic, catalog.Topic))
+		} else if state.Emptied {
+			v.faults = append(v.faults, sqlstate.Errorf(
+				sqlstate.InsufficientPrivilege,
+				"table %s has been emptied, and "+
+					"its definition needs Read on the topic %s; without that, the removed rows count too",
+				topic,
+				catalog.Topic,
+			))
 		} else if state.Kind == catalog.Table {
 			v.doubtf("table %s is read without its declared types; its definition needs Read on the topic %s",
 				topic, catalog.Topic)

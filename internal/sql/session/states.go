@@ -25,9 +25,10 @@ const StatesOperation = "sql.states"
 // InputState is what the catalog and the runners' reports show of a view, or of a table that has its topic's name. The
 // exported fields are for every user who may read the topic, so they have nothing of a definition or of an error.
 type InputState struct {
-	ID    string       `json:"id"`
-	Kind  catalog.Kind `json:"kind"`
-	Keyed bool         `json:"keyed,omitempty"` // a table's records replace and delete rows
+	ID      string       `json:"id"`
+	Kind    catalog.Kind `json:"kind"`
+	Keyed   bool         `json:"keyed,omitempty"`   // a table's records replace and delete rows
+	Emptied bool         `json:"emptied,omitempty"` // the first records of the topic are no rows of its table
 
 	// The other fields are as in Query.
 	State      string `json:"state,omitempty"`
@@ -84,7 +85,9 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 	states := map[string]InputState{}
 	for _, e := range entries {
 		if t := e.Table; e.Kind == catalog.Table && e.Name == t.Topic {
-			states[e.Name] = InputState{ID: e.ID, Kind: e.Kind, Keyed: len(t.PrimaryKey) > 0 || t.Format != ""}
+			states[e.Name] = InputState{
+				ID: e.ID, Kind: e.Kind, Keyed: len(t.PrimaryKey) > 0 || t.Format != "", Emptied: t.Start != nil,
+			}
 		}
 	}
 	queries, err := c.summarize(ctx, entries)

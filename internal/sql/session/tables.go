@@ -22,24 +22,24 @@ func (c *call) relations(ctx context.Context) (map[string]catalog.Entry, error) 
 	if err != nil {
 		return nil, err
 	}
-	return c.relationsAmong(ctx, topics)
-}
-
-func (c *call) relationsAmong(ctx context.Context, topics []string) (map[string]catalog.Entry, error) {
 	found, err := c.visibleCatalog(ctx, topics)
 	if err != nil {
 		return nil, err
 	}
+	return relationsAmong(topics, found.Entries()), nil
+}
+
+func relationsAmong(topics []string, entries []catalog.Entry) map[string]catalog.Entry {
 	all := map[string]catalog.Entry{}
 	for _, topic := range topics {
 		all[topic] = catalog.Entry{Kind: plainTopic, Name: topic, Table: sql.Table{Name: topic, Topic: topic}}
 	}
-	for _, e := range found.Entries() {
-		if (e.Kind == catalog.View || e.Kind == catalog.Table) && slices.Contains(topics, e.Table.Topic) {
+	for _, e := range entries {
+		if e.IsRelation() && e.Table.IsVisible(topics) {
 			all[e.Name] = e
 		}
 	}
-	return all, nil
+	return all
 }
 
 // isInternal reports whether lists leave out a relation. A query can still read it.
@@ -69,7 +69,7 @@ func (c *call) showTables(ctx context.Context, open Opener) error {
 		rows = append(rows, value.Row{
 			value.String(name),
 			value.String(string(e.Kind)),
-			value.String(e.Table.Topic),
+			textOrNull(e.Table.Topic),
 			textOrNull(e.Table.Format),
 			textOrNull(e.Text),
 		})
@@ -93,7 +93,7 @@ func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) er
 	if e.Kind == plainTopic {
 		t.Columns, err = sql.DescribeTopic(ctx, name, c.options)
 	} else {
-		t, err = t.Current(ctx, c.options)
+		t, err = c.currentTable(ctx, e)
 	}
 	if err != nil {
 		return err

@@ -38,10 +38,16 @@ var faults = []struct{ text, word, message string }{
 	{"VALUES (1), (2, 3)", "(2, 3)", "same number of values"},
 	{`SELECT E'\u12'`, `E'\`, "invalid Unicode escape"},
 	{`SELECT E'\xff'`, `E'\xff'`, "valid UTF-8"},
-	{"CREATE OR REPLACE VIEW v AS SELECT 1", "CREATE", "CREATE OR REPLACE VIEW is not supported"},
+	{"CREATE TEMPORARY VIEW v AS SELECT 1", "CREATE", "CREATE TEMPORARY VIEW is not supported"},
 	{"CREATE MATERIALIZED VIEW v WITH (a = ) AS SELECT 1", ")", "expected a string or a number"},
 	{"CREATE TABLE t (a int PRIMARY KEY, PRIMARY KEY (a))", "PRIMARY", "only one PRIMARY KEY"},
-	{"DROP MATERIALIZED VIEW v CASCADE", "CASCADE", "not supported"},
+	{"DROP VIEW v, w", ",", "DROP of several names is not supported"},
+	{"CREATE SCHEMA IF NOT EXISTS s", "CREATE", "in the schema public"},
+	{"CREATE UNIQUE INDEX ON v (a)", "CREATE", "CREATE UNIQUE INDEX ON is not supported"},
+	{"COMMENT ON VIEW v IS ''", "COMMENT", "COMMENT ON VIEW is not supported"},
+	{"CREATE TABLE t (a int NOT NULL DEFAULT 1)", "DEFAULT", "DEFAULT is not supported"},
+	{"CREATE TABLE t (a int, CONSTRAINT c CHECK (a > 0))", "CHECK", "CHECK is not supported"},
+	{"ALTER TABLE t ADD b int", "ADD", "ALTER TABLE is not supported"},
 }
 
 func TestErrorsMarkTheOffendingWord(t *testing.T) {

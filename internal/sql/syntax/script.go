@@ -42,6 +42,20 @@ func Script(source string) iter.Seq2[Statement, error] {
 	}
 }
 
+// ParseAt parses the one statement that starts at an offset of a text, such as a statement from the catalog.
+func ParseAt(source string, from int) (Statement, error) {
+	tokens, err := lexStatement(source, from)
+	if err != nil {
+		return Statement{}, err
+	}
+	p := &parser{source: source, tokens: tokens, closers: matchParentheses(tokens)}
+	s := p.statement()
+	if !p.atCommandEnd() {
+		p.unexpected("the end of the query")
+	}
+	return s, p.err
+}
+
 // lexStatement returns the tokens from a place up to the next semicolon, and an endToken.
 func lexStatement(source string, from int) ([]token, error) {
 	isTooLong := func(tokens []token) bool { return tokens[len(tokens)-1].End-tokens[0].Start > MaxLength }

@@ -19,7 +19,12 @@ const (
 	DropTable
 	DropQuery
 	ShowTables
-	Describe // Name
+	Describe        // Name
+	CreatePlainView // Name, Columns, Replace and Query; CreateView and DropView are for materialized views
+	DropPlainView
+	RenameView // Name and NewName
+	Truncate   // Name
+	Refresh    // Name
 )
 
 // Lists reports whether a statement of this kind has rows without a query, and changes nothing.
@@ -38,7 +43,11 @@ type Statement struct {
 	Columns, Key []Name
 	Types        []Type // of the columns
 	Options      []Option
-	Conditional  bool // IF EXISTS or IF NOT EXISTS
+	Conditional  bool   // IF EXISTS or IF NOT EXISTS
+	NotNull      []Name // the columns that have this constraint
+	NewName      Name
+	Cascade      bool
+	Replace      bool // OR REPLACE
 
 	optionsAt int // where the WITH of a view is, or would be
 }
@@ -65,6 +74,7 @@ func (p *parser) statement() Statement {
 		s.Options = p.options()
 		p.expect("as")
 		s.Query = p.query()
+		p.withData()
 	case p.accept("insert", "into"):
 		s.Kind = Insert
 		s.Name = p.topic()
@@ -73,7 +83,7 @@ func (p *parser) statement() Statement {
 		}
 		s.Query = p.query()
 	case s.Explain && slices.Contains([]string{"show", "describe", "drop"}, p.peek().key),
-		s.Explain && p.is("create", "table"):
+		s.Explain && slices.Contains([]string{"create", "alter", "truncate", "refresh"}, p.peek().key):
 		p.unsupported("EXPLAIN of this statement")
 	case p.accept("create", "table"):
 		p.createTable(&s)
@@ -84,12 +94,7 @@ func (p *parser) statement() Statement {
 	case p.accept("describe"):
 		s.Kind = Describe
 		s.Name = p.topic()
-	case p.accept("drop", "materialized", "view"):
-		p.drop(&s, DropView)
-	case p.accept("drop", "table"):
-		p.drop(&s, DropTable)
-	case p.accept("drop", "query"):
-		p.drop(&s, DropQuery)
+	case p.definition(&s):
 	default:
 		p.rejectOtherStatements()
 		s.Query = p.query()
@@ -97,43 +102,6 @@ func (p *parser) statement() Statement {
 	s.Span = p.since(start)
 	s.Params = p.params
 	return s
-}
-
-// rejectOtherStatements fails at a statement of other SQL dialects, and names it by its first words. Otherwise
-// the error would only say that SELECT was expected.
-func (p *parser) rejectOtherStatements() {
-	t := p.peek()
-	const verbs = "create insert drop show update delete alter set analyze copy truncate refresh " +
-		"begin start commit end rollback abort savepoint grant revoke merge vacuum"
-	if !slices.Contains(strings.Fields(verbs), t.key) {
-		return
-	}
-
-	words := t.text
-	modifiers := []string{"or", "replace", "materialized", "view", "table", "stream"}
-	for i := 1; slices.Contains(modifiers, p.ahead(i).key); i++ {
-		words += " " + p.ahead(i).text
-	}
-	if t.key == "show" && words == t.text {
-		words = strings.TrimSpace(words + " " + p.ahead(1).text)
-	}
-
-	hint := ""
-	if t.key == "show" {
-		hint = "; " + catalogHint
-	}
-	p.fail(t.Span, "%s is not supported: the statements are SELECT, INSERT INTO, CREATE MATERIALIZED VIEW, CREATE TABLE, SHOW QUERIES, "+
-		"SHOW TABLES, DESCRIBE, DROP MATERIALIZED VIEW, DROP TABLE and DROP QUERY%s", words, hint)
-}
-
-func (p *parser) drop(s *Statement, kind StatementKind) {
-	s.Kind = kind
-	s.Conditional = p.accept("if", "exists")
-	s.Name = p.topic()
-	if p.is("cascade") {
-		p.unsupported("CASCADE")
-	}
-	p.accept("restrict")
 }
 
 func (p *parser) options() []Option {
@@ -178,18 +146,40 @@ func (p *parser) createTable(s *Statement) {
 
 // tableElement reads a column or the key of CREATE TABLE.
 func (p *parser) tableElement(s *Statement) {
+	// These words can also be the names of columns, which a type follows.
+	if p.is("constraint") && slices.Contains([]string{"primary", "unique", "check", "foreign"}, p.ahead(2).key) &&
+		(p.ahead(3).key == "(" || p.ahead(4).key == "(") {
+		p.at += 2
+	}
+	if p.is("unique", "(") || p.is("check", "(") || p.is("foreign", "key") {
+		p.unsupportedConstraint()
+	}
 	if p.keyConstraint(s) {
 		return
 	}
 	name := p.label()
 	s.Columns = append(s.Columns, name)
 	s.Types = append(s.Types, p.typeName())
-	if p.is("not", "null") || p.is("default") || p.is("unique") || p.is("references") || p.is("check") {
-		p.unsupported("a constraint other than PRIMARY KEY")
+	for {
+		switch {
+		case p.accept("constraint"):
+			p.label()
+		case p.accept("not", "null"):
+			s.NotNull = append(s.NotNull, name)
+		case p.accept("null"), p.accept("default", "null"):
+		case p.primaryKey(s):
+			s.Key = []Name{name}
+		case slices.Contains([]string{"default", "unique", "references", "check", "generated"}, p.peek().key):
+			p.unsupportedConstraint()
+		default:
+			return
+		}
 	}
-	if p.primaryKey(s) {
-		s.Key = []Name{name}
-	}
+}
+
+func (p *parser) unsupportedConstraint() {
+	p.fail(p.peek().Span, "%s is not supported: the constraints are NOT NULL and PRIMARY KEY",
+		strings.ToUpper(p.peek().text))
 }
 
 // viewColumns reads the optional names of a view's columns, and its key.

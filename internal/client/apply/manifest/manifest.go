@@ -220,6 +220,7 @@ type Connector struct {
 type View struct {
 	Name  string
 	Table bool
+	Plain bool // a view that is not materialized
 	SQL   string
 	// Canonical is equal for statements that differ only in layout.
 	Canonical string
@@ -231,3 +232,6 @@ type View struct {
 	// Dropping means that a DROP of it has started and not finished.
 	Dropping bool
 }
+
+// IsMaterialized reports whether the view has a query that runs, and a topic of its own.
+func (v View) IsMaterialized() bool { return !v.Table && !v.Plain }

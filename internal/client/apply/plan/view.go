@@ -56,7 +56,7 @@ func (p *planner) views() {
 		if reader := p.remainingReader(name); reader != "" {
 			p.problem(c.Key, "it would be pruned, but view %s reads it", reader)
 		}
-		if !p.have.Views[name].Table {
+		if p.have.Views[name].IsMaterialized() {
 			c.Loss = "the rows and the state of the view"
 		}
 		p.add(c)
@@ -81,5 +81,5 @@ func (p *planner) remainingReader(name string) string {
 // isSameView accepts both the statement that created a view and the exported one.
 func isSameView(want, have manifest.View) bool {
 	isAsWritten := have.AsWritten != "" && want.Canonical == have.AsWritten
-	return want.Table == have.Table && (want.Canonical == have.Canonical || isAsWritten)
+	return want.Table == have.Table && want.Plain == have.Plain && (want.Canonical == have.Canonical || isAsWritten)
 }

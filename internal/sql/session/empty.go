@@ -1,0 +1,141 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// This file empties tables without deleting records, for TRUNCATE and for a table that is dropped and created again. The
+// table gets a sql.Start at the end of its topic.
+
+// tableTopicConfigs keep all records of a topic that CREATE TABLE creates. Compaction would lose rows whose records have
+// other keys than the table, or none.
+func tableTopicConfigs() map[string]string {
+	return map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+}
+
+func (c *call) truncate(ctx context.Context, s syntax.Statement) (string, error) {
+	entries, err := c.administer(ctx)
+	if err != nil {
+		return "", err
+	}
+	e, found := resolve(entries, s.Name)
+	switch {
+	case !found:
+		return missing(s, catalog.Table)
+	case e.Kind != catalog.Table:
+		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span,
+			"cannot truncate %q: it is a %s, and not a table", e.Name, noun(e.Kind))
+	case e.Table.Format == sql.FormatDebezium:
+		return "", syntax.Errorf(s.Source, s.Name.Span,
+			"TRUNCATE is not supported for %q, a table of change events; truncate the table in its database", e.Name)
+	case e.Table.Unsupported != "": // writing the entry again would lose the unknown part
+		return "", fmt.Errorf("cannot truncate %s: %s; upgrade this client", e.Name, e.Table.Unsupported)
+	}
+	if e.Table.Start, err = c.endOfTopic(ctx, e.Table.Topic); err != nil {
+		return "", err
+	}
+	e.Revision++
+	return fmt.Sprintf("Emptied table %s; its topic keeps the records.", e.Name), c.revise(ctx, e)
+}
+
+// endOfTopic returns the start of an empty table. That removes rows for all readers, so it needs Write on the topic.
+func (c *call) endOfTopic(ctx context.Context, topic string) (*sql.Start, error) {
+	allowed, err := c.access(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	if !allowed.write {
+		return nil, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+			"permission denied: emptying a table needs Write on its topic %s", topic)
+	}
+	var ends kadm.ListedOffsets
+	err = c.retry(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		ends, err = kadm.NewClient(c.client).ListEndOffsets(ctx, topic)
+		return cmp.Or(err, ends.Error())
+	})
+	if err != nil {
+		return nil, fmt.Errorf("cannot find the end of topic %s: %w", topic, err)
+	}
+	start := &sql.Start{TopicID: allowed.id[:], Offsets: map[int32]int64{}}
+	for partition, end := range ends[topic] {
+		start.Offsets[partition] = end.Offset
+	}
+	return start, nil
+}
+
+// createEmptyTable creates a table over the topic that a dropped table has left.
+func (c *call) createEmptyTable(ctx context.Context, s syntax.Statement, t sql.Table) (_ string, err error) {
+	if t.Start, err = c.endOfTopic(ctx, t.Topic); err != nil {
+		return "", err
+	}
+	e := c.newEntry(catalog.Table, s, t)
+	e.TopicID = t.Start.TopicID
+	if err := c.register(ctx, e); err != nil {
+		return "", err
+	}
+	c.warnOfOutdatedReaders(ctx, e)
+	return fmt.Sprintf("Created table %s, which is empty; a table WITH (topic = '%s') has the earlier rows too.",
+		t.Name, t.Topic), nil
+}
+
+// isLeftOver reports whether a topic belonged to a table that has been dropped.
+func (c *call) isLeftOver(ctx context.Context, found *catalog.Catalog, topic string) (bool, error) {
+	current, err := c.access(ctx, topic)
+	return current.exists && found.IsLeftOver(topic, current.id), err
+}
+
+// markLeftOver precedes the tombstone of a table. It does nothing for a table that only describes the topic of an
+// application, because such a table is dropped to correct its columns, and must then have its rows again.
+func (c *call) markLeftOver(ctx context.Context, table catalog.Entry) error {
+	if table.Name != table.Table.Topic {
+		return nil
+	}
+	topic, err := c.access(ctx, table.Name)
+	if err != nil || !topic.exists {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	ownsTopic := table.Table.Start.In(topic.id) != nil || table.TopicID != nil && table.Owns(topic.id)
+	if !ownsTopic && table.TopicID == nil {
+		ownsTopic, err = c.seemsToOwnTopic(ctx, table)
+	}
+	if err != nil || !ownsTopic {
+		return err
+	}
+	return catalog.MarkLeftOver(ctx, c.Connect, table.Name, topic.id)
+}
+
+// seemsToOwnTopic is for the tables of earlier releases, which do not record that they have created their topic. Such a
+// table has no options, and its topic sets each of tableTopicConfigs, although two of the values are Kafka's defaults.
+func (c *call) seemsToOwnTopic(ctx context.Context, table catalog.Entry) (bool, error) {
+	if s, err := syntax.ParseAt(table.Text, 0); err != nil || !sql.NeedsTopic(s, nil) {
+		return false, nil
+	}
+	described, err := kadm.NewClient(c.client).DescribeTopicConfigs(ctx, table.Name)
+	if errclass.Denied(err) { // dropping a table does not need DescribeConfigs
+		return false, nil
+	}
+	unset := tableTopicConfigs()
+	for _, topic := range described {
+		for _, config := range topic.Configs {
+			if config.Source == kmsg.ConfigSourceDynamicTopicConfig && config.MaybeValue() == unset[config.Key] {
+				delete(unset, config.Key)
+			}
+		}
+	}
+	return len(unset) == 0, err
+}
