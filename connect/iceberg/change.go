@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cdc"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
@@ -75,7 +76,7 @@ func parseChange(r *connect.SinkRecord, cdcField []string) (change, error) {
 		c.op = opNone
 		return c, nil
 	case !isObject(r.Value):
-		return c, notARow(r.Value)
+		return c, rows.NotARow(r.Value)
 	}
 	c.row = datum{r.ValueSchema, r.Value}
 	if cdcField != nil {
@@ -151,7 +152,7 @@ func eachField(object any, f func(name string, d datum)) {
 		}
 	case connect.Map:
 		for _, e := range v {
-			f(keyName(e.Key), datum{value: e.Value})
+			f(rows.KeyName(e.Key), datum{value: e.Value})
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cdc"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
@@ -48,6 +49,6 @@ func isEpochOrZeroUUID(d datum) bool {
 	case string:
 		return v == zeroUUID || strings.HasPrefix(v, "1970-01-01T00:00:00")
 	}
-	n, isInteger := integerOf(d.value)
-	return isInteger && n == 0 && isDebeziumTime(schemaName(d.schema))
+	n, isInteger := rows.IntegerOf(d.value)
+	return isInteger && n == 0 && rows.IsDebeziumTime(rows.SchemaName(d.schema))
 }

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 )
 
 const (
@@ -47,10 +48,10 @@ func restoreKinds(r *connect.SinkRecord) error {
 	names := parseKey(nil, kinds.value).value
 	row = slices.Clone(row)
 	for i, e := range row {
-		kind, _ := member(names, keyName(e.Key)).(string)
+		kind, _ := member(names, rows.KeyName(e.Key)).(string)
 		restored, err := restoreKind(e.Value, kind)
 		if err != nil {
-			return misfit(fmt.Errorf("field %.200q: %w", keyName(e.Key), err))
+			return misfit(fmt.Errorf("field %.200q: %w", rows.KeyName(e.Key), err))
 		}
 		row[i].Value = restored
 	}
@@ -59,7 +60,7 @@ func restoreKinds(r *connect.SinkRecord) error {
 }
 
 func restoreKind(value any, kind string) (any, error) {
-	whole, isInteger := integerOf(value)
+	whole, isInteger := rows.IntegerOf(value)
 	_, isFloat := value.(float64)
 	text, isText := value.(string)
 	scale, hasScale := strings.CutPrefix(kind, "numeric:")

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -17,11 +18,9 @@ const (
 	routeFieldProperty    = "iceberg.tables.route-field"
 	autoCreateProperty    = "iceberg.tables.auto-create-enabled"
 	locationProperty      = "iceberg.tables.auto-create-location"
-	evolveProperty        = "iceberg.tables.evolve-schema-enabled"
 	forceOptionalProperty = "iceberg.tables.schema-force-optional"
 	ignoreCaseProperty    = "iceberg.tables.schema-case-insensitive"
 	intervalProperty      = "iceberg.control.commit.interval-ms"
-	unknownFieldsProperty = "ottla.unknown.fields"
 	maintenanceProperty   = "ottla.maintenance.enabled"
 
 	catalogPrefix     = "iceberg.catalog."
@@ -103,7 +102,7 @@ func tableProperties() connect.ConfigDef {
 
 func schemaProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		flag(evolveProperty, "Add columns, widen their types and make them optional, as records require."),
+		flag(rows.EvolveProperty, "Add columns, widen their types and make them optional, as records require."),
 		{
 			Name:    maxRewriteProperty,
 			Type:    connect.PropertyLong,
@@ -114,7 +113,7 @@ func schemaProperties() connect.ConfigDef {
 		flag(forceOptionalProperty, "Make all new columns optional."),
 		flag(ignoreCaseProperty, "Match fields with columns regardless of case."),
 		{
-			Name:    unknownFieldsProperty,
+			Name:    rows.UnknownFieldsProperty,
 			Default: "reject",
 			Values:  []string{"reject", "ignore"},
 			Doc: "Without schema evolution, whether to reject a record that has a value for which the table has " +
@@ -252,4 +251,17 @@ func problem(property string, err error) connect.Problem {
 
 func warning(property, format string, args ...any) connect.Problem {
 	return connect.Problem{Property: property, Message: fmt.Sprintf(format, args...), Warning: true}
+}
+
+func newSchemaRules(cfg connect.Config) rows.Rules {
+	evolve := cfg.Bool(rows.EvolveProperty)
+	ignore := cfg.String(rows.UnknownFieldsProperty) == "ignore"
+	return rows.Rules{
+		Evolve:        evolve,
+		ForceOptional: cfg.Bool(forceOptionalProperty),
+		IgnoreCase:    cfg.Bool(ignoreCaseProperty),
+		IgnoreUnknown: !evolve && ignore,
+		IgnoreEmpty:   ignore,
+		WideAsText:    cfg.String(nameFormatProperty) != "",
+	}
 }

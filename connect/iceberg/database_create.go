@@ -116,7 +116,7 @@ func createTable(
 	if len(settings.idColumns) > 0 {
 		identifiers = settings.idColumns
 	}
-	schema, err := t.rules.newSchema(row, nil, identifiers)
+	schema, err := t.rules.NewSchema(row, nil, identifiers)
 	if err != nil {
 		return fmt.Errorf("cannot create table %s: %w", name, err)
 	}

@@ -65,7 +65,7 @@ func (u *upserter) mayRebuild(c *change) bool {
 		return arrangesRows(m, f.ID)
 	})
 	isOwn := maintain.Created(m, t.env.Config.WithPrefix(createPropsPrefix)) && !hasOtherBranch(m, t.settings.branch)
-	return t.rules.evolve && isOwn && !isArranged && len(t.settings.idColumns) == 0
+	return t.rules.Evolve && isOwn && !isArranged && len(t.settings.idColumns) == 0
 }
 
 func (u *upserter) changesKey(key []string) bool {
@@ -78,8 +78,8 @@ func (u *upserter) changesKey(key []string) bool {
 func (u *upserter) changedTypes(row *connect.Schema) (names []string) {
 	l := u.table.layout
 	for _, f := range row.Fields {
-		i := l.rules.find(l.schema.Fields, f.Name)
-		declared, ok := l.rules.declared(f.Schema)
+		i := l.rules.Find(l.schema.Fields, f.Name)
+		declared, ok := l.rules.Declared(f.Schema)
 		if i >= 0 && ok && needsReplacement(l.schema.Fields[i].Type, declared) {
 			names = append(names, f.Name)
 		}
@@ -158,7 +158,7 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 	if !u.areIdentifiers(row, key) {
 		key = nil
 	}
-	fresh, err := t.rules.newSchema(row.schema, row.value, key)
+	fresh, err := t.rules.NewSchema(row.schema, row.value, key)
 	if err != nil {
 		return nil, misfit(err)
 	}

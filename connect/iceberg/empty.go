@@ -3,6 +3,8 @@ package iceberg
 import (
 	"context"
 	"fmt"
+
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 )
 
 // Without a schema, [] and {} show no type, so they cannot give their field a column, and their row has null there.
@@ -38,7 +40,7 @@ func (u *untypedRows) isCurrent(at position, tag []byte) bool {
 }
 
 // omittedField returns a field whose empty value the last row of encode lacks, or "".
-func (t *table) omittedField() string { return *t.layout.root.omitted }
+func (t *table) omittedField() string { return t.layout.root.Omitted() }
 
 // awaitColumn keeps the value of a spooled row for retype.
 func (t *table) awaitColumn(row untypedRow, rowBytes int) {
@@ -85,5 +87,5 @@ func (t *table) retype(ctx context.Context) error {
 
 func (t *table) markOmitted(field string) {
 	t.markIncomplete(lossEmpty, fmt.Sprintf("rows have null instead of [] or {} in field %.200q, which had no column "+
-		"for them (add one, or set %s=ignore)", field, unknownFieldsProperty))
+		"for them (add one, or set %s=ignore)", field, rows.UnknownFieldsProperty))
 }

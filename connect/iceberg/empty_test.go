@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 )
 
 // wantMark checks what a new task reports about db.t. An empty text stands for no warning.
@@ -39,7 +41,7 @@ func TestEmptyValuesAreWrittenOrMarked(t *testing.T) {
 		"nested": {records: []string{`{"o":{"x":1,"a":[]}}`}, rows: []string{"[[1]]"}, mark: `field "o.a"`},
 		"null":   {records: []string{`{"n":1,"a":null}`}, rows: []string{"[1]"}},
 		"ignored": {
-			setting: unknownFieldsProperty + "=ignore",
+			setting: rows.UnknownFieldsProperty + "=ignore",
 			records: []string{`{"n":1,"a":[]}`},
 			rows:    []string{"[1]"},
 		},

@@ -7,22 +7,20 @@ import (
 	"maps"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cache"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// fieldBytes approximates the memory that a cache keeps alive for each field of a record's schema.
-const fieldBytes = 256
-
 // A layout encodes and partitions rows for one schema and partition spec of a table.
 type layout struct {
 	schema      *iceberg.Schema
 	specID      int
 	nameMapping string
-	rules       schemaRules
-	root        *column
+	rules       rows.Rules
+	root        *rows.Column
 	partitioner *iceberg.Partitioner
 	accessors   map[int]*datafile.Accessor // of the partitions' source columns, by field ID
 	checks      []partitionCheck
@@ -34,10 +32,10 @@ type layout struct {
 }
 
 func newLayout(
-	schema iceberg.Schema, spec iceberg.PartitionSpec, nameMapping string, rules schemaRules,
+	schema iceberg.Schema, spec iceberg.PartitionSpec, nameMapping string, rules rows.Rules,
 ) (*layout, error) {
 	var err error
-	if rules.aliases, err = parseAliases(nameMapping); err != nil {
+	if rules.Aliases, err = rows.ParseAliases(nameMapping); err != nil {
 		return nil, err
 	}
 	l := &layout{
@@ -45,7 +43,7 @@ func newLayout(
 		specID:          spec.ID,
 		nameMapping:     nameMapping,
 		rules:           rules,
-		root:            newRoot(&schema, rules),
+		root:            rows.NewRoot(&schema, rules),
 		accessors:       map[int]*datafile.Accessor{},
 		failedWidenings: map[string]error{},
 	}
@@ -71,7 +69,7 @@ func newLayout(
 
 func (l *layout) isFor(m *iceberg.Metadata) bool {
 	return l.schema.ID == m.CurrentSchemaID && l.specID == m.DefaultSpecID &&
-		l.nameMapping == m.Properties[nameMappingProperty]
+		l.nameMapping == m.Properties[iceberg.PropertyNameMapping]
 }
 
 func (l *layout) partitionOf(row datafile.Row) iceberg.Partition {
@@ -99,7 +97,7 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 			return nil, err
 		}
 	}
-	if t.rules.evolve && schema != nil && !t.layout.isSettled(schema) {
+	if t.rules.Evolve && schema != nil && !t.layout.isSettled(schema) {
 		if err := t.evolve(ctx, schema, value); err != nil {
 			return nil, err
 		}
@@ -112,7 +110,7 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 	if err := t.refresh(ctx); err != nil {
 		return nil, err
 	}
-	if t.rules.evolve {
+	if t.rules.Evolve {
 		if err := t.evolve(ctx, schema, value); err != nil {
 			return nil, err
 		}
@@ -128,15 +126,15 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 func (t *table) encodeAs(projection *iceberg.Schema, schema *connect.Schema, value any) (datafile.Row, error) {
 	if t.projection != projection {
 		rules := t.rules
-		rules.ignoreUnknown = true
+		rules.IgnoreUnknown = true
 		t.projection = projection
-		t.projected = newRoot(projection, rules)
+		t.projected = rows.NewRoot(projection, rules)
 	}
 	return t.encodeWith(t.projected, schema, value)
 }
 
-func (t *table) encodeWith(root *column, schema *connect.Schema, value any) (datafile.Row, error) {
-	row, err := root.appendRow(t.row[:0], schema, value)
+func (t *table) encodeWith(root *rows.Column, schema *connect.Schema, value any) (datafile.Row, error) {
+	row, err := root.AppendRow(t.row[:0], schema, value)
 	if err != nil {
 		return nil, misfit(err)
 	}
@@ -191,11 +189,11 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	if t.settings.upsert {
 		identifiers = t.settings.idColumns
 	}
-	tableSchema, err := t.rules.newSchema(schema, value, identifiers)
+	tableSchema, err := t.rules.NewSchema(schema, value, identifiers)
 	if err != nil {
 		return iceberg.CreateRequest{}, misfit(err)
 	}
-	if _, err := t.encodeWith(newRoot(&tableSchema, t.rules), schema, value); err != nil {
+	if _, err := t.encodeWith(rows.NewRoot(&tableSchema, t.rules), schema, value); err != nil {
 		return iceberg.CreateRequest{}, err
 	}
 	req, err := t.requestFor(tableSchema)
@@ -246,7 +244,7 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 		}
 		stale = true
 		current := t.layout
-		next, err := current.rules.evolved(*current.schema, t.meta.Metadata.LastColumnID, schema, value)
+		next, err := current.rules.Evolved(*current.schema, t.meta.Metadata.LastColumnID, schema, value)
 		if err != nil {
 			return misfit(err)
 		}
@@ -257,14 +255,14 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 		}
 		if next.SameAs(*current.schema) {
 			if schema != nil {
-				current.settled.Put(schema, true, fieldBytes*next.HighestFieldID())
+				current.settled.Put(schema, true, rows.FieldBytes*next.HighestFieldID())
 			}
 			return nil
 		}
 		if err := t.meta.Metadata.Spec().CheckNames(next); err != nil {
 			return misfit(fmt.Errorf("cannot add a column: %w; rename one of them", err))
 		}
-		if _, err := t.encodeWith(newRoot(&next, current.rules), schema, value); err != nil {
+		if _, err := t.encodeWith(rows.NewRoot(&next, current.rules), schema, value); err != nil {
 			return err
 		}
 		if len(widening.replaced) > 0 {

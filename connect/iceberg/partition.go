@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
@@ -37,7 +38,7 @@ func partitionRange(transform iceberg.Transform, source iceberg.Type) func(value
 	case iceberg.Int, iceberg.Long:
 		return func(value any) bool { return iceberg.Compare(truncate(value), value) <= 0 }
 	case iceberg.Decimal:
-		limit := decimalLimit(source.Precision)
+		limit := rows.DecimalLimit(source.Precision)
 		return func(value any) bool {
 			truncated, _ := truncate(value).(*big.Int)
 			return truncated.CmpAbs(limit) < 0

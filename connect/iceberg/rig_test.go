@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
@@ -43,9 +44,9 @@ func wantError(tb testing.TB, err error, text string) {
 // sinkProperties returns a configuration that creates and evolves db.t, changed by name=value pairs.
 func sinkProperties(changes ...string) map[string]string {
 	properties := map[string]string{
-		tablesProperty:     "db.t",
-		autoCreateProperty: "true",
-		evolveProperty:     "true",
+		tablesProperty:      "db.t",
+		autoCreateProperty:  "true",
+		rows.EvolveProperty: "true",
 	}
 	for _, change := range changes {
 		name, value, _ := strings.Cut(change, "=")

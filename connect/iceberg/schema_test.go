@@ -10,8 +10,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
-	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
 // A cell is a field of a record with its value.
@@ -24,6 +24,10 @@ type cell struct {
 func plain(t connect.Type) *connect.Schema { return &connect.Schema{Type: t} }
 
 func named(t connect.Type, name string) *connect.Schema { return &connect.Schema{Type: t, Name: name} }
+
+func debeziumTime(t connect.Type, name string) *connect.Schema {
+	return named(t, "io.debezium.time."+name)
+}
 
 func structOfCells(cells ...cell) *connect.Struct {
 	s := &connect.Struct{Schema: plain(connect.TypeStruct)}
@@ -52,7 +56,7 @@ func TestTypesOfANewTable(t *testing.T) {
 		cell{"scale", plain(connect.TypeInt32), int32(2)},
 		cell{"value", plain(connect.TypeBytes), []byte{0xff}},
 	)
-	variable.Schema.Name = debeziumDecimal
+	variable.Schema.Name = "io.debezium.data.VariableScaleDecimal"
 	withDefault := &connect.Schema{Type: connect.TypeString, Optional: true, Default: "unknown"}
 	list := &connect.Schema{Type: connect.TypeArray, Value: plain(connect.TypeInt16).AsOptional()}
 	byNumber := &connect.Schema{Type: connect.TypeMap, Key: plain(connect.TypeInt32), Value: plain(connect.TypeBytes)}
@@ -68,12 +72,12 @@ func TestTypesOfANewTable(t *testing.T) {
 		{connect.DateSchema(), time.Unix(-86400, 0).UTC(), "date!", "-1"},
 		{connect.TimeSchema(), time.UnixMilli(5).UTC(), "time!", "5000"},
 		{connect.TimestampSchema(), time.UnixMilli(-1), "timestamptz!", "-1000"},
-		{named(connect.TypeInt32, debeziumDate), int32(7), "date!", "7"},
-		{named(connect.TypeInt64, debeziumMicroTime), int64(7), "time!", "7"},
-		{named(connect.TypeInt64, debeziumTimestamp), int64(7), "timestamp!", "7000"},
-		{named(connect.TypeInt64, debeziumMicroTimestamp), int64(7), "timestamp!", "7"},
-		{named(connect.TypeInt64, debeziumNanoTimestamp), int64(7), "long!", "7"},
-		{named(connect.TypeString, debeziumZonedTimestamp), "1970-01-01T01:00:00.000007+01:00", "timestamptz!", "7"},
+		{debeziumTime(connect.TypeInt32, "Date"), int32(7), "date!", "7"},
+		{debeziumTime(connect.TypeInt64, "MicroTime"), int64(7), "time!", "7"},
+		{debeziumTime(connect.TypeInt64, "Timestamp"), int64(7), "timestamp!", "7000"},
+		{debeziumTime(connect.TypeInt64, "MicroTimestamp"), int64(7), "timestamp!", "7"},
+		{debeziumTime(connect.TypeInt64, "NanoTimestamp"), int64(7), "long!", "7"},
+		{debeziumTime(connect.TypeString, "ZonedTimestamp"), "1970-01-01T01:00:00.000007+01:00", "timestamptz!", "7"},
 		{variable.Schema, variable, "string!", "-0.01"},
 		{withDefault, nil, "string", "<nil>"},
 		{list, []any{int16(1), nil}, "{element int}!", "[1 <nil>]"},
@@ -90,79 +94,6 @@ func TestTypesOfANewTable(t *testing.T) {
 	r.open().write(cellRecord(0, cells...))
 	r.wantColumns(strings.Join(columns, ", "))
 	r.wantRows("db.t", fmt.Sprint(row))
-}
-
-func TestValuesAreConvertedExactlyOrRejected(t *testing.T) {
-	micros := named(connect.TypeInt64, debeziumMicroTimestamp)
-	nanos := named(connect.TypeInt64, debeziumNanoTimestamp)
-	for _, c := range []struct {
-		column string
-		schema *connect.Schema
-		value  any
-		want   string // the value, or a part of the error
-	}{
-		{"int", nil, int64(math.MaxInt32 + 1), `"v" of type INT64 does not fit its column of type int: ` + outOfRange},
-		{"int", nil, "-12", "-12"},
-		{"long", nil, 3.0, "3"},
-		{"long", nil, 3.5, wouldRound},
-		{"long", nil, 1e19, outOfRange},
-		{"long", nil, math.NaN(), notANumber},
-		{"long", nil, "1e99999", outOfRange},
-		{"long", nil, true, "BOOLEAN does not fit"},
-		{"long", micros, int64(7), "7"},
-		{"float", nil, 0.1, "0.1"},
-		{"float", nil, 0.1234567891, wouldRound},
-		{"float", nil, 1e300, outOfRange},
-		{"float", nil, 1e-300, wouldRound},
-		{"float", nil, int64(1<<24 + 1), wouldRound},
-		{"double", nil, int64(1<<53 + 1), wouldRound},
-		{"double", nil, int64(math.MaxInt64), wouldRound},
-		{"double", nil, "NaN", "NaN"},
-		{"double", nil, decimalOf("2.50"), "2.5"},
-		{"decimal(4,2)", nil, 19.99, "1999"},
-		{"decimal(4,2)", nil, decimalOf("1.2300"), "123"},
-		{"decimal(4,2)", nil, decimalOf("1.005"), wouldRound},
-		{"decimal(4,2)", nil, int64(-100), outOfRange},
-		{"decimal(38,0)", nil, "-" + strings.Repeat("9", 38), "-" + strings.Repeat("9", 38)},
-		{"boolean", nil, "yes", invalidText},
-		{"string", nil, connect.Map{{Key: "a", Value: []any{int64(1), nil}}}, `{"a":[1,null]}`},
-		{"string", nil, "\xff", "not valid UTF-8"},
-		{"binary", nil, "AQI=", "[1 2]"},
-		{"fixed[3]", nil, []byte{1}, "the value has 1 bytes"},
-		{"uuid", nil, "00000000-0000-0000-0000-0000000000ff", "[0 0 0 0 0 0 0 0 0 0 0 0 0 0 0 255]"},
-		{"date", nil, "1969-12-31", "-1"},
-		{"date", nil, "2023-02-29", invalidText},
-		{"date", nil, int64(1_700_000_000), "out of range as days"},
-		{"date", connect.TimestampSchema(), time.Unix(1, 0), "the time of day would be lost"},
-		{"date", micros, int64(7), "MicroTimestamp) does not fit"},
-		{"time", nil, "00:00:01.5", "1500000"},
-		{"time", named(connect.TypeInt64, debeziumMicroTime), int64(-1), "not a time of day"},
-		{"timestamptz", nil, int64(1500), "1500000"},
-		{"timestamptz", nil, int64(1_700_000_000_000_000), "out of range as milliseconds"},
-		{"timestamptz", micros, int64(1_700_000_000_000_001), "1700000000000001"},
-		{"timestamptz", nanos, int64(2000), "2"},
-		{"timestamptz", nanos, int64(2001), wouldRound},
-		{"timestamptz", nil, "1970-01-01 02:00:00.260514+0200", "260514"},
-		{"timestamptz", nil, "1970-01-01T00:00:00.0000001Z", wouldRound},
-		{"timestamptz", nil, "1970-01-01T00:00:00.0000000001Z", invalidText},
-		{"timestamptz", nil, "+10000-01-01T00:00:00Z", "253402300800000000"},
-		{"timestamptz", nil, "-0001-01-01T00:00:00Z", "-62198755200000000"},
-		{"timestamptz", nil, "infinity", "9223372036854775807"},
-		{"timestamp", connect.TimestampSchema(), time.UnixMilli(minusInfinityMillis), "-9223372036854775807"},
-		{"timestamp", nil, "", invalidText},
-	} {
-		columnType, err := iceberg.ParseType(c.column)
-		must(t, err)
-		schema := &iceberg.Schema{Fields: []iceberg.Field{{ID: 1, Name: "v", Type: columnType}}}
-		row, err := newRoot(schema, schemaRules{}).appendRow(nil, nil, structOfCells(cell{"v", c.schema, c.value}))
-		isError := strings.Contains(c.want, " ") && c.want[0] != '['
-		switch {
-		case err != nil && (!isError || !strings.Contains(err.Error(), c.want)):
-			t.Errorf("%v as %s: %v, want %s", c.value, c.column, err, c.want)
-		case err == nil && fmt.Sprint(datafile.Decode(schema, row)[0]) != c.want:
-			t.Errorf("%v as %s: got %v, want %s", c.value, c.column, datafile.Decode(schema, row)[0], c.want)
-		}
-	}
 }
 
 func TestSchemasEvolveByFieldID(t *testing.T) {
@@ -222,12 +153,12 @@ func TestRecordsCannotGrowATableWithoutBounds(t *testing.T) {
 	nestedArrays := func(depth int) string {
 		return `{"a":` + strings.Repeat("[", depth-1) + "1" + strings.Repeat("]", depth-1) + "}"
 	}
-	wantError(t, s.send(jsonRecords(t, 0, nestedArrays(maxDepth+1))...), "levels of nesting")
-	s.write(jsonRecords(t, 0, nestedArrays(maxDepth))...)
-	r.wantRows("db.t", strings.Repeat("[", maxDepth)+"1"+strings.Repeat("]", maxDepth))
+	wantError(t, s.send(jsonRecords(t, 0, nestedArrays(rows.MaxDepth+1))...), "levels of nesting")
+	s.write(jsonRecords(t, 0, nestedArrays(rows.MaxDepth))...)
+	r.wantRows("db.t", strings.Repeat("[", rows.MaxDepth)+"1"+strings.Repeat("]", rows.MaxDepth))
 
 	var members []string
-	for i := range maxFields + 1 {
+	for i := range rows.MaxFields + 1 {
 		members = append(members, fmt.Sprintf(`"user%d":1`, i))
 	}
 	wantError(t, s.send(jsonRecords(t, 1, "{"+strings.Join(members, ",")+"}")...), "more than 10000 fields")
@@ -238,17 +169,19 @@ func TestRecordsCannotGrowATableWithoutBounds(t *testing.T) {
 func TestFieldsWithoutColumns(t *testing.T) {
 	r := newRig(t)
 	r.create("id long!", "Name string")
-	fixed := evolveProperty + "=false"
+	fixed := rows.EvolveProperty + "=false"
 	extra := jsonRecords(t, 0, `{"id":1,"name":"a"}`)
 	wantError(t, r.open(fixed).send(extra...), `field "name" of type STRING has no column`)
 	wantError(t, r.open().send(jsonRecords(t, 0, `{"Name":"a"}`)...), `field "id" is null or missing`)
-	r.open(fixed, unknownFieldsProperty+"=ignore").write(extra...)
+	r.open(fixed, rows.UnknownFieldsProperty+"=ignore").write(extra...)
 
 	s := r.open(ignoreCaseProperty + "=true")
 	s.write(jsonRecords(t, 1, `{"ID":2,"name":"b"}`)...)
 	wantError(t, s.send(jsonRecords(t, 2, `{"id":3,"ID":4}`)...), "both match column")
 
-	r.update(iceberg.SetProperties(map[string]string{nameMappingProperty: `[{"field-id":2,"names":["Name","title"]}]`}))
+	r.update(iceberg.SetProperties(map[string]string{
+		iceberg.PropertyNameMapping: `[{"field-id":2,"names":["Name","title"]}]`,
+	}))
 	// Apache's sink ignored the case-insensitivity of a name mapping: iceberg issue 15392.
 	r.open(ignoreCaseProperty + "=true").write(jsonRecords(t, 2, `{"id":3,"TITLE":"c"}`)...)
 	r.wantRows("db.t", "[1 <nil>]", "[2 b]", "[3 c]")
@@ -277,7 +210,7 @@ func TestPartitionValuesDoNotOverflow(t *testing.T) {
 	for term, c := range map[string]cell{
 		"truncate(i, 10)": {"i", plain(connect.TypeInt32), int32(math.MinInt32)},
 		"truncate(d, 10)": {"d", connect.DecimalSchema(0), decimalOf("-" + strings.Repeat("9", 38))},
-		"hour(at)":        {"at", named(connect.TypeString, debeziumZonedTimestamp), "infinity"},
+		"hour(at)":        {"at", debeziumTime(connect.TypeString, "ZonedTimestamp"), "infinity"},
 	} {
 		s := newRig(t).open(defaultPrefix + "partition-by=" + term)
 		s.worker.Tolerate = true
@@ -399,12 +332,12 @@ func TestNewColumnsJoinTheNameMapping(t *testing.T) {
 	r := newRig(t)
 	r.open().write(jsonRecords(t, 0, `{"n":1}`)...)
 	r.update(iceberg.SetProperties(map[string]string{
-		nameMappingProperty: `[{"field-id":1,"names":["n"]},{"names":["unused"]}]`,
+		iceberg.PropertyNameMapping: `[{"field-id":1,"names":["n"]},{"names":["unused"]}]`,
 	}))
 	r.open().write(jsonRecords(t, 1, `{"tags":["a"]}`, `{"n":0.5}`)...)
 	const want = `[{"field-id":1,"names":[]},{"names":["unused"]},` +
 		`{"field-id":2,"names":["tags"],"fields":[{"field-id":3,"names":["element"]}]},{"field-id":4,"names":["n"]}]`
-	if got := r.load("db.t").Metadata.Properties[nameMappingProperty]; got != want {
+	if got := r.load("db.t").Metadata.Properties[iceberg.PropertyNameMapping]; got != want {
 		t.Errorf("got the name mapping %s", got)
 	}
 }

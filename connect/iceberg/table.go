@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/maintain"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -44,7 +45,7 @@ type table struct {
 	catalog         iceberg.Catalog
 	settings        settings
 	nameHash        uint32 // for receipts
-	rules           schemaRules
+	rules           rows.Rules
 	autoCreate      bool
 	offsetsProperty string
 	mode            mode
@@ -60,7 +61,7 @@ type table struct {
 	row      []byte  // the buffer of encode
 	// projected encodes the last projection of encodeAs.
 	projection *iceberg.Schema
-	projected  *column
+	projected  *rows.Column
 
 	rows        *rowSpool
 	untyped     untypedRows
@@ -199,7 +200,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 		return err
 	}
 	if t.layout == nil || !t.layout.isFor(m) {
-		layout, err := newLayout(m.Schema(), m.Spec(), m.Properties[nameMappingProperty], t.rules)
+		layout, err := newLayout(m.Schema(), m.Spec(), m.Properties[iceberg.PropertyNameMapping], t.rules)
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,9 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
+// noSource marks an element of firsts for whose source partition no change is staged.
+const noSource = -1
+
 const (
 	// maxOpenChanges bounds the changes that wait for a later record.
 	maxOpenChanges = 1024
@@ -130,9 +133,9 @@ func (b *batch) get(key []byte) (_ entry, found bool, err error) {
 // accept notes that the batch covers a record.
 func (b *batch) accept(at position) {
 	for len(b.firsts) <= at.source {
-		b.firsts = append(b.firsts, position{source: absent})
+		b.firsts = append(b.firsts, position{source: noSource})
 	}
-	if b.firsts[at.source].source == absent {
+	if b.firsts[at.source].source == noSource {
 		b.firsts[at.source] = at
 	}
 }

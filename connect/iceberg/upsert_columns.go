@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cdc"
 	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/iceberg"
@@ -51,7 +52,7 @@ func (u *upserter) isCaptured(c *change) bool {
 	if c.envelope {
 		return !c.document && u.state.Source != severalSources
 	}
-	return rowchange.IsRowSchema(schemaName(c.key.schema), schemaName(c.row.schema))
+	return rowchange.IsRowSchema(rows.SchemaName(c.key.schema), rows.SchemaName(c.row.schema))
 }
 
 // isRepeated reports whether the source has sent a change before. The row of a snapshot never counts: it is the
@@ -70,13 +71,13 @@ func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 		return nil
 	}
 	entries, _ := row.value.(connect.Map)
-	sameName := func(e connect.Entry, f connect.Field) bool { return keyName(e.Key) == f.Name }
+	sameName := func(e connect.Entry, f connect.Field) bool { return rows.KeyName(e.Key) == f.Name }
 	if last := u.columns.schema; last != nil && slices.EqualFunc(entries, last.Fields, sameName) {
 		return last
 	}
 	names := &connect.Schema{Type: connect.TypeStruct}
 	for _, e := range entries {
-		names.Fields = append(names.Fields, connect.Field{Name: keyName(e.Key), Schema: u.task.untyped})
+		names.Fields = append(names.Fields, connect.Field{Name: rows.KeyName(e.Key), Schema: u.task.untyped})
 	}
 	return names
 }
@@ -232,7 +233,7 @@ func (u *upserter) withOldValue(
 // createFilledColumns adds the columns for which a row without a schema has only a null, but the old rows a value.
 func (u *upserter) createFilledColumns(ctx context.Context, row datum, diff *columnChange) error {
 	entries, isMap := row.value.(connect.Map)
-	if diff == nil || !isMap || !u.table.rules.evolve {
+	if diff == nil || !isMap || !u.table.rules.Evolve {
 		return nil
 	}
 	for _, f := range diff.added {
@@ -303,7 +304,7 @@ func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *colum
 // fillColumn gives the earlier rows the default of a field.
 func (u *upserter) fillColumn(f connect.Field) error {
 	t := u.table
-	i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
+	i := t.layout.rules.Find(t.layout.schema.Fields, f.Name)
 	// A column that the source has dropped and added again still has its former values.
 	returns := slices.Contains(u.state.Dropped, f.Name)
 	if i < 0 || (f.Schema.Default == nil && !returns) {
@@ -338,7 +339,7 @@ func (u *upserter) planDefaults(schema *connect.Schema) error {
 	for id, encoded := range u.state.Defaults {
 		i := columnIndex(l.schema.Fields, id)
 		inRecord := slices.ContainsFunc(schema.Fields, func(f connect.Field) bool {
-			return l.rules.find(l.schema.Fields, f.Name) == i
+			return l.rules.Find(l.schema.Fields, f.Name) == i
 		})
 		if i < 0 || inRecord {
 			continue

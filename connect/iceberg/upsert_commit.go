@@ -37,7 +37,7 @@ var errOtherWriter = errors.New("another instance of the task has written some o
 
 func (u *upserter) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
 	// The entries combine records, so they cannot be committed in part.
-	isStale := func(at position) bool { return at.source != absent && !live(at) }
+	isStale := func(at position) bool { return at.source != noSource && !live(at) }
 	if slices.ContainsFunc(u.batch.firsts, isStale) || u.stateText() != u.storedState {
 		return iceberg.Change{}, errOtherWriter
 	}

@@ -86,7 +86,7 @@ func (u *upserter) inherit(ctx context.Context, next *entry, row any, from linea
 	l := u.table.layout
 	var columns []int
 	for _, name := range unchangedFields(&u.task.placeholder, row) {
-		if i := l.rules.find(l.schema.Fields, name); i >= 0 {
+		if i := l.rules.Find(l.schema.Fields, name); i >= 0 {
 			columns = append(columns, i)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cache"
 	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/iceberg"
@@ -79,12 +80,12 @@ func columnPath(schema *iceberg.Schema, id int) string {
 }
 
 // columnID returns the field ID of the column for a path of a record's fields, or keyindex.NoField.
-func columnID(rules schemaRules, columns []iceberg.Field, path string) int {
-	if i := rules.find(columns, path); i >= 0 {
+func columnID(rules rows.Rules, columns []iceberg.Field, path string) int {
+	if i := rules.Find(columns, path); i >= 0 {
 		return columns[i].ID
 	}
 	name, rest, nested := strings.Cut(path, ".")
-	if i := rules.find(columns, name); i >= 0 && nested {
+	if i := rules.Find(columns, name); i >= 0 && nested {
 		return columnID(rules, columns[i].Type.Fields, rest)
 	}
 	return keyindex.NoField
@@ -122,7 +123,7 @@ func (u *upserter) idField(object any, path string) (d datum, found bool) {
 	if d, found = field(object, path); found {
 		return d, true
 	}
-	if l := u.table.layout; l != nil && (l.rules.ignoreCase || l.rules.aliases != nil) {
+	if l := u.table.layout; l != nil && (l.rules.IgnoreCase || l.rules.Aliases != nil) {
 		id := columnID(l.rules, l.schema.Fields, path)
 		eachField(object, func(name string, candidate datum) {
 			if id != keyindex.NoField && columnID(l.rules, l.schema.Fields, name) == id {
@@ -131,7 +132,7 @@ func (u *upserter) idField(object any, path string) (d datum, found bool) {
 			}
 		})
 	}
-	if !found && u.table.rules.ignoreCase { // the table or the column may not exist yet
+	if !found && u.table.rules.IgnoreCase { // the table or the column may not exist yet
 		eachField(object, func(name string, candidate datum) {
 			if strings.EqualFold(name, path) {
 				d = candidate
@@ -203,7 +204,7 @@ func (u *upserter) withField(row datum, name string, added datum) datum {
 	if schema == nil {
 		schema = s.Schema.Clone()
 		schema.Fields = slices.Insert(schema.Fields, 0, connect.Field{Name: name, Schema: added.schema})
-		u.keys.extended.Put(id, schema, fieldBytes*len(schema.Fields))
+		u.keys.extended.Put(id, schema, rows.FieldBytes*len(schema.Fields))
 	}
 	return datum{schema, &connect.Struct{Schema: schema, Values: append([]any{added.value}, s.Values...)}}
 }

@@ -23,7 +23,7 @@ const retypedPrefix = "ottla.retyped."
 func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *change, row datum) (datum, error) {
 	t := u.table
 	value, isStruct := row.value.(*connect.Struct)
-	if !isStruct || t.meta == nil || !t.rules.evolve || !u.isCaptured(c) {
+	if !isStruct || t.meta == nil || !t.rules.Evolve || !u.isCaptured(c) {
 		return row, nil
 	}
 
@@ -74,8 +74,8 @@ func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) 
 		return nil
 	}
 	for _, f := range row.Fields {
-		i := t.layout.rules.find(t.layout.schema.Fields, f.Name)
-		declared, ok := t.layout.rules.declared(f.Schema)
+		i := t.layout.rules.Find(t.layout.schema.Fields, f.Name)
+		declared, ok := t.layout.rules.Declared(f.Schema)
 		if i < 0 || !ok {
 			continue
 		}
@@ -112,7 +112,7 @@ func (u *upserter) replaceColumns(ctx context.Context, fields []iceberg.Field) e
 	next := t.layout.schema.Clone()
 	lastID := t.meta.Metadata.LastColumnID
 	for _, f := range fields {
-		column := &next.Fields[t.layout.rules.find(next.Fields, f.Name)]
+		column := &next.Fields[t.layout.rules.Find(next.Fields, f.Name)]
 		lastID++
 		*column = iceberg.Field{ID: lastID, Name: column.Name}
 		column.Type = iceberg.AssignIDs(f.Type, &lastID)

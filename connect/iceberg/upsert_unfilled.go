@@ -65,7 +65,7 @@ func (u *upserter) markUnfilled(ctx context.Context, change *iceberg.Change) err
 // isUnfilled reports whether a column that the source still has will have a null after the prepared commit.
 func (u *upserter) isUnfilled(ctx context.Context, name string) (bool, error) {
 	l := u.table.layout
-	i := l.rules.find(l.schema.Fields, name)
+	i := l.rules.Find(l.schema.Fields, name)
 	if i < 0 || !slices.Contains(u.state.Fields, name) {
 		return false, nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
@@ -124,10 +125,10 @@ func (d *digester) addVersion(v *verify.Version) error {
 
 func (d *digester) addField(f verify.Field) {
 	root := d.layout.root
-	i := root.childFor(f.Name)
-	if i == absent {
+	i := root.ChildFor(f.Name)
+	if i == rows.Absent {
 		isDropped := slices.Contains(d.copy.state.Dropped, f.Name)
-		if !isDropped && root.checkUnknown(f.Name, f.Schema, f.Value) != nil {
+		if !isDropped && root.CheckUnknown(f.Name, f.Schema, f.Value) != nil {
 			d.digest.AddWrong(f.Name)
 		}
 		return
@@ -138,7 +139,7 @@ func (d *digester) addField(f verify.Field) {
 		d.digest.AddUnknown(name)
 		return
 	}
-	row, err := root.children[i].append(d.row[:0], f.Schema, f.Value)
+	row, err := root.Child(i).Append(d.row[:0], f.Schema, f.Value)
 	if err != nil {
 		d.digest.AddWrong(name)
 		return

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 	"ottla.dev/ottla/internal/iceberg/maintain"
@@ -21,22 +21,6 @@ import (
 
 // maxRewriteProperty limits the size of a table in which a column is replaced.
 const maxRewriteProperty = "ottla.widening.max.bytes"
-
-// A fractionError is the mismatch of a long column and a number without a schema that a double would hold.
-type fractionError struct {
-	error
-	fieldID int
-}
-
-// suggestDouble returns the mismatch of an integer column as a fractionError, if it is one.
-func (c *column) suggestDouble(mismatch error, schema *connect.Schema, value any) error {
-	f, isFloat := value.(float64)
-	isFinite := isFloat && !math.IsNaN(f) && !math.IsInf(f, 0)
-	if schema != nil || !isFinite || c.field.Type.Kind != iceberg.Long {
-		return mismatch
-	}
-	return fractionError{mismatch, c.field.ID}
-}
 
 // A widening is the state of the attempts to replace columns for one record.
 type widening struct {
@@ -54,20 +38,20 @@ func (w *widening) plan(next iceberg.Schema, value any) (iceberg.Schema, error) 
 	m := w.meta.Metadata
 	lastID := max(m.LastColumnID, next.HighestFieldID())
 	for {
-		_, err := w.encodeWith(newRoot(&next, w.layout.rules), nil, value)
-		fraction, found := errors.AsType[fractionError](err)
+		_, err := w.encodeWith(rows.NewRoot(&next, w.layout.rules), nil, value)
+		fraction, found := errors.AsType[rows.FractionError](err)
 		if !found {
 			return next, nil
 		}
 		if w.replaced == nil {
 			w.cause = fraction
 		}
-		column := replaceableField(next.Fields, fraction.fieldID)
-		if reason := w.obstacle(*column, fraction.fieldID); reason != "" {
+		column := replaceableField(next.Fields, fraction.FieldID)
+		if reason := w.obstacle(*column, fraction.FieldID); reason != "" {
 			return next, fmt.Errorf("%w; the column stays a long, because %s", fraction, reason)
 		}
-		w.replaced = append(w.replaced, fraction.fieldID)
-		makeDouble(column, fraction.fieldID)
+		w.replaced = append(w.replaced, fraction.FieldID)
+		makeDouble(column, fraction.FieldID)
 		lastID++
 		column.ID = lastID
 		column.Type = iceberg.AssignIDs(column.Type, &lastID)
@@ -208,9 +192,9 @@ func (t *table) newConversion(next iceberg.Schema, from func(path string) *icebe
 }
 
 func (a *appender) checkReplacement(next *iceberg.Schema) error {
-	rows := a.table.rows
-	for _, st := range rows.streams {
-		err := rows.each(st, func(_ position, _ []byte, row datafile.Row) error {
+	spool := a.table.rows
+	for _, st := range spool.streams {
+		err := spool.each(st, func(_ position, _ []byte, row datafile.Row) error {
 			_, err := upgradeRow(row, st.layout.schema, next)
 			return err
 		})

@@ -1,4 +1,4 @@
-package iceberg
+package rows
 
 import (
 	"cmp"
@@ -13,19 +13,28 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
-// absent is the index of a field that a record lacks.
-const absent = -1
+// Absent is the index of a field that a record lacks.
+const Absent = -1
 
-// A column encodes the values of one field of a table. It converts a value only if nothing is lost.
-type column struct {
+// FieldBytes approximates the memory that a cache keeps alive for each field of a record's schema.
+const FieldBytes = 256
+
+// The properties of the sink that the error for a field without a column recommends.
+const (
+	EvolveProperty        = "iceberg.tables.evolve-schema-enabled"
+	UnknownFieldsProperty = "ottla.unknown.fields"
+)
+
+// A Column encodes the values of one field of a table. It converts a value only if nothing is lost.
+type Column struct {
 	field    iceberg.Field
 	path     string // from the root, with dots
-	rules    *schemaRules
-	children []*column
+	rules    *Rules
+	children []*Column
 	// omitted is shared with the root. It has the path of a field without a column that was [] or {} in the last row.
 	omitted *string
 	// appendValue appends a value that is not null. schema is nil if the record has none.
-	appendValue func(c *column, row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error)
+	appendValue func(c *Column, row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error)
 
 	limit *big.Int             // of a decimal: the lowest magnitude that does not fit
 	json  *convert.JSONEncoder // of a string, once it has received an object or array
@@ -46,19 +55,19 @@ type plan struct {
 	unknown []int // the fields without a column
 }
 
-func newRoot(schema *iceberg.Schema, rules schemaRules) *column {
+func NewRoot(schema *iceberg.Schema, rules Rules) *Column {
 	root := iceberg.Field{Required: true, Type: iceberg.Type{Kind: iceberg.Struct, Fields: schema.Fields}}
 	return newColumn(root, "", &rules, new(string))
 }
 
-func newColumn(f iceberg.Field, path string, rules *schemaRules, omitted *string) *column {
-	c := &column{field: f, path: path, rules: rules, omitted: omitted}
+func newColumn(f iceberg.Field, path string, rules *Rules, omitted *string) *Column {
+	c := &Column{field: f, path: path, rules: rules, omitted: omitted}
 	for _, child := range f.Type.Children() {
 		c.children = append(c.children, newColumn(child, c.pathOf(child.Name), rules, omitted))
 	}
 	switch f.Type.Kind {
 	case iceberg.Struct:
-		c.appendValue = (*column).appendStruct
+		c.appendValue = (*Column).appendStruct
 		c.entries = make([]int, len(c.children))
 		c.guesses = make([]int, len(c.children))
 		c.byName = map[string]int{}
@@ -66,16 +75,23 @@ func newColumn(f iceberg.Field, path string, rules *schemaRules, omitted *string
 			c.byName[child.Name] = i
 		}
 	case iceberg.List:
-		c.appendValue = (*column).appendList
+		c.appendValue = (*Column).appendList
 	case iceberg.Map:
-		c.appendValue = (*column).appendMap
+		c.appendValue = (*Column).appendMap
 	default:
 		c.bindPrimitive()
 	}
 	return c
 }
 
-func (c *column) pathOf(name string) string {
+// Child returns the column at an index that ChildFor has returned.
+func (c *Column) Child(i int) *Column { return c.children[i] }
+
+// Omitted returns the path of a field that the last AppendRow left out, because the field had no column and its value
+// was [] or {}. It returns "" if there was no such field.
+func (c *Column) Omitted() string { return *c.omitted }
+
+func (c *Column) pathOf(name string) string {
 	if c.path == "" {
 		return name
 	}
@@ -94,7 +110,7 @@ func describe(schema *connect.Schema, value any) string {
 }
 
 // mismatch returns the error for a value that the column cannot hold. reason may be empty.
-func (c *column) mismatch(schema *connect.Schema, value any, reason string) error {
+func (c *Column) mismatch(schema *connect.Schema, value any, reason string) error {
 	message := fmt.Sprintf("field %.200q of type %s does not fit its column of type %.200s",
 		c.path, describe(schema, value), c.field.Type)
 	if reason != "" {
@@ -103,23 +119,23 @@ func (c *column) mismatch(schema *connect.Schema, value any, reason string) erro
 	return errors.New(message)
 }
 
-func notARow(value any) error {
+func NotARow(value any) error {
 	return fmt.Errorf("the value has type %s, but a row needs a struct or an object; use a converter that "+
 		"parses it, or the HoistField transform", convert.Describe(value))
 }
 
-// appendRow appends a whole record. c is the root.
-func (c *column) appendRow(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+// AppendRow appends a whole record. c is the root.
+func (c *Column) AppendRow(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	*c.omitted = ""
 	switch value.(type) {
 	case *connect.Struct, connect.Map:
 		return c.appendStruct(row, schema, value)
 	}
-	return nil, notARow(value)
+	return nil, NotARow(value)
 }
 
-// append appends a field, which may be null.
-func (c *column) append(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+// Append appends a field, which may be null.
+func (c *Column) Append(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	// A null in an optional field stays null, although the field may have a default.
 	if value == nil && schema != nil && !schema.Optional {
 		value = schema.Default
@@ -136,7 +152,7 @@ func (c *column) append(row datafile.Row, schema *connect.Schema, value any) (da
 	return c.appendValue(c, row, schema, value)
 }
 
-func (c *column) appendStruct(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendStruct(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	switch v := value.(type) {
 	case *connect.Struct:
 		return c.appendFields(row, v)
@@ -154,22 +170,22 @@ func valueSchema(schema *connect.Schema) *connect.Schema {
 	return schema.Value
 }
 
-func (c *column) appendFields(row datafile.Row, value *connect.Struct) (datafile.Row, error) {
+func (c *Column) appendFields(row datafile.Row, value *connect.Struct) (datafile.Row, error) {
 	p, err := c.planFor(value.Schema)
 	if err != nil {
 		return nil, err
 	}
 	fields := value.Schema.Fields
 	for _, i := range p.unknown {
-		if err := c.checkUnknown(fields[i].Name, fields[i].Schema, value.Values[i]); err != nil {
+		if err := c.CheckUnknown(fields[i].Name, fields[i].Schema, value.Values[i]); err != nil {
 			return nil, err
 		}
 	}
 	for child, i := range p.fields {
-		if i == absent {
-			row, err = c.children[child].append(row, nil, nil)
+		if i == Absent {
+			row, err = c.children[child].Append(row, nil, nil)
 		} else {
-			row, err = c.children[child].append(row, fields[i].Schema, value.Values[i])
+			row, err = c.children[child].Append(row, fields[i].Schema, value.Values[i])
 		}
 		if err != nil {
 			return nil, err
@@ -178,7 +194,7 @@ func (c *column) appendFields(row datafile.Row, value *connect.Struct) (datafile
 	return row, nil
 }
 
-func (c *column) planFor(schema *connect.Schema) (*plan, error) {
+func (c *Column) planFor(schema *connect.Schema) (*plan, error) {
 	if c.lastPlan != nil && c.lastPlan.schema == schema {
 		return c.lastPlan, nil
 	}
@@ -188,60 +204,60 @@ func (c *column) planFor(schema *connect.Schema) (*plan, error) {
 	}
 	p := &plan{schema: schema, fields: make([]int, len(c.children))}
 	for i := range p.fields {
-		p.fields[i] = absent
+		p.fields[i] = Absent
 	}
 	for i, f := range schema.Fields {
-		switch child := c.childFor(f.Name); {
-		case child == absent:
+		switch child := c.ChildFor(f.Name); {
+		case child == Absent:
 			p.unknown = append(p.unknown, i)
-		case p.fields[child] != absent:
+		case p.fields[child] != Absent:
 			return nil, c.children[child].ambiguous(schema.Fields[p.fields[child]].Name, f.Name)
 		default:
 			p.fields[child] = i
 		}
 	}
-	c.plans.Put(schema, p, fieldBytes*(len(schema.Fields)+len(c.children)))
+	c.plans.Put(schema, p, FieldBytes*(len(schema.Fields)+len(c.children)))
 	c.lastPlan = p
 	return p, nil
 }
 
-func (c *column) childFor(name string) int {
+func (c *Column) ChildFor(name string) int {
 	if i, found := c.byName[name]; found {
 		return i
 	}
-	return c.rules.find(c.field.Type.Fields, name)
+	return c.rules.Find(c.field.Type.Fields, name)
 }
 
 // childAt is childFor for the member at a position of an object. Most objects have their members in the same
 // order as the last one, which saves the lookup.
-func (c *column) childAt(position int, name string) int {
+func (c *Column) childAt(position int, name string) int {
 	if position >= len(c.guesses) {
-		return c.childFor(name)
+		return c.ChildFor(name)
 	}
-	if guess := c.guesses[position]; guess == absent || c.field.Type.Fields[guess].Name != name {
-		c.guesses[position] = c.childFor(name)
+	if guess := c.guesses[position]; guess == Absent || c.field.Type.Fields[guess].Name != name {
+		c.guesses[position] = c.ChildFor(name)
 	}
 	return c.guesses[position]
 }
 
-func (c *column) ambiguous(first, second string) error {
+func (c *Column) ambiguous(first, second string) error {
 	return fmt.Errorf("fields %.200q and %.200q both match column %.200q", first, second, c.path)
 }
 
-// checkUnknown returns an error if leaving out a field without a column would lose a value that has a type.
-func (c *column) checkUnknown(name string, schema *connect.Schema, value any) error {
-	if c.rules.ignoreUnknown || value == nil {
+// CheckUnknown returns an error if leaving out a field without a column would lose a value that has a type.
+func (c *Column) CheckUnknown(name string, schema *connect.Schema, value any) error {
+	if c.rules.IgnoreUnknown || value == nil {
 		return nil
 	}
 	if schema == nil && isEmpty(value) {
-		if !c.rules.ignoreEmpty {
+		if !c.rules.IgnoreEmpty {
 			*c.omitted = cmp.Or(c.pathOf(name), `""`)
 		}
 		return nil
 	}
 	advice := ""
-	if !c.rules.evolve {
-		advice = fmt.Sprintf("; add one, or set %s=true or %s=ignore", evolveProperty, unknownFieldsProperty)
+	if !c.rules.Evolve {
+		advice = fmt.Sprintf("; add one, or set %s=true or %s=ignore", EvolveProperty, UnknownFieldsProperty)
 	}
 	return fmt.Errorf("field %.200q of type %s has no column%s", c.pathOf(name), describe(schema, value), advice)
 }
@@ -268,7 +284,7 @@ func isEmpty(value any) bool {
 	return true
 }
 
-func keyName(key any) string {
+func KeyName(key any) string {
 	if name, isString := key.(string); isString {
 		return name
 	}
@@ -276,30 +292,30 @@ func keyName(key any) string {
 }
 
 // appendEntries appends a map as a struct. schema is that of its values.
-func (c *column) appendEntries(
+func (c *Column) appendEntries(
 	row datafile.Row, schema *connect.Schema, value connect.Map,
 ) (_ datafile.Row, err error) {
 	for i := range c.entries {
-		c.entries[i] = absent
+		c.entries[i] = Absent
 	}
 	for i, e := range value {
-		name := keyName(e.Key)
+		name := KeyName(e.Key)
 		switch child := c.childAt(i, name); {
-		case child == absent:
-			if err := c.checkUnknown(name, schema, e.Value); err != nil {
+		case child == Absent:
+			if err := c.CheckUnknown(name, schema, e.Value); err != nil {
 				return nil, err
 			}
-		case c.entries[child] != absent:
-			return nil, c.children[child].ambiguous(keyName(value[c.entries[child]].Key), name)
+		case c.entries[child] != Absent:
+			return nil, c.children[child].ambiguous(KeyName(value[c.entries[child]].Key), name)
 		default:
 			c.entries[child] = i
 		}
 	}
 	for child, i := range c.entries {
-		if i == absent {
-			row, err = c.children[child].append(row, nil, nil)
+		if i == Absent {
+			row, err = c.children[child].Append(row, nil, nil)
 		} else {
-			row, err = c.children[child].append(row, schema, value[i].Value)
+			row, err = c.children[child].Append(row, schema, value[i].Value)
 		}
 		if err != nil {
 			return nil, err
@@ -308,21 +324,21 @@ func (c *column) appendEntries(
 	return row, nil
 }
 
-func (c *column) appendList(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
+func (c *Column) appendList(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
 	elements, isList := value.([]any)
 	if !isList {
 		return nil, c.mismatch(schema, value, "")
 	}
 	row = row.AppendCount(len(elements))
 	for _, element := range elements {
-		if row, err = c.children[0].append(row, valueSchema(schema), element); err != nil {
+		if row, err = c.children[0].Append(row, valueSchema(schema), element); err != nil {
 			return nil, err
 		}
 	}
 	return row, nil
 }
 
-func (c *column) appendMap(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
+func (c *Column) appendMap(row datafile.Row, schema *connect.Schema, value any) (_ datafile.Row, err error) {
 	entries, isMap := value.(connect.Map)
 	if !isMap {
 		return nil, c.mismatch(schema, value, "")
@@ -333,10 +349,10 @@ func (c *column) appendMap(row datafile.Row, schema *connect.Schema, value any) 
 	}
 	row = row.AppendCount(len(entries))
 	for _, e := range entries {
-		if row, err = c.children[0].append(row, keySchema, e.Key); err != nil {
+		if row, err = c.children[0].Append(row, keySchema, e.Key); err != nil {
 			return nil, err
 		}
-		if row, err = c.children[1].append(row, valueSchema(schema), e.Value); err != nil {
+		if row, err = c.children[1].Append(row, valueSchema(schema), e.Value); err != nil {
 			return nil, err
 		}
 	}

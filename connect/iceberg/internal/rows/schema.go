@@ -1,4 +1,4 @@
-package iceberg
+package rows
 
 import (
 	"encoding/json"
@@ -14,12 +14,11 @@ import (
 )
 
 const (
-	nameMappingProperty = iceberg.PropertyNameMapping
-	maxDecimalDigits    = 38
-	// maxFields stops objects whose names are data, such as IDs, from adding columns without end.
-	maxFields = 10_000
-	// maxDepth keeps the levels of a Parquet column within the byte that parquet-go has for them.
-	maxDepth = 100
+	maxDecimalDigits = 38
+	// MaxFields stops objects whose names are data, such as IDs, from adding columns without end.
+	MaxFields = 10_000
+	// MaxDepth keeps the levels of a Parquet column within the byte that parquet-go has for them.
+	MaxDepth = 100
 )
 
 // The names of the schemas of Debezium's logical types.
@@ -35,28 +34,15 @@ const (
 	debeziumDecimal        = "io.debezium.data.VariableScaleDecimal"
 )
 
-// schemaRules decide how the fields of records relate to the columns of a table. They are pure.
-type schemaRules struct {
-	evolve        bool
-	forceOptional bool
-	ignoreCase    bool
-	ignoreUnknown bool
-	ignoreEmpty   bool             // a field without a column may lose [] and {}
-	wideAsText    bool             // a decimal that is declared with more than 38 digits becomes a string
-	aliases       map[int][]string // other names of columns, by field ID
-}
-
-func newSchemaRules(cfg connect.Config) schemaRules {
-	evolve := cfg.Bool(evolveProperty)
-	ignore := cfg.String(unknownFieldsProperty) == "ignore"
-	return schemaRules{
-		evolve:        evolve,
-		forceOptional: cfg.Bool(forceOptionalProperty),
-		ignoreCase:    cfg.Bool(ignoreCaseProperty),
-		ignoreUnknown: !evolve && ignore,
-		ignoreEmpty:   ignore,
-		wideAsText:    cfg.String(nameFormatProperty) != "",
-	}
+// Rules decide how the fields of records relate to the columns of a table. They are pure.
+type Rules struct {
+	Evolve        bool
+	ForceOptional bool
+	IgnoreCase    bool
+	IgnoreUnknown bool
+	IgnoreEmpty   bool             // a field without a column may lose [] and {}
+	WideAsText    bool             // a decimal that is declared with more than 38 digits becomes a string
+	Aliases       map[int][]string // other names of columns, by field ID
 }
 
 type mappedField struct {
@@ -65,14 +51,14 @@ type mappedField struct {
 	Fields []mappedField `json:"fields"`
 }
 
-// parseAliases returns the names that a table's name mapping has for each field ID.
-func parseAliases(nameMapping string) (map[int][]string, error) {
+// ParseAliases returns the names that a table's name mapping has for each field ID.
+func ParseAliases(nameMapping string) (map[int][]string, error) {
 	if nameMapping == "" {
 		return nil, nil
 	}
 	var queue []mappedField
 	if err := json.Unmarshal([]byte(nameMapping), &queue); err != nil {
-		return nil, fmt.Errorf("invalid table property %s: %w", nameMappingProperty, err)
+		return nil, fmt.Errorf("invalid table property %s: %w", iceberg.PropertyNameMapping, err)
 	}
 	aliases := map[int][]string{}
 	for i := 0; i < len(queue); i++ {
@@ -82,16 +68,16 @@ func parseAliases(nameMapping string) (map[int][]string, error) {
 	return aliases, nil
 }
 
-// find returns the index of the column for a field of a record, or -1.
-func (r schemaRules) find(columns []iceberg.Field, name string) int {
+// Find returns the index of the column for a field of a record, or -1.
+func (r Rules) Find(columns []iceberg.Field, name string) int {
 	i := slices.IndexFunc(columns, func(f iceberg.Field) bool { return f.Name == name })
-	if i < 0 && r.aliases != nil {
-		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return slices.Contains(r.aliases[f.ID], name) })
+	if i < 0 && r.Aliases != nil {
+		i = slices.IndexFunc(columns, func(f iceberg.Field) bool { return slices.Contains(r.Aliases[f.ID], name) })
 	}
-	if i < 0 && r.ignoreCase {
+	if i < 0 && r.IgnoreCase {
 		similar := func(other string) bool { return strings.EqualFold(other, name) }
 		i = slices.IndexFunc(columns, func(f iceberg.Field) bool {
-			return similar(f.Name) || slices.ContainsFunc(r.aliases[f.ID], similar)
+			return similar(f.Name) || slices.ContainsFunc(r.Aliases[f.ID], similar)
 		})
 	}
 	return i
@@ -99,18 +85,18 @@ func (r schemaRules) find(columns []iceberg.Field, name string) int {
 
 // typeOf returns the type for a record's value, without field IDs. It reports false if there is nothing
 // to store.
-func (r schemaRules) typeOf(schema *connect.Schema, value any) (iceberg.Type, bool) {
+func (r Rules) typeOf(schema *connect.Schema, value any) (iceberg.Type, bool) {
 	if schema == nil {
 		return r.infer(value)
 	}
-	return r.declared(schema)
+	return r.Declared(schema)
 }
 
-func (r schemaRules) declaredField(name string, s *connect.Schema) (*iceberg.Field, bool) {
+func (r Rules) declaredField(name string, s *connect.Schema) (*iceberg.Field, bool) {
 	if s == nil {
 		return nil, false
 	}
-	t, ok := r.declared(s)
+	t, ok := r.Declared(s)
 	if !ok && s.Type == connect.TypeStruct {
 		// Parquet cannot store a struct without fields, but its presence has a meaning, as in a oneof of
 		// Protobuf. JSON also holds the fields that it may get later.
@@ -120,7 +106,7 @@ func (r schemaRules) declaredField(name string, s *connect.Schema) (*iceberg.Fie
 	return &iceberg.Field{Name: name, Required: !s.Optional, Type: t}, ok
 }
 
-func (r schemaRules) declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
+func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	switch {
 	case s.Type == connect.TypeArray:
 		element, ok := r.declaredField("element", s.Value)
@@ -143,7 +129,7 @@ func (r schemaRules) declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	case s.Type == connect.TypeBytes && s.Name == connect.DecimalName:
 		scale, _ := strconv.Atoi(s.Parameter("scale")) // the converter has checked it
 		precision, _ := strconv.Atoi(s.Parameter("connect.decimal.precision"))
-		if r.wideAsText && precision-min(scale, 0) > maxDecimalDigits {
+		if r.WideAsText && precision-min(scale, 0) > maxDecimalDigits {
 			return iceberg.Type{Kind: iceberg.String}, true
 		}
 		return decimalType(scale), true
@@ -191,7 +177,7 @@ func primitiveKind(s *connect.Schema) iceberg.Kind {
 }
 
 // infer returns the type for a value without a schema. All its fields are optional.
-func (r schemaRules) infer(value any) (_ iceberg.Type, ok bool) {
+func (r Rules) infer(value any) (_ iceberg.Type, ok bool) {
 	switch v := value.(type) {
 	case bool:
 		return iceberg.Type{Kind: iceberg.Boolean}, true
@@ -208,14 +194,14 @@ func (r schemaRules) infer(value any) (_ iceberg.Type, ok bool) {
 	case connect.Decimal:
 		return decimalType(v.Scale), true
 	case *connect.Struct:
-		return r.declared(v.Schema)
+		return r.Declared(v.Schema)
 	case []any:
 		return r.inferList(v)
 	case connect.Map:
 		t := iceberg.Type{Kind: iceberg.Struct}
 		for _, e := range v {
 			if fieldType, ok := r.infer(e.Value); ok {
-				t.Fields = append(t.Fields, iceberg.Field{Name: keyName(e.Key), Type: fieldType})
+				t.Fields = append(t.Fields, iceberg.Field{Name: KeyName(e.Key), Type: fieldType})
 			}
 		}
 		return t, len(t.Fields) > 0
@@ -223,7 +209,7 @@ func (r schemaRules) infer(value any) (_ iceberg.Type, ok bool) {
 	return iceberg.Type{}, false
 }
 
-func (r schemaRules) inferList(elements []any) (_ iceberg.Type, ok bool) {
+func (r Rules) inferList(elements []any) (_ iceberg.Type, ok bool) {
 	var element *iceberg.Field
 	for _, e := range elements {
 		switch t, ok := r.infer(e); {
@@ -237,7 +223,7 @@ func (r schemaRules) inferList(elements []any) (_ iceberg.Type, ok bool) {
 }
 
 // unify extends the type of a list's elements to that of one more, as far as a type can hold both.
-func (r schemaRules) unify(t *iceberg.Type, other iceberg.Type) {
+func (r Rules) unify(t *iceberg.Type, other iceberg.Type) {
 	switch {
 	case t.Kind == iceberg.Long && other.Kind == iceberg.Double:
 		*t = other
@@ -245,9 +231,9 @@ func (r schemaRules) unify(t *iceberg.Type, other iceberg.Type) {
 		r.unify(&t.Element.Type, other.Element.Type)
 	case t.Kind == iceberg.Struct && other.Kind == iceberg.Struct:
 		for _, f := range other.Fields {
-			if i := r.find(t.Fields, f.Name); i >= 0 {
+			if i := r.Find(t.Fields, f.Name); i >= 0 {
 				r.unify(&t.Fields[i].Type, f.Type)
-			} else if len(t.Fields) <= maxFields {
+			} else if len(t.Fields) <= MaxFields {
 				t.Fields = append(t.Fields, f)
 			}
 		}
@@ -255,19 +241,19 @@ func (r schemaRules) unify(t *iceberg.Type, other iceberg.Type) {
 }
 
 // columnsOf returns the fields for a whole record.
-func (r schemaRules) columnsOf(schema *connect.Schema, value any) ([]iceberg.Field, error) {
+func (r Rules) columnsOf(schema *connect.Schema, value any) ([]iceberg.Field, error) {
 	if schema != nil && schema.Type == connect.TypeMap {
 		schema = nil // the entries are the columns
 	}
 	t, ok := r.typeOf(schema, value)
 	if ok && t.Kind != iceberg.Struct {
-		return nil, notARow(value)
+		return nil, NotARow(value)
 	}
-	if countFields(t) > maxFields {
+	if countFields(t) > MaxFields {
 		return nil, errTooManyFields()
 	}
-	if depthOf(t) > maxDepth {
-		return nil, fmt.Errorf("the value has more than %d levels of nesting", maxDepth)
+	if depthOf(t) > MaxDepth {
+		return nil, fmt.Errorf("the value has more than %d levels of nesting", MaxDepth)
 	}
 	if hasUnnamedField(t) {
 		return nil, errors.New("a field has an empty name, which a column cannot have")
@@ -297,7 +283,7 @@ func countFields(t iceberg.Type) (n int) {
 
 func errTooManyFields() error {
 	return fmt.Errorf("the table would have more than %d fields; for an object with varying names, "+
-		"create a column of type map or string", maxFields)
+		"create a column of type map or string", MaxFields)
 }
 
 // makeOptional changes all fields inside t, except the keys of maps.
@@ -314,8 +300,8 @@ func makeOptional(t *iceberg.Type) {
 	}
 }
 
-// newSchema returns the schema of a table for a record.
-func (r schemaRules) newSchema(schema *connect.Schema, value any, identifiers []string) (iceberg.Schema, error) {
+// NewSchema returns the schema of a table for a record.
+func (r Rules) NewSchema(schema *connect.Schema, value any, identifiers []string) (iceberg.Schema, error) {
 	fields, err := r.columnsOf(schema, value)
 	if err != nil {
 		return iceberg.Schema{}, err
@@ -323,12 +309,12 @@ func (r schemaRules) newSchema(schema *connect.Schema, value any, identifiers []
 	if len(fields) == 0 {
 		return iceberg.Schema{}, errors.New("it has no field whose type is known")
 	}
-	if r.forceOptional {
+	if r.ForceOptional {
 		makeOptional(&iceberg.Type{Kind: iceberg.Struct, Fields: fields})
 	}
 	for _, name := range identifiers {
 		// An identifier must be primitive. With a schema, equal arrays or structs have the same JSON.
-		if i := r.find(fields, name); i >= 0 && schema != nil && !fields[i].Type.IsPrimitive() {
+		if i := r.Find(fields, name); i >= 0 && schema != nil && !fields[i].Type.IsPrimitive() {
 			fields[i].Type = iceberg.Type{Kind: iceberg.String}
 		}
 	}
@@ -344,13 +330,13 @@ func (r schemaRules) newSchema(schema *connect.Schema, value any, identifiers []
 }
 
 // require makes the field at a path required, with the structs around it, and returns its ID.
-func (r schemaRules) require(fields []iceberg.Field, path string) (id int, found bool) {
-	if i := r.find(fields, path); i >= 0 {
+func (r Rules) require(fields []iceberg.Field, path string) (id int, found bool) {
+	if i := r.Find(fields, path); i >= 0 {
 		fields[i].Required = true
 		return fields[i].ID, true
 	}
 	name, rest, _ := strings.Cut(path, ".")
-	i := r.find(fields, name)
+	i := r.Find(fields, name)
 	if i < 0 {
 		return 0, false
 	}

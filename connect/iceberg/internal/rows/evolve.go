@@ -1,4 +1,4 @@
-package iceberg
+package rows
 
 import (
 	"slices"
@@ -9,7 +9,7 @@ import (
 
 // An evolution changes a copy of a table's schema for one record.
 type evolution struct {
-	rules       schemaRules
+	rules       Rules
 	identifiers []int
 	lastID      int
 	// declared means that the record has a schema. Without one, a record only adds columns: one value
@@ -17,9 +17,9 @@ type evolution struct {
 	declared bool
 }
 
-// evolved returns the schema that a table needs for a record, as far as Iceberg allows the changes.
+// Evolved returns the schema that a table needs for a record, as far as Iceberg allows the changes.
 // It may be the same as current.
-func (r schemaRules) evolved(
+func (r Rules) Evolved(
 	current iceberg.Schema, lastID int, schema *connect.Schema, value any,
 ) (iceberg.Schema, error) {
 	incoming, err := r.columnsOf(schema, value)
@@ -34,7 +34,7 @@ func (r schemaRules) evolved(
 	}
 	next := current.Clone()
 	next.Fields = e.mergeFields(next.Fields, incoming)
-	if e.lastID > lastID && countFields(iceberg.Type{Kind: iceberg.Struct, Fields: next.Fields}) > maxFields {
+	if e.lastID > lastID && countFields(iceberg.Type{Kind: iceberg.Struct, Fields: next.Fields}) > MaxFields {
 		return iceberg.Schema{}, errTooManyFields()
 	}
 	return next, next.Validate()
@@ -43,7 +43,7 @@ func (r schemaRules) evolved(
 func (e *evolution) mergeFields(columns, incoming []iceberg.Field) []iceberg.Field {
 	matched := make([]bool, len(columns)+len(incoming))
 	for _, f := range incoming {
-		i := e.rules.find(columns, f.Name)
+		i := e.rules.Find(columns, f.Name)
 		if i < 0 {
 			i = len(columns)
 			columns = append(columns, e.newColumn(f))
@@ -62,7 +62,7 @@ func (e *evolution) mergeFields(columns, incoming []iceberg.Field) []iceberg.Fie
 
 // newColumn returns an optional field, because the table's earlier rows have no value for it.
 func (e *evolution) newColumn(f iceberg.Field) iceberg.Field {
-	if e.rules.forceOptional {
+	if e.rules.ForceOptional {
 		makeOptional(&f.Type)
 	}
 	e.lastID++

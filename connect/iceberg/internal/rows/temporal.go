@@ -1,4 +1,4 @@
-package iceberg
+package rows
 
 import (
 	"math"
@@ -29,15 +29,15 @@ const (
 	nanosLayout = ".000000000"
 )
 
-func schemaName(schema *connect.Schema) string {
+func SchemaName(schema *connect.Schema) string {
 	if schema == nil {
 		return ""
 	}
 	return schema.Name
 }
 
-// isDebeziumTime reports whether a number is a date, a time or a duration, in a unit that its schema names.
-func isDebeziumTime(name string) bool { return strings.HasPrefix(name, "io.debezium.time.") }
+// IsDebeziumTime reports whether a number is a date, a time or a duration, in a unit that its schema names.
+func IsDebeziumTime(name string) bool { return strings.HasPrefix(name, "io.debezium.time.") }
 
 // parseTime tries each layout. Times without an offset are in UTC.
 func parseTime(text string, layouts ...string) (_ time.Time, ok bool) {
@@ -56,14 +56,14 @@ func parseTime(text string, layouts ...string) (_ time.Time, ok bool) {
 	return time.Time{}, false
 }
 
-func (c *column) appendDate(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	name := schemaName(schema)
-	days, isInteger := integerOf(value)
+func (c *Column) appendDate(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	name := SchemaName(schema)
+	days, isInteger := IntegerOf(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	switch {
 	case isInteger && name == debeziumDate:
-	case isInteger && !isDebeziumTime(name):
+	case isInteger && !IsDebeziumTime(name):
 		if days <= -maxPlainDays || days >= maxPlainDays {
 			return nil, c.mismatch(schema, value, "the value is out of range as days since 1970")
 		}
@@ -125,9 +125,9 @@ func timestampMicros(n int64, unit time.Duration) (micros int64, reason string) 
 	return microsOf(n, unit)
 }
 
-func (c *column) appendTime(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	name := schemaName(schema)
-	n, isInteger := integerOf(value)
+func (c *Column) appendTime(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	name := SchemaName(schema)
+	n, isInteger := IntegerOf(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	var micros int64
@@ -137,7 +137,7 @@ func (c *column) appendTime(row datafile.Row, schema *connect.Schema, value any)
 		micros = n
 	case isInteger && name == debeziumNanoTime:
 		micros, reason = microsOf(n, time.Nanosecond)
-	case isInteger && (name == debeziumTime || !isDebeziumTime(name)):
+	case isInteger && (name == debeziumTime || !IsDebeziumTime(name)):
 		micros, reason = microsOf(n, time.Millisecond)
 	case isTime:
 		micros, reason = microsSinceEpoch(t)
@@ -160,9 +160,9 @@ func (c *column) appendTime(row datafile.Row, schema *connect.Schema, value any)
 	return row.AppendLong(micros), nil
 }
 
-func (c *column) appendTimestamp(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	name := schemaName(schema)
-	n, isInteger := integerOf(value)
+func (c *Column) appendTimestamp(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	name := SchemaName(schema)
+	n, isInteger := IntegerOf(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	var micros int64
@@ -180,7 +180,7 @@ func (c *column) appendTimestamp(row datafile.Row, schema *connect.Schema, value
 		micros, reason = timestampMicros(n, time.Millisecond)
 	case isInteger && name == debeziumDate:
 		micros, reason = microsOf(n, day)
-	case isInteger && !isDebeziumTime(name):
+	case isInteger && !IsDebeziumTime(name):
 		micros, reason = microsOf(n, time.Millisecond)
 		if n <= -maxPlainMillis || n >= maxPlainMillis {
 			reason = "the value is out of range as milliseconds since 1970"

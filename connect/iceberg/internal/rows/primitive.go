@@ -1,4 +1,4 @@
-package iceberg
+package rows
 
 import (
 	"encoding/base64"
@@ -33,40 +33,40 @@ const (
 	invalidText = "the text does not have the type's format"
 )
 
-func (c *column) bindPrimitive() {
+func (c *Column) bindPrimitive() {
 	switch t := c.field.Type; t.Kind {
 	case iceberg.Boolean:
-		c.appendValue = (*column).appendBoolean
+		c.appendValue = (*Column).appendBoolean
 	case iceberg.Int, iceberg.Long:
-		c.appendValue = (*column).appendInteger
+		c.appendValue = (*Column).appendInteger
 	case iceberg.Float, iceberg.Double:
-		c.appendValue = (*column).appendFloat
+		c.appendValue = (*Column).appendFloat
 	case iceberg.Decimal:
-		c.appendValue = (*column).appendDecimal
-		c.limit = decimalLimit(t.Precision)
+		c.appendValue = (*Column).appendDecimal
+		c.limit = DecimalLimit(t.Precision)
 	case iceberg.String:
-		c.appendValue = (*column).appendString
+		c.appendValue = (*Column).appendString
 	case iceberg.Binary, iceberg.Fixed, iceberg.UUID:
-		c.appendValue = (*column).appendBytes
+		c.appendValue = (*Column).appendBytes
 	case iceberg.Date:
-		c.appendValue = (*column).appendDate
+		c.appendValue = (*Column).appendDate
 	case iceberg.Time:
-		c.appendValue = (*column).appendTime
+		c.appendValue = (*Column).appendTime
 	case iceberg.Timestamp, iceberg.TimestampTz:
-		c.appendValue = (*column).appendTimestamp
+		c.appendValue = (*Column).appendTimestamp
 	default:
-		c.appendValue = (*column).appendUnsupported
+		c.appendValue = (*Column).appendUnsupported
 	}
 }
 
-// decimalLimit returns the lowest unscaled magnitude that has too many digits.
-func decimalLimit(precision int) *big.Int { return exact.Pow10(precision) }
+// DecimalLimit returns the lowest unscaled magnitude that has too many digits.
+func DecimalLimit(precision int) *big.Int { return exact.Pow10(precision) }
 
-func (c *column) appendUnsupported(_ datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendUnsupported(_ datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	return nil, c.mismatch(schema, value, "the sink does not support that type")
 }
 
-func (c *column) appendBoolean(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendBoolean(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	switch v := value.(type) {
 	case bool:
 		return row.AppendBool(v), nil
@@ -80,8 +80,8 @@ func (c *column) appendBoolean(row datafile.Row, schema *connect.Schema, value a
 	return nil, c.mismatch(schema, value, "")
 }
 
-// integerOf returns a value of any integer type.
-func integerOf(value any) (_ int64, ok bool) {
+// IntegerOf returns a value of any integer type.
+func IntegerOf(value any) (_ int64, ok bool) {
 	switch v := value.(type) {
 	case int64:
 		return v, true
@@ -107,8 +107,8 @@ func variableDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
 
 // number returns any number, or the text of one, as a decimal. A floating-point number counts as the
 // shortest decimal that identifies it, which is what a JSON document had.
-func (c *column) number(schema *connect.Schema, value any) (connect.Decimal, error) {
-	if n, isInteger := integerOf(value); isInteger {
+func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, error) {
+	if n, isInteger := IntegerOf(value); isInteger {
 		return connect.Decimal{Unscaled: big.NewInt(n)}, nil
 	}
 	var text string
@@ -149,7 +149,7 @@ func (c *column) number(schema *connect.Schema, value any) (connect.Decimal, err
 }
 
 // unscaled returns a number times ten to the power of scale, which must be whole.
-func (c *column) unscaled(schema *connect.Schema, value any, scale int) (*big.Int, error) {
+func (c *Column) unscaled(schema *connect.Schema, value any, scale int) (*big.Int, error) {
 	d, err := c.number(schema, value)
 	if err != nil {
 		return nil, err
@@ -161,8 +161,8 @@ func (c *column) unscaled(schema *connect.Schema, value any, scale int) (*big.In
 	return d.Unscaled, nil
 }
 
-func (c *column) appendInteger(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	n, isInteger := integerOf(value)
+func (c *Column) appendInteger(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+	n, isInteger := IntegerOf(value)
 	if !isInteger {
 		whole, err := c.unscaled(schema, value, 0)
 		if err == nil && !whole.IsInt64() {
@@ -182,7 +182,23 @@ func (c *column) appendInteger(row datafile.Row, schema *connect.Schema, value a
 	return row.AppendInt(int32(n)), nil
 }
 
-func (c *column) appendDecimal(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+// A FractionError is the mismatch of a long column and a number without a schema that a double would hold.
+type FractionError struct {
+	error
+	FieldID int
+}
+
+// suggestDouble returns the mismatch of an integer column as a fractionError, if it is one.
+func (c *Column) suggestDouble(mismatch error, schema *connect.Schema, value any) error {
+	f, isFloat := value.(float64)
+	isFinite := isFloat && !math.IsNaN(f) && !math.IsInf(f, 0)
+	if schema != nil || !isFinite || c.field.Type.Kind != iceberg.Long {
+		return mismatch
+	}
+	return FractionError{mismatch, c.field.ID}
+}
+
+func (c *Column) appendDecimal(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	unscaled, err := c.unscaled(schema, value, c.field.Type.Scale)
 	if err != nil {
 		return nil, err
@@ -193,7 +209,7 @@ func (c *column) appendDecimal(row datafile.Row, schema *connect.Schema, value a
 	return row.AppendDecimal(unscaled), nil
 }
 
-func (c *column) appendFloat(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendFloat(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	bits := 64
 	if c.field.Type.Kind == iceberg.Float {
 		bits = 32
@@ -222,7 +238,7 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 		parsed, err := strconv.ParseFloat(v, bits)
 		return parsed, err == nil && (math.IsNaN(parsed) || math.IsInf(parsed, 0))
 	default:
-		n, isInteger := integerOf(value)
+		n, isInteger := IntegerOf(value)
 		f = float64(n)
 		if !isInteger || f >= math.MaxInt64 || int64(f) != n {
 			return 0, false
@@ -232,7 +248,7 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 }
 
 // nearestFloat accepts a decimal such as 0.1, which readers print with the same digits.
-func (c *column) nearestFloat(schema *connect.Schema, value any, bits int) (float64, error) {
+func (c *Column) nearestFloat(schema *connect.Schema, value any, bits int) (float64, error) {
 	d, err := c.number(schema, value)
 	if err != nil {
 		return 0, err
@@ -249,7 +265,7 @@ func (c *column) nearestFloat(schema *connect.Schema, value any, bits int) (floa
 	return f, nil
 }
 
-func (c *column) appendString(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendString(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	text, isString := value.(string)
 	if !isString {
 		var err error
@@ -266,7 +282,7 @@ func (c *column) appendString(row datafile.Row, schema *connect.Schema, value an
 
 // textOf returns any value as text, and an object or an array as JSON. The first null in a field of MongoDB's documents
 // creates a string column, whatever type the later values have.
-func (c *column) textOf(schema *connect.Schema, value any) (string, error) {
+func (c *Column) textOf(schema *connect.Schema, value any) (string, error) {
 	switch v := value.(type) {
 	case bool, int8, int16, int32, int64, float32, float64:
 		return convert.ToString(v), nil
@@ -296,7 +312,7 @@ func (c *column) textOf(schema *connect.Schema, value any) (string, error) {
 
 // timeLayout returns the form of ISO 8601 for one of Connect's time types.
 func timeLayout(schema *connect.Schema) string {
-	switch schemaName(schema) {
+	switch SchemaName(schema) {
 	case connect.DateName:
 		return time.DateOnly
 	case connect.TimeName:
@@ -305,7 +321,7 @@ func timeLayout(schema *connect.Schema) string {
 	return time.RFC3339Nano
 }
 
-func (c *column) appendBytes(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
+func (c *Column) appendBytes(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	t := &c.field.Type
 	var data []byte
 	switch v := value.(type) {
