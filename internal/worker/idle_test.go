@@ -23,8 +23,8 @@ import (
 	"ottla.dev/ottla/internal/worker"
 )
 
-// untilResting is long enough for a sink without records to suspend its consumer.
-const untilResting = 20 * time.Second
+// untilIdleMode is long enough for a sink without records to suspend its consumer.
+const untilIdleMode = 20 * time.Second
 
 // idleRig is a worker with the default timeouts, in fake time. Its sinks read the topic "in".
 type idleRig struct {
@@ -169,7 +169,7 @@ func TestIdleSinksSendOnlyHeartbeatsAndSendThemTogether(t *testing.T) {
 	const sinks = 6
 	const period = time.Minute
 	idleTest(t, 1, func(r *idleRig) {
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		r.takeRequests()
 		time.Sleep(period)
 		before, instantsBefore := r.takeRequests()
@@ -185,8 +185,8 @@ func TestIdleSinksSendOnlyHeartbeatsAndSendThemTogether(t *testing.T) {
 			time.Sleep(37 * time.Millisecond)
 		}
 		producer := r.producer()
-		r.expectDelivery(producer, "in", 0, sinks, untilResting)
-		time.Sleep(untilResting)
+		r.expectDelivery(producer, "in", 0, sinks, untilIdleMode)
+		time.Sleep(untilIdleMode)
 		r.takeRequests()
 		time.Sleep(period)
 		requests, instants := r.takeRequests()
@@ -202,7 +202,7 @@ func TestIdleSinksSendOnlyHeartbeatsAndSendThemTogether(t *testing.T) {
 			r.Errorf("the sinks have sent heartbeats at %d instants, want at most %d", added, ticks)
 		}
 
-		// The sinks keep their membership, also from one rest to the next.
+		// The sinks keep their membership, also from one idle period to the next.
 		time.Sleep(9 * time.Minute)
 		r.expectDelivery(producer, "in", 1, sinks, 0)
 		if requests, _ = r.takeRequests(); requests[kmsg.JoinGroup] > 0 {
@@ -215,7 +215,7 @@ func TestARecordReachesAnIdleSinkAtOnce(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.put("c/config", plain())
 		r.put("other/config", plain("topics", "quiet")) // keeps a shared request waiting
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		producer := r.producer()
 		for idle := 4 * time.Second; idle < 15*time.Second; idle += 700 * time.Millisecond {
 			time.Sleep(idle)
@@ -228,11 +228,11 @@ func TestIdleSinksKeepTheirIsolationLevels(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.put("committed/config", plain("consumer.override.isolation.level", "read_committed"))
 		r.put("uncommitted/config", plain("consumer.override.isolation.level", "read_uncommitted"))
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		producer := r.producer(kgo.TransactionalID("t"))
 		r.check(producer.BeginTransaction())
 		r.expectDelivery(producer, "in", 0, 1, 0)
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		r.check(producer.EndTransaction(r.Context(), kgo.TryCommit))
 		time.Sleep(100 * time.Millisecond)
 		equal(r.T, r.received.Load(), 2)
@@ -244,13 +244,13 @@ func TestAnIdleSinkFindsNewPartitionsAndTopics(t *testing.T) {
 		r.put("named/config", plain())
 		r.put("pattern/config", props{"connector.class": "Plain", "topics.regex": "in.*"})
 		const found = 6 * time.Second
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		_, err := r.admin.UpdatePartitions(r.Context(), 3, "in")
 		r.check(err)
 		time.Sleep(time.Second) // the producer may ask a node that has not applied the change yet
 		r.expectDelivery(r.producer(), "in", 2, 2, found-time.Second)
 
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		r.cluster.CreateTopic("in2", 1, nil)
 		r.expectDelivery(r.producer(), "in2", 0, 1, found)
 	})
@@ -261,7 +261,7 @@ func TestAnIdleSinkOutlastsANode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			idleTest(t, 3, func(r *idleRig) {
 				r.put("c/config", plain())
-				time.Sleep(untilResting)
+				time.Sleep(untilIdleMode)
 				r.cluster.Stop(r.cluster.Leader(topic, 0))
 				r.expectDelivery(r.producer(), "in", 0, 1, 10*time.Second)
 			})
@@ -272,7 +272,7 @@ func TestAnIdleSinkOutlastsANode(t *testing.T) {
 func TestAnIdleSinkJoinsARebalanceWithinAHeartbeatInterval(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.put("c/config", plain("tasks.max", "2"))
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		var joined atomic.Bool
 		r.cluster.Client(kgo.ConsumerGroup("connect-c"), kgo.ConsumeTopics("in"),
 			kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { joined.Store(true) }))
@@ -285,8 +285,8 @@ func TestAnIdleSinkFlushesCommitsAndStops(t *testing.T) {
 	idleTest(t, 1, func(r *idleRig) {
 		r.holding.Store(true)
 		r.put("c/config", plain("connector.class", "Buffered"))
-		r.expectDelivery(r.producer(), "in", 0, 1, untilResting)
-		time.Sleep(untilResting + time.Second/2)
+		r.expectDelivery(r.producer(), "in", 0, 1, untilIdleMode)
+		time.Sleep(untilIdleMode + time.Second/2)
 		r.flushes.Store(0)
 		time.Sleep(10 * time.Second)
 		equal(r.T, r.flushes.Load(), 10)
@@ -296,7 +296,7 @@ func TestAnIdleSinkFlushesCommitsAndStops(t *testing.T) {
 		time.Sleep(5 * time.Second) // offset.flush.interval.ms
 		equal(r.T, r.committed("connect-c"), 1)
 
-		time.Sleep(untilResting)
+		time.Sleep(untilIdleMode)
 		r.put("c/pause", nil)
 		time.Sleep(100 * time.Millisecond)
 		groups, err := r.admin.DescribeGroups(r.Context(), "connect-c")

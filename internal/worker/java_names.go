@@ -66,14 +66,14 @@ func (j *javaSide) isDuplicate(name string) bool {
 }
 
 // survey is the result of listing the connectors of the Java cluster.
-type survey struct {
+type javaListing struct {
 	before     map[string]store.JavaName // the records from before the list was requested
 	withStatus bool
 	connectors map[string]remote.Connector
 }
 
 // take lists the connectors.
-func (v *survey) take(ctx context.Context, s *remote.Session) (err error) {
+func (v *javaListing) fetch(ctx context.Context, s *remote.Session) (err error) {
 	if v.connectors, err = s.Infos(ctx); err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func (v *survey) take(ctx context.Context, s *remote.Session) (err error) {
 
 // corrections returns the records that differ from a survey; nil stands for a deletion. It leaves those
 // that have changed since the survey started.
-func (w *Worker) corrections(v survey) map[string]*store.JavaName {
+func (w *Worker) corrections(v javaListing) map[string]*store.JavaName {
 	changes := map[string]*store.JavaName{}
 	records := w.configs.JavaNames()
 	for name, c := range v.connectors {
@@ -124,7 +124,7 @@ func (w *Worker) corrections(v survey) map[string]*store.JavaName {
 
 // record brings the config topic in line with a survey. A failure is only logged, because the next
 // survey repeats the attempt.
-func (w *Worker) record(ctx context.Context, v survey) {
+func (w *Worker) recordJavaNames(ctx context.Context, v javaListing) {
 	duplicates := map[string]bool{}
 	for name := range v.connectors {
 		_, local := w.configs.Get(name)
@@ -161,12 +161,12 @@ func (w *Worker) record(ctx context.Context, v survey) {
 }
 
 // surveyJava lists the connectors of the Java cluster, and records their names.
-func (w *Worker) surveyJava(ctx context.Context, withStatus bool) (map[string]remote.Connector, error) {
-	v := survey{before: w.configs.JavaNames(), withStatus: withStatus}
-	if err := w.java.read(ctx, v.take); err != nil {
+func (w *Worker) listJava(ctx context.Context, withStatus bool) (map[string]remote.Connector, error) {
+	v := javaListing{before: w.configs.JavaNames(), withStatus: withStatus}
+	if err := w.java.read(ctx, v.fetch); err != nil {
 		return nil, err
 	}
-	w.record(ctx, v)
+	w.recordJavaNames(ctx, v)
 	return v.connectors, nil
 }
 
@@ -174,8 +174,8 @@ func (w *Worker) surveyJava(ctx context.Context, withStatus bool) (map[string]re
 // It publishes their statuses.
 func (w *Worker) watchJava(ctx context.Context) {
 	for down := false; ; {
-		v := survey{before: w.configs.JavaNames(), withStatus: true}
-		err := w.java.cluster.Read(ctx, v.take)
+		v := javaListing{before: w.configs.JavaNames(), withStatus: true}
+		err := w.java.cluster.Read(ctx, v.fetch)
 		interval := javaRetryInterval
 		switch {
 		case ctx.Err() != nil:
@@ -184,7 +184,7 @@ func (w *Worker) watchJava(ctx context.Context) {
 			if down {
 				w.log.Info("the Java cluster is reachable again")
 			}
-			w.record(ctx, v)
+			w.recordJavaNames(ctx, v)
 			interval = javaPollInterval
 		case !down:
 			w.log.Warn("cannot list the connectors of the Java cluster", "error", err)
@@ -221,7 +221,7 @@ func (w *Worker) owner(name string) string {
 // is down, the records decide, so that Ottla's own connectors can still be created.
 func (w *Worker) locate(ctx context.Context, name string) string {
 	if w.java.cluster != nil && w.owner(name) != connectstatus.Ottla {
-		all, _ := w.surveyJava(ctx, false)
+		all, _ := w.listJava(ctx, false)
 		if _, exists := all[name]; exists && w.owner(name) == "" { // the record could not be written
 			return connectstatus.Java
 		}

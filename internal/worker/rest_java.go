@@ -209,7 +209,7 @@ func (w *Worker) unreachableConnectors(cause error) map[string]remote.Connector 
 // javaConnectors returns the connectors of the Java cluster for a list. If it is down, they are those in
 // the config topic, and the response has a notice.
 func (w *Worker) javaConnectors(r request, withStatus bool) map[string]remote.Connector {
-	all, err := w.surveyJava(r.Context(), withStatus)
+	all, err := w.listJava(r.Context(), withStatus)
 	if err == nil {
 		return all
 	}

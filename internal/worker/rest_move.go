@@ -67,12 +67,12 @@ func (w *Worker) describeMove(name string, m store.Move) string {
 // checkNotMoving rejects changes during a move, which could start the connector in both runtimes.
 func (w *Worker) checkNotMoving(name string) error {
 	if record, _ := w.configs.JavaName(name); record.Moving() {
-		return w.refuseChange(name, record.Move)
+		return w.rejectChange(name, record.Move)
 	}
 	return nil
 }
 
-func (w *Worker) refuseChange(name string, m store.Move) error {
+func (w *Worker) rejectChange(name string, m store.Move) error {
 	return reject(http.StatusConflict, "Connector %s cannot be changed: %s", name, w.describeMove(name, m))
 }
 
@@ -102,11 +102,11 @@ func (w *Worker) moveConnector(r request) (int, any, error) {
 	case owner == "":
 		err = reject(http.StatusNotFound, "Connector %s not found", m.name)
 	case w.leased(pending), pending.Committed && pending.To != body.To:
-		err = w.refuseChange(m.name, pending)
+		err = w.rejectChange(m.name, pending)
 	case pending.Committed:
 		err = m.finish(ctx)
 	case pending.NewConfig && pending.To == body.To && body.Config == nil: // it would get its old config
-		err = w.refuseChange(m.name, pending)
+		err = w.rejectChange(m.name, pending)
 	case owner != body.To:
 		err = m.run(ctx, body)
 	case m.record.Moving():
@@ -129,11 +129,11 @@ type mover struct {
 	local  store.Connector // Ottla's connector when the request started, if it had one
 }
 
-func (m *mover) runtimeNamed(name string) endOfMove {
+func (m *mover) runtimeNamed(name string) moveRuntime {
 	if name == connectstatus.Java {
-		return javaEnd{m}
+		return javaRuntime{m}
 	}
-	return ottlaEnd{m}
+	return ottlaRuntime{m}
 }
 
 func (m *mover) steps() move.Move {
@@ -296,7 +296,7 @@ func checkConverters(config map[string]string) error {
 func (m *mover) finish(ctx context.Context) error {
 	var err error
 	if m.record.Move.To == connectstatus.Java {
-		_, err = javaEnd{m}.observe(ctx)
+		_, err = javaRuntime{m}.observe(ctx)
 	}
 	if err == nil {
 		return m.conclude(ctx, move.Move.Finish)

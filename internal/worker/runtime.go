@@ -24,13 +24,13 @@ import (
 
 // runtime is what a Worker and Run both need to run connectors.
 type runtime struct {
-	cfg      Config
-	settings *settings
-	log      *slog.Logger
-	levels   *levels
-	options  []kgo.Opt // of the worker's own clients
-	offsets  *store.Offsets
-	resting  sharedPool
+	cfg       Config
+	settings  *settings
+	log       *slog.Logger
+	levels    *levels
+	options   []kgo.Opt // of the worker's own clients
+	offsets   *store.Offsets
+	idleSinks sharedPool
 	// witnesses is the status topic of a Worker, or what Run has in its place. It may be nil.
 	witnesses *store.Statuses
 }
@@ -43,7 +43,7 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 	cfg.Version = cmp.Or(cfg.Version, "unknown")
 	cfg.WorkerID = cmp.Or(cfg.WorkerID, "localhost")
 	rt := &runtime{cfg: cfg, levels: &levels{}}
-	rt.resting = sharedPool{schedule: retry.NewSchedule(), entries: map[sharedKey]*sharedEntry{}}
+	rt.idleSinks = sharedPool{schedule: retry.NewSchedule(), entries: map[sharedKey]*sharedEntry{}}
 	if rt.settings, err = parseSettings(cfg, cfg.Log); err != nil {
 		return nil, err
 	}

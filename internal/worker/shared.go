@@ -32,7 +32,7 @@ type sharedEntry struct {
 
 // shared returns the connections on which a sink task rests, and a function that releases them.
 func (rt *runtime) shared(p *prepared, consumer task.Client) (_ *task.Shared, release func(), err error) {
-	pool := &rt.resting
+	pool := &rt.idleSinks
 	identifies := func(name string) bool {
 		return isSecurity(name) || name == "bootstrap.servers" || name == "client.id"
 	}

@@ -38,7 +38,7 @@ func (a *audit) checkIdle(ctx context.Context, isEmpty bool) error {
 	if a.lister.result != nil || time.Since(a.lister.startedAt) < idleAfter {
 		return nil
 	}
-	mayHaveMoved := isEmpty && a.task.rester.current() == nil
+	mayHaveMoved := isEmpty && a.task.idleMode.current() == nil
 	topics := map[string]bool{}
 	for tp, p := range a.partitions {
 		if a.awaitsResume(tp) || (p.resumed && mayHaveMoved) {

@@ -32,7 +32,7 @@ type Capture struct {
 
 	// These belong to the source's goroutine.
 	handled []string // the IDs of the waiting requests that were passed to OnRequest
-	visit   *visit
+	reading *tableRead
 
 	mu    sync.Mutex
 	calls []func(context.Context, repair.Source)
@@ -83,17 +83,17 @@ func (c *Capture) call(ctx context.Context, f func(ctx context.Context, s repair
 // all earlier records are committed. It calls no function of o afterwards.
 func (c *Capture) Read(ctx context.Context, o ReadOptions) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	v := &visit{Capture: c, options: o, ctx: ctx, cancel: cancel}
+	v := &tableRead{Capture: c, options: o, ctx: ctx, cancel: cancel}
 	defer v.close()
 	err := c.call(ctx, func(_ context.Context, s repair.Source, done func(error)) {
 		s.Visit(&repair.Visit{
 			Table:    o.Table,
 			Start:    v.start,
 			Canceled: func() bool { return ctx.Err() != nil },
-			End: func(doubt string, err error) {
-				c.visit = nil
-				if doubt != "" && err == nil {
-					err = errors.New(doubt)
+			End: func(problem string, err error) {
+				c.reading = nil
+				if problem != "" && err == nil {
+					err = errors.New(problem)
 				}
 				done(cmp.Or(context.Cause(ctx), err))
 			},
@@ -115,7 +115,7 @@ func (c *Capture) Read(ctx context.Context, o ReadOptions) error {
 }
 
 // visit is a call of Read.
-type visit struct {
+type tableRead struct {
 	*Capture
 	options ReadOptions
 	ctx     context.Context
@@ -126,13 +126,13 @@ type visit struct {
 	calling sync.Mutex // held during a function of options
 }
 
-func (v *visit) close() {
+func (v *tableRead) close() {
 	v.cancel(nil)
 	v.calling.Lock()
 	defer v.calling.Unlock()
 }
 
-func (v *visit) start(ctx context.Context, plan repair.Sweep, estimatedRows int64) (err error) {
+func (v *tableRead) start(ctx context.Context, plan repair.Sweep, estimatedRows int64) (err error) {
 	v.calling.Lock()
 	defer v.calling.Unlock()
 	if v.ctx.Err() != nil {
@@ -151,12 +151,12 @@ func (v *visit) start(ctx context.Context, plan repair.Sweep, estimatedRows int6
 	if v.options.Start != nil {
 		v.options.Start(plan.Route.Topic, estimatedRows)
 	}
-	v.Capture.visit = v
+	v.Capture.reading = v
 	return nil
 }
 
 // writes passes a record to Each.
-func (v *visit) writes(r *kgo.Record) bool {
+func (v *tableRead) writes(r *kgo.Record) bool {
 	v.calling.Lock()
 	defer v.calling.Unlock()
 	if v.ctx.Err() != nil {
@@ -188,7 +188,7 @@ func (s *source) inspect(r *kgo.Record, row *readRow) bool {
 	if row.Complete != nil && r.Topic == row.Topic {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: change.CompleteHeader, Value: row.Complete})
 	}
-	return !row.Visited || s.capture.visit.writes(r)
+	return !row.Visited || s.capture.reading.writes(r)
 }
 
 func (s *source) EmitRow(ctx context.Context, r *connect.SourceRecord, row repair.Row) (string, error) {

@@ -20,14 +20,14 @@ const (
 	// pollInterval is the length of a transaction with transaction.boundary=poll.
 	pollInterval = 100 * time.Millisecond
 	// maxDangling is how long a transaction waits beyond its interval for a record with a position.
-	maxDangling = 5 * time.Second
+	maxPositionWait = 5 * time.Second
 )
 
 // epoch is the records and positions of a source between two commits.
 //
 // It has nothing to do with Kafka's producer or leader epochs. An epoch is open while it is
 // source.epoch, and source.mu then guards its positions. After seal, it belongs to the commit.
-type epoch struct {
+type commitWindow struct {
 	pending atomic.Int64  // unacknowledged records, plus one until the epoch is sealed
 	drained chan struct{} // closed when pending reaches 0
 
@@ -46,22 +46,22 @@ type outcome struct {
 	done func(connect.Origin, error)
 }
 
-func (s *source) newEpoch() *epoch {
-	e := &epoch{drained: make(chan struct{}), positions: map[connect.SourcePartition]any{}}
-	e.pending.Store(1)
-	return e
+func (s *source) newWindow() *commitWindow {
+	w := &commitWindow{drained: make(chan struct{}), positions: map[connect.SourcePartition]any{}}
+	w.pending.Store(1)
+	return w
 }
 
-func (e *epoch) saveLatest() {
-	if e.latest.Partition != "" {
-		e.positions[e.latest.Partition] = e.latest.Offset
+func (w *commitWindow) saveLatest() {
+	if w.latest.Partition != "" {
+		w.positions[w.latest.Partition] = w.latest.Offset
 	}
 }
 
 // release counts one acknowledged or failed record, or the sealing of the epoch.
-func (e *epoch) release() {
-	if e.pending.Add(-1) == 0 {
-		close(e.drained)
+func (w *commitWindow) release() {
+	if w.pending.Add(-1) == 0 {
+		close(w.drained)
 	}
 }
 
@@ -72,13 +72,13 @@ func (s *source) writing(topic string) store.Use {
 // acknowledged is the promise of a record. The producer calls promises one at a time.
 func (s *source) acknowledged(o *outgoing, err error) {
 	r := &o.Record
-	e := o.epoch
+	w := o.window
 	done := o.done
-	rejected := o.verdict != nil && errors.Is(err, kerr.InvalidRecord)
+	rejected := o.rejection != nil && errors.Is(err, kerr.InvalidRecord)
 	switch {
 	case rejected:
 		done = nil
-		o.verdict <- fmt.Errorf("cannot produce to topic %s: %w", r.Topic, explainMissingKey(err, r))
+		o.rejection <- fmt.Errorf("cannot produce to topic %s: %w", r.Topic, explainMissingKey(err, r))
 	case err != nil:
 		err = s.abort(
 			fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))),
@@ -87,8 +87,8 @@ func (s *source) acknowledged(o *outgoing, err error) {
 		s.Meter.records.Add(1)
 		s.Meter.bytes.Add(size(r))
 	}
-	if o.verdict != nil {
-		close(o.verdict)
+	if o.rejection != nil {
+		close(o.rejection)
 	}
 
 	if done != nil {
@@ -97,7 +97,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 			Offset:         r.Offset,
 		}
 		if err == nil && s.TransactionalID != "" {
-			e.done = append(e.done, outcome{at, done})
+			w.done = append(w.done, outcome{at, done})
 		} else {
 			done(at, err)
 		}
@@ -105,32 +105,32 @@ func (s *source) acknowledged(o *outgoing, err error) {
 
 	// A failure is stored before the epoch drains, so drain sees it and commits nothing.
 	s.buffer.release(o.memory)
-	e.release()
+	w.release()
 	if err == nil {
 		s.reuse(o)
 	}
 }
 
 // seal ends the current epoch. The caller holds s.mu.
-func (s *source) seal() *epoch {
-	e := s.epoch
-	s.epoch = s.newEpoch()
-	e.saveLatest()
-	e.release()
-	return e
+func (s *source) seal() *commitWindow {
+	w := s.window
+	s.window = s.newWindow()
+	w.saveLatest()
+	w.release()
+	return w
 }
 
 // drain waits for the records of a sealed epoch, and returns its offsets.
-func (s *source) drain(e *epoch) (offsets []store.Offset, _ error) {
+func (s *source) drain(w *commitWindow) (offsets []store.Offset, _ error) {
 	select {
-	case <-e.drained:
+	case <-w.drained:
 	case <-s.graceCtx.Done():
 		return nil, s.abort(errStopTimeout)
 	}
 	if err := s.failed.Load(); err != nil {
 		return nil, *err
 	}
-	for partition, offset := range e.positions {
+	for partition, offset := range w.positions {
 		text, err := store.EncodeOffset(offset)
 		if err != nil {
 			return nil, s.abort(fmt.Errorf("invalid offset of source partition %s: %w", partition, err))
@@ -142,14 +142,14 @@ func (s *source) drain(e *epoch) (offsets []store.Offset, _ error) {
 
 // committed reports a successful commit to the meter, the runner and the OnCommit functions. The
 // last commit of a task that is stopping or has failed is no sign of recovery.
-func (s *source) committed(e *epoch) {
+func (s *source) committed(w *commitWindow) {
 	s.Meter.lastCommit.Store(time.Now().UnixMilli())
 	s.commits.Add(1)
 	if s.connected.Load() && s.graceCtx.Err() == nil && !s.stopping.Load() {
 		s.Healthy()
 	}
 	if all := s.onCommit.Load(); all != nil {
-		for partition, offset := range e.positions {
+		for partition, offset := range w.positions {
 			for _, f := range *all {
 				f(connect.Position{Partition: partition, Offset: offset})
 			}
@@ -182,7 +182,7 @@ func (s *source) commitPeriodically(ctx context.Context) {
 
 			// Committing now would make records visible that the stored position does not cover, and a
 			// restart would repeat them. Let Emit commit at the next record that has a position.
-			if s.dangling && time.Since(s.epoch.began) < interval+maxDangling {
+			if s.lacksPosition && time.Since(s.window.began) < interval+maxPositionWait {
 				s.commitDue = true
 				return nil
 			}
@@ -219,10 +219,10 @@ func (s *source) commit() error {
 	s.committing.Lock()
 	defer s.committing.Unlock()
 	s.mu.Lock()
-	e := s.seal()
+	w := s.seal()
 	s.mu.Unlock()
 	defer s.Meter.await(waitingForAcks)()
-	offsets, err := s.drain(e)
+	offsets, err := s.drain(w)
 	if err != nil || len(offsets) == 0 {
 		return err
 	}
@@ -233,19 +233,19 @@ func (s *source) commit() error {
 	if err != nil {
 		return s.abort(fmt.Errorf("cannot commit offsets: %w", err))
 	}
-	s.committed(e)
+	s.committed(w)
 	return nil
 }
 
 // begin opens a transaction if the source needs one. The caller holds s.mu.
 func (s *source) begin() error {
-	if s.TransactionalID == "" || !s.epoch.began.IsZero() {
+	if s.TransactionalID == "" || !s.window.began.IsZero() {
 		return nil
 	}
 	if err := s.producer.BeginTransaction(); err != nil {
 		return s.abort(fmt.Errorf("cannot begin a transaction: %w", s.writing("").Explain(err)))
 	}
-	s.epoch.began = time.Now()
+	s.window.began = time.Now()
 	return nil
 }
 
@@ -257,17 +257,17 @@ func (s *source) commitTransaction() error {
 	}
 
 	// A position without records (Advance) also needs a transaction, which begin then opens.
-	if s.epoch.began.IsZero() && s.epoch.latest.Partition == "" {
+	if s.window.began.IsZero() && s.window.latest.Partition == "" {
 		return nil
 	}
 	if err := s.begin(); err != nil {
 		return err
 	}
 
-	e := s.seal()
+	w := s.seal()
 	defer s.Meter.await(waitingForAcks)()
 	_ = s.producer.Flush(s.graceCtx) // ends the linger; drain reports the outcome
-	offsets, err := s.drain(e)
+	offsets, err := s.drain(w)
 	if err == nil {
 		if err = s.Offsets.DeleteInParent(s.graceCtx, s.Env.Connector, offsets); err == nil {
 			err = s.producer.ProduceSync(s.graceCtx, s.Offsets.Records(s.Env.Connector, offsets)...).FirstErr()
@@ -279,7 +279,7 @@ func (s *source) commitTransaction() error {
 			err = s.abort(fmt.Errorf("cannot commit the transaction: %w", s.writing(s.Offsets.Topic()).Explain(err)))
 		}
 	}
-	e.notify(err)
+	w.notify(err)
 	if err != nil {
 		return err
 	}
@@ -288,15 +288,15 @@ func (s *source) commitTransaction() error {
 	if err := s.Offsets.WriteParent(s.graceCtx, s.Env.Connector, offsets); err != nil {
 		s.Env.Log.Warn("cannot copy offsets to the worker's offsets topic", "error", err)
 	}
-	s.committed(e)
+	s.committed(w)
 	return nil
 }
 
 // notify reports the outcome of a sealed epoch's transaction. It does not wait long: the producer
 // fails its remaining records when the grace period ends.
-func (e *epoch) notify(err error) {
-	<-e.drained
-	for _, o := range e.done {
+func (w *commitWindow) notify(err error) {
+	<-w.drained
+	for _, o := range w.done {
 		o.done(o.at, err)
 	}
 }
@@ -315,16 +315,16 @@ func (s *source) finish(finished bool) error {
 	}
 	defer s.mu.Unlock()
 	var err error
-	if finished || !s.dangling {
+	if finished || !s.lacksPosition {
 		if err = Protect(s.commitTransaction); err == nil {
 			return nil
 		}
 	}
 	// An open transaction would block read_committed consumers until its timeout.
-	e := s.seal()
+	w := s.seal()
 	if s.producer.Flush(s.graceCtx) == nil {
 		_ = s.producer.EndTransaction(s.graceCtx, kgo.TryAbort) // otherwise the next producer aborts it
 	}
-	e.notify(errStopped)
+	w.notify(errStopped)
 	return err
 }

@@ -57,7 +57,7 @@ func (s *sink) startAt(
 	offsets, err := s.pinLatest(ctx, offsets)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rester.wake() // a rest watches only the partitions that the task had before
+	s.idleMode.wake() // a rest watches only the partitions that the task had before
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			s.starts[connect.TopicPartition{Topic: topic, Partition: p}] = offset.EpochOffset().Offset

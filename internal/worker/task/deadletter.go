@@ -34,7 +34,7 @@ func (s *sink) Reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) error {
 	failure.Position = origin(in).String()
 	failure.fetched = in
-	if s.holds.excuses(ctx, origin(in), failure) {
+	if s.holds.bypassesTolerance(ctx, origin(in), failure) {
 		return nil
 	}
 	if err := s.pipeline.tolerate(ctx, failure, in.Key, in.Value); err != nil || s.deadProducer == nil {

@@ -52,8 +52,8 @@ func (s *source) produceAlone(o *outgoing, done func(connect.Origin, error)) (re
 	if err := s.producer.Flush(s.graceCtx); err != nil {
 		return nil, s.abort(err)
 	}
-	verdict := make(chan error, 1)
-	o.verdict = verdict
+	result := make(chan error, 1)
+	o.rejection = result
 	if err := s.produce(o, done); err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *source) produceAlone(o *outgoing, done func(connect.Origin, error)) (re
 		return nil, s.abort(err)
 	}
 
-	rejection = <-verdict
+	rejection = <-result
 	if rejection != nil {
 		s.Meter.SetError(rejection.Error())
 	}

@@ -67,9 +67,9 @@ func (l *lag) report() {
 	l.meter.lag.Store(&sum)
 }
 
-func (l *lag) watch(ctx context.Context, admin *kadm.Client, rester *rester) {
+func (l *lag) watch(ctx context.Context, admin *kadm.Client, idle *idleMode) {
 	for retry.Sleep(ctx, lagInterval) == nil {
-		if rester.awaitEnd() { // no record arrives before that
+		if idle.awaitEnd() { // no record arrives before that
 			continue
 		}
 		topics := map[string]bool{}

@@ -30,10 +30,10 @@ type merge struct {
 	records int   // in all queues
 	bytes   int64 // of those
 
-	latest   *listing  // nil until the first has succeeded
-	listedAt time.Time // of the last attempt
-	active   bool      // records have arrived since then
-	pursued  *listing  // the next to report to Merger.CaughtUp
+	latest        *listing  // nil until the first has succeeded
+	listedAt      time.Time // of the last attempt
+	active        bool      // records have arrived since then
+	catchUpTarget *listing  // the next to report to Merger.CaughtUp
 }
 
 // A queue is the records of a partition that have been fetched and not delivered.
@@ -89,7 +89,7 @@ func (m *merge) forget(tp connect.TopicPartition) {
 	}
 	// The next assignment may have other topics, which the listings lack.
 	m.latest = nil
-	m.pursued = nil
+	m.catchUpTarget = nil
 }
 
 // process queues the records of a poll, and delivers those that are due.
@@ -190,7 +190,7 @@ type mergedBatch struct {
 // batch is full. An error is that of the record after the batch, or of its last record if a hold can take that.
 func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error) {
 	var heads queueHeap
-	limit := horizon{unlimited: true}
+	limit := deliveryLimit{unlimited: true}
 	advance := func(q *queue) (hasHead bool, err error) {
 		if err := m.convertHead(ctx, q, b); err != nil {
 			return false, err

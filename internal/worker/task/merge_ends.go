@@ -38,19 +38,19 @@ type listing struct {
 }
 
 // A horizon is the records that no empty queue can precede.
-type horizon struct {
+type deliveryLimit struct {
 	unlimited bool
 	listing   *listing // nil for none
 }
 
-func (h *horizon) restrict(cleared *listing) {
+func (h *deliveryLimit) restrict(cleared *listing) {
 	if h.unlimited || cleared == nil || h.listing != nil && cleared.at.Before(h.listing.at) {
 		h.listing = cleared
 	}
 	h.unlimited = false
 }
 
-func (h *horizon) covers(o connect.Origin) bool {
+func (h *deliveryLimit) covers(o connect.Origin) bool {
 	return h.unlimited || h.listing != nil && o.Offset < h.listing.ends[o.TopicPartition]
 }
 
@@ -184,14 +184,14 @@ func (m *merge) probe(ctx context.Context, q *queue) fetch.Result {
 
 // reportCaughtUp tells the merger when all records of a listing have been delivered.
 func (m *merge) reportCaughtUp() {
-	for _, l := range []*listing{m.latest, m.pursued} {
+	for _, l := range []*listing{m.latest, m.catchUpTarget} {
 		if l != nil && m.hasDelivered(l) {
 			m.merger.CaughtUp(l.at)
-			m.pursued = nil
+			m.catchUpTarget = nil
 			return
 		}
 	}
-	m.pursued = cmp.Or(m.pursued, m.latest)
+	m.catchUpTarget = cmp.Or(m.catchUpTarget, m.latest)
 }
 
 func (m *merge) hasDelivered(l *listing) bool {

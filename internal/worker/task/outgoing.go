@@ -18,11 +18,11 @@ type outgoing struct {
 	space   []byte             // holds the parts that an AppendingConverter has encoded
 	headers []kgo.RecordHeader // the reused array of Record.Headers
 
-	epoch   *epoch
-	done    func(connect.Origin, error)
-	verdict chan<- error             // see produceAlone; nil for other records
-	memory  int64                    // what the record counts for in the source's buffer
-	promise func(*kgo.Record, error) // calls source.acknowledged; kept to save a closure for each record
+	window    *commitWindow
+	done      func(connect.Origin, error)
+	rejection chan<- error             // see produceAlone; nil for other records
+	memory    int64                    // what the record counts for in the source's buffer
+	promise   func(*kgo.Record, error) // calls source.acknowledged; kept to save a closure for each record
 }
 
 // newOutgoing returns an empty record.

@@ -45,7 +45,7 @@ type sink struct {
 	deadProducer *kgo.Client     // nil without a dead-letter topic
 	lag          lag
 	fetch        *fetchSizer
-	rester       *rester
+	idleMode     *idleMode
 	merge        *merge // nil unless the sink has a Merger; guarded by mu
 	audit        *audit
 	holds        *holds
@@ -131,9 +131,9 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	s.merge = newMerge(s)
 	s.audit = newAudit(s)
 	s.fetch = newFetchSizer(cfg.Consumer.Config)
-	s.rester = newRester(&s.Config)
+	s.idleMode = newIdleMode(&s.Config)
 	consumer, err := cfg.Consumer.Open(append(
-		slices.Concat(consumerOptions(cfg), s.fetch.options(), s.rester.options()),
+		slices.Concat(consumerOptions(cfg), s.fetch.options(), s.idleMode.options()),
 		kgo.WithContext(graceCtx),
 		kgo.AdjustFetchOffsetsFn(s.startAt),
 		kgo.OnPartitionsAssigned(s.assigned),
@@ -144,16 +144,16 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return errors.Join(err, s.sink.Close())
 	}
 	defer consumer.CloseAllowingRebalance()
-	s.rester.consumer = consumer
-	defer s.rester.running.Wait()
+	s.idleMode.consumer = consumer
+	defer s.idleMode.running.Wait()
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer s.audit.stop()
 	if s.audit.losses != nil {
 		background.Go(func() { s.audit.losses.preview(running) })
 	}
-	background.Go(func() { s.lag.watch(running, kadm.NewClient(consumer), s.rester) })
-	background.Go(func() { s.rester.refreshMetadata(running) })
+	background.Go(func() { s.lag.watch(running, kadm.NewClient(consumer), s.idleMode) })
+	background.Go(func() { s.idleMode.refreshMetadata(running) })
 
 	err = Protect(func() error { return s.consume(running, work, consumer) })
 	if ctx.Err() != nil {
@@ -211,9 +211,9 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 			s.mu.Lock()
 			_ = s.commit() // after a failure, the next commit sends the same offsets
 			s.mu.Unlock()
-			commitAt = time.Now().Add(s.rester.untilNext(s.CommitInterval))
+			commitAt = time.Now().Add(s.idleMode.untilNext(s.CommitInterval))
 		}
-		s.restIfIdle(ctx, fetches)
+		s.updateIdleMode(ctx, fetches)
 		consumer.AllowRebalance()
 	}
 	return nil
@@ -230,10 +230,10 @@ func (s *sink) pollContext(ctx context.Context) (context.Context, context.Cancel
 	if len(s.holds.topics) > 0 {
 		return context.WithTimeout(ctx, max(shortest, s.holds.untilRetry(time.Second)))
 	}
-	if rest := s.rester.current(); rest != nil && !s.hasTimedWork() {
-		return context.WithCancel(rest)
+	if period := s.idleMode.current(); period != nil && !s.hasTimedWork() {
+		return context.WithCancel(period)
 	}
-	return context.WithTimeout(ctx, s.rester.untilNext(min(time.Second, max(s.CommitInterval, shortest))))
+	return context.WithTimeout(ctx, s.idleMode.untilNext(min(time.Second, max(s.CommitInterval, shortest))))
 }
 
 // hasTimedWork reports whether the task has anything to do while no records arrive. The caller holds s.mu.
@@ -248,17 +248,17 @@ func (s *sink) hasTimedWork() bool {
 }
 
 // restIfIdle starts or ends a rest after a poll.
-func (s *sink) restIfIdle(ctx context.Context, fetches kgo.Fetches) {
+func (s *sink) updateIdleMode(ctx context.Context, fetches kgo.Fetches) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	failed := slices.ContainsFunc(fetches.Errors(), func(f kgo.FetchError) bool { return !isEndOfPoll(f.Err) })
 	// A rest may have no polls, so the task must have been reported as healthy before it.
 	isHolding := len(s.holds.topics)+len(s.holds.inherited) > 0
 	if failed || isHolding || !s.reportedIdle || !s.isIdle(time.Now()) {
-		s.rester.wake()
+		s.idleMode.wake()
 		return
 	}
-	s.rester.start(ctx, func() positions {
+	s.idleMode.start(ctx, func() positions {
 		at := positions(maps.Clone(s.starts))
 		for tp, p := range s.partitions {
 			at[tp] = p.next
@@ -275,7 +275,7 @@ func (s *sink) isIdle(now time.Time) bool {
 // client returns the consumer, for a request of the task's own.
 func (s *sink) client() *kgo.Client {
 	// When a SASL session expires, kgo sends nothing until it has all responses, so no request would pass the gate.
-	s.rester.gate.pass()
+	s.idleMode.gate.pass()
 	return s.fetch.client
 }
 

@@ -137,7 +137,7 @@ func (s *sink) assigned(_ context.Context, _ *kgo.Client, topics map[string][]in
 		s.audit.losses.assign(nil)
 	}
 	s.active = time.Now()
-	s.rester.wake()
+	s.idleMode.wake()
 }
 
 func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[string][]int32) {
@@ -154,7 +154,7 @@ func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[str
 func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rester.wake()
+	s.idleMode.wake()
 	var all []connect.TopicPartition
 	for topic, partitions := range topics {
 		for _, p := range partitions {

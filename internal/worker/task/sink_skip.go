@@ -55,7 +55,7 @@ func (k *skips) forgetPassed(partitions map[connect.TopicPartition]*partition) {
 
 // excuses reports whether the task goes on after a bad record without applying errors.tolerance: a user has skipped the
 // record, or the task has already applied errors.tolerance to it.
-func (h *holds) excuses(ctx context.Context, at connect.Origin, failure *RecordError) bool {
+func (h *holds) bypassesTolerance(ctx context.Context, at connect.Origin, failure *RecordError) bool {
 	s := h.task
 	switch {
 	case !h.enabled, isRetriable(failure), ctx.Err() != nil:

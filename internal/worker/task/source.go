@@ -66,16 +66,16 @@ type source struct {
 
 	committing sync.Mutex // serializes commits without transactions; taken before mu
 
-	mu         sync.Mutex
-	epoch      *epoch
-	topics     map[string]*topic
-	collisions collisions
-	sweeps     []*sweep
-	last       *topic // of the latest record; saves a map lookup
-	closed     bool   // finish has started, so Emit fails
-	positioned bool   // some record has had a position
-	dangling   bool   // the latest record has none, so a restart would repeat it
-	commitDue  bool   // a commit was postponed until the source is no longer dangling
+	mu            sync.Mutex
+	window        *commitWindow
+	topics        map[string]*topic
+	collisions    collisions
+	sweeps        []*sweep
+	last          *topic // of the latest record; saves a map lookup
+	closed        bool   // finish has started, so Emit fails
+	positioned    bool   // some record has had a position
+	lacksPosition bool   // the latest record has none, so a restart would repeat it
+	commitDue     bool   // a commit was postponed until the source is no longer dangling
 }
 
 type topic struct {
@@ -93,7 +93,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	defer end()
 	s := &source{Config: cfg, pipeline: p, graceCtx: graceCtx, fail: fail, topics: map[string]*topic{}}
 	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), freed: make(chan struct{}, 1)}
-	s.epoch = s.newEpoch()
+	s.window = s.newWindow()
 	s.capture = &Capture{Config: cfg, source: s, running: running}
 	cfg.Meter.buffer.Store(s.buffer)
 
@@ -321,7 +321,7 @@ func (s *source) send(ctx context.Context, r *connect.SourceRecord, out *outgoin
 		return err
 	}
 	s.advance(r.Position)
-	if s.commitDue && !s.dangling {
+	if s.commitDue && !s.lacksPosition {
 		_ = s.commitTransaction() // a failure reaches this record through Done, and the next call through usable
 	}
 	return nil
@@ -406,10 +406,10 @@ func (s *source) produce(o *outgoing, done func(connect.Origin, error)) error {
 	if err := s.begin(); err != nil {
 		return err
 	}
-	o.epoch = s.epoch
+	o.window = s.window
 	o.done = done
 	o.memory = o.footprint()
-	o.epoch.pending.Add(1)
+	o.window.pending.Add(1)
 	s.buffer.used.Add(o.memory)
 	s.producer.Produce(s.graceCtx, &o.Record, o.promise)
 	return nil
@@ -427,15 +427,15 @@ func (s *source) Advance(p connect.Position) {
 // dangling, or each of its transactions would wait for one. The caller holds s.mu.
 func (s *source) advance(p connect.Position) {
 	if p.Partition == "" {
-		s.dangling = s.positioned
+		s.lacksPosition = s.positioned
 		return
 	}
 	s.positioned = true
-	s.dangling = false
-	if e := s.epoch; e.latest.Partition != p.Partition {
-		e.saveLatest()
+	s.lacksPosition = false
+	if w := s.window; w.latest.Partition != p.Partition {
+		w.saveLatest()
 	}
-	s.epoch.latest = p
+	s.window.latest = p
 }
 
 func (s *source) OnCommit(f func(connect.Position)) {

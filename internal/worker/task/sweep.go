@@ -49,7 +49,7 @@ type sweep struct {
 	spilled  time.Time
 	fresh    *tempstore.Map // the keys that have a record after the mark
 	last     *tempstore.Map // by partition and key, the offset of the last record before the mark, if it has a value
-	gone     *tempstore.Map // those of these partitions and offsets whose keys are not fresh
+	obsolete *tempstore.Map // those of these partitions and offsets whose keys are not fresh
 
 	partitions []partitionScan
 	currentKey []byte // of a row after the mark
@@ -60,7 +60,7 @@ type sweep struct {
 type partitionScan struct {
 	truncated int64 // the offset of the table's last truncate event, or 0
 	keyless   int64 // how many rows without a key are between that and the mark
-	gone      fetch.Range
+	obsolete  fetch.Range
 }
 
 func (s *source) Mark(ctx context.Context, topic string) (mark repair.Mark, err error) {
@@ -211,12 +211,12 @@ func (w *sweep) run(ctx context.Context, read <-chan struct{}) (err error) {
 	defer func() { err = cmp.Or(err, store.Close()) }()
 	w.fresh = store.NewMap()
 	w.last = store.NewMap()
-	w.gone = store.NewMap()
+	w.obsolete = store.NewMap()
 	w.partitions = make([]partitionScan, len(w.ends.Ends))
 	if err := w.await(ctx, read); err != nil {
 		return err
 	}
-	return w.removeGone(ctx)
+	return w.removeObsolete(ctx)
 }
 
 // continues reports whether the topic is still the one of the mark.
@@ -247,20 +247,20 @@ func (w *sweep) await(ctx context.Context, read <-chan struct{}) error {
 	}
 }
 
-func (w *sweep) removeGone(ctx context.Context) error {
+func (w *sweep) removeObsolete(ctx context.Context) error {
 	for partition, end := range w.ends.Ends {
 		whole := fetch.Range{From: fetch.At(fetch.Earliest), To: end}
 		if err := w.scan(ctx, partition, whole, w.note); err != nil {
 			return err
 		}
 	}
-	err := w.last.Scan(nil, func(place, offset []byte) error { return w.selectGone(ctx, place, offset) })
+	err := w.last.Scan(nil, func(place, offset []byte) error { return w.selectObsolete(ctx, place, offset) })
 	if err != nil {
 		return err
 	}
 	for partition, found := range w.partitions {
 		w.result.Unremovable += found.keyless
-		if err := w.scan(ctx, partition, found.gone, w.removeIfGone); err != nil {
+		if err := w.scan(ctx, partition, found.obsolete, w.removeIfObsolete); err != nil {
 			return err
 		}
 	}
@@ -289,11 +289,11 @@ func (w *sweep) note(ctx context.Context, r *kgo.Record) error {
 	case !isFresh:
 		return w.last.Set(inPartition(r.Partition, r.Key), encodeOffset(r.Offset))
 	case w.currentKey == nil && r.Value != nil:
-		row, err := w.judge(ctx, r)
+		row, err := w.classify(ctx, r)
 		if err != nil {
 			return err
 		}
-		if row.verdict == repair.Upsert {
+		if row.kind == repair.Upsert {
 			w.currentKey = slices.Clone(r.Key)
 		}
 	}
@@ -305,30 +305,30 @@ func (w *sweep) noteKeyless(ctx context.Context, r *kgo.Record, isFresh bool) er
 		return nil
 	}
 	found := &w.partitions[r.Partition]
-	row, err := w.judge(ctx, r)
+	row, err := w.classify(ctx, r)
 	switch {
-	case row.verdict == repair.Truncation:
+	case row.kind == repair.Truncation:
 		*found = partitionScan{truncated: r.Offset}
-	case row.verdict == repair.Upsert && !isFresh:
+	case row.kind == repair.Upsert && !isFresh:
 		found.keyless++
 	}
 	return err
 }
 
 // selectGone takes an entry of last.
-func (w *sweep) selectGone(ctx context.Context, place, offset []byte) error {
+func (w *sweep) selectObsolete(ctx context.Context, place, offset []byte) error {
 	partition := int32(binary.BigEndian.Uint32(place))
 	_, isFresh, err := w.fresh.Get(place[partitionBytes:])
 	if err = cmp.Or(err, ctx.Err(), w.spill()); err != nil || isFresh {
 		return err
 	}
 	at := int64(binary.BigEndian.Uint64(offset))
-	bounds := &w.partitions[partition].gone
+	bounds := &w.partitions[partition].obsolete
 	if bounds.To == 0 || at < bounds.From.Offset {
 		bounds.From = fetch.At(at)
 	}
 	bounds.To = max(bounds.To, at+1)
-	return w.gone.Set(inPartition(partition, offset), nil)
+	return w.obsolete.Set(inPartition(partition, offset), nil)
 }
 
 const partitionBytes = 4

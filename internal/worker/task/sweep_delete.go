@@ -18,44 +18,44 @@ import (
 // This file makes the deletes of a sweep from the last records of the keys.
 
 // judged is a decoded value. It is nil if the converter cannot read the record.
-type judged struct {
-	schema  *connect.Schema
-	value   any
-	verdict repair.Verdict
+type decodedRow struct {
+	schema *connect.Schema
+	value  any
+	kind   repair.Verdict
 }
 
-func (w *sweep) judge(ctx context.Context, r *kgo.Record) (row judged, err error) {
+func (w *sweep) classify(ctx context.Context, r *kgo.Record) (row decodedRow, err error) {
 	row.schema, row.value, err = w.pipeline.value.Decode(ctx, connect.Target{Topic: r.Topic}, r.Value)
 	if err != nil {
 		if isRetriable(err) || ctx.Err() != nil {
-			return judged{}, err
+			return decodedRow{}, err
 		}
-		row = judged{} // an earlier converter may have written it
+		row = decodedRow{} // an earlier converter may have written it
 	}
-	row.verdict = w.Judge(row.value, func(name string) []byte {
+	row.kind = w.Judge(row.value, func(name string) []byte {
 		if i := slices.IndexFunc(r.Headers, func(h kgo.RecordHeader) bool { return h.Key == name }); i >= 0 {
 			return r.Headers[i].Value
 		}
 		return nil
 	})
-	w.result.Shared = w.result.Shared || row.verdict == repair.Foreign
+	w.result.Shared = w.result.Shared || row.kind == repair.Foreign
 	return row, nil
 }
 
 // removeIfGone takes a record of the second scan.
-func (w *sweep) removeIfGone(ctx context.Context, r *kgo.Record) error {
-	if _, isGone, err := w.gone.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !isGone {
+func (w *sweep) removeIfObsolete(ctx context.Context, r *kgo.Record) error {
+	if _, isObsolete, err := w.obsolete.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !isObsolete {
 		return err
 	}
 	// The source may have written the key since it was selected.
 	if _, isFresh, err := w.fresh.Get(r.Key); err != nil || isFresh {
 		return err
 	}
-	row, err := w.judge(ctx, r)
-	if row.verdict == repair.Unknown {
+	row, err := w.classify(ctx, r)
+	if row.kind == repair.Unknown {
 		w.result.Unknown++
 	}
-	if err != nil || row.verdict != repair.Upsert {
+	if err != nil || row.kind != repair.Upsert {
 		return err
 	}
 	reshaped, err := w.isReshaped(ctx, r.Key)
@@ -112,7 +112,7 @@ func sameShape(a, b any) bool {
 
 // deletesOf returns the records that the source would have written for the delete of a row, as far as they can be
 // made from its last one.
-func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row judged) (deletes []*outgoing, _ error) {
+func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row decodedRow) (deletes []*outgoing, _ error) {
 	add := func(value []byte) {
 		o := w.source.newOutgoing()
 		o.Topic = last.Topic
@@ -141,7 +141,7 @@ type rewriter interface {
 	Rewrite(ctx context.Context, t connect.Target, original []byte, schema *connect.Schema, value any) ([]byte, error)
 }
 
-func (w *sweep) rewrite(ctx context.Context, last *kgo.Record, row judged) ([]byte, error) {
+func (w *sweep) rewrite(ctx context.Context, last *kgo.Record, row decodedRow) ([]byte, error) {
 	target := connect.Target{Topic: last.Topic}
 	if c, ok := w.pipeline.value.(rewriter); ok {
 		return c.Rewrite(ctx, target, last.Value, row.schema, row.value)

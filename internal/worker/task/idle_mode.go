@@ -19,7 +19,7 @@ import (
 
 const (
 	// maxRest is below connectionIdleTime, so that the first record after a rest does not wait for a new connection.
-	maxRest = 8 * time.Minute
+	maxIdlePeriod = 8 * time.Minute
 	// connectionIdleTime is Kafka's default for a client's connections.max.idle.ms.
 	connectionIdleTime = 9 * time.Minute
 	// metadataInterval is how soon a sink finds new topics and partitions.
@@ -34,7 +34,7 @@ var errMetadataChanged = errors.New("the metadata of the sink's topics has chang
 //
 // The shared requests only show whether anything has happened. A record, a rebalance, a change of the metadata or any
 // error ends the rest, and the consumer handles it as if it had never rested.
-type rester struct {
+type idleMode struct {
 	cfg      *Config
 	group    string
 	topics   []kmsg.MetadataRequestTopic // nil with topics.regex, which requests all
@@ -43,9 +43,9 @@ type rester struct {
 	running  sync.WaitGroup
 
 	mu        sync.Mutex
-	rest      context.Context // ends with the rest; nil once the consumer has resumed
+	period    context.Context // ends with the period; nil once the consumer has resumed
 	end       context.CancelFunc
-	notBefore time.Time // the earliest start of the next rest
+	notBefore time.Time // the earliest start of the next period
 }
 
 // positions are the next offsets to fetch in a sink's partitions. A negative one is the start of the log.
@@ -59,8 +59,8 @@ func (p positions) topics() []string {
 	return slices.Collect(maps.Keys(topics))
 }
 
-func newRester(cfg *Config) *rester {
-	r := &rester{cfg: cfg, group: ConsumerGroup(cfg.Env.Connector, cfg.Consumer.Config)}
+func newIdleMode(cfg *Config) *idleMode {
+	r := &idleMode{cfg: cfg, group: ConsumerGroup(cfg.Env.Connector, cfg.Consumer.Config)}
 	if cfg.Spec.TopicsRegex == nil {
 		for _, name := range cfg.Spec.Common.List("topics") {
 			r.topics = append(r.topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -69,12 +69,12 @@ func newRester(cfg *Config) *rester {
 	return r
 }
 
-func (r *rester) options() []kgo.Opt {
+func (r *idleMode) options() []kgo.Opt {
 	return []kgo.Opt{kgo.WithHooks(&r.gate), kgo.ConnIdleTimeout(connectionIdleTime)}
 }
 
 // refreshMetadata takes the place of the consumer's own timer, which could not be stopped during a rest.
-func (r *rester) refreshMetadata(ctx context.Context) {
+func (r *idleMode) refreshMetadata(ctx context.Context) {
 	if r.cfg.Consumer.Config.String("metadata.max.age.ms") != "" {
 		return
 	}
@@ -86,26 +86,26 @@ func (r *rester) refreshMetadata(ctx context.Context) {
 }
 
 // awaitEnd waits for the end of the rest, and reports whether there was one.
-func (r *rester) awaitEnd() bool {
-	rest := r.current()
-	if rest != nil {
-		<-rest.Done()
+func (r *idleMode) awaitEnd() bool {
+	period := r.current()
+	if period != nil {
+		<-period.Done()
 	}
-	return rest != nil
+	return period != nil
 }
 
 // current returns a context that ends with the rest, or nil if the sink does not rest.
-func (r *rester) current() context.Context {
+func (r *idleMode) current() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.rest == nil || r.rest.Err() != nil {
+	if r.period == nil || r.period.Err() != nil {
 		return nil
 	}
-	return r.rest
+	return r.period
 }
 
 // untilNext returns the pause before periodic work. That of resting sinks is due together.
-func (r *rester) untilNext(interval time.Duration) time.Duration {
+func (r *idleMode) untilNext(interval time.Duration) time.Duration {
 	if r.current() == nil {
 		return interval
 	}
@@ -113,33 +113,33 @@ func (r *rester) untilNext(interval time.Duration) time.Duration {
 }
 
 // wake ends the rest, if there is one.
-func (r *rester) wake() {
+func (r *idleMode) wake() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.rest != nil {
+	if r.period != nil {
 		r.end()
 	}
 }
 
 // start starts a rest, unless the previous one has not ended long enough ago. ctx ends with the task.
-func (r *rester) start(ctx context.Context, load func() positions) {
+func (r *idleMode) start(ctx context.Context, load func() positions) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.rest != nil || time.Now().Before(r.notBefore) {
+	if r.period != nil || time.Now().Before(r.notBefore) {
 		return
 	}
-	rest, end := context.WithTimeout(ctx, maxRest)
-	r.rest = rest
+	period, end := context.WithTimeout(ctx, maxIdlePeriod)
+	r.period = period
 	r.end = end
 	at := load()
 	r.running.Go(func() {
-		if err := r.run(ctx, rest, end, at); err != nil && ctx.Err() == nil {
+		if err := r.run(ctx, period, end, at); err != nil && ctx.Err() == nil {
 			r.cfg.Env.Log.Debug("the idle task uses its own connections again", "reason", err)
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.rest = nil
-		if !errors.Is(rest.Err(), context.DeadlineExceeded) {
+		r.period = nil
+		if !errors.Is(period.Err(), context.DeadlineExceeded) {
 			r.notBefore = time.Now().Add(idleAfter) // the cause may last
 		}
 	})
@@ -147,7 +147,7 @@ func (r *rester) start(ctx context.Context, load func() positions) {
 
 // run returns when the rest has ended and the consumer has resumed. Shared requests use ctx instead of rest, because
 // kgo closes the connection of a request that is canceled.
-func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at positions) error {
+func (r *idleMode) run(ctx, period context.Context, end context.CancelFunc, at positions) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
 	defer end()
@@ -158,7 +158,7 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 	alone := r.isAlone(ctx)
 	for leader, partitions := range requests {
 		watches.Go(func() {
-			r.cfg.Shared.watcher.Await(rest, leader, partitions)
+			r.cfg.Shared.watcher.Await(period, leader, partitions)
 			end()
 		})
 	}
@@ -167,7 +167,7 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 
 	topics := at.topics()
 	watches.Go(func() { // on another goroutine, so that a record does not wait for check
-		<-rest.Done()
+		<-period.Done()
 		r.resume(topics)
 	})
 	suspended := false
@@ -177,7 +177,7 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 	refreshed := time.Now()
 	// The session must outlast the pause before a heartbeat, this timeout, and the pause before the consumer's own.
 	timeout := sessionTimeout(*r.cfg) / heartbeatsPerSession / 2
-	for r.cfg.Shared.sleep(rest, interval) == nil {
+	for r.cfg.Shared.sleep(period, interval) == nil {
 		if err := r.check(ctx, timeout); err != nil {
 			return err
 		}
@@ -194,16 +194,16 @@ func (r *rester) run(ctx, rest context.Context, end context.CancelFunc, at posit
 }
 
 // suspend stops the consumer's requests, unless the rest has ended.
-func (r *rester) suspend(topics []string) {
+func (r *idleMode) suspend(topics []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.rest.Err() == nil {
+	if r.period.Err() == nil {
 		r.consumer.PauseFetchTopics(topics...)
 		r.gate.close()
 	}
 }
 
-func (r *rester) resume(topics []string) {
+func (r *idleMode) resume(topics []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.consumer.ResumeFetchTopics(topics...)
@@ -212,7 +212,7 @@ func (r *rester) resume(topics []string) {
 
 // isAlone reports whether the consumer is the only member of its group. A rebalance ends the rest, so the result holds
 // until then.
-func (r *rester) isAlone(ctx context.Context) bool {
+func (r *idleMode) isAlone(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	req := kmsg.NewPtrDescribeGroupsRequest()
@@ -222,7 +222,7 @@ func (r *rester) isAlone(ctx context.Context) bool {
 }
 
 // checkInterval is longer for the only member of a group, because no other member can leave partitions to it.
-func (r *rester) checkInterval(alone bool) time.Duration {
+func (r *idleMode) checkInterval(alone bool) time.Duration {
 	interval := heartbeatInterval(*r.cfg)
 	if alone {
 		interval = sessionTimeout(*r.cfg) / heartbeatsPerSession
@@ -231,7 +231,7 @@ func (r *rester) checkInterval(alone bool) time.Duration {
 }
 
 // check sends a heartbeat and compares the metadata.
-func (r *rester) check(ctx context.Context, timeout time.Duration) error {
+func (r *idleMode) check(ctx context.Context, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := r.heartbeat(ctx); err != nil {
@@ -244,7 +244,7 @@ func (r *rester) check(ctx context.Context, timeout time.Duration) error {
 	return err
 }
 
-func (r *rester) heartbeat(ctx context.Context) error {
+func (r *idleMode) heartbeat(ctx context.Context) error {
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group = r.group
 	req.MemberID, req.Generation = r.consumer.GroupMetadata()
@@ -259,7 +259,7 @@ func (r *rester) heartbeat(ctx context.Context) error {
 }
 
 // topicIDs returns the IDs of the subscribed topics, or errMetadataChanged.
-func (r *rester) topicIDs(ctx context.Context) (map[string][16]byte, error) {
+func (r *idleMode) topicIDs(ctx context.Context) (map[string][16]byte, error) {
 	pattern := r.cfg.Spec.TopicsRegex
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = r.topics
@@ -292,7 +292,7 @@ func (r *rester) topicIDs(ctx context.Context) (map[string][16]byte, error) {
 }
 
 // fetchRequests returns what the consumer would fetch next, by leader.
-func (r *rester) fetchRequests(ctx context.Context, at positions) (map[int32][]fetch.Request, error) {
+func (r *idleMode) fetchRequests(ctx context.Context, at positions) (map[int32][]fetch.Request, error) {
 	if len(at) == 0 {
 		return nil, nil
 	}

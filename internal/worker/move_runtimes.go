@@ -23,7 +23,7 @@ import (
 const javaStopInterval = 200 * time.Millisecond
 
 // endOfMove is a runtime as the origin or the destination of a move.
-type endOfMove interface {
+type moveRuntime interface {
 	move.Runtime
 	describe(context.Context) (origin, error)
 	// admit returns an error unless the runtime can take the connector with this config.
@@ -38,13 +38,13 @@ type origin struct {
 }
 
 // ottlaEnd is this group of workers.
-type ottlaEnd struct{ *mover }
+type ottlaRuntime struct{ *mover }
 
-func (e ottlaEnd) describe(context.Context) (origin, error) {
+func (e ottlaRuntime) describe(context.Context) (origin, error) {
 	return origin{config: e.local.Config, kind: e.kind(e.local.Config), target: e.local.Target}, nil
 }
 
-func (e ottlaEnd) admit(ctx context.Context, config map[string]string) error {
+func (e ottlaRuntime) admit(ctx context.Context, config map[string]string) error {
 	if reason := e.needsJava(config); reason != "" {
 		return reject(http.StatusBadRequest, "%s; use --config to move the connector with a config that Ottla can run",
 			reason)
@@ -53,14 +53,14 @@ func (e ottlaEnd) admit(ctx context.Context, config map[string]string) error {
 	return err
 }
 
-func (e ottlaEnd) Stop(ctx context.Context) error {
+func (e ottlaRuntime) Stop(ctx context.Context) error {
 	if err := e.SetTarget(ctx, store.Stopped); err != nil {
 		return err
 	}
 	return e.awaitStopped(ctx, e.name)
 }
 
-func (e ottlaEnd) Create(ctx context.Context, config map[string]string) error {
+func (e ottlaRuntime) Create(ctx context.Context, config map[string]string) error {
 	return e.write(ctx, func(b *store.Batch) error {
 		b.PutTarget(e.name, store.Stopped) // first, so that no worker sees the config without it
 		b.PutConfig(e.name, config, "")
@@ -68,7 +68,7 @@ func (e ottlaEnd) Create(ctx context.Context, config map[string]string) error {
 	})
 }
 
-func (e ottlaEnd) Delete(ctx context.Context) error {
+func (e ottlaRuntime) Delete(ctx context.Context) error {
 	return e.write(ctx, func(b *store.Batch) error {
 		if c, exists := e.configs.Get(e.name); exists {
 			b.Delete(c)
@@ -77,7 +77,7 @@ func (e ottlaEnd) Delete(ctx context.Context) error {
 	})
 }
 
-func (e ottlaEnd) SetTarget(ctx context.Context, target string) error {
+func (e ottlaRuntime) SetTarget(ctx context.Context, target string) error {
 	return e.write(ctx, func(b *store.Batch) error {
 		if c, _ := e.configs.Get(e.name); c.Target != target {
 			b.PutTarget(e.name, target)
@@ -88,7 +88,7 @@ func (e ottlaEnd) SetTarget(ctx context.Context, target string) error {
 
 // withOffsets calls f with the connector and its prepared config. The config need not be valid, or even
 // have a built-in class: a group that has taken over the topics of Java workers has such connectors.
-func (e ottlaEnd) withOffsets(f func(store.Connector, *prepared) error) error {
+func (e ottlaRuntime) withOffsets(f func(store.Connector, *prepared) error) error {
 	c, _ := e.configs.Get(e.name)
 	class, err := spec.FindConnector(e.cfg.Plugins.Connectors, c.Config["connector.class"])
 	if err != nil && connecttopic.IsSink(c.Config) {
@@ -98,7 +98,7 @@ func (e ottlaEnd) withOffsets(f func(store.Connector, *prepared) error) error {
 	return p.protect(func() error { return f(c, p) })
 }
 
-func (e ottlaEnd) Offsets(ctx context.Context) (offsets []store.Offset, _ error) {
+func (e ottlaRuntime) Offsets(ctx context.Context) (offsets []store.Offset, _ error) {
 	err := e.withOffsets(func(_ store.Connector, p *prepared) (err error) {
 		offsets, err = e.readOffsets(ctx, p)
 		return err
@@ -106,15 +106,15 @@ func (e ottlaEnd) Offsets(ctx context.Context) (offsets []store.Offset, _ error)
 	return offsets, err
 }
 
-func (e ottlaEnd) Alter(ctx context.Context, changes []store.Offset) error {
+func (e ottlaRuntime) Alter(ctx context.Context, changes []store.Offset) error {
 	return e.withOffsets(func(c store.Connector, p *prepared) error { return e.alter(ctx, c, p, changes) })
 }
 
 // javaEnd is the Java cluster.
-type javaEnd struct{ *mover }
+type javaRuntime struct{ *mover }
 
 // do sends a request for a resource of the connector.
-func (e javaEnd) do(ctx context.Context, method, resource string, body, result any) error {
+func (e javaRuntime) do(ctx context.Context, method, resource string, body, result any) error {
 	s, err := e.session(ctx)
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func (e javaEnd) do(ctx context.Context, method, resource string, body, result a
 }
 
 // session waits for a slow cluster: the move itself causes rebalances, which delay a worker's health check.
-func (e javaEnd) session(ctx context.Context) (*remote.Session, error) {
+func (e javaRuntime) session(ctx context.Context) (*remote.Session, error) {
 	if e.java.cluster == nil {
 		return nil, e.java.ready()
 	}
@@ -177,7 +177,7 @@ func createsStopped(version string) bool {
 }
 
 // observe returns the connector and its status.
-func (e javaEnd) observe(ctx context.Context) (c remote.Connector, _ error) {
+func (e javaRuntime) observe(ctx context.Context) (c remote.Connector, _ error) {
 	s, err := e.session(ctx)
 	if err == nil {
 		c.Info, err = s.Info(ctx, e.name)
@@ -189,7 +189,7 @@ func (e javaEnd) observe(ctx context.Context) (c remote.Connector, _ error) {
 }
 
 // describe derives the target state from the status, because Java's REST interface does not report it.
-func (e javaEnd) describe(ctx context.Context) (origin, error) {
+func (e javaRuntime) describe(ctx context.Context) (origin, error) {
 	c, err := e.observe(ctx)
 	o := origin{config: c.Info.Config, kind: c.Info.Type}
 	paused := slices.ContainsFunc(c.Status.Tasks, func(t TaskStatus) bool { return t.State.State == store.Paused })
@@ -204,7 +204,7 @@ func (e javaEnd) describe(ctx context.Context) (origin, error) {
 	return o, err
 }
 
-func (e javaEnd) admit(ctx context.Context, config map[string]string) error {
+func (e javaRuntime) admit(ctx context.Context, config map[string]string) error {
 	if err := checkJavaName(e.name, config); err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (e javaEnd) admit(ctx context.Context, config map[string]string) error {
 
 // Stop waits until the statuses of the tasks are deleted, which the leader does after the rebalance in
 // which their workers have stopped them. A connector that has failed keeps that state.
-func (e javaEnd) Stop(ctx context.Context) error {
+func (e javaRuntime) Stop(ctx context.Context) error {
 	if err := e.SetTarget(ctx, store.Stopped); err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (e javaEnd) Stop(ctx context.Context) error {
 	}
 }
 
-func (e javaEnd) Create(ctx context.Context, config map[string]string) error {
+func (e javaRuntime) Create(ctx context.Context, config map[string]string) error {
 	s, err := e.session(ctx)
 	if err == nil {
 		err = e.confirm(ctx)
@@ -257,7 +257,7 @@ func (e javaEnd) Create(ctx context.Context, config map[string]string) error {
 }
 
 // Delete does nothing without a Java cluster, so that a move can be ended after that has been retired.
-func (e javaEnd) Delete(ctx context.Context) error {
+func (e javaRuntime) Delete(ctx context.Context) error {
 	if e.java.cluster == nil {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (e javaEnd) Delete(ctx context.Context) error {
 
 // SetTarget does nothing if the connector was deleted directly on the Java cluster. The move could
 // otherwise never be ended.
-func (e javaEnd) SetTarget(ctx context.Context, target string) error {
+func (e javaRuntime) SetTarget(ctx context.Context, target string) error {
 	resource := map[string]string{store.Started: "/resume", store.Paused: "/pause", store.Stopped: "/stop"}[target]
 	if err := e.do(ctx, http.MethodPut, resource, nil, nil); !remote.IsNotFound(err) {
 		return err
@@ -277,12 +277,12 @@ func (e javaEnd) SetTarget(ctx context.Context, target string) error {
 	return nil
 }
 
-func (e javaEnd) Offsets(ctx context.Context) ([]store.Offset, error) {
+func (e javaRuntime) Offsets(ctx context.Context) ([]store.Offset, error) {
 	var body offsetsBody
 	err := e.do(ctx, http.MethodGet, "/offsets", nil, &body)
 	return body.Offsets, err
 }
 
-func (e javaEnd) Alter(ctx context.Context, changes []store.Offset) error {
+func (e javaRuntime) Alter(ctx context.Context, changes []store.Offset) error {
 	return e.do(ctx, http.MethodPatch, "/offsets", offsetsBody{Offsets: changes}, nil)
 }
