@@ -98,9 +98,9 @@ func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
 // awaitOutcomes asks the coordinators for the outcomes of transactions, and retries for outcomeGrace. After that it
 // fails, or returns the outcomes that it has if the topic allows unclean elections.
 func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcomes, error) {
-	var txns []txn.Doubt
+	var txns []txn.Unresolved
 	for _, t := range open {
-		txns = append(txns, txn.Doubt{
+		txns = append(txns, txn.Unresolved{
 			Partition:  p.Name(),
 			ProducerID: t.Producer.ID,
 			Epoch:      t.Producer.Epoch,

@@ -46,7 +46,7 @@ type (
 	// unresolvedTxn identifies a transaction that may have lost its marker, with the leader epoch of the replica that
 	// asks.
 	unresolvedTxn struct {
-		txn.Doubt
+		txn.Unresolved
 
 		LeaderEpoch model.Epoch `json:"leaderEpoch"`
 	}
@@ -62,14 +62,14 @@ type txnOutcomes map[int64]txn.Outcome
 // outcomesResult has the outcomes that one or more coordinators have reported. If err is not nil, a retry may find
 // more.
 type outcomesResult struct {
-	outcomes map[txn.Doubt]txn.Outcome
+	outcomes map[txn.Unresolved]txn.Outcome
 	err      error
 }
 
 // collectOutcomes merges up to count results. It returns early when ctx ends, or when it has the outcomes of all txns
 // transactions, so that an unavailable coordinator which has none of them causes no delay.
 func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, txns int) outcomesResult {
-	all := outcomesResult{outcomes: make(map[txn.Doubt]txn.Outcome)}
+	all := outcomesResult{outcomes: make(map[txn.Unresolved]txn.Outcome)}
 	for ; count > 0 && len(all.outcomes) < txns; count-- {
 		select {
 		case r := <-results:
@@ -86,10 +86,10 @@ func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, 
 // serve passes a query to the transaction coordinators on this broker.
 func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
 	var failure error
-	var txns []txn.Doubt
+	var txns []txn.Unresolved
 	for _, d := range req.Txns {
 		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
-			txns = append(txns, d.Doubt)
+			txns = append(txns, d.Unresolved)
 		} else {
 			// This broker has not seen the election yet. If it reported a transaction as ongoing, it could still send the
 			// marker to the old leader, and the new leader would never get it.
@@ -106,7 +106,7 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 
 	var resp outcomesResponse
 	for _, d := range req.Txns {
-		resp.Outcomes = append(resp.Outcomes, found.outcomes[d.Doubt])
+		resp.Outcomes = append(resp.Outcomes, found.outcomes[d.Unresolved])
 	}
 	if err := cmp.Or(found.err, failure); err != nil {
 		resp.Failure = err.Error()
@@ -115,9 +115,9 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 }
 
 // resolve asks one local coordinator, and sends its result to the channel results, which must have buffer space for it.
-func (q *outcomeQueries) resolve(coordinator model.TopicPartition, txns []txn.Doubt, results chan<- outcomesResult) {
+func (q *outcomeQueries) resolve(coordinator model.TopicPartition, txns []txn.Unresolved, results chan<- outcomesResult) {
 	shard, err := q.cluster.CoordinatorOf(coordinator)
-	Decide(shard, err, &txn.Resolve{Doubts: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
+	Decide(shard, err, &txn.Resolve{Txns: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
 		if err != nil {
 			results <- outcomesResult{err: fmt.Errorf("%s: %w", coordinator, err)}
 			return
@@ -161,7 +161,7 @@ type outcomeQuery struct {
 
 // askOutcomes waits for the next round, and returns the outcomes that the coordinators know. It also returns an error
 // if an outcome is missing and some coordinator has not responded, so that a retry may find more.
-func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Doubt) (txnOutcomes, error) {
+func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Unresolved) (txnOutcomes, error) {
 	found := make(txnOutcomes)
 	if len(txns) == 0 {
 		return found, nil
@@ -257,10 +257,10 @@ func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req
 	case err != nil:
 		return outcomesResult{err: fmt.Errorf("%s on broker %d: %w", model.TxnTopic, leader, err)}
 	}
-	result := outcomesResult{outcomes: make(map[txn.Doubt]txn.Outcome)}
+	result := outcomesResult{outcomes: make(map[txn.Unresolved]txn.Outcome)}
 	for i, outcome := range resp.Outcomes {
 		if outcome != "" && i < len(req.Txns) {
-			result.outcomes[req.Txns[i].Doubt] = outcome
+			result.outcomes[req.Txns[i].Unresolved] = outcome
 		}
 	}
 	if resp.Failure != "" {

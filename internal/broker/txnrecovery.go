@@ -100,9 +100,9 @@ func (p *Partition) unwrittenSince(epoch model.Epoch) bool {
 // an unavailable coordinator is no error, and the transactions without an outcome are aborted.
 func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) error {
 	open := p.openTxns()
-	var txns []txn.Doubt
+	var txns []txn.Unresolved
 	for _, t := range open {
-		txns = append(txns, txn.Doubt{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
+		txns = append(txns, txn.Unresolved{Partition: p.Name(), ProducerID: t.by.ID, Epoch: t.by.Epoch})
 	}
 	found, err := tr.outcomes.askOutcomes(p, txns)
 	// A query that failed because this broker is shutting down is no reason to abort anything.

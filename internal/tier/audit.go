@@ -15,7 +15,7 @@ import (
 )
 
 // A fault is an entry whose objects are not all intact.
-type fault struct {
+type damagedEntry struct {
 	chain.Entry
 	objects []string // missing, corrupt, or of the wrong size
 }
@@ -28,20 +28,20 @@ func isLost(err error) bool {
 // audit looks for the objects that a chain names, and records the missing ones in the term. If none is
 // missing, it returns the keys of all entries.
 func (s *Service) audit(ctx context.Context, t *term, c chain.Chain) (used map[string]bool, err error) {
-	faults, used, err := s.survey(ctx, c)
+	damaged, used, err := s.checkChain(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	t.noteFaults(c, faults)
-	if len(faults) > 0 {
-		t.keeper.suspect.Store(true)
+	t.noteMissing(c, damaged)
+	if len(damaged) > 0 {
+		t.checks.fullCheckDue.Store(true)
 		return nil, nil
 	}
 	return used, nil
 }
 
 // survey checks a whole chain against listings of the store. It also returns the keys of the entries.
-func (s *Service) survey(ctx context.Context, c chain.Chain) (faults []fault, used map[string]bool, _ error) {
+func (s *Service) checkChain(ctx context.Context, c chain.Chain) (damaged []damagedEntry, used map[string]bool, _ error) {
 	used = make(map[string]bool)
 	found := listing{sizes: make(map[string]int64), dirs: make(map[string]bool)}
 	for e, err := range segment.Walk(ctx, s.cfg.Store, c.Entries) {
@@ -60,10 +60,10 @@ func (s *Service) survey(ctx context.Context, c chain.Chain) (faults []fault, us
 			}
 		}
 		if bad != nil {
-			faults = append(faults, fault{Entry: e, objects: bad})
+			damaged = append(damaged, damagedEntry{Entry: e, objects: bad})
 		}
 	}
-	return faults, used, nil
+	return damaged, used, nil
 }
 
 // A listing has the sizes of the objects in some directories. The chain of a restored partition has several.
@@ -140,7 +140,7 @@ func (s *Service) hasSize(ctx context.Context, key string, meta *segment.Meta) (
 // its cost does not grow with the chain.
 func (s *Service) checkRange(
 	ctx context.Context, p *broker.Partition, entries []chain.Entry, start, end model.Offset,
-) (faults []fault, _ error) {
+) (damaged []damagedEntry, _ error) {
 	for _, e := range entries {
 		if e.End <= start || e.Start >= end {
 			continue
@@ -149,14 +149,14 @@ func (s *Service) checkRange(
 		if err != nil {
 			return nil, err
 		}
-		faults = append(faults, found...)
+		damaged = append(damaged, found...)
 	}
-	return faults, nil
+	return damaged, nil
 }
 
 func (s *Service) checkEntry(
 	ctx context.Context, p *broker.Partition, e chain.Entry, start, end model.Offset,
-) ([]fault, error) {
+) ([]damagedEntry, error) {
 	if e.Level == 0 {
 		bad, err := s.checkSegment(ctx, e, func(ctx context.Context, key string, meta *segment.Meta) (bool, error) {
 			return s.hasRecords(ctx, p, key, meta)
@@ -164,11 +164,11 @@ func (s *Service) checkEntry(
 		if bad == nil {
 			return nil, err
 		}
-		return []fault{{Entry: e, objects: bad}}, nil
+		return []damagedEntry{{Entry: e, objects: bad}}, nil
 	}
 	listed, err := segment.Resolve(ctx, s.cfg.Store, e)
 	if isLost(err) {
-		return []fault{{Entry: e, objects: segment.Objects(e)}}, nil
+		return []damagedEntry{{Entry: e, objects: segment.Objects(e)}}, nil
 	}
 	if err != nil {
 		return nil, err
@@ -185,9 +185,9 @@ func dropped(e chain.Entry, old, now chain.Chain) bool {
 }
 
 // noteFaults records the result of a survey of the chain c.
-func (t *term) noteFaults(c chain.Chain, faults []fault) {
+func (t *term) noteMissing(c chain.Chain, damaged []damagedEntry) {
 	var missing missingObjects
-	for _, f := range faults {
+	for _, f := range damaged {
 		if dropped(f.Entry, c, *t.p.Chain()) {
 			continue
 		}

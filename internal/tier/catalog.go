@@ -108,7 +108,7 @@ func (c *Catalog) Orphans(ctx context.Context) ([]chain.Of, error) {
 	var orphans []chain.Of
 	var errs error
 	for _, shard := range c.broker.Coordinators(model.TierTopic) {
-		found, err := decide(ctx, shard, &chain.Request{Orphans: true})
+		found, err := callCoordinator(ctx, shard, &chain.Request{Orphans: true})
 		orphans = append(orphans, found...)
 		errs = errors.Join(errs, err)
 	}
@@ -125,7 +125,7 @@ func (c *Catalog) Remove(ctx context.Context, id model.TopicIDPartition) error {
 	if err != nil {
 		return err
 	}
-	_, err = decide(ctx, shard, &chain.Request{Remove: &id})
+	_, err = callCoordinator(ctx, shard, &chain.Request{Remove: &id})
 	return err
 }
 
@@ -175,7 +175,7 @@ func (c *Catalog) serve(ctx context.Context, _ operation.Caller, req catalogRequ
 	if err != nil {
 		return nil, err
 	}
-	found, err := decide(ctx, shard, &chain.Request{Get: req.Get, Put: req.Put})
+	found, err := callCoordinator(ctx, shard, &chain.Request{Get: req.Get, Put: req.Put})
 	if errors.Is(err, ErrStale) {
 		return nil, operation.Errorf(kerr.FencedStateEpoch, "%v", err)
 	}
@@ -183,7 +183,7 @@ func (c *Catalog) serve(ctx context.Context, _ operation.Caller, req catalogRequ
 }
 
 // decide runs a request on a coordinator of this broker.
-func decide(ctx context.Context, shard *coord.Shard, req *chain.Request) ([]chain.Of, error) {
+func callCoordinator(ctx context.Context, shard *coord.Shard, req *chain.Request) ([]chain.Of, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
 	done := make(chan *chain.Response, 1)

@@ -24,12 +24,12 @@ import (
 const recheckIntervals = 10
 
 // A keeper is the state of those checks for one replica, whether it leads or not.
-type keeper struct {
+type replicaChecks struct {
 	p *broker.Partition
 	// turn is held while records are uploaded again, and during the work that would undo that: spills and sweeps.
-	turn    chan struct{}
-	running atomic.Bool // the job is queued or running
-	suspect atomic.Bool // requests a check of all objects
+	repairLock   chan struct{}
+	running      atomic.Bool // the job is queued or running
+	fullCheckDue atomic.Bool // requests a check of all objects
 	// recheckAt is when a leader looks for its missing objects again. It belongs to the scheduler's goroutine.
 	recheckAt time.Time
 	// blocked is why local retention has last stopped short, or nil.
@@ -38,47 +38,47 @@ type keeper struct {
 
 // A lastCopyError means that a replica has records whose object is lost, and could not upload them.
 type lastCopyError struct {
-	fault fault
+	entry damagedEntry
 	cause error
 }
 
 func (e lastCopyError) Error() string {
 	return fmt.Sprintf("%s, with the offsets %d to %d, is missing or corrupt, and cannot be uploaded again: %v",
-		e.fault.objects[0], e.fault.Start, e.fault.End-1, e.cause)
+		e.entry.objects[0], e.entry.Start, e.entry.End-1, e.cause)
 }
 
 // locked runs work while it holds the turn.
-func (k *keeper) locked(ctx context.Context, work func() error) error {
+func (k *replicaChecks) locked(ctx context.Context, work func() error) error {
 	select {
-	case k.turn <- struct{}{}:
+	case k.repairLock <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { <-k.turn }()
+	defer func() { <-k.repairLock }()
 	return work()
 }
 
-func (s *Service) keeperOf(p *broker.Partition) *keeper {
+func (s *Service) checksOf(p *broker.Partition) *replicaChecks {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
-	if s.work.keepers[p] == nil {
-		s.work.keepers[p] = &keeper{p: p, turn: make(chan struct{}, 1)}
+	if s.work.replicas[p] == nil {
+		s.work.replicas[p] = &replicaChecks{p: p, repairLock: make(chan struct{}, 1)}
 	}
-	return s.work.keepers[p]
+	return s.work.replicas[p]
 }
 
 // startKeeping queues a replica's job if it has work.
-func (s *Service) startKeeping(ctx context.Context, p *broker.Partition) {
-	k := s.keeperOf(p)
+func (s *Service) startChecks(ctx context.Context, p *broker.Partition) {
+	k := s.checksOf(p)
 	if t := s.claimedTerm(p); t != nil && t.missingNow().count > 0 && time.Now().After(k.recheckAt) {
 		k.recheckAt = time.Now().Add(recheckIntervals * s.work.interval)
-		k.suspect.Store(true)
+		k.fullCheckDue.Store(true)
 	}
 	if k.running.Load() {
 		return
 	}
 	due := p.TakeLocalExpiry()
-	suspect := k.suspect.Swap(false)
+	suspect := k.fullCheckDue.Swap(false)
 	if !due && !suspect && k.blocked.Load() == nil {
 		return
 	}
@@ -94,7 +94,7 @@ func (s *Service) startKeeping(ctx context.Context, p *broker.Partition) {
 	})
 }
 
-func (k *keeper) noteExpiry(err error) {
+func (k *replicaChecks) noteExpiry(err error) {
 	if err == nil || errors.Is(err, storage.ErrClosed) {
 		k.blocked.Store(nil)
 		return
@@ -107,7 +107,7 @@ func (k *keeper) noteExpiry(err error) {
 }
 
 // expireLocal applies local retention, as far as the store has the records.
-func (s *Service) expireLocal(ctx context.Context, k *keeper) error {
+func (s *Service) expireLocal(ctx context.Context, k *replicaChecks) error {
 	end, err := k.p.LocalExpiry()
 	if err != nil || end == model.NoOffset {
 		return err
@@ -134,10 +134,10 @@ func expirySteps(segments []storage.SegmentInfo, end model.Offset) (ends []model
 	return append(ends, end)
 }
 
-func (s *Service) expireBelow(ctx context.Context, k *keeper, end model.Offset) error {
+func (s *Service) expireBelow(ctx context.Context, k *replicaChecks, end model.Offset) error {
 	err := s.Secure(ctx, k.p, end)
 	if last, ok := errors.AsType[lastCopyError](err); ok {
-		end = last.fault.Start
+		end = last.entry.Start
 	} else if err != nil {
 		return err
 	}
@@ -156,32 +156,32 @@ func (s *Service) trim() {
 
 // Secure makes sure that the store has a replica's local records below end, and uploads them again if need be.
 func (s *Service) Secure(ctx context.Context, p *broker.Partition, end model.Offset) error {
-	faults, err := s.checkLocal(ctx, p, end)
-	if err != nil || len(faults) == 0 {
+	damaged, err := s.checkLocal(ctx, p, end)
+	if err != nil || len(damaged) == 0 {
 		return err
 	}
-	k := s.keeperOf(p)
+	k := s.checksOf(p)
 	if p.Role().Leading && k.blocked.Load() == nil {
-		k.suspect.Store(true) // whatever has removed these objects may have removed others
+		k.fullCheckDue.Store(true) // whatever has removed these objects may have removed others
 	}
-	repairErr := s.repair(ctx, k, faults)
+	repairErr := s.repair(ctx, k, damaged)
 	if last, ok := errors.AsType[lastCopyError](repairErr); ok {
-		end = min(end, last.fault.Start)
+		end = min(end, last.entry.Start)
 	} else if repairErr != nil {
 		return repairErr
 	}
 
 	// Whatever has corrupted an object may have done the same to its replacement.
-	if faults, err = s.checkLocal(ctx, p, end); err != nil || len(faults) == 0 {
+	if damaged, err = s.checkLocal(ctx, p, end); err != nil || len(damaged) == 0 {
 		return cmp.Or(err, repairErr)
 	}
-	return lastCopyError{fault: faults[0], cause: errNotKept}
+	return lastCopyError{entry: damaged[0], cause: errNotKept}
 }
 
 var errNotKept = errors.New("the store does not return what was written")
 
 // checkLocal checks the objects of a replica's local records below end.
-func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model.Offset) ([]fault, error) {
+func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model.Offset) ([]damagedEntry, error) {
 	c := p.Chain()
 	if c == nil || c.End < end {
 		return nil, broker.ErrChainUnknown
@@ -190,7 +190,7 @@ func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model
 }
 
 // repair uploads what the replica has of the faulty entries. Its error is about the first that remains faulty.
-func (s *Service) repair(ctx context.Context, k *keeper, faults []fault) error {
+func (s *Service) repair(ctx context.Context, k *replicaChecks, damaged []damagedEntry) error {
 	return k.locked(ctx, func() (first error) {
 		// The chain of a follower may name objects that the leader has deleted or replaced since. And unless the
 		// current leader has claimed the chain, it may have other records than the log.
@@ -198,7 +198,7 @@ func (s *Service) repair(ctx context.Context, k *keeper, faults []fault) error {
 		if err != nil || c.Version == 0 || c.LeaderEpoch != k.p.Role().Epoch {
 			return cmp.Or(err, broker.ErrChainUnknown)
 		}
-		for _, suspected := range faults {
+		for _, suspected := range damaged {
 			now := k.p.Chain()
 			start := max(suspected.Start, now.Start, k.p.Log().StartOffset())
 			if start >= suspected.End {
@@ -210,7 +210,7 @@ func (s *Service) repair(ctx context.Context, k *keeper, faults []fault) error {
 			}
 			for _, f := range confirmed {
 				if err := s.reupload(ctx, k.p, f); err != nil && first == nil {
-					first = lastCopyError{fault: f, cause: err}
+					first = lastCopyError{entry: f, cause: err}
 				}
 			}
 		}
@@ -219,7 +219,7 @@ func (s *Service) repair(ctx context.Context, k *keeper, faults []fault) error {
 }
 
 // checkAll checks all objects of a replica's chain, and repairs what it can.
-func (s *Service) checkAll(ctx context.Context, k *keeper) {
+func (s *Service) checkAll(ctx context.Context, k *replicaChecks) {
 	c := k.p.Chain()
 	if c == nil {
 		return
@@ -228,48 +228,48 @@ func (s *Service) checkAll(ctx context.Context, k *keeper) {
 	if !k.p.Role().Leading { // the leader reports the rest
 		checked = c.Advance(k.p.Log().StartOffset(), 0)
 	}
-	if _, err := s.surveyAndRepair(ctx, k, checked); err != nil && ctx.Err() == nil {
+	if _, err := s.checkAndRepair(ctx, k, checked); err != nil && ctx.Err() == nil {
 		s.cfg.Log.Warn("cannot check or repair the remote segments", "partition", k.p.Name().String(), "error", err)
 	}
 }
 
-// surveyAndRepair returns the faults that a chain had. The term, if any, gets those that remain.
-func (s *Service) surveyAndRepair(ctx context.Context, k *keeper, c chain.Chain) ([]fault, error) {
+// surveyAndRepair returns the damaged that a chain had. The term, if any, gets those that remain.
+func (s *Service) checkAndRepair(ctx context.Context, k *replicaChecks, c chain.Chain) ([]damagedEntry, error) {
 	t := s.claimedTerm(k.p)
-	faults, _, err := s.survey(ctx, c)
+	damaged, _, err := s.checkChain(ctx, c)
 	if err != nil {
 		return nil, err
 	}
-	remaining := faults
+	remaining := damaged
 	var repairErr error
-	if slices.ContainsFunc(faults, func(f fault) bool { return f.End > k.p.Log().StartOffset() }) {
-		repairErr = s.repair(ctx, k, faults)
+	if slices.ContainsFunc(damaged, func(f damagedEntry) bool { return f.End > k.p.Log().StartOffset() }) {
+		repairErr = s.repair(ctx, k, damaged)
 		c = *k.p.Chain()
-		if remaining, _, err = s.survey(ctx, c); err != nil {
+		if remaining, _, err = s.checkChain(ctx, c); err != nil {
 			return nil, err
 		}
 	}
 	if t != nil {
-		t.noteFaults(c, remaining)
+		t.noteMissing(c, remaining)
 	}
-	return faults, repairErr
+	return damaged, repairErr
 }
 
 // SecureChain checks the objects of a chain that a restore point is about to name, uploads again what the leader
 // still has, and returns the entries that remain lost. After an error, the caller should read the chain again.
 func (s *Service) SecureChain(ctx context.Context, p *broker.Partition, c chain.Chain) (lost []chain.Entry, _ error) {
-	faults, err := s.surveyAndRepair(ctx, s.keeperOf(p), c)
+	damaged, err := s.checkAndRepair(ctx, s.checksOf(p), c)
 	// A local copy that is corrupt too must not stop the backup of everything else.
 	if last, ok := errors.AsType[lastCopyError](err); ok && isUnusableCopy(last.cause) {
 		err = nil
 	}
-	if err != nil || len(faults) == 0 {
+	if err != nil || len(damaged) == 0 {
 		return nil, err
 	}
-	if faults, _, err = s.survey(ctx, c); err != nil {
+	if damaged, _, err = s.checkChain(ctx, c); err != nil {
 		return nil, err
 	}
-	for _, f := range faults {
+	for _, f := range damaged {
 		if f.End > p.Log().StartOffset() {
 			current, err := s.checkRange(ctx, p, p.Chain().Entries, f.End-1, f.End)
 			if err != nil || len(current) == 0 {
@@ -288,11 +288,11 @@ func isUnusableCopy(err error) bool {
 }
 
 // keeperConditions reports the replicas whose local retention has been blocked for a while.
-func (s *Service) keeperConditions() []condition.Condition {
+func (s *Service) localRetentionConditions() []condition.Condition {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
 	var causes []string
-	for p, k := range s.work.keepers {
+	for p, k := range s.work.replicas {
 		if f := k.blocked.Load(); f != nil && p.Tiered() && time.Since(f.since) >= failingLimit {
 			causes = append(causes, fmt.Sprintf("(first: %s): %v", p.Name(), f.err))
 		}

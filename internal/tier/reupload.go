@@ -16,7 +16,7 @@ import (
 //
 // If it can, it writes the same bytes under the same key. That needs no commit, so a follower can do it, and it also
 // repairs the restore points that name the key. Otherwise a leader gives the records new keys.
-func (s *Service) reupload(ctx context.Context, p *broker.Partition, f fault) error {
+func (s *Service) reupload(ctx context.Context, p *broker.Partition, f damagedEntry) error {
 	if f.End <= p.Log().StartOffset() {
 		return errNotLocal
 	}

@@ -53,9 +53,9 @@ type scheduler struct {
 	// purgeAfter has the time of the next attempt for each deleted partition. It belongs to the purging job.
 	purgeAfter map[model.TopicIDPartition]time.Time
 
-	mu      sync.Mutex
-	terms   map[*broker.Partition]*term
-	keepers map[*broker.Partition]*keeper
+	mu       sync.Mutex
+	terms    map[*broker.Partition]*term
+	replicas map[*broker.Partition]*replicaChecks
 }
 
 func (w *scheduler) init(b *broker.Broker) {
@@ -63,7 +63,7 @@ func (w *scheduler) init(b *broker.Broker) {
 	w.interval = min(max(interval, minTaskInterval), maxTaskInterval)
 	w.wake = make(chan struct{}, 1)
 	w.terms = make(map[*broker.Partition]*term)
-	w.keepers = make(map[*broker.Partition]*keeper)
+	w.replicas = make(map[*broker.Partition]*replicaChecks)
 	w.checks.group = &w.jobs
 	w.checks.limit = func() int { return checkWorkers }
 	w.controls.group = &w.jobs
@@ -127,7 +127,7 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 		}
 		tiered = true
 		if p.Tiered() {
-			s.startKeeping(ctx, p)
+			s.startChecks(ctx, p)
 		}
 		if role.Leading {
 			t := s.termOf(ctx, p, role.Epoch)
@@ -191,7 +191,7 @@ func (s *Service) pollChains(ctx context.Context, partitions []*broker.Partition
 
 // termOf returns the term of a partition that this broker leads, and begins it if necessary.
 func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.Epoch) *term {
-	k := s.keeperOf(p)
+	k := s.checksOf(p)
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
 	t := s.work.terms[p]
@@ -201,7 +201,7 @@ func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.E
 	if t != nil {
 		t.cancel()
 	}
-	t = &term{p: p, keeper: k, epoch: epoch}
+	t = &term{p: p, checks: k, epoch: epoch}
 	t.ctx, t.cancel = context.WithCancel(ctx)
 	half := soonSweep / 2 * s.work.interval // the other half is random, so that the partitions take turns
 	t.sweepAt = time.Now().Add(half + time.Duration(s.cfg.Rand.Int64N(int64(half))))
@@ -223,7 +223,7 @@ func (s *Service) claimedTerm(p *broker.Partition) *term {
 func (s *Service) endTerms() {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
-	maps.DeleteFunc(s.work.keepers, func(p *broker.Partition, _ *keeper) bool { return p.Role().Dead != nil })
+	maps.DeleteFunc(s.work.replicas, func(p *broker.Partition, _ *replicaChecks) bool { return p.Role().Dead != nil })
 	for p, t := range s.work.terms {
 		if t.leads() != nil {
 			t.cancel()
@@ -277,8 +277,8 @@ func (s *Service) transfer(t *term) (more bool) {
 	uploaded, err := s.uploadNext(t)
 	s.record(t, stepUpload, err)
 	select {
-	case t.keeper.turn <- struct{}{}:
-		defer func() { <-t.keeper.turn }()
+	case t.checks.repairLock <- struct{}{}:
+		defer func() { <-t.checks.repairLock }()
 	default: // records are being uploaded again
 		return uploaded
 	}

@@ -40,7 +40,7 @@ func (t *term) describe() status.Partition {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	d.Stalled, d.Error = t.troubleLocked()
+	d.Stalled, d.Error = t.stallLocked()
 	if !d.Loaded {
 		return d
 	}
@@ -60,7 +60,7 @@ func (t *term) describe() status.Partition {
 }
 
 // troubleLocked reports whether the partition's uploads are stalled, and the most important current error.
-func (t *term) troubleLocked() (stalled bool, cause string) {
+func (t *term) stallLocked() (stalled bool, cause string) {
 	for _, at := range []step{stepControl, stepUpload, stepIndex} {
 		if f, failing := t.failures[at]; failing && time.Since(f.since) >= failingLimit {
 			return true, f.err.Error()
@@ -103,7 +103,7 @@ func (s *Service) leaderConditions() []condition.Condition {
 	var firstStalled, firstLost string
 	for _, t := range s.tieredTerms() {
 		t.mu.Lock()
-		isStalled, cause := t.troubleLocked()
+		isStalled, cause := t.stallLocked()
 		t.mu.Unlock()
 		if isStalled {
 			stalled++
@@ -170,10 +170,10 @@ func (s *Service) serveStatus(_ context.Context, caller operation.Caller, req st
 }
 
 // suspectFollowed has the followers on this broker check their records, which the leaders may no longer have.
-func (s *Service) suspectFollowed() {
+func (s *Service) requestFollowerChecks() {
 	for p := range s.cfg.Broker.Partitions() {
 		if p.Tiered() && !p.Role().Leading {
-			s.keeperOf(p).suspect.Store(true)
+			s.checksOf(p).fullCheckDue.Store(true)
 		}
 	}
 }
@@ -195,7 +195,7 @@ func (s *Service) serveCheck(
 		resp.UploadsError = limits.AbortUploads.Error()
 	}
 	terms := selected(s.tieredTerms(), caller, req)
-	s.suspectFollowed()
+	s.requestFollowerChecks()
 	errs := make([]error, len(terms))
 	var checks sync.WaitGroup
 	queue := workQueue{limit: func() int { return checkWorkers }, group: &checks}

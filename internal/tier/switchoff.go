@@ -26,9 +26,9 @@ func (s *Service) switchOff(t *term) error {
 	t.noteDue(false)
 	starts := t.p.ReplicaStarts()
 	// A leader that only stands in for the preferred one may have just the tail of what that had.
-	decides := t.sawTiered && slices.Index(t.p.Role().Replicas, s.cfg.Broker.NodeID()) == 0
+	ownStartCounts := t.sawTiered && slices.Index(t.p.Role().Replicas, s.cfg.Broker.NodeID()) == 0
 	err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
-		return switchedOff(c, starts, decides, s.nowMs())
+		return switchedOff(c, starts, ownStartCounts, s.nowMs())
 	})
 	if err != nil || !t.p.Tiered() {
 		return err
@@ -36,8 +36,8 @@ func (s *Service) switchOff(t *term) error {
 	return s.expire(t)
 }
 
-// switchedOff returns the next chain. decides means that only the records on this leader's disk are to be kept.
-func switchedOff(c chain.Chain, starts broker.ReplicaStarts, decides bool, now int64) (chain.Chain, error) {
+// switchedOff returns the next chain. ownStartCounts means that only the records on this leader's disk are to be kept.
+func switchedOff(c chain.Chain, starts broker.ReplicaStarts, ownStartCounts bool, now int64) (chain.Chain, error) {
 	start := c.Start
 	switch {
 	case len(c.Entries) == 0:
@@ -45,7 +45,7 @@ func switchedOff(c chain.Chain, starts broker.ReplicaStarts, decides bool, now i
 	case starts.Own > c.End: // the chain does not reach the log
 		start = starts.Own
 	case c.Closed:
-	case decides:
+	case ownStartCounts:
 		start = max(start, starts.Own)
 	case starts.Known: // any of the replicas may have been the leader
 		start = max(start, starts.Lowest)

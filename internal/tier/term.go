@@ -37,7 +37,7 @@ const (
 // reporting and pacing need: the work itself follows from the log and the chain.
 type term struct {
 	p      *broker.Partition
-	keeper *keeper
+	checks *replicaChecks
 	epoch  model.Epoch
 	ctx    context.Context // ends with the term
 	cancel context.CancelFunc

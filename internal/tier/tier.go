@@ -68,5 +68,5 @@ func (s *Service) Run(ctx context.Context) error {
 
 // Conditions returns the problems of tiered storage on this broker. It does no I/O.
 func (s *Service) Conditions() []condition.Condition {
-	return slices.Concat(s.leaderConditions(), s.keeperConditions(), s.switchOffConditions())
+	return slices.Concat(s.leaderConditions(), s.localRetentionConditions(), s.switchOffConditions())
 }

@@ -257,8 +257,8 @@ func (c *restoreCommand) openStore() (err error) {
 	return err
 }
 
-func (c *restoreCommand) survey(ctx context.Context) (*restore.Survey, error) {
-	found, err := restore.NewSurvey(ctx, c.request.Store, c.request.Cluster)
+func (c *restoreCommand) survey(ctx context.Context) (*restore.Inventory, error) {
+	found, err := restore.NewInventory(ctx, c.request.Store, c.request.Cluster)
 	if err == nil {
 		c.warnUnreadable(found.Unreadable)
 	}

@@ -110,7 +110,7 @@ func (op *operation) addTo(t *transaction, a addition) {
 	to.updated = op.now()
 	to.version = a.version
 	op.write(t.producer, &to)
-	op.watch()
+	op.watchTimeouts()
 }
 
 // addResponse builds the response in the format of the request's version.

@@ -88,7 +88,7 @@ func (m *Machine) Loaded(env coord.Env) coord.Result {
 		case t.state.prepared():
 			op.markers(t)
 		case t.state == ongoing:
-			op.watch()
+			op.watchTimeouts()
 		}
 		op.watchExpiry()
 	}

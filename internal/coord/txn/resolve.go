@@ -26,7 +26,7 @@ const (
 )
 
 // A Doubt identifies records that may have lost their marker.
-type Doubt struct {
+type Unresolved struct {
 	Partition  model.TopicPartition `json:"partition"`
 	ProducerID int64                `json:"producerId"`
 	Epoch      int16                `json:"epoch"`
@@ -38,19 +38,19 @@ type Doubt struct {
 type Resolve struct {
 	kmsg.Request // always nil; embedded only to satisfy the interface, because this type is never encoded
 
-	Doubts []Doubt
+	Txns []Unresolved
 }
 
 // Resolved has the outcomes of the producer IDs that this state machine knows.
 type Resolved struct {
 	kmsg.Response // always nil, as in Resolve
 
-	Outcomes map[Doubt]Outcome
+	Outcomes map[Unresolved]Outcome
 }
 
 func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
-	byProducer := make(map[int64][]Doubt)
-	for _, d := range req.Doubts {
+	byProducer := make(map[int64][]Unresolved)
+	for _, d := range req.Txns {
 		byProducer[d.ProducerID] = append(byProducer[d.ProducerID], d)
 	}
 	var ids []string
@@ -60,7 +60,7 @@ func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 		}
 	}
 	slices.Sort(ids)
-	resp := &Resolved{Outcomes: make(map[Doubt]Outcome)}
+	resp := &Resolved{Outcomes: make(map[Unresolved]Outcome)}
 	op := m.begin(env, "")
 	op.Response = resp
 	op.Divisible = true
@@ -71,10 +71,10 @@ func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 	return op.Result
 }
 
-// resolve adds the outcomes of one producer's doubts to found. It writes at most one change of the transaction.
-func (op *operation) resolve(t *transaction, doubts []Doubt, found map[Doubt]Outcome) {
+// resolve adds the outcomes of one producer's txns to found. It writes at most one change of the transaction.
+func (op *operation) resolve(t *transaction, txns []Unresolved, found map[Unresolved]Outcome) {
 	var mustAbort, mustConfirm bool
-	for _, d := range doubts {
+	for _, d := range txns {
 		mayBeOpen := !d.Ended && t.state == ongoing && t.epoch == d.Epoch && has(t.parts, d.Partition)
 		outcome := outcomeOf(t.history.of(d.Epoch), mayBeOpen)
 		found[d] = outcome

@@ -19,7 +19,7 @@ func (op *operation) timer(key string, after time.Duration) {
 }
 
 // watch schedules the check for timed-out transactions, unless it is already scheduled.
-func (op *operation) watch() {
+func (op *operation) watchTimeouts() {
 	if !op.m.aborts {
 		op.m.aborts = true
 		op.timer(abortTimer, op.m.cfg.AbortCheck)
@@ -50,7 +50,7 @@ func (m *Machine) Timeout(env coord.Env, key string) coord.Result {
 			case t.timedOut(env):
 				op.fence(t, none)
 			default:
-				op.watch()
+				op.watchTimeouts()
 			}
 		}
 	case expireTimer:

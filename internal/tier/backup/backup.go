@@ -86,7 +86,7 @@ func New(cfg Config) *Service {
 	s.history.cluster = cfg.ClusterID
 	s.history.self = func() history.History { return history.Of(cfg.Broker.Image(), cfg.ClusterID) }
 	s.history.now = func() time.Time { return cfg.Broker.Clock().Earliest() }
-	s.holds.turn = make(chan struct{}, 1)
+	s.holds.lock = make(chan struct{}, 1)
 	s.handleSteps()
 	s.handleClients()
 	s.registerMetrics()

@@ -24,7 +24,7 @@ const (
 // tidy deletes this history's dead markers, its expired points, and then its objects that no point names. newest is its
 // newest readable point, or nil. A bucket may lock objects for some time, so a refused deletion stops no other step.
 func (c *coordinator) tidy(ctx context.Context, found listing, newest *point.Point) error {
-	if err := c.cfg.Store.Delete(ctx, found.litter[:min(len(found.litter), keysPerDelete)]...); err != nil {
+	if err := c.cfg.Store.Delete(ctx, found.obsolete[:min(len(found.obsolete), keysPerDelete)]...); err != nil {
 		c.cfg.Log.Debug("cannot delete the markers and holds that have ended", "error", err)
 	}
 	if err := c.endDeadMarkers(ctx, found.begun); err != nil || newest == nil {
@@ -113,7 +113,7 @@ func (c *coordinator) pastRetention(ctx context.Context, ids []point.ID) ([]poin
 func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
 	// A restore may have taken hold of a point since expire's listing.
 	found, err := c.history.list(ctx)
-	if err != nil || found.unsettled() {
+	if err != nil || found.blocksDeletion() {
 		return err
 	}
 	shared, err := c.sharedObjects(ctx, found)
@@ -164,7 +164,7 @@ func (c *coordinator) sharedObjects(ctx context.Context, found listing) (map[poi
 		if err == nil && s.base != "" && !readable[s.base] {
 			err = c.addShared(ctx, id, found, shared)
 		}
-		if err != nil && !found.excuses(id, err) {
+		if err != nil && !found.mayIgnore(id, err) {
 			return nil, err
 		}
 		readable[id] = err == nil

@@ -17,7 +17,7 @@ import (
 // holds caches which chain entries the retained points name. It has only the top level of each chain, so
 // its size does not grow with the number of remote segments.
 type holds struct {
-	turn chan struct{} // a lock that may be held across calls to the store
+	lock chan struct{} // a lock that may be held across calls to the store
 
 	read map[point.ID]bool
 	// entries is keyed by the directory of an entry's key, which stands for a generation of a partition,
@@ -34,8 +34,8 @@ type hold struct {
 // is that of an object or of a chain entry. The keys must have left their chains before the call.
 func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, error) {
 	select {
-	case s.holds.turn <- struct{}{}:
-		defer func() { <-s.holds.turn }()
+	case s.holds.lock <- struct{}{}:
+		defer func() { <-s.holds.lock }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -44,7 +44,7 @@ func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, err
 		return nil, err
 	}
 	held := make(map[string]bool)
-	if found.unsettled() {
+	if found.blocksDeletion() {
 		for _, key := range keys {
 			held[key] = true
 		}
@@ -144,7 +144,7 @@ func (s *Service) refreshHolds(ctx context.Context, found listing) error {
 		if h.read[id] {
 			continue
 		}
-		if err := s.readHolds(ctx, id); err != nil && !found.excuses(id, err) {
+		if err := s.readHolds(ctx, id); err != nil && !found.mayIgnore(id, err) {
 			return err
 		}
 		h.read[id] = true

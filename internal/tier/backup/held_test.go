@@ -21,7 +21,7 @@ func TestHeldFollowsMarkersAndPoints(t *testing.T) {
 	s.history.store = store
 	s.history.cluster = cluster
 	s.history.self = func() history.History { return history.Unrecorded(cluster) }
-	s.holds.turn = make(chan struct{}, 1)
+	s.holds.lock = make(chan struct{}, 1)
 	commit := func(sequence int64, e chain.Entry) point.ID {
 		p := &point.Point{Cluster: cluster, ID: point.NewID(sequence, 0), Totals: point.Totals{TieredPartitions: 1}}
 		c := &chain.Chain{Start: e.Start, End: e.End, Entries: []chain.Entry{e}}

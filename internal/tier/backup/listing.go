@@ -23,10 +23,10 @@ type listing struct {
 	stored map[point.ID]bool
 	points []point.ID // those of this history
 
-	begun  []point.ID        // this history's markers that have no manifest
-	marked map[point.ID]bool // the IDs that still have an object of a marker or a hold
-	held   map[point.ID]bool // by restores
-	litter []string          // keys of this history's markers and holds that no longer mean anything
+	begun    []point.ID        // this history's markers that have no manifest
+	marked   map[point.ID]bool // the IDs that still have an object of a marker or a hold
+	held     map[point.ID]bool // by restores
+	obsolete []string          // keys of this history's markers and holds that no longer mean anything
 }
 
 // list reads the markers before the manifests: a backup whose marker is gone by then has already stored its manifest.
@@ -61,7 +61,7 @@ func (h *archive) list(ctx context.Context) (l listing, err error) {
 		switch hasEnded := i >= len(markers); {
 		case !l.owns(id):
 		case hasEnded || l.stored[id]:
-			l.litter = append(l.litter, marker.Key)
+			l.obsolete = append(l.obsolete, marker.Key)
 		default:
 			l.begun = append(l.begun, id)
 		}
@@ -109,7 +109,7 @@ func (h *archive) listHolds(ctx context.Context, l *listing) error {
 		}
 		l.marked[hold.Point] = true
 		if hasEnded := i >= len(live); hasEnded || lapsed(note, hold, h.now()) {
-			l.litter = append(l.litter, note.Key)
+			l.obsolete = append(l.obsolete, note.Key)
 		} else {
 			l.held[hold.Point] = true
 		}
@@ -133,13 +133,13 @@ func (l listing) owns(id point.ID) bool { return id.Sequence() > 0 && l.owner(id
 
 // excuses reports whether deletions go on although a point cannot be read. That of another history may never expire,
 // and would stop them for ever.
-func (l listing) excuses(id point.ID, err error) bool {
+func (l listing) mayIgnore(id point.ID, err error) bool {
 	return !l.owns(id) && (point.Unreadable(err) || errors.Is(err, objstore.ErrNotFound))
 }
 
 // unsettled reports whether objects may be needed that no manifest names: a backup may be running, or a point has
 // expired just as a restore took hold of it.
-func (l listing) unsettled() bool {
+func (l listing) blocksDeletion() bool {
 	for id := range l.held {
 		if !l.stored[id] {
 			return true

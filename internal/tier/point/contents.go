@@ -97,7 +97,7 @@ func (r *Reader) Contents(
 	}
 	if img != nil {
 		var lost []Damage
-		all, lost = r.complete(all, img, wanted, r.blame(damage))
+		all, lost = r.complete(all, img, wanted, r.causeOfUnlisted(damage))
 		if len(lost) > 0 {
 			damage = lost
 		}
@@ -125,7 +125,7 @@ func (r *Reader) readPart(ctx context.Context, part Extent) (listed []Partition,
 }
 
 // blame returns the object and the cause for a partition that no intact part lists.
-func (r *Reader) blame(parts []Damage) Damage {
+func (r *Reader) causeOfUnlisted(parts []Damage) Damage {
 	if len(parts) == 0 {
 		return Damage{Object: ManifestKey(r.Point.Cluster, r.Point.ID), Cause: "names no part with this partition"}
 	}
@@ -138,7 +138,7 @@ func (r *Reader) blame(parts []Damage) Damage {
 
 // complete returns the wanted partitions of an image, each as it is listed or else empty.
 func (r *Reader) complete(
-	listed []Partition, img *image.Image, wanted func(topic string) bool, blamed Damage,
+	listed []Partition, img *image.Image, wanted func(topic string) bool, unlisted Damage,
 ) (all []Partition, lost []Damage) {
 	saved := map[model.TopicIDPartition]Partition{}
 	for _, p := range listed {
@@ -155,7 +155,7 @@ func (r *Reader) complete(
 				p = Partition{Topic: topic.Name, TopicID: topic.ID, Index: index, Excluded: excluded}
 			}
 			if !ok && !excluded && Covers(topic.Name) {
-				lost = append(lost, p.damage(LostPartition, blamed.Object, blamed.Cause))
+				lost = append(lost, p.damage(LostPartition, unlisted.Object, unlisted.Cause))
 			}
 			all = append(all, p)
 		}

@@ -57,9 +57,9 @@ func RemoveNotes(ctx context.Context, store objstore.Store, names ...string) err
 	return nil
 }
 
-// Notes lists the notes under a prefix. litter has the objects of ended notes that can be deleted next: a tombstone
+// Notes lists the notes under a prefix. obsolete has the objects of ended notes that can be deleted next: a tombstone
 // only once the object that it ends is deleted.
-func Notes(ctx context.Context, store objstore.Store, prefix string) (live, litter []Note, _ error) {
+func Notes(ctx context.Context, store objstore.Store, prefix string) (live, obsolete []Note, _ error) {
 	var all []Note
 	listed := make(map[string]bool)
 	for object, err := range store.List(ctx, prefix) {
@@ -78,12 +78,12 @@ func Notes(ctx context.Context, store objstore.Store, prefix string) (live, litt
 		switch {
 		case isTombstone && (listed[ended] || listed[ended+againSuffix]):
 		case isTombstone || listed[n.Key+endedSuffix]:
-			litter = append(litter, n)
+			obsolete = append(obsolete, n)
 		default:
 			live = append(live, n)
 		}
 	}
-	return live, litter, nil
+	return live, obsolete, nil
 }
 
 // noteKey returns the first of a note's keys that has no tombstone.

@@ -53,11 +53,11 @@ type item struct {
 	err      error // of the last load; it stays set during the next
 	failures int   // consecutive
 
-	used  time.Time // of the last request, or of the end of the load
-	ahead bool      // only read-ahead has asked for it
-	spent bool      // the last read has reached its end
-	run   int       // how many chunks a reader has read in sequence before it
-	pins  int       // responses that refer to it
+	used      time.Time // of the last request, or of the end of the load
+	ahead     bool      // only read-ahead has asked for it
+	readToEnd bool      // the last read has reached its end
+	run       int       // how many chunks a reader has read in sequence before it
+	pins      int       // responses that refer to it
 
 	pool *pool // nil unless it holds space
 	size int64
@@ -106,7 +106,7 @@ func (r *Reader) get(q request) result {
 	}
 	it.used = time.Now()
 	it.ahead = it.ahead && q.ahead
-	it.spent = false
+	it.readToEnd = false
 	it.run = max(it.run, q.run)
 	if q.owner.Topic != "" {
 		it.owner = q.owner

@@ -57,7 +57,7 @@ func metadataSize(c content) int64 {
 // readers than the cache can hold take turns instead of evicting each other's chunks unread.
 const (
 	abandonedAfter = 10 * time.Second
-	fairTurn       = time.Second
+	minResidency   = time.Second
 )
 
 // reserve charges a chunk to a pool, and reports whether there was space or could be made. Only with
@@ -66,11 +66,11 @@ func (r *Reader) reserve(it *item, p *pool, size int64, force bool) bool {
 	now := time.Now()
 	r.mu.Lock()
 	evicted := r.evictLocked(p, size, func(old *item) bool {
-		return old.spent || now.Sub(old.used) >= abandonedAfter
+		return old.readToEnd || now.Sub(old.used) >= abandonedAfter
 	})
 	if force && !it.ahead {
 		evicted = append(evicted, r.evictLocked(p, size, func(old *item) bool {
-			return old.ahead || now.Sub(old.used) >= fairTurn
+			return old.ahead || now.Sub(old.used) >= minResidency
 		})...)
 	}
 	// A batch may be larger than all memory of the cache, and must still be readable.
@@ -129,10 +129,10 @@ func (r *Reader) unpin(it *item) {
 }
 
 // markSpent records that a read has reached the end of a chunk.
-func (r *Reader) markSpent(it *item) {
+func (r *Reader) markReadToEnd(it *item) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	it.spent = true
+	it.readToEnd = true
 }
 
 // How long an item is kept after its last use. keepUnused is Kafka's default for cached remote indexes.

@@ -105,7 +105,7 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 			return r.discard(&at, err)
 		}
 		if found.atEnd {
-			r.markSpent(at.item)
+			r.markReadToEnd(at.item)
 		}
 		if found.size > 0 && (at.run > 0 || found.pastMiddle) {
 			r.readAhead(c, &at, q.LocalStart, how)

@@ -34,7 +34,7 @@ func checkLosses(damage []point.Damage, accepted bool) error {
 func (p *Plan) KnownDamage() []point.Damage { return slices.Concat(p.Skipped, p.source.lost) }
 
 // doubt returns the loss of a producer's records in [start, end), whose outcome other damage hides.
-func doubt(tp model.TopicPartition, producerID int64, start, end model.Offset, cause point.Damage) point.Damage {
+func lostTransaction(tp model.TopicPartition, producerID int64, start, end model.Offset, cause point.Damage) point.Damage {
 	return point.Damage{
 		Lost:        point.LostTransaction,
 		Topic:       tp.Topic,
@@ -48,7 +48,7 @@ func doubt(tp model.TopicPartition, producerID int64, start, end model.Offset, c
 }
 
 // inDoubt reports whether a batch belongs to a transaction that the damage lists.
-func inDoubt(damage []point.Damage, b batch.Batch) bool {
+func inLostTransaction(damage []point.Damage, b batch.Batch) bool {
 	return b.Transactional() && slices.ContainsFunc(damage, func(d point.Damage) bool {
 		return d.Lost == point.LostTransaction && d.Transaction.ProducerID == b.Producer().ID &&
 			d.Start < b.NextOffset() && b.BaseOffset() < d.End
@@ -57,7 +57,7 @@ func inDoubt(damage []point.Damage, b batch.Batch) bool {
 
 // excuseTransactionState marks the damage of __transaction_state as harmless, for a restore of single topics. It
 // affects them only through their open transactions, which are listed separately.
-func excuseTransactionState(damage []point.Damage) {
+func ignoreTxnStateDamage(damage []point.Damage) {
 	for i, d := range damage {
 		if d.Topic == model.TxnTopic {
 			damage[i].Lost = point.LostNothing

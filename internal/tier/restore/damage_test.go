@@ -29,7 +29,7 @@ import (
 func skipDamaged(r *restore.Request) { r.SkipDamaged = true }
 
 func newestReader(c *tiertest.Cluster) *point.Reader {
-	p := must(must(restore.NewSurvey(c.Context(), c.Store)).Choose(restore.Selector{}))
+	p := must(must(restore.NewInventory(c.Context(), c.Store)).Choose(restore.Selector{}))
 	return must(point.NewReader(c.Store, p, ""))
 }
 

@@ -90,7 +90,7 @@ func (p *Plan) claim(ctx context.Context) error {
 	if err := p.put(ctx, store, p.Node, claimSuffix); err != nil {
 		return err
 	}
-	found, err := NewSurvey(ctx, store, p.Source)
+	found, err := NewInventory(ctx, store, p.Source)
 	if err != nil {
 		return err
 	}

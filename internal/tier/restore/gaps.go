@@ -45,7 +45,7 @@ func (p *Plan) raiseEpochs(records []record.Metadata) {
 }
 
 // readings returns where the restores that the store records have started.
-func (s *Survey) readings() (all []gap.Reading) {
+func (s *Inventory) readings() (all []gap.Reading) {
 	for _, t := range s.attempts {
 		if t.Leap != nil {
 			all = append(all, gap.Reading{Leap: *t.Leap, At: t.Created})
@@ -138,7 +138,7 @@ func (p *Plan) leaveGap(a *appender, part Partition) error {
 // LeaveGap makes the copy continue beyond all offsets that the topic can have used. It is for a copy that takes the
 // topic's name, by which other systems remember its offsets.
 func (t *Topic) LeaveGap(ctx context.Context, store objstore.Store) error {
-	found, err := NewSurvey(ctx, store, t.source.Point.Cluster)
+	found, err := NewInventory(ctx, store, t.source.Point.Cluster)
 	if err != nil {
 		return err
 	}

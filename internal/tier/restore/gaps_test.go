@@ -227,7 +227,7 @@ func TestCopyUnderTheOldNameLeavesAGap(t *testing.T) {
 			must(c.Admin().DeleteTopic(c.Context(), "t"))
 			time.Sleep(time.Second)
 
-			p := must(must(restore.NewSurvey(c.Context(), c.Store)).Choose(restore.Selector{}))
+			p := must(must(restore.NewInventory(c.Context(), c.Store)).Choose(restore.Selector{}))
 			topic := must(restore.OpenTopic(c.Context(), c.Store, p, "", "t"))
 			check(t, topic.LeaveGap(c.Context(), c.Store))
 			c.CreateTopic("t", 1, topic.Configs)

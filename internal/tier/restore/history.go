@@ -34,11 +34,11 @@ func (sel Selector) Covers(p *point.Point) bool {
 }
 
 // tips has the newest point of each history.
-type tips map[history.ID]*point.Point
+type newestPoints map[history.ID]*point.Point
 
 // tipsOf goes by sequence numbers, since a clock may be wrong.
-func tipsOf(points []*point.Point) tips {
-	last := tips{}
+func newestOf(points []*point.Point) newestPoints {
+	last := newestPoints{}
 	for _, p := range points {
 		if other := last[p.History.ID]; other == nil || p.ID.Sequence() >= other.ID.Sequence() {
 			last[p.History.ID] = p
@@ -57,9 +57,9 @@ func clustersOf(points []*point.Point) (clusters []model.ClusterID) {
 }
 
 // readFates finds out which histories are retired, and which have survived a restore.
-func (s *Survey) readFates(ctx context.Context, store objstore.Store) (err error) {
+func (s *Inventory) readHistoryNotes(ctx context.Context, store objstore.Store) (err error) {
 	s.retired = make(map[history.ID]bool)
-	last := tipsOf(s.Points)
+	last := newestOf(s.Points)
 	for id, p := range last {
 		if s.retired[id], err = point.HasNote(ctx, store, point.RetiredName(p.Cluster, p.ID)); err != nil {
 			return err
@@ -78,9 +78,9 @@ func (s *Survey) readFates(ctx context.Context, store objstore.Store) (err error
 }
 
 // findHidden finds the histories that lack a readable point, by the objects that name the owners of the points.
-func (s *Survey) findHidden(ctx context.Context, store objstore.Store, clusters []model.ClusterID) error {
+func (s *Inventory) findHidden(ctx context.Context, store objstore.Store, clusters []model.ClusterID) error {
 	s.hidden = make(map[history.ID]model.ClusterID)
-	readable := tipsOf(s.Points)
+	readable := newestOf(s.Points)
 	for _, cluster := range clusters {
 		ids, err := point.IDs(ctx, store, cluster)
 		if err != nil {
@@ -110,7 +110,7 @@ func (s *Survey) findHidden(ctx context.Context, store objstore.Store, clusters 
 }
 
 // describeHidden describes, like describe, the hidden histories that a selector may mean instead of a chosen one.
-func (s *Survey) describeHidden(sel Selector, chosen history.History) string {
+func (s *Inventory) describeHidden(sel Selector, chosen history.History) string {
 	if sel.History != "" {
 		return ""
 	}
@@ -134,7 +134,7 @@ func (s *Survey) describeHidden(sel Selector, chosen history.History) string {
 
 // Choose returns the point that a selector names. It does not simply take the newest point of all histories: that may
 // be one of a rehearsal, or of nodes that were started on empty disks.
-func (s *Survey) Choose(sel Selector) (*point.Point, error) {
+func (s *Inventory) Choose(sel Selector) (*point.Point, error) {
 	points := slices.DeleteFunc(slices.Clone(s.Points), func(p *point.Point) bool { return !sel.Covers(p) })
 	if len(points) == 0 {
 		return nil, fmt.Errorf("the store has no restore point of %s; it has:%s", sel.name(), s.Histories())
@@ -143,7 +143,7 @@ func (s *Survey) Choose(sel Selector) (*point.Point, error) {
 	if wanted := slices.DeleteFunc(slices.Clone(points), isRetired); len(wanted) > 0 {
 		points = wanted
 	}
-	candidates := tipsOf(slices.DeleteFunc(slices.Clone(points), func(p *point.Point) bool {
+	candidates := newestOf(slices.DeleteFunc(slices.Clone(points), func(p *point.Point) bool {
 		// Times are shown in whole seconds, and a time that was shown must select its point.
 		return !sel.At.IsZero() && p.Time.Truncate(time.Second).After(sel.At)
 	}))
@@ -157,7 +157,7 @@ func (s *Survey) Choose(sel Selector) (*point.Point, error) {
 			current = append(current, p)
 		}
 	}
-	all := tipsOf(points)
+	all := newestOf(points)
 	if len(current) == 1 && !ranBeside(current[0], all, candidates) {
 		if hidden := s.describeHidden(sel, current[0].History); hidden != "" {
 			return nil, fmt.Errorf("%w; choose one with --history:%s%s", ErrAmbiguous, s.describe(all), hidden)
@@ -184,7 +184,7 @@ func (sel Selector) name() string {
 
 // ranBeside reports whether a history existed at a point, and is no candidate only because its points of that time
 // have expired. The stale point of a rehearsal must not take their place.
-func ranBeside(chosen *point.Point, all, candidates tips) bool {
+func ranBeside(chosen *point.Point, all, candidates newestPoints) bool {
 	for id, p := range all {
 		created := p.History.Created
 		existed := id == chosen.History.Parent || (!created.IsZero() && created.Before(chosen.Time))
@@ -196,7 +196,7 @@ func ranBeside(chosen *point.Point, all, candidates tips) bool {
 }
 
 // superseded reports whether another candidate has taken the place of the history that ends with a point.
-func (s *Survey) superseded(last *point.Point, candidates tips) bool {
+func (s *Inventory) superseded(last *point.Point, candidates newestPoints) bool {
 	return slices.ContainsFunc(s.attempts, func(t *attempt) bool {
 		continues := t.Source == last.Cluster && t.Point == last.ID && len(t.Topics) == 0
 		mayBeTrial := t.Rehearsal || t.Elsewhere || t.parentSurvived
@@ -205,12 +205,12 @@ func (s *Survey) superseded(last *point.Point, candidates tips) bool {
 }
 
 // NumHistories returns the number of histories that have points.
-func (s *Survey) NumHistories() int { return len(tipsOf(s.Points)) }
+func (s *Inventory) NumHistories() int { return len(newestOf(s.Points)) }
 
 // Histories describes the histories in indented lines, each of which starts with a line break.
-func (s *Survey) Histories() string { return s.describe(tipsOf(s.Points)) }
+func (s *Inventory) Histories() string { return s.describe(newestOf(s.Points)) }
 
-func (s *Survey) describe(last tips) string {
+func (s *Inventory) describe(last newestPoints) string {
 	var text strings.Builder
 	byAge := func(a, b *point.Point) int {
 		return cmp.Or(a.History.Created.Compare(b.History.Created), cmp.Compare(a.History.ID, b.History.ID))

@@ -23,7 +23,7 @@ func historyOf(c *tiertest.Cluster) history.History {
 }
 
 func choose(c *tiertest.Cluster, sel restore.Selector) (*point.Point, error) {
-	return must(restore.NewSurvey(c.Context(), c.Store)).Choose(sel)
+	return must(restore.NewInventory(c.Context(), c.Store)).Choose(sel)
 }
 
 func ownPoints(c *tiertest.Cluster) []backupop.Point {
@@ -186,7 +186,7 @@ func TestHistoryWithoutAReadablePointIsNotPassedOver(t *testing.T) {
 		backUp(c)
 		c = restored(c, 1)
 		backUp(c)
-		for _, p := range must(restore.NewSurvey(c.Context(), c.Store)).Points {
+		for _, p := range must(restore.NewInventory(c.Context(), c.Store)).Points {
 			if p.History.ID == ancestor {
 				c.Store.Corrupt(point.ManifestKey(p.Cluster, p.ID), 100)
 			}

@@ -186,7 +186,7 @@ func TestPinsComeAndGoInABucketWithARetentionLock(t *testing.T) {
 	for range 2 {
 		check(t, point.PutNote(t.Context(), store, pin.Key(), nil))
 		lock(store)
-		found := restore.Survey{Pins: must(point.Pins(t.Context(), store, pin.Cluster))}
+		found := restore.Inventory{Pins: must(point.Pins(t.Context(), store, pin.Cluster))}
 		check(t, found.Release(t.Context(), store, pin.By))
 		if left := must(point.Pins(t.Context(), store, pin.Cluster)); len(found.Pins) != 1 || len(left) > 0 {
 			t.Fatalf("the pins were %v, and are %v after the release", found.Pins, left)

@@ -160,7 +160,7 @@ func (c *logCopy) write(batches []batch.Batch) error {
 		if err := c.begin(min(c.at.From, b.BaseOffset())); err != nil {
 			return err
 		}
-		if inDoubt(c.at.Damage, b) {
+		if inLostTransaction(c.at.Damage, b) {
 			b = storage.Placeholder(b.BaseOffset(), b.NextOffset(), b.LeaderEpoch())
 		}
 		c.add(b)
@@ -181,7 +181,7 @@ func (c *logCopy) skip(chunk point.Chunk) error {
 	}
 	for _, txn := range open {
 		first := max(txn.TxnStart, c.at.From)
-		c.at.note(doubt(c.replica.Name(), txn.Producer.ID, first, chunk.Damage.Start, *chunk.Damage))
+		c.at.note(lostTransaction(c.replica.Name(), txn.Producer.ID, first, chunk.Damage.Start, *chunk.Damage))
 		c.at.Next = min(c.at.Next, first)
 	}
 	c.at.End = c.at.Next

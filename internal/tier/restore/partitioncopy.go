@@ -178,7 +178,7 @@ func (c *partitionCopy) undecided(b batch.Batch) bool {
 
 // lookAhead scans the partition until the outcome of a batch is decided.
 func (c *partitionCopy) lookAhead(ctx context.Context, b batch.Batch) error {
-	for chunk, err := range c.scout.Chunks(ctx, c.from, c.scanned) {
+	for chunk, err := range c.aheadScanner.Chunks(ctx, c.from, c.scanned) {
 		if err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ func (c *partitionCopy) committed(ctx context.Context, b batch.Batch) (bool, err
 	if !b.Transactional() {
 		return true, nil
 	}
-	if inDoubt(c.at.Damage, b) {
+	if inLostTransaction(c.at.Damage, b) {
 		return false, nil
 	}
 	if c.undecided(b) {
@@ -210,7 +210,7 @@ func (c *partitionCopy) committed(ctx context.Context, b batch.Batch) (bool, err
 		return end.commit, nil
 	}
 	if hole != nil {
-		return false, c.note(doubt(c.from.Name(), producerID, first, hole.Start, *hole))
+		return false, c.note(lostTransaction(c.from.Name(), producerID, first, hole.Start, *hole))
 	}
 	state, err := c.transactions()
 	if err != nil {
@@ -218,7 +218,7 @@ func (c *partitionCopy) committed(ctx context.Context, b batch.Batch) (bool, err
 	}
 	commits, hiddenBy := state.outcome(producerID, c.from.Name())
 	if hiddenBy != nil {
-		return false, c.note(doubt(c.from.Name(), producerID, first, c.from.End, *hiddenBy))
+		return false, c.note(lostTransaction(c.from.Name(), producerID, first, c.from.End, *hiddenBy))
 	}
 	return commits, nil
 }

@@ -54,12 +54,12 @@ func (p *Plan) checkPinned(ctx context.Context) error {
 }
 
 // PinsBy returns the pins of a restored cluster.
-func (s *Survey) PinsBy(cluster model.ClusterID) []point.Pin {
+func (s *Inventory) PinsBy(cluster model.ClusterID) []point.Pin {
 	return slices.DeleteFunc(slices.Clone(s.Pins), func(p point.Pin) bool { return p.By != cluster })
 }
 
 // Release removes the pins of a restored cluster, so that the points can expire.
-func (s *Survey) Release(ctx context.Context, store objstore.Store, cluster model.ClusterID) error {
+func (s *Inventory) Release(ctx context.Context, store objstore.Store, cluster model.ClusterID) error {
 	for _, pin := range s.PinsBy(cluster) {
 		if err := point.RemoveNotes(ctx, store, pin.Key()); err != nil {
 			return err

@@ -84,7 +84,7 @@ type Plan struct {
 	Partitions []Partition
 
 	req    *Request
-	found  *Survey
+	found  *Inventory
 	disks  *disks
 	source *source
 }
@@ -101,7 +101,7 @@ var ErrStarted = errors.New("an unfinished restore was started with other option
 
 // NewPlan plans the restore of a node. It changes nothing.
 func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
-	found, err := NewSurvey(ctx, req.Store, req.Cluster)
+	found, err := NewInventory(ctx, req.Store, req.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 
 // findStarted returns the restore that the node belongs to: the one that was interrupted on its disks,
 // or the oldest one that awaits further nodes.
-func (p *Plan) findStarted(found *Survey) *attempt {
+func (p *Plan) findStarted(found *Inventory) *attempt {
 	for _, t := range found.attempts {
 		if t.unreadable == nil && t.Cluster == p.disks.marked && (len(t.Nodes()) > 1 || p.disks.complete) {
 			return t
@@ -164,7 +164,7 @@ func (r *Request) concerns(t *attempt) bool {
 }
 
 // start makes the Agreement of a new restore.
-func (p *Plan) start(ctx context.Context, found *Survey) (err error) {
+func (p *Plan) start(ctx context.Context, found *Inventory) (err error) {
 	req := p.req
 	s := req.Settings
 	if p.Manifest, err = found.Choose(req.Selector); err != nil {
@@ -218,7 +218,7 @@ func missingTopic(topic string, p *point.Point) error {
 }
 
 // join adopts the Agreement of a restore that has been started.
-func (p *Plan) join(ctx context.Context, found *Survey, started *attempt) error {
+func (p *Plan) join(ctx context.Context, found *Inventory, started *attempt) error {
 	p.Agreement = started.Agreement
 	p.Joins = true
 	p.Remaining = started.remaining()
@@ -240,7 +240,7 @@ func (p *Plan) join(ctx context.Context, found *Survey, started *attempt) error 
 }
 
 // checkAgreed returns an error if the request asks for something else than the Agreement.
-func (p *Plan) checkAgreed(found *Survey) error {
+func (p *Plan) checkAgreed(found *Inventory) error {
 	req := p.req
 	switch {
 	case !req.Covers(p.Manifest):
@@ -252,7 +252,7 @@ func (p *Plan) checkAgreed(found *Survey) error {
 	}
 	if !req.At.IsZero() {
 		// Points that appeared after the first node ran do not count.
-		known := &Survey{Points: slices.DeleteFunc(slices.Clone(found.Points), func(m *point.Point) bool {
+		known := &Inventory{Points: slices.DeleteFunc(slices.Clone(found.Points), func(m *point.Point) bool {
 			return m.Time.After(p.Created) && m.ID != p.Point
 		})}
 		chosen, err := known.Choose(Selector{History: p.Manifest.History.ID, At: req.At})
@@ -354,7 +354,7 @@ func (p *Plan) local() []Partition {
 // Abandon cancels the unfinished restores of the cluster that a node's properties describe, and returns
 // the IDs of their new clusters. It leaves all disks alone.
 func Abandon(ctx context.Context, req *Request) (abandoned []model.ClusterID, _ error) {
-	found, err := NewSurvey(ctx, req.Store, req.Cluster)
+	found, err := NewInventory(ctx, req.Store, req.Cluster)
 	if err != nil {
 		return nil, err
 	}

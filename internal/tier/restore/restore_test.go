@@ -316,7 +316,7 @@ func TestSurvivingClusterKeepsWhatARestoredOneReads(t *testing.T) {
 		third := replace(second, 1, nil)
 		revive(third, func(r *restore.Request) { r.Cluster = secondID })
 		release := func(id model.ClusterID) {
-			check(t, must(restore.NewSurvey(old.Context(), old.Store)).Release(old.Context(), old.Store, id))
+			check(t, must(restore.NewInventory(old.Context(), old.Store)).Release(old.Context(), old.Store, id))
 		}
 		release(secondID)
 
@@ -352,7 +352,7 @@ func copyTopic(c *tiertest.Cluster, name, as string) {
 
 func tryCopy(c *tiertest.Cluster, name, as string, progress restore.Progress) error {
 	ctx := c.Context()
-	p := must(must(restore.NewSurvey(ctx, c.Store)).Choose(restore.Selector{}))
+	p := must(must(restore.NewInventory(ctx, c.Store)).Choose(restore.Selector{}))
 	topic := must(restore.OpenTopic(ctx, c.Store, p, "", name))
 	if _, exists := c.Running().Image().Topic(as); !exists {
 		c.CreateTopic(as, int32(len(topic.Partitions)), topic.Gaps.Configs())

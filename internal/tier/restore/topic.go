@@ -124,7 +124,7 @@ type topicCopy struct {
 	meter   *meter
 	journal *journal
 	// The scout searches for the end of a long transaction, while a chunk of the scanner waits.
-	scanner, scout *point.Scanner
+	scanner, aheadScanner *point.Scanner
 	// transactions reads __transaction_state, which only open and lost transactions need.
 	transactions func() (*transactions, error)
 }
@@ -134,7 +134,7 @@ func (t *Topic) copyTo(ctx context.Context, to Target, progress Progress) (err e
 		Topic:        t,
 		meter:        &meter{report: progress},
 		scanner:      t.source.NewScanner(t.Bytes(), point.Content),
-		scout:        t.source.NewScanner(0, point.Content),
+		aheadScanner: t.source.NewScanner(0, point.Content),
 		transactions: sync.OnceValues(func() (*transactions, error) { return t.source.transactions(ctx, t.state) }),
 	}
 	if shared.journal, err = to.State.openJournal(to.ID); err != nil {
@@ -185,7 +185,7 @@ func (t *topicCopy) report(copies []*partitionCopy) error {
 // KnownDamage returns the damage that was found before any records were read.
 func (t *Topic) KnownDamage() []point.Damage {
 	all := slices.Concat(t.Skipped, t.source.lost)
-	excuseTransactionState(all)
+	ignoreTxnStateDamage(all)
 	return all
 }
 

@@ -24,12 +24,12 @@ func Verify(ctx context.Context, r *point.Reader, progress Progress) ([]point.Da
 	for tp, open := range v.open {
 		for producerID, txn := range open {
 			if _, hiddenBy := v.state.outcome(producerID, tp); hiddenBy != nil {
-				v.doubts = append(v.doubts, doubt(tp, producerID, txn.start, txn.end, *hiddenBy))
+				v.lostTxns = append(v.lostTxns, lostTransaction(tp, producerID, txn.start, txn.end, *hiddenBy))
 			}
 		}
 	}
-	v.state.name(v.doubts)
-	return point.SortDamage(append(damage, v.doubts...)), nil
+	v.state.name(v.lostTxns)
+	return point.SortDamage(append(damage, v.lostTxns...)), nil
 }
 
 type offsetRange struct{ start, end model.Offset }
@@ -39,8 +39,8 @@ type verification struct {
 	meter  *meter
 	state  transactions
 	// open has, by producer ID, the offsets from the start of each open transaction to the end of its partition.
-	open   map[model.TopicPartition]map[int64]offsetRange
-	doubts []point.Damage
+	open     map[model.TopicPartition]map[int64]offsetRange
+	lostTxns []point.Damage
 }
 
 func (v *verification) visit(p point.Partition, chunk point.Chunk) error {
@@ -55,7 +55,7 @@ func (v *verification) visit(p point.Partition, chunk point.Chunk) error {
 	}
 	if chunk.MayHideMarker {
 		for producerID, txn := range open {
-			v.doubts = append(v.doubts, doubt(p.Name(), producerID, txn.start, chunk.Damage.Start, *chunk.Damage))
+			v.lostTxns = append(v.lostTxns, lostTransaction(p.Name(), producerID, txn.start, chunk.Damage.Start, *chunk.Damage))
 		}
 		clear(open)
 	}

@@ -169,7 +169,7 @@ func (w *writer) settle(r *replica, a *appender, changes []change) error {
 		commits, hiddenBy := w.state.outcome(producer.Producer.ID, r.Name())
 		if hiddenBy != nil {
 			first := max(producer.TxnStart, r.Start)
-			r.damage = append(r.damage, doubt(r.Name(), producer.Producer.ID, first, r.End, *hiddenBy))
+			r.damage = append(r.damage, lostTransaction(r.Name(), producer.Producer.ID, first, r.End, *hiddenBy))
 		}
 		if commits {
 			w.committed.Add(1)
@@ -201,7 +201,7 @@ func (w *writer) damage(replicas []*replica) []point.Damage {
 	}
 	w.state.name(all)
 	if len(w.Topics) > 0 {
-		excuseTransactionState(all)
+		ignoreTxnStateDamage(all)
 	}
 	return point.SortDamage(all)
 }

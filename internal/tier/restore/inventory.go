@@ -13,7 +13,7 @@ import (
 )
 
 // Survey is what a store holds.
-type Survey struct {
+type Inventory struct {
 	Points []*point.Point // oldest first
 	Pins   []point.Pin
 	// Unreadable describes the points that were skipped because their manifests cannot be read, or is nil.
@@ -27,7 +27,7 @@ type Survey struct {
 
 // NewSurvey lists the restore points in a store. It returns an error if there is none. The points of the known
 // clusters are found even if the store's list of clusters has lost them.
-func NewSurvey(ctx context.Context, store objstore.Store, known ...model.ClusterID) (*Survey, error) {
+func NewInventory(ctx context.Context, store objstore.Store, known ...model.ClusterID) (*Inventory, error) {
 	clusters, err := point.Clusters(ctx, store)
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func NewSurvey(ctx context.Context, store objstore.Store, known ...model.Cluster
 			"the URL must be the ottla.tier.url of a cluster on which `ottla backup` has run. " +
 			"If the store has lost _clusters/, name the cluster with --cluster")
 	}
-	s := &Survey{Points: points, Unreadable: err}
+	s := &Inventory{Points: points, Unreadable: err}
 	slices.SortStableFunc(s.Points, func(a, b *point.Point) int { return a.Time.Compare(b.Time) })
 	for _, cluster := range clusters { // also one without a readable point has been restored from
 		attempts, err := listAttempts(ctx, store, cluster)
@@ -61,7 +61,7 @@ func NewSurvey(ctx context.Context, store objstore.Store, known ...model.Cluster
 		s.Pins = append(s.Pins, pins...)
 	}
 	slices.SortFunc(s.attempts, func(a, b *attempt) int { return a.Created.Compare(b.Created) })
-	if err := s.readFates(ctx, store); err != nil || s.Unreadable == nil {
+	if err := s.readHistoryNotes(ctx, store); err != nil || s.Unreadable == nil {
 		return s, err
 	}
 	return s, s.findHidden(ctx, store, clusters)
