@@ -157,18 +157,18 @@ func actions(definition *ddl.Table) []ddl.ForeignKey {
 }
 
 // reach is a walk along the foreign keys.
-type reach struct {
+type cascadeWalk struct {
 	*stream
 	visited  map[*reference]bool
 	deleted  map[cdc.TableID]bool
 	affected []cdc.TableID // the captured tables
 }
 
-func (s *stream) newReach() *reach {
-	return &reach{stream: s, visited: map[*reference]bool{}, deleted: map[cdc.TableID]bool{}}
+func (s *stream) newCascadeWalk() *cascadeWalk {
+	return &cascadeWalk{stream: s, visited: map[*reference]bool{}, deleted: map[cdc.TableID]bool{}}
 }
 
-func (r *reach) references(id cdc.TableID) []reference {
+func (r *cascadeWalk) references(id cdc.TableID) []reference {
 	if p := r.cascades.parents[r.catalog.Key(id)]; p != nil {
 		return p.references
 	}
@@ -176,7 +176,7 @@ func (r *reach) references(id cdc.TableID) []reference {
 }
 
 // afterDelete follows the deletion of a table's rows.
-func (r *reach) afterDelete(id cdc.TableID) {
+func (r *cascadeWalk) afterDelete(id cdc.TableID) {
 	if r.deleted[id] {
 		return
 	}
@@ -195,7 +195,7 @@ func (r *reach) afterDelete(id cdc.TableID) {
 }
 
 // afterUpdate follows an update of these columns, or with nil, of any.
-func (r *reach) afterUpdate(id cdc.TableID, columns []string) {
+func (r *cascadeWalk) afterUpdate(id cdc.TableID, columns []string) {
 	isUpdated := func(name string) bool {
 		return columns == nil || slices.ContainsFunc(columns, func(c string) bool { return strings.EqualFold(c, name) })
 	}
@@ -210,7 +210,7 @@ func (r *reach) afterUpdate(id cdc.TableID, columns []string) {
 	}
 }
 
-func (r *reach) note(id cdc.TableID) {
+func (r *cascadeWalk) note(id cdc.TableID) {
 	if r.captures(id) && !slices.Contains(r.affected, id) {
 		r.affected = append(r.affected, id)
 	}
@@ -218,7 +218,7 @@ func (r *reach) note(id cdc.TableID) {
 
 // descendants returns the captured tables that any change to a table's rows can affect.
 func (s *stream) descendants(id cdc.TableID) []cdc.TableID {
-	r := s.newReach()
+	r := s.newCascadeWalk()
 	r.afterDelete(id)
 	r.afterUpdate(id, nil)
 	return r.affected
@@ -232,7 +232,7 @@ func (s *stream) mapParent(id cdc.TableID, raw []byte) *parent {
 	}
 	p.raw = bytes.Clone(raw)
 	p.columns, _ = parseStorage(&buffer{data: p.raw}) // without them, each update counts
-	deletion := s.newReach()
+	deletion := s.newCascadeWalk()
 	deletion.afterDelete(id)
 	p.onDelete = deletion.affected
 	p.onUpdate = nil
@@ -247,7 +247,7 @@ func (s *stream) mapParent(id cdc.TableID, raw []byte) *parent {
 			continue
 		}
 		seen = append(seen, ref.ParentColumns)
-		update := s.newReach()
+		update := s.newCascadeWalk()
 		update.afterUpdate(id, ref.ParentColumns)
 		p.onUpdate = append(p.onUpdate, watchedKey{p.positions(definition, ref.ParentColumns), update.affected})
 	}
@@ -283,7 +283,7 @@ func (s *stream) noteCascades(p *parent, e event, op cdc.Op, b buffer) {
 	default:
 	}
 	for _, id := range affected {
-		s.suspect(id, "the action of a foreign key after a change to "+p.id.String())
+		s.markStale(id, "the action of a foreign key after a change to "+p.id.String())
 	}
 }
 
@@ -337,12 +337,12 @@ func (s *stream) noteForeignKeys(c ddl.Change) {
 		return sameSeries && order <= 0
 	}
 	if o := g.tables[s.catalog.Key(c.Altered)]; o != nil && c.DropsConstraint && isAhead(o.loadedAt) {
-		s.suspectWithDescendants(c.Altered, cause)
+		s.markStaleWithDescendants(c.Altered, cause)
 	}
 	movesColumns := c.Kind == ddl.Unknown // of a table that only the server defines
 	if isAhead(g.loadedAt) && (c.Previous.Name != "" || c.Kind == ddl.Drop || movesColumns) {
 		for _, id := range slices.Concat(s.descendants(c.ID), s.descendants(c.Altered)) {
-			s.suspect(id, cause)
+			s.markStale(id, cause)
 		}
 	}
 

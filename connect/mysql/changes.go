@@ -38,11 +38,11 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 	if err := s.loadCascades(ctx); err != nil {
 		return err
 	}
-	if p := s.mapParent(id, b.data); p != nil && !s.foreign {
+	if p := s.mapParent(id, b.data); p != nil && !s.excluded {
 		s.parents[number] = p
 	}
 	m, known := s.mappings[id]
-	if s.foreign || s.emitter.Repairs.Suspended(id) || s.emitter.Repairs.Skipped(id) {
+	if s.excluded || s.emitter.Repairs.Suspended(id) || s.emitter.Repairs.Skipped(id) {
 		s.catalog.MarkWritten(id)
 		m = nil
 	} else if !known || m != nil && !bytes.Equal(m.raw, b.data) {

@@ -84,7 +84,7 @@ func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID
 	if definition == nil {
 		return d, fmt.Errorf("unexpected definition %.100q", create.SQL)
 	}
-	if d.Skipped = s.unfitness(id, definition); d.Skipped != "" {
+	if d.Skipped = s.skipReason(id, definition); d.Skipped != "" {
 		return d, nil
 	}
 	t, err := s.describeTable(definition, sourceSchema(s.connectorName()))

@@ -210,7 +210,7 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 		}
 		change.After = row.Values
 		var err error
-		if rejected := s.settle(c.table, row.Values); rejected != nil {
+		if rejected := s.handleConversionErrors(c.table, row.Values); rejected != nil {
 			repairs.SkipRow()
 			where := fmt.Sprintf("row %d of the incremental snapshot of %s", s.requests.Rows, c.id)
 			err = s.reject(c.id, where, rejected)
@@ -234,7 +234,7 @@ func (s *stream) emitChunk(ctx context.Context, c *chunk) error {
 
 // settle handles the values of a chunk's row that could not be converted. They are errors until now, because
 // a chunk that was read with an outdated definition must not cause a warning.
-func (s *stream) settle(t *table, values []any) error {
+func (s *stream) handleConversionErrors(t *table, values []any) error {
 	for i, value := range values {
 		if cause, failed := value.(conversionError); failed {
 			values[i] = nil

@@ -31,7 +31,7 @@ var (
 func hasQuestionMark(label string) bool { return strings.Contains(label, "?") }
 
 // hasDoubtfulLabels reports whether a question mark in a label may stand for another character.
-func hasDoubtfulLabels(c *ddl.Column) bool {
+func hasAmbiguousLabels(c *ddl.Column) bool {
 	wide := slices.Contains([]string{"utf8mb4", "utf16", "utf16le", "utf32", "gb18030"}, strings.ToLower(c.Charset))
 	return wide && !c.ExactLabels && slices.ContainsFunc(c.Labels, hasQuestionMark)
 }
@@ -83,7 +83,7 @@ func (c *conn) copiedLabels(id cdc.TableID, column *ddl.Column) (map[string]stri
 func (t *task) resolveLabels(definition *ddl.Table) {
 	for i := range definition.Columns {
 		column := &definition.Columns[i]
-		if !hasDoubtfulLabels(column) {
+		if !hasAmbiguousLabels(column) {
 			continue
 		}
 		var found map[string]string

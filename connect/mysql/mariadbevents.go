@@ -44,7 +44,7 @@ type mariaDBGroup struct {
 	preparesXA bool
 	// void is set for a statement that changes nothing. With binlog_alter_two_phase, an ALTER TABLE is
 	// logged when it starts, and again when it commits or is rolled back.
-	void bool
+	noOp bool
 }
 
 func parseMariaDBGroup(e event) (g mariaDBGroup, err error) {
@@ -63,7 +63,7 @@ func parseMariaDBGroup(e event) (g mariaDBGroup, err error) {
 		branchBytes := b.uint(1)
 		b.bytes(int(globalBytes + branchBytes))
 	}
-	g.void = len(b.data) > 0 && b.data[0]&(groupStartsAlter|groupRollsBackAlter) != 0
+	g.noOp = len(b.data) > 0 && b.data[0]&(groupStartsAlter|groupRollsBackAlter) != 0
 	if g.gtid.number < 0 {
 		return g, errors.New("GTID sequence numbers from 2^63 on are not supported")
 	}
@@ -78,8 +78,8 @@ func (s *stream) beginMariaDBGroup(ctx context.Context, e event) error {
 	s.gtid = g.gtid
 	s.inGroup = true
 	s.inTransaction = false
-	s.void = g.void
-	s.foreign = s.cfg.Bool("gtid.source.filter.dml.events") && !g.gtid.matches(s.sources)
+	s.noOp = g.noOp
+	s.excluded = s.cfg.Bool("gtid.source.filter.dml.events") && !g.gtid.matches(s.sources)
 	s.micros = e.seconds * 1e6
 	s.source.values[sourceGTID] = g.gtid.String()
 	if g.standalone {

@@ -87,7 +87,7 @@ func (r *reader) flush(ctx context.Context, last bool) error {
 
 // release emits the row that a scan holds.
 func (r *reader) release(ctx context.Context, s *scan, last bool) error {
-	if err := r.anchor(ctx); err != nil {
+	if err := r.commitStart(ctx); err != nil {
 		return err
 	}
 	after := r.positionAfter(last)

@@ -19,7 +19,7 @@ import (
 // This file connects the task to cdc.Repairs, which reads a table again after a warning about it.
 
 // suspect reports that something may have changed a table's rows without row events. It never fails the task.
-func (s *stream) suspect(id cdc.TableID, cause string) {
+func (s *stream) markStale(id cdc.TableID, cause string) {
 	if t := s.catalog.Table(id); !s.captures(id) || s.isSignalTable(id) || t != nil && t.Unwritten {
 		return
 	}
@@ -32,19 +32,19 @@ func (s *stream) suspect(id cdc.TableID, cause string) {
 }
 
 // suspectWithDescendants also reports the tables that the actions of foreign keys can have changed.
-func (s *stream) suspectWithDescendants(id cdc.TableID, cause string) {
-	s.suspect(id, cause)
+func (s *stream) markStaleWithDescendants(id cdc.TableID, cause string) {
+	s.markStale(id, cause)
 	for _, child := range s.descendants(id) {
-		s.suspect(child, cause)
+		s.markStale(child, cause)
 	}
 }
 
 // suspectAll reports every captured table.
-func (s *stream) suspectAll(cause string) {
+func (s *stream) markAllStale(cause string) {
 	s.chunks.invalidate()
 	for _, id := range s.knownTables() {
 		s.catalog.MarkWritten(id)
-		s.suspect(id, cause)
+		s.markStale(id, cause)
 	}
 }
 

@@ -27,7 +27,7 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	switch class := statement.Class(); {
 	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) &&
 		!strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
-	case class == ddl.Data && !isRDSUpkeep(statement) && !s.writesOnlyBuiltin(statement):
+	case class == ddl.Data && !writesRDSTable(statement) && !s.writesOnlyBuiltin(statement):
 		err = s.dataStatement(ctx, statement)
 	case class == ddl.Definition && s.resumesIn(e.end):
 		// After snapshot.mode=recovery, the catalog has the statement that precedes Debezium's offset.
@@ -35,7 +35,7 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 		s.noteChanges(changes)
 	case class == ddl.Definition:
 		if changes, err = s.definitionStatement(ctx, statement); err == nil {
-			truncated, err = s.judge(changes)
+			truncated, err = s.handleDivergences(changes)
 		}
 	}
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 // other tables than it names, and the documented privileges do not show triggers. So all tables of the databases that
 // it writes to are suspect. Those of other databases are not, or a monitor's heartbeat would have them read for ever.
 func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) error {
-	if s.foreign {
+	if s.excluded {
 		return nil
 	}
 	if err := s.loadCascades(ctx); err != nil {
@@ -87,7 +87,7 @@ func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) err
 	}
 	for _, id := range reached {
 		s.catalog.MarkWritten(id)
-		s.suspectWithDescendants(id, "a session with binlog_format=STATEMENT or MIXED")
+		s.markStaleWithDescendants(id, "a session with binlog_format=STATEMENT or MIXED")
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func (s *stream) writesOnlyBuiltin(statement ddl.Statement) bool {
 
 // isRDSUpkeep reports whether a statement changes one of the tables mysql.rds_*. Amazon RDS logs its
 // own heartbeats as statements.
-func isRDSUpkeep(s ddl.Statement) bool {
+func writesRDSTable(s ddl.Statement) bool {
 	start := strings.ToLower(strings.ReplaceAll(s.SQL[:min(len(s.SQL), 100)], "`", ""))
 	return strings.Contains(start, " mysql.rds_") || s.Database == "mysql" && strings.Contains(start, " rds_")
 }

@@ -29,7 +29,7 @@ func isScratch(name string) bool {
 }
 
 // unfitness returns why a table is skipped for its name or definition, with the remedy, or "". definition may be nil.
-func (s *settings) unfitness(id cdc.TableID, definition *ddl.Table) string {
+func (s *settings) skipReason(id cdc.TableID, definition *ddl.Table) string {
 	switch {
 	case !s.SkipsUnfit || !s.captures(id) || s.isSignalTable(id):
 		return ""
@@ -55,7 +55,7 @@ func unreadable(id cdc.TableID, account string) string {
 
 // skipIfUnfit skips a table if its known definition is unfit. It reports whether the table is skipped for any reason.
 func (t *task) skipIfUnfit(id cdc.TableID, wasCaptured bool) bool {
-	if reason := t.unfitness(id, t.catalog.Table(id)); reason != "" {
+	if reason := t.skipReason(id, t.catalog.Table(id)); reason != "" {
 		t.emitter.Repairs.Skip(id, reason, wasCaptured)
 	}
 	return t.emitter.Repairs.Skipped(id)
@@ -65,7 +65,7 @@ func (t *task) skipIfUnfit(id cdc.TableID, wasCaptured bool) bool {
 func (t *task) skipChanged(changes []ddl.Change) {
 	for _, c := range changes {
 		if t.catalog.Table(c.ID) != nil {
-			t.skipIfUnfit(c.ID, c.Old != nil && !c.Old.Unwritten && t.unfitness(c.ID, c.Old) == "")
+			t.skipIfUnfit(c.ID, c.Old != nil && !c.Old.Unwritten && t.skipReason(c.ID, c.Old) == "")
 		}
 	}
 }
@@ -135,7 +135,7 @@ func (s *stream) skipVersioned(ctx context.Context) ([]cdc.TableID, error) {
 // reviewSkipped takes a skipped table up if its definition is fit, and the user may read it.
 func (s *stream) reviewSkipped(ctx context.Context, id cdc.TableID) error {
 	repairs := s.emitter.Repairs
-	if reason := s.unfitness(id, s.catalog.Table(id)); reason != "" {
+	if reason := s.skipReason(id, s.catalog.Table(id)); reason != "" {
 		repairs.Skip(id, reason, false)
 		return nil
 	}

@@ -225,7 +225,7 @@ func (t *task) snapshotAfterLoss(ctx context.Context, lost string) error {
 
 // anchor commits the position of a snapshot before its first row. Without an offset, a restart would
 // take another snapshot, and miss the deletion of a row that this one has written.
-func (r *reader) anchor(ctx context.Context) error {
+func (r *reader) commitStart(ctx context.Context) error {
 	if r.position.cursor != nil {
 		return nil
 	}

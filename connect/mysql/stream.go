@@ -38,8 +38,8 @@ type stream struct {
 	// A group is a transaction or a single statement, from its GTID event on.
 	inGroup, inTransaction bool
 	gtid                   gtid
-	foreign                bool     // its rows are not captured
-	void                   bool     // its statement has no effect
+	excluded               bool     // its rows are not captured
+	noOp                   bool     // its statement has no effect
 	repeated               bool     // Debezium has emitted its statement
 	start                  offset   // of the transaction, with the number of its complete events
 	skip                   progress // what an earlier run has emitted of it
@@ -239,7 +239,7 @@ func (s *stream) incident(e event) error {
 	if s.FailsAt(cdc.StaleRows) {
 		return cdc.StaleRows.Stop(errors.New("incident in the binary log: the server could not log some changes"))
 	}
-	s.suspectAll("an incident in the binary log")
+	s.markAllStale("an incident in the binary log")
 	if !s.inTransaction {
 		s.advance(s.close(e))
 	}
@@ -288,7 +288,7 @@ func (s *stream) beginGroup(e event) (err error) {
 	s.gtid, err = parseGTID(e)
 	s.inGroup = true
 	s.inTransaction = false
-	s.foreign = false
+	s.excluded = false
 	s.source.values[sourceGTID] = nil
 	if e.kind == eventAnonymousGTID {
 		s.gtid = gtid{}
@@ -299,7 +299,7 @@ func (s *stream) beginGroup(e event) (err error) {
 	if s.gtid.micros != 0 {
 		s.micros = s.gtid.micros
 	}
-	s.foreign = s.cfg.Bool("gtid.source.filter.dml.events") && !s.gtid.matches(s.sources)
+	s.excluded = s.cfg.Bool("gtid.source.filter.dml.events") && !s.gtid.matches(s.sources)
 	return err
 }
 
@@ -368,7 +368,7 @@ func (s *stream) query(ctx context.Context, e event) error {
 		s.repeated = false
 	}
 	switch {
-	case s.void:
+	case s.noOp:
 		s.advance(s.close(e))
 	case q.starts("BEGIN"):
 		return s.begin(ctx, e, q.thread)
@@ -383,7 +383,7 @@ func (s *stream) query(ctx context.Context, e event) error {
 	case q.starts("ROLLBACK"), q.starts(xaRollback):
 		s.chunks.invalidate()
 		if s.inTransaction {
-			s.suspectRolledBack(s.chunks.changed)
+			s.markRolledBack(s.chunks.changed)
 		}
 		if q.starts("ROLLBACK TO") {
 			return nil
@@ -398,9 +398,9 @@ func (s *stream) query(ctx context.Context, e event) error {
 }
 
 // suspectRolledBack reports tables whose changes were emitted before their transaction was rolled back.
-func (s *stream) suspectRolledBack(ids []cdc.TableID) {
+func (s *stream) markRolledBack(ids []cdc.TableID) {
 	for _, id := range ids {
-		s.suspect(id, rollbackCause)
+		s.markStale(id, rollbackCause)
 	}
 }
 

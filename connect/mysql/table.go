@@ -32,7 +32,7 @@ func (t *task) newTable(definition *ddl.Table, source *connect.Schema) (*table, 
 			if f.decode, err = t.dictionary.decoder(f.column.Charset); err != nil {
 				return nil, fmt.Errorf("column %s.%s: %w", table.ID, f.column.Name, err)
 			}
-		case hasDoubtfulLabels(f.column):
+		case hasAmbiguousLabels(f.column):
 			f.lookUp = t.dictionary.labelLookup(table.ID, f.column)
 		}
 	}

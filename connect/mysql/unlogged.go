@@ -44,7 +44,7 @@ const (
 	possible severity = iota
 	// tolerable is enough of a warning for a connector that skips truncate events or reads no rows.
 	tolerable
-	grave
+	severe
 )
 
 // divergence is a way in which a statement makes a table differ from what its topic says.
@@ -61,7 +61,7 @@ func newDivergence(fault cdc.Fault, id cdc.TableID, level severity, format strin
 
 // judge reports the divergences of a statement, or returns an error if the task must stop before it. The tables
 // that it returns need a truncate event.
-func (s *stream) judge(changes []ddl.Change) (truncated []cdc.TableID, err error) {
+func (s *stream) handleDivergences(changes []ddl.Change) (truncated []cdc.TableID, err error) {
 	mode := s.cfg.String(divergenceProperty)
 	if mode == "ignore" {
 		return nil, nil
@@ -149,7 +149,7 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 	case !bringsRows, s.position.cursor != nil: // an interrupted snapshot starts again, and reads them
 		return found
 	default:
-		d = newDivergence(cdc.MissingRows, c.ID, grave,
+		d = newDivergence(cdc.MissingRows, c.ID, severe,
 			"%s was renamed to %s without events, so the topic of that name lacks its rows", c.Previous, c.ID)
 		if s.captures(c.Previous) || !s.readsRows() {
 			d.severity = tolerable
@@ -164,7 +164,7 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 func unloggedDivergence(u ddl.Unlogged) divergence {
 	level := possible
 	if u.Certain {
-		level = grave
+		level = severe
 	}
 	switch {
 	case u.Column != "":
@@ -229,7 +229,7 @@ func (s *stream) keyDivergence(c ddl.Change) []divergence {
 	sameSchemas := slices.EqualFunc(before, after, func(a, b *field) bool {
 		return reflect.DeepEqual(a.schema, b.schema)
 	})
-	level := grave
+	level := severe
 	switch {
 	case same && sameNames && sameSchemas:
 		return nil

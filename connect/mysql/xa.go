@@ -58,7 +58,7 @@ func (s *stream) beginXA(ctx context.Context, e event, thread any) error {
 	s.open(e)
 	// An offset is within the transaction itself only after a commit in one phase, or if Debezium or an earlier
 	// release has emitted some of it.
-	if s.foreign || s.skip != (progress{}) {
+	if s.excluded || s.skip != (progress{}) {
 		return s.begin(ctx, e, thread)
 	}
 	s.inGroup = true
@@ -157,8 +157,8 @@ func (t *task) takePrepared(xid string) bool {
 func (s *stream) commitXA(ctx context.Context, e event, xid string, thread any) error {
 	i := s.findPrepared(xid)
 	if i < 0 {
-		if !s.foreign {
-			s.suspectAll("an XA transaction that was prepared before the snapshot or the stored offset")
+		if !s.excluded {
+			s.markAllStale("an XA transaction that was prepared before the snapshot or the stored offset")
 		}
 		return s.commit(ctx, e)
 	}
@@ -181,8 +181,8 @@ func (s *stream) commitXA(ctx context.Context, e event, xid string, thread any) 
 // rollBackXA handles the statement XA ROLLBACK.
 func (s *stream) rollBackXA(ctx context.Context, e event, xid string) error {
 	// Debezium and earlier releases emit the rows when the transaction is prepared.
-	if held := s.takePrepared(xid); !held && !s.tookSnapshot && !s.foreign {
-		s.suspectAll(rollbackCause)
+	if held := s.takePrepared(xid); !held && !s.tookSnapshot && !s.excluded {
+		s.markAllStale(rollbackCause)
 	}
 	return s.commit(ctx, e)
 }
@@ -207,7 +207,7 @@ func (s *stream) replayXA(
 	err := s.rereadXA(ctx, x, handle)
 	if errors.Is(err, errNotInLog) {
 		s.env.Log.Warn("cannot read the rows of an XA transaction", "position", x.start.String(), "error", err)
-		s.suspectAll("an XA transaction that the binary log no longer has")
+		s.markAllStale("an XA transaction that the binary log no longer has")
 		return nil
 	}
 	return err

@@ -42,7 +42,7 @@ func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable
 		return nil, err
 	}
 	for _, collection := range collections {
-		if reason := s.unfitness(collection); reason != "" {
+		if reason := s.skipReason(collection); reason != "" {
 			add(collection.Namespace, connect.CapturedTable{Skipped: reason})
 		}
 	}

@@ -32,9 +32,9 @@ type emitter struct {
 	// leftToRepair are the collections that the snapshot of this run leaves out.
 	leftToRepair map[reader.Namespace]bool
 
-	documents, updatedFields          bsondoc.Format
-	source, description, truncatedOne *connect.Schema
-	collections                       cache.Cache[reader.Namespace, *collection]
+	documents, updatedFields            bsondoc.Format
+	source, description, truncatedArray *connect.Schema
+	collections                         cache.Cache[reader.Namespace, *collection]
 }
 
 // collection is what the records of one collection share.
@@ -81,13 +81,13 @@ func newEmitter(s *settings, env connect.Env, task connect.SourceTask) *emitter 
 		cdc.Optional("lsid", connect.TypeString),
 		cdc.Optional("txnNumber", connect.TypeInt64),
 		cdc.Optional("wallTime", connect.TypeInt64))
-	e.truncatedOne = cdc.Struct(prefix+"truncatedarray",
+	e.truncatedArray = cdc.Struct(prefix+"truncatedarray",
 		cdc.Required("field", connect.TypeString),
 		cdc.Required("size", connect.TypeInt32))
 	e.description = cdc.Struct(prefix+"updatedescription",
 		arrayField("removedFields", &connect.Schema{Type: connect.TypeString}),
 		jsonField("updatedFields"),
-		arrayField("truncatedArrays", e.truncatedOne)).AsOptional()
+		arrayField("truncatedArrays", e.truncatedArray)).AsOptional()
 	return e
 }
 
@@ -298,7 +298,7 @@ func (e *emitter) updateDescription(c *collection, raw bson.Raw) (any, error) {
 	}
 	for _, array := range parsed.Truncated {
 		if path := c.rules.path(array.Field); path != "" {
-			add("truncatedArrays", &connect.Struct{Schema: e.truncatedOne, Values: []any{path, array.Size}})
+			add("truncatedArrays", &connect.Struct{Schema: e.truncatedArray, Values: []any{path, array.Size}})
 		}
 	}
 	if parsed.Updated != nil {

@@ -82,7 +82,7 @@ func (e *emitter) found(collections []reader.Collection) error {
 	for _, c := range collections {
 		exists[c.Namespace] = true
 		ids = append(ids, c.Table())
-		if reason := e.settings.unfitness(c); reason != "" {
+		if reason := e.settings.skipReason(c); reason != "" {
 			e.out.Repairs.Skip(c.Table(), reason, false)
 		}
 		e.noteMissedChanges(c.Namespace)

@@ -69,7 +69,7 @@ func (s *settings) isComplete(name reader.Namespace) bool {
 }
 
 // unfitness returns why a collection is skipped, with the remedy, or "".
-func (s *settings) unfitness(c reader.Collection) string {
+func (s *settings) skipReason(c reader.Collection) string {
 	if !s.SkipsUnfit || !c.TimeSeries {
 		return ""
 	}

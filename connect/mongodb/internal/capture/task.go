@@ -42,7 +42,7 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		Client:    c,
 		Handler:   e,
 		Lasting:   e.out.Warnings,
-		Interlude: e,
+		BatchHook: e,
 		Found:     e.found,
 	}
 	r.Query = e.query

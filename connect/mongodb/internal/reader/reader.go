@@ -91,7 +91,7 @@ type Handler interface {
 }
 
 // Interlude works between the responses of the stream.
-type Interlude interface {
+type BatchHook interface {
 	// Between is called after each response, before Handler.Advance. The Handler has received the events that
 	// precede the time reached.
 	Between(ctx context.Context, at Position, reached bson.Timestamp) error
@@ -110,7 +110,7 @@ type Reader struct {
 	// Found, if set, is called at the start with the captured collections that exist.
 	Found func([]Collection) error
 	// Interlude may be nil.
-	Interlude Interlude
+	BatchHook BatchHook
 	// Skipped, if set, is called for an event that the server cannot send. The stream continues if it returns nil.
 	Skipped func(collection Namespace, cause error) error
 
@@ -147,7 +147,7 @@ func (r *Reader) Run(ctx context.Context, from Position) error {
 
 // Check reports why a stream cannot be opened, such as a missing privilege or an invalid pipeline.
 func (r *Reader) Check(ctx context.Context) error {
-	_, err := r.present(ctx)
+	_, err := r.currentToken(ctx)
 	return err
 }
 
@@ -157,19 +157,19 @@ func (r *Reader) start(ctx context.Context) (err error) {
 	case r.at.Token != nil && !r.SnapshotOnly:
 		err = r.checkOplog(ctx)
 	case r.at.Token == nil && r.at.Time.IsZero():
-		r.at.Token, err = r.present(ctx)
+		r.at.Token, err = r.currentToken(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	if err := r.survey(ctx); err != nil {
+	if err := r.reportCollections(ctx); err != nil {
 		return err
 	}
 	return r.Handler.Advance(ctx, r.at)
 }
 
 // survey reports the collections that exist at the start.
-func (r *Reader) survey(ctx context.Context) error {
+func (r *Reader) reportCollections(ctx context.Context) error {
 	collections, err := r.Collections(ctx, r.Scope)
 	if takesSnapshot := r.at.Copy != nil && !r.at.Copy.Only; err != nil && takesSnapshot {
 		return err
@@ -191,7 +191,7 @@ func (r *Reader) warnOfTimeSeries(name Namespace) {
 }
 
 // present returns the resume token of the present.
-func (r *Reader) present(ctx context.Context) (bson.Raw, error) {
+func (r *Reader) currentToken(ctx context.Context) (bson.Raw, error) {
 	if r.Client.SetName == "" && !r.Client.Sharded {
 		return nil, errors.New("the server is not a member of a replica set, so it has no change streams; " +
 			"start it with --replSet and run rs.initiate()")

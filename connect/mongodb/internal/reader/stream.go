@@ -211,11 +211,11 @@ func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) 
 		lag = float64(max(0, time.Now().Unix()-int64(reached.T)))
 	}
 	activity := "streaming"
-	if f.Interlude != nil && len(f.fragments) == 0 {
-		if err := f.Interlude.Between(ctx, f.at, reached); err != nil {
+	if f.BatchHook != nil && len(f.fragments) == 0 {
+		if err := f.BatchHook.Between(ctx, f.at, reached); err != nil {
 			return err
 		}
-		activity += f.Interlude.Describe()
+		activity += f.BatchHook.Describe()
 	}
 	f.report(connect.Progress{Activity: activity, Gauges: map[string]float64{"lag_seconds": lag}})
 	return f.Handler.Advance(ctx, f.at)
@@ -260,7 +260,7 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 		}
 	}
 	for _, name := range vanished {
-		if err := f.vanish(ctx, name, e); err != nil {
+		if err := f.handleDrop(ctx, name, e); err != nil {
 			return err
 		}
 	}
@@ -272,7 +272,7 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 }
 
 // vanish handles a collection that has lost its documents without delete events.
-func (f *follower) vanish(ctx context.Context, name Namespace, e *Event) error {
+func (f *follower) handleDrop(ctx context.Context, name Namespace, e *Event) error {
 	if f.OnDrop == "" || !f.captures(name) {
 		return nil
 	}
@@ -280,7 +280,7 @@ func (f *follower) vanish(ctx context.Context, name Namespace, e *Event) error {
 		return f.Handler.Truncate(ctx, name, e, f.at)
 	}
 	problem := fmt.Sprintf("collection %s was %s, and MongoDB reports no deletes for its documents, "+
-		"so its topic still has them", name, fate(name, e))
+		"so its topic still has them", name, describeDrop(name, e))
 	const remedy = "; remove them where the topic is consumed"
 	switch {
 	case f.OnDrop != DropWarn && f.Lasting != nil:
@@ -296,7 +296,7 @@ func (f *follower) vanish(ctx context.Context, name Namespace, e *Event) error {
 }
 
 // fate describes how a collection has lost its documents.
-func fate(name Namespace, e *Event) string {
+func describeDrop(name Namespace, e *Event) string {
 	switch {
 	case e.Operation != "rename":
 		return "dropped"

@@ -30,7 +30,7 @@ func (p *parser) alterTable(ignore bool) []Change {
 	p.accept("IF", "EXISTS")
 	id := p.tableID()
 	p.skipWait()
-	unlogged, dropsConstraint := p.ahead().surveyClauses(id)
+	unlogged, dropsConstraint := p.ahead().classifyClauses(id)
 	old := p.catalog.Table(id)
 	if old != nil {
 		p.rejectVersioning()

@@ -12,7 +12,7 @@ import (
 const maxFormer = 1000
 
 // vacate removes a table, and remembers it for the next one that takes its name.
-func (c *Catalog) vacate(id cdc.TableID) {
+func (c *Catalog) releaseName(id cdc.TableID) {
 	t := c.Table(id)
 	if t == nil {
 		return

@@ -185,7 +185,7 @@ func (c *Catalog) parse(s Statement) ([]Change, *Error) {
 
 // Replay applies a change whose result is already known. It returns the value of Change.Old.
 func (c *Catalog) Replay(change Change) (old *Table) {
-	c.vacate(change.Previous)
+	c.releaseName(change.Previous)
 	switch {
 	case change.Indexed != nil:
 		c.Put(change.Indexed)
@@ -194,7 +194,7 @@ func (c *Catalog) Replay(change Change) (old *Table) {
 		c.Put(change.Table)
 	case change.Kind == Drop:
 		old = c.Table(change.ID)
-		c.vacate(change.ID)
+		c.releaseName(change.ID)
 	case change.Kind == Alter, change.Like.Name != "":
 		old = c.takeName(change.ID)
 		c.Remove(change.ID)
@@ -295,7 +295,7 @@ func (c *Catalog) dropDatabase(name string) {
 	delete(c.databases, c.fold(name))
 	for id := range c.tables {
 		if id.Namespace == c.fold(name) {
-			c.vacate(id)
+			c.releaseName(id)
 		}
 	}
 }
@@ -372,7 +372,7 @@ func (p *parser) createTable() []Change {
 			t.FormerColumns = nil
 			return []Change{{Kind: Create, ID: id, Table: t}}
 		}
-		p.catalog.vacate(id)
+		p.catalog.releaseName(id)
 		return []Change{{ID: id, Like: like}}
 	}
 	p.rejectVersioning()

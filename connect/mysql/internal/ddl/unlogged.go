@@ -23,7 +23,7 @@ type Unlogged struct {
 }
 
 // surveyClauses reads the clauses of ALTER TABLE. It leaves the columns to changedValues.
-func (p *parser) surveyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint bool) {
+func (p *parser) classifyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint bool) {
 	for startsClause := true; !p.done() && !p.sees("ORDER"); {
 		start := p.at
 		if effects := p.rowClause(id); effects != nil {
@@ -32,7 +32,7 @@ func (p *parser) surveyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint bo
 		switch {
 		case p.accept("DROP", "FOREIGN"), p.accept("DROP", "CONSTRAINT"):
 			dropsConstraint = true
-		case p.ahead().partitionUpkeep():
+		case p.ahead().partitionMaintenance():
 			return nil, dropsConstraint
 		case p.ahead().otherEngine(), startsClause && !p.seesKnownClause():
 			cause := "ALTER TABLE … " + p.text(start, min(start+2, len(p.tokens)))
@@ -47,7 +47,7 @@ func (p *parser) surveyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint bo
 
 // partitionUpkeep reports whether the rest of the statement only moves rows between partitions, or
 // checks them. Reorganizing lists, unlike ranges, deletes the rows that no new one has a place for.
-func (p *parser) partitionUpkeep() bool {
+func (p *parser) partitionMaintenance() bool {
 	if p.accept("REORGANIZE", "PARTITION") {
 		for !p.done() && !p.accept("VALUES") {
 			p.next()
