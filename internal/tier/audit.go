@@ -14,19 +14,31 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// A fault is an entry whose objects are not all intact.
+// A partition's chain, the list of its remote segments, records that the objects were uploaded. It does not show that a
+// bucket's lifecycle rule has deleted one of them since. This file compares a chain with the store, in two ways:
+//
+//   - checkChain covers the whole chain cheaply: it lists the objects and compares their sizes. It serves backups,
+//     `ottla doctor`, and the sweep that deletes unused objects.
+//   - checkRange downloads the objects of a range of offsets and verifies their checksums. A replica calls it before it
+//     deletes its local copy of that range.
+//
+// An entry of level 0 is a segment, with a .log and a .meta object. An entry of a higher level is an index object,
+// which lists further entries.
+
+// A damagedEntry is an entry of a chain whose objects are not all intact.
 type damagedEntry struct {
 	chain.Entry
 	objects []string // missing, corrupt, or of the wrong size
 }
 
-// isLost reports whether an error is the fault of the object, and not of the store.
+// isLost reports whether an error proves that the object is missing or corrupt. Other errors, such as a timeout, prove
+// nothing about the object.
 func isLost(err error) bool {
 	return errors.Is(err, objstore.ErrNotFound) || errors.Is(err, segment.ErrCorrupt)
 }
 
-// audit looks for the objects that a chain names, and records the missing ones in the term. If none is
-// missing, it returns the keys of all entries.
+// audit looks for the objects that a chain names, and records the missing objects in the leader's state t. It returns
+// the keys of all entries if no object is missing, and otherwise nil.
 func (s *Service) audit(ctx context.Context, t *term, c chain.Chain) (used map[string]bool, err error) {
 	damaged, used, err := s.checkChain(ctx, c)
 	if err != nil {
@@ -34,13 +46,14 @@ func (s *Service) audit(ctx context.Context, t *term, c chain.Chain) (used map[s
 	}
 	t.noteMissing(c, damaged)
 	if len(damaged) > 0 {
+		// The replica's check job uploads the records again if they are still on its disk.
 		t.checks.fullCheckDue.Store(true)
 		return nil, nil
 	}
 	return used, nil
 }
 
-// survey checks a whole chain against listings of the store. It also returns the keys of the entries.
+// checkChain checks a whole chain against listings of the store. It also returns the keys of the entries.
 func (s *Service) checkChain(ctx context.Context, c chain.Chain) (damaged []damagedEntry, used map[string]bool, _ error) {
 	used = make(map[string]bool)
 	found := listing{sizes: make(map[string]int64), dirs: make(map[string]bool)}
@@ -49,8 +62,10 @@ func (s *Service) checkChain(ctx context.Context, c chain.Chain) (damaged []dama
 		var bad []string
 		switch {
 		case e.End <= c.Start && (err == nil || isLost(err)):
+			// The entry is below the log start offset, so no reader needs its objects.
 			continue
 		case isLost(err):
+			// Walk reads only index objects, so the lost object is an index.
 			bad = segment.Objects(e)
 		case err != nil:
 			return nil, nil, err
@@ -66,13 +81,15 @@ func (s *Service) checkChain(ctx context.Context, c chain.Chain) (damaged []dama
 	return damaged, used, nil
 }
 
-// A listing has the sizes of the objects in some directories. The chain of a restored partition has several.
+// A listing caches the sizes of the objects in the directories of the store that were listed so far. A chain can span
+// several directories: after a restore, it also names objects of the original cluster.
 type listing struct {
 	sizes map[string]int64
 	dirs  map[string]bool
 }
 
-// checkListed is checkSegment without requests of its own, unless the listing leaves a doubt.
+// checkListed returns the objects of a segment that are missing or have the wrong size. It lists each directory once,
+// and sends requests for the segment itself only if the listed sizes differ from the entry's.
 func (s *Service) checkListed(ctx context.Context, found listing, e chain.Entry) (bad []string, _ error) {
 	if dir := path.Dir(e.Key) + "/"; !found.dirs[dir] {
 		found.dirs[dir] = true
@@ -87,11 +104,13 @@ func (s *Service) checkListed(ctx context.Context, found listing, e chain.Entry)
 	if len(bad) > 0 {
 		return bad, nil
 	}
+	// MetaBytes is 0 in entries that an earlier release has written.
 	metaFits := e.MetaBytes == 0 || found.sizes[e.Key+segment.MetaSuffix] == e.MetaBytes
 	if metaFits && found.sizes[e.Key+segment.LogSuffix] == e.Bytes {
 		return nil, nil
 	}
-	// The size in a clamped entry is only an estimate.
+	// A different size does not prove damage yet. If the chain uses only a part of the segment, the size in the entry
+	// is an estimate, and only the .meta object has the exact size.
 	return s.checkSegment(ctx, e, s.hasSize)
 }
 
@@ -114,7 +133,8 @@ func (s *Service) checkSegment(ctx context.Context, e chain.Entry, fits logCheck
 	return []string{e.Key + segment.LogSuffix}, nil
 }
 
-// readMeta takes the Meta of another segment for a corrupt one, although its checksum is right.
+// readMeta reads the .meta object of a segment. If the object describes another segment, it counts as corrupt although
+// its checksum is right.
 func (s *Service) readMeta(ctx context.Context, e chain.Entry) (*segment.Meta, error) {
 	meta, err := segment.ReadMeta(ctx, s.cfg.Store, e)
 	if err != nil {
@@ -136,7 +156,7 @@ func (s *Service) hasSize(ctx context.Context, key string, meta *segment.Meta) (
 	return err == nil && object.Size == meta.Size, err
 }
 
-// checkRange checks the objects that hold the offsets from start to end. Unlike survey, it reads their records, and
+// checkRange checks the objects that hold the offsets from start to end. Unlike checkChain, it reads their records, and
 // its cost does not grow with the chain.
 func (s *Service) checkRange(
 	ctx context.Context, p *broker.Partition, entries []chain.Entry, start, end model.Offset,
@@ -154,6 +174,7 @@ func (s *Service) checkRange(
 	return damaged, nil
 }
 
+// checkEntry is checkRange for one entry. It descends into an index object.
 func (s *Service) checkEntry(
 	ctx context.Context, p *broker.Partition, e chain.Entry, start, end model.Offset,
 ) ([]damagedEntry, error) {
@@ -176,18 +197,19 @@ func (s *Service) checkEntry(
 	return s.checkRange(ctx, p, listed, start, end)
 }
 
-// dropped reports whether an entry of the chain old has left the chain now, so that its objects may have been
-// deleted on purpose.
+// dropped reports whether an entry has left the chain between the versions old and now, so that its objects may have
+// been deleted on purpose.
 func dropped(e chain.Entry, old, now chain.Chain) bool {
 	// Only an index object at the start of the chain is ever replaced by what it lists.
 	unspilled := e.Level > 0 && e.Start <= now.Start && hasEntry(old, e.Key) && !hasEntry(now, e.Key)
 	return now.Generation != old.Generation || e.End <= now.Start || unspilled
 }
 
-// noteFaults records the result of a survey of the chain c.
+// noteMissing records the result of checkChain for the chain c, for status and health reports.
 func (t *term) noteMissing(c chain.Chain, damaged []damagedEntry) {
 	var missing missingObjects
 	for _, f := range damaged {
+		// Retention goes on during a check, and the objects that it has deleted are not lost.
 		if dropped(f.Entry, c, *t.p.Chain()) {
 			continue
 		}

@@ -19,6 +19,11 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+// A new leader must know which segments its predecessor has uploaded, and the predecessor must not add any after it was
+// deposed. So each partition's list of remote segments, its chain, is a record in the compacted topic __ottla_tier. The
+// leader of a partition of that topic (a shard) is the coordinator of the chains in it. A commit is a compare-and-swap:
+// if two brokers both change version 7, the second gets ErrStale.
+
 // ErrStale means that a commit was refused, because the chain has changed or has a later leader.
 var ErrStale = chain.ErrStale
 
@@ -30,7 +35,7 @@ const (
 	chainsPerRequest = 256
 )
 
-// Catalog reads and commits chains, wherever their coordinators run. Its methods make one attempt.
+// Catalog reads and commits chains, on whichever broker their coordinators run. Its methods do not retry.
 type Catalog struct {
 	broker      *broker.Broker
 	createTopic func(context.Context) error
@@ -51,8 +56,8 @@ func NewCatalog(b *broker.Broker, table *operation.Table, createTopic func(conte
 	return c
 }
 
-// Get returns the committed chains of partitions. One that has none gets a chain with Version 0. If some
-// coordinators fail, Get returns the chains of the others together with the error.
+// Get returns the committed chains of partitions. A partition without a chain gets one with Version 0. If some
+// coordinators fail, Get returns the chains from the other coordinators together with the error.
 func (c *Catalog) Get(
 	ctx context.Context, ids ...model.TopicIDPartition,
 ) (map[model.TopicIDPartition]chain.Chain, error) {
@@ -102,8 +107,8 @@ func (c *Catalog) Put(ctx context.Context, id model.TopicIDPartition, next chain
 	return found[0].Chain, nil
 }
 
-// Orphans returns the chains of deleted topics from the coordinators on this broker. None is of a topic
-// that is merely new, because a coordinator stores chains only for the topics that it knows.
+// Orphans returns the chains of deleted topics from the coordinators on this broker. A topic that is merely new cannot
+// be mistaken for a deleted topic, because a coordinator stores chains only for the topics that it knows.
 func (c *Catalog) Orphans(ctx context.Context) ([]chain.Of, error) {
 	var orphans []chain.Of
 	var errs error
@@ -177,15 +182,17 @@ func (c *Catalog) serve(ctx context.Context, _ operation.Caller, req catalogRequ
 	}
 	found, err := callCoordinator(ctx, shard, &chain.Request{Get: req.Get, Put: req.Put})
 	if errors.Is(err, ErrStale) {
+		// ErrStale crosses the network as this error code, which send converts back.
 		return nil, operation.Errorf(kerr.FencedStateEpoch, "%v", err)
 	}
 	return found, err
 }
 
-// decide runs a request on a coordinator of this broker.
+// callCoordinator runs a request on a coordinator of this broker, and waits for the response.
 func callCoordinator(ctx context.Context, shard *coord.Shard, req *chain.Request) ([]chain.Of, error) {
 	ctx, cancel := context.WithTimeout(ctx, catalogTimeout)
 	defer cancel()
+	// The channel is buffered so that a response after the timeout does not block the coordinator.
 	done := make(chan *chain.Response, 1)
 	shard.Do(req, coord.Client{}, func(resp kmsg.Response, err error) {
 		if err != nil {

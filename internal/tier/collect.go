@@ -15,6 +15,13 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// This file deletes the objects of expired segments and of deleted topics.
+//
+// When retention removes a segment from a partition's chain (its list of remote segments), a consumer may still be
+// downloading it, and yesterday's backup may refer to it. So the entry first moves to the chain's Dropped list. The
+// leader deletes the objects after a delay, unless a restore point needs them, and only then forgets the entry. Objects
+// that are forgotten without being deleted are found later by the sweep (sweep.go), which lists the store.
+
 // heldRetry is the time between attempts to delete the objects of a deleted topic that a restore point needs.
 const heldRetry = time.Hour
 
@@ -23,7 +30,8 @@ const heldRetry = time.Hour
 func (s *Service) collect(t *term) error {
 	before := s.cfg.Broker.Clock().Earliest().UnixMilli() - t.p.Topic.Settings().FileDeleteDelayMs
 	dropped := t.p.Chain().Dropped
-	if len(dropped) >= maxDropped { // commit has forgotten some
+	// commit limits the list to maxDropped, so it may have discarded entries whose objects still exist.
+	if len(dropped) >= maxDropped {
 		s.sweepSoon(t)
 	}
 	var keys, objects []string
@@ -33,7 +41,8 @@ func (s *Service) collect(t *term) error {
 		}
 		keys = append(keys, d.Key)
 		objects = append(objects, segment.Objects(d.Entry)...)
-		if d.Level > 0 && !d.IndexOnly { // a sweep finds what it lists
+		// The segments below this index object are unused too, but Dropped does not list them. A sweep finds them.
+		if d.Level > 0 && !d.IndexOnly {
 			t.sweepAt = time.Now()
 		}
 	}
@@ -47,11 +56,12 @@ func (s *Service) collect(t *term) error {
 	return s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) { return c.Forget(keys...), nil })
 }
 
-// deleteObjects deletes unused objects of a partition, except those that a restore point needs, which it
-// counts. It never deletes outside the partition's own prefix: the chains of a restored cluster
-// name the objects of another one. No other history has that prefix, because a restore changes the cluster ID, and an
-// empty start the topic IDs.
+// deleteObjects deletes unused objects of a partition. It keeps the objects that a restore point needs, and returns
+// their number.
 func (s *Service) deleteObjects(ctx context.Context, id model.TopicIDPartition, keys []string) (held int, err error) {
+	// The chains of a restored cluster also name objects of the original cluster, so nothing outside the partition's
+	// own prefix is deleted. No other cluster shares that prefix: a restore changes the cluster ID, and a cluster that
+	// starts on empty disks with the same ID has other topic IDs.
 	prefix := segment.PartitionPrefix(s.cfg.ClusterID, id)
 	keys = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 	if len(keys) > 0 && s.cfg.Held != nil {
@@ -80,6 +90,7 @@ func (s *Service) purgeDeleted(ctx context.Context) {
 	if err != nil {
 		s.cfg.Log.Debug("cannot list the remote state of deleted topics", "error", err)
 	}
+	// The map is rebuilt on each call, so that it forgets the partitions whose chains were removed.
 	after := make(map[model.TopicIDPartition]time.Time)
 	for _, orphan := range orphans {
 		id := orphan.ID
@@ -88,7 +99,8 @@ func (s *Service) purgeDeleted(ctx context.Context) {
 			continue
 		}
 		held, err := s.purge(ctx, id)
-		locked := errors.Is(err, objstore.ErrLocked) // that ends by itself
+		// A bucket's retention lock ends by itself, so it does not count as a failure.
+		locked := errors.Is(err, objstore.ErrLocked)
 		if err != nil && !locked && ctx.Err() == nil {
 			s.counters.errors.WithLabelValues(string(stepDelete)).Inc()
 			s.cfg.Log.Warn("cannot delete the remote segments of a deleted topic; retrying",
@@ -101,11 +113,12 @@ func (s *Service) purgeDeleted(ctx context.Context) {
 	s.work.purgeAfter = after
 }
 
-// purge deletes the objects of a deleted partition, and counts those that restore points need. Its chain
-// is removed by a later call that finds nothing, so that an upload which was still under way is found too.
+// purge deletes the objects of a deleted partition, and returns the number of objects kept for restore points.
 func (s *Service) purge(ctx context.Context, id model.TopicIDPartition) (held int, err error) {
 	prefix := segment.PartitionPrefix(s.cfg.ClusterID, id)
 	found, held, err := s.deleteListed(ctx, id, func(objstore.Object) bool { return true })
+	// An upload that was under way may still add an object. So the chain, which makes purgeDeleted come back, is
+	// removed only by a later call that finds the prefix empty.
 	if err != nil || found > 0 {
 		return held, err
 	}
@@ -115,8 +128,8 @@ func (s *Service) purge(ctx context.Context, id model.TopicIDPartition) (held in
 	return 0, s.cfg.Catalog.Remove(ctx, id)
 }
 
-// deleteListed passes the objects under a partition's prefix for which unused returns true to
-// deleteObjects, a page at a time. It counts them, and those among them that were kept.
+// deleteListed lists a partition's prefix, and passes the objects for which unused returns true to deleteObjects, a
+// page at a time. found is the number of these objects, and held is how many of them were kept for restore points.
 func (s *Service) deleteListed(
 	ctx context.Context, id model.TopicIDPartition, unused func(objstore.Object) bool,
 ) (found, held int, err error) {

@@ -15,15 +15,22 @@ import (
 // errNotLocal means that a replica cannot supply the records of a remote segment.
 var errNotLocal = errors.New("the local log does not have the same records")
 
-// An excerpt is a range of a local log as the content of a remote segment. It may span local segments, because
-// replicas roll theirs at different offsets.
+// An excerpt is a range of a local log, presented as the content of one remote segment so that a lost object can be
+// uploaded again (reupload.go).
+//
+// Replicas roll their segments at different offsets. If the lost object had the offsets 100 to 199, this replica may
+// have them in two segments that start at 80 and 150. The excerpt joins the needed parts of both files, and computes
+// the segment's Meta from their batches.
 type excerpt struct {
 	meta  segment.Meta
 	files []*storage.ClosedSegment
 }
 
-// openExcerpt verifies and opens the batches that have the offsets from start to end.
+// openExcerpt verifies and opens the batches that have the offsets from start to end. The caller must close the
+// excerpt.
 func openExcerpt(ctx context.Context, p *broker.Partition, start, end model.Offset) (*excerpt, error) {
+	// A remote segment is stored with the outcomes of its transactions, which are known only below the last stable
+	// offset.
 	if start < p.Log().StartOffset() || end > p.Stable() {
 		return nil, errNotLocal
 	}
@@ -35,8 +42,10 @@ func openExcerpt(ctx context.Context, p *broker.Partition, start, end model.Offs
 	return x, nil
 }
 
+// read opens the local segments of the range, and fills in x.meta.
 func (x *excerpt) read(ctx context.Context, log *storage.Log, start, end model.Offset) (err error) {
 	add := func(b batch.Batch) {
+		// The last file may go on beyond the range. The upload ends at meta.Size, which leaves the later batches out.
 		if b.BaseOffset() < end {
 			x.meta.Add(b)
 		}
@@ -45,7 +54,8 @@ func (x *excerpt) read(ctx context.Context, log *storage.Log, start, end model.O
 		if local.Base >= end {
 			break
 		}
-		if err := log.Roll(local.Base); err != nil { // in case it is the active one
+		// Only a closed segment can be opened, and this segment may still be active.
+		if err := log.Roll(local.Base); err != nil {
 			return err
 		}
 		file, err := log.OpenClosed(ctx, local.Base, max(start, local.Base), add)

@@ -17,22 +17,28 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// A chain says that objects were stored, not that they still are. So they are checked whenever something comes to
-// depend on them: before a replica deletes its own copy, and before a restore point names them.
+// This file keeps a replica from deleting the last copy of its records. Suppose that a segment is uploaded on Monday, a
+// lifecycle rule deletes the object on Tuesday, and local retention is due on Wednesday. The chain (the partition's
+// list of remote segments) still names the object, so trusting the chain would lose the records.
+//
+// Objects are therefore checked whenever something comes to depend on them: before a replica deletes its own copy
+// (Secure), and before a restore point names them (SecureChain). A missing or corrupt object is uploaded again from the
+// local log. If that fails, local retention stops before the affected segment, and the broker reports it.
 
 // recheckIntervals is the time between a leader's searches for objects that are missing, in task intervals.
 const recheckIntervals = 10
 
-// A keeper is the state of those checks for one replica, whether it leads or not.
+// replicaChecks is the state of the object checks of one replica, whether it leads or not.
 type replicaChecks struct {
 	p *broker.Partition
-	// turn is held while records are uploaded again, and during the work that would undo that: spills and sweeps.
+	// repairLock is held while records are uploaded again, and during the work that could undo such a repair: moving
+	// entries into index objects, and deleting unused objects. It is a channel so that a wait can be canceled.
 	repairLock   chan struct{}
 	running      atomic.Bool // the job is queued or running
 	fullCheckDue atomic.Bool // requests a check of all objects
 	// recheckAt is when a leader looks for its missing objects again. It belongs to the scheduler's goroutine.
 	recheckAt time.Time
-	// blocked is why local retention has last stopped short, or nil.
+	// blocked is the failure that stopped the last run of local retention, or nil.
 	blocked atomic.Pointer[failure]
 }
 
@@ -47,7 +53,7 @@ func (e lastCopyError) Error() string {
 		e.entry.objects[0], e.entry.Start, e.entry.End-1, e.cause)
 }
 
-// locked runs work while it holds the turn.
+// locked runs work while it holds repairLock.
 func (k *replicaChecks) locked(ctx context.Context, work func() error) error {
 	select {
 	case k.repairLock <- struct{}{}:
@@ -67,13 +73,16 @@ func (s *Service) checksOf(p *broker.Partition) *replicaChecks {
 	return s.work.replicas[p]
 }
 
-// startKeeping queues a replica's job if it has work.
+// startChecks queues a replica's check job if local retention is due or blocked, or a full check was requested. The
+// scheduler calls it in each pass.
 func (s *Service) startChecks(ctx context.Context, p *broker.Partition) {
 	k := s.checksOf(p)
+	// A leader repeats the check while objects are missing, so that the report ends once they are back.
 	if t := s.claimedTerm(p); t != nil && t.missingNow().count > 0 && time.Now().After(k.recheckAt) {
 		k.recheckAt = time.Now().Add(recheckIntervals * s.work.interval)
 		k.fullCheckDue.Store(true)
 	}
+	// Return before the requests below are consumed, so that a later pass still sees them.
 	if k.running.Load() {
 		return
 	}
@@ -94,6 +103,7 @@ func (s *Service) startChecks(ctx context.Context, p *broker.Partition) {
 	})
 }
 
+// noteExpiry records the result of local retention. Consecutive failures keep the time of the first.
 func (k *replicaChecks) noteExpiry(err error) {
 	if err == nil || errors.Is(err, storage.ErrClosed) {
 		k.blocked.Store(nil)
@@ -120,7 +130,9 @@ func (s *Service) expireLocal(ctx context.Context, k *replicaChecks) error {
 	return nil
 }
 
-// expirySteps divides the deletion of the segments below end, so that a disk gets space back while a backlog is read.
+// expirySteps divides the deletion of the segments below end into steps of about 1 GiB, and returns their end offsets.
+// Each object is downloaded before its local copy is deleted, so with a single step a large backlog would free no disk
+// space until all of it had been read.
 func expirySteps(segments []storage.SegmentInfo, end model.Offset) (ends []model.Offset) {
 	const stepBytes = 1 << 30
 	var size int64
@@ -134,9 +146,11 @@ func expirySteps(segments []storage.SegmentInfo, end model.Offset) (ends []model
 	return append(ends, end)
 }
 
+// expireBelow verifies the remote copies of the local segments below end, and releases these segments for deletion.
 func (s *Service) expireBelow(ctx context.Context, k *replicaChecks, end model.Offset) error {
 	err := s.Secure(ctx, k.p, end)
 	if last, ok := errors.AsType[lastCopyError](err); ok {
+		// The segments before the damaged entry are safe in the store, and may still be deleted.
 		end = last.entry.Start
 	} else if err != nil {
 		return err
@@ -189,11 +203,13 @@ func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model
 	return s.checkRange(ctx, p, c.Entries, max(c.Start, p.Log().StartOffset()), end)
 }
 
-// repair uploads what the replica has of the faulty entries. Its error is about the first that remains faulty.
+// repair uploads the damaged entries again, as far as the replica has their records. A lastCopyError describes the
+// first entry that remains damaged.
 func (s *Service) repair(ctx context.Context, k *replicaChecks, damaged []damagedEntry) error {
 	return k.locked(ctx, func() (first error) {
-		// The chain of a follower may name objects that the leader has deleted or replaced since. And unless the
-		// current leader has claimed the chain, it may have other records than the log.
+		// Reload the chain, because a follower's copy may name objects that the leader has since deleted or replaced.
+		// Until the current leader has committed the chain in its epoch, the chain may also have other records than the
+		// log.
 		c, err := s.loadChain(ctx, k.p)
 		if err != nil || c.Version == 0 || c.LeaderEpoch != k.p.Role().Epoch {
 			return cmp.Or(err, broker.ErrChainUnknown)
@@ -204,6 +220,7 @@ func (s *Service) repair(ctx context.Context, k *replicaChecks, damaged []damage
 			if start >= suspected.End {
 				continue
 			}
+			// Check again with the current chain: another replica may have repaired the entry meanwhile.
 			confirmed, err := s.checkRange(ctx, k.p, now.Entries, start, suspected.End)
 			if err != nil {
 				return err
@@ -225,7 +242,8 @@ func (s *Service) checkAll(ctx context.Context, k *replicaChecks) {
 		return
 	}
 	checked := *c
-	if !k.p.Role().Leading { // the leader reports the rest
+	// A follower checks only the offsets that it has on disk and so can repair. The leader reports older losses.
+	if !k.p.Role().Leading {
 		checked = c.Advance(k.p.Log().StartOffset(), 0)
 	}
 	if _, err := s.checkAndRepair(ctx, k, checked); err != nil && ctx.Err() == nil {
@@ -233,7 +251,8 @@ func (s *Service) checkAll(ctx context.Context, k *replicaChecks) {
 	}
 }
 
-// surveyAndRepair returns the damaged that a chain had. The term, if any, gets those that remain.
+// checkAndRepair checks a chain, repairs it from the local log, and returns the entries that were damaged before the
+// repair. On a leader, it also records the entries that remain damaged, for status reports.
 func (s *Service) checkAndRepair(ctx context.Context, k *replicaChecks, c chain.Chain) ([]damagedEntry, error) {
 	t := s.claimedTerm(k.p)
 	damaged, _, err := s.checkChain(ctx, c)
@@ -266,11 +285,13 @@ func (s *Service) SecureChain(ctx context.Context, p *broker.Partition, c chain.
 	if err != nil || len(damaged) == 0 {
 		return nil, err
 	}
+	// The restore point will name the keys in c, so check which of these keys are still damaged after the repair.
 	if damaged, _, err = s.checkChain(ctx, c); err != nil {
 		return nil, err
 	}
 	for _, f := range damaged {
 		if f.End > p.Log().StartOffset() {
+			// If the current chain has these offsets intact, the repair has used a new key, and c is outdated.
 			current, err := s.checkRange(ctx, p, p.Chain().Entries, f.End-1, f.End)
 			if err != nil || len(current) == 0 {
 				return nil, cmp.Or(err, errReplaced)
@@ -283,11 +304,12 @@ func (s *Service) SecureChain(ctx context.Context, p *broker.Partition, c chain.
 
 var errReplaced = errors.New("a missing object was uploaded again under a new key")
 
+// isUnusableCopy reports whether a repair has failed because of the local log, and not because of the store.
 func isUnusableCopy(err error) bool {
 	return errors.Is(err, errNotLocal) || errors.Is(err, storage.ErrCorrupt)
 }
 
-// keeperConditions reports the replicas whose local retention has been blocked for a while.
+// localRetentionConditions reports the replicas whose local retention has been blocked for failingLimit.
 func (s *Service) localRetentionConditions() []condition.Condition {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()

@@ -13,9 +13,16 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Results of a change, besides its own errors.
+// This file is how a leader takes over and changes a partition's chain, the list of its remote segments.
+//
+// A deposed leader may still be finishing an upload. So the new leader first claims the chain: it commits the chain
+// with its own leader epoch, after which the catalog rejects commits from older epochs. The claim also handles unclean
+// elections. If the chain ends at offset 100 and the new leader's log agrees with it only up to 70, the chain is
+// truncated at 70, so that no offset has different records on the disk and in the store.
+
+// Errors with which a change declines to produce a new chain.
 var (
-	// errUnchanged means that the chain already is as the change wants it.
+	// errUnchanged means that the chain already has the desired state. commit treats it as success.
 	errUnchanged = errors.New("nothing to commit")
 	// errOvertaken means that another change has made this one pointless. The next pass starts afresh.
 	errOvertaken = errors.New("the chain of remote segments has changed meanwhile")
@@ -24,12 +31,13 @@ var (
 const (
 	// commitAttempts limits how often one commit is tried.
 	commitAttempts = 4
-	// maxDropped bounds a chain's record while objects cannot be deleted. The sweep finds the others.
+	// maxDropped bounds the list of entries that await deletion, so that a chain's record stays small while the store
+	// rejects deletions. The objects of older entries are left to the sweep (sweep.go).
 	maxDropped = 128
 )
 
-// A change derives the next version of a chain. After a lost reply it is applied again, possibly to its
-// own result, so it must recognize that.
+// A change derives the next version of a chain. If the response to a commit is lost, the change is applied again to a
+// chain that may already include it. The change must then return errUnchanged.
 type change func(chain.Chain) (chain.Chain, error)
 
 // commit applies a change to the claimed chain of a partition that this broker leads in the given epoch.
@@ -55,6 +63,8 @@ func (s *Service) commit(ctx context.Context, p *broker.Partition, epoch model.E
 		if attempt == commitAttempts {
 			return fmt.Errorf("committing the remote state: %w", err)
 		}
+		// Another job may have committed first, or this commit has succeeded and its response was lost. The stored
+		// chain shows which.
 		if base, err = s.loadChain(ctx, p); err != nil {
 			return err
 		}
@@ -80,7 +90,8 @@ func (s *Service) control(t *term) error {
 	if !tiered {
 		t.p.EvictShortFollower()
 	}
-	// An upload that was under way may commit after the switch.
+	// Nothing is left to do once tiering is off and the chain is empty. The chain is checked each time, because an
+	// upload that was under way may commit after the switch.
 	if t.settled() && !t.p.Tiered() {
 		return nil
 	}
@@ -100,13 +111,14 @@ func (s *Service) control(t *term) error {
 	return err
 }
 
-// claim commits the chain in the term's epoch, without the part that disagrees with the log. If the
-// partition has no chain, it begins one only if create is set.
+// claim commits the chain in this leader's epoch, without the part that disagrees with the log. If the partition has no
+// chain, claim creates a chain only if create is set.
 func (s *Service) claim(t *term, create bool) error {
 	if t.claimed() {
 		return nil
 	}
 	old, err := s.loadChain(t.ctx, t.p)
+	// The loaded chain is already claimed if an earlier attempt has succeeded without a response.
 	if err != nil || t.claimed() || old.Version == 0 && !create {
 		return err
 	}
@@ -114,11 +126,13 @@ func (s *Service) claim(t *term, create bool) error {
 		return broker.ErrNotLeader
 	}
 	log := describeLog(t.p.Log(), t.epoch)
-	if err := t.leads(); err != nil { // a follower may have truncated the log meanwhile
+	// If this replica has become a follower meanwhile, it may have truncated the log that was just described.
+	if err := t.leads(); err != nil {
 		return err
 	}
 	next := chain.Chain{Start: log.start, End: log.start, FirstEpoch: t.epoch}
 	if old.Version > 0 {
+		// Remove the offsets that a pending rewind (an ordered truncation) deletes, and then the diverging offsets.
 		next = t.p.Rewound(old, s.nowMs())
 		next = next.Cut(commonEnd(next, log), s.nowMs())
 	}
@@ -134,13 +148,14 @@ func (s *Service) claim(t *term, create bool) error {
 	return nil
 }
 
-// describeLog describes the log of the leader of an epoch. The earlier epochs of a log with holes are left
-// out: the batches that stand for lost records do not have those records' epochs, and the chain may hold
-// the only copy.
+// describeLog returns the offsets and leader epochs of a log whose leader is in the epoch current.
 func describeLog(l *storage.Log, current model.Epoch) localLog {
-	incomplete := l.Loss() != nil // read first, since a repair may end it by raising the start
+	// Read the loss before the offsets, since a repair may end the loss by raising the log start offset.
+	incomplete := l.Loss() != nil
 	log := localLog{start: l.StartOffset(), end: l.EndOffset()}
 	for _, e := range l.EpochStarts(math.MaxInt) {
+		// The batches that stand in for lost records do not have these records' epochs. Comparing such epochs could
+		// truncate the chain, which may hold the only copy.
 		if incomplete && model.Epoch(e[0]) < current {
 			continue
 		}
@@ -149,5 +164,6 @@ func describeLog(l *storage.Log, current model.Epoch) localLog {
 	return log
 }
 
-// nowMs returns the time to store in a chain. Its data expires some time later.
+// nowMs returns the time to store in a chain. Data expires some time after a stored time, so after a jump of the clock
+// the later of its readings is the safe choice.
 func (s *Service) nowMs() int64 { return s.cfg.Broker.Clock().Latest().UnixMilli() }

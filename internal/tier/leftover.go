@@ -7,12 +7,15 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// A topic's configs do not show that it was once tiered: remote.log.delete.on.disable may be removed
-// right after the switch, before the objects are deleted. So a replica looks once in each leader epoch
-// for the chain of an untiered partition, with one request for many partitions.
+// A user may switch tiering off and remove remote.log.delete.on.disable right afterwards, before the objects are
+// deleted. After a restart, no config then shows that the topic was ever tiered, and its objects would stay for ever.
+// So once in each leader epoch, a replica of an untiered partition looks in the catalog for a chain, the list of a
+// partition's remote segments. If there is a chain, the scheduler completes the switch (switchoff.go).
 
-// findLeftovers loads the chains of untiered partitions on this broker, if they have any.
+// findLeftovers loads the chains of untiered partitions on this broker, if they have any. One request serves many
+// partitions.
 func (s *Service) findLeftovers(ctx context.Context, partitions []*broker.Partition) {
+	// The map is rebuilt on each call, so that it forgets the replicas that were removed.
 	searched := make(map[*broker.Partition]model.Epoch, len(partitions))
 	pending := make(map[*broker.Partition]model.Epoch)
 	var ids []model.TopicIDPartition
@@ -34,6 +37,7 @@ func (s *Service) findLeftovers(ctx context.Context, partitions []*broker.Partit
 		if responded {
 			searched[p] = epoch
 		}
+		// Version 0 means that the partition has no chain.
 		if c.Version > 0 {
 			p.SetChain(c)
 		}

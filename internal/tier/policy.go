@@ -10,25 +10,28 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// The functions in this file are pure. They decide what a leader cuts, expires, uploads and spills.
+// This file has a leader's decisions about a chain, the list of a partition's remote segments: where to truncate it
+// after an election, which segments have expired, when a segment may be uploaded, and which entries move into an index
+// object. The functions are pure, and their callers do the I/O.
 
-// localLog is what a new leader compares with the chain.
+// localLog has the offsets and leader epochs of a new leader's log, for the comparison with the chain.
 type localLog struct {
 	start, end model.Offset
 	epochs     []chain.EpochStart
 }
 
-// commonEnd returns the offset up to which a chain agrees with its new leader's log. It is below the
-// chain's end only after the leader has lost committed records, as in an unclean election.
+// commonEnd returns the offset up to which a chain agrees with its new leader's log. The result is below the chain's
+// end only after the leader has lost committed records, as in an unclean election. For example, if epoch 3 ends at
+// offset 50 in the chain, and the log starts an epoch 4 at offset 40 that the chain lacks, the result is 40.
 func commonEnd(c chain.Chain, log localLog) model.Offset {
-	// Below its local start the leader has no other history than the chain's.
+	// Below the local log start offset the chain has the only copy, so it is never truncated there.
 	return max(divergence(c, log), min(log.start, c.End))
 }
 
 // divergence returns the first offset at which a chain is not known to agree with a log.
 func divergence(c chain.Chain, log localLog) model.Offset {
 	end := min(c.End, log.end)
-	// Nothing in the chain was written after its last commit.
+	// The chain cannot have records of a leader epoch after the epoch of its last commit.
 	if i := slices.IndexFunc(log.epochs, func(e chain.EpochStart) bool { return e.Epoch > c.LeaderEpoch }); i >= 0 {
 		end = min(end, log.epochs[i].Start)
 	}
@@ -43,6 +46,7 @@ func divergence(c chain.Chain, log localLog) model.Offset {
 			return min(end, epochEnd(remote, i, c.End), epochEnd(log.epochs, j, log.end))
 		}
 	}
+	// Without a common epoch, no record of the chain is known to agree.
 	return min(end, c.Start)
 }
 
@@ -66,7 +70,8 @@ func pendingSegments(segments []storage.SegmentInfo, chainEnd model.Offset) []st
 func remoteExpired(c chain.Chain, local []storage.SegmentInfo, t *broker.Settings, now int64) model.Offset {
 	size := c.Bytes()
 	for _, s := range local {
-		if s.Base >= c.End { // a byte that counted twice would expire others early
+		// Uploaded segments are already in c.Bytes. Counting them twice would expire records too early.
+		if s.Base >= c.End {
 			size += s.Size
 		}
 	}
@@ -92,8 +97,8 @@ func newestTime(e chain.Entry) int64 {
 	return e.MaxTime
 }
 
-// copyLagReached reports whether remote.copy.lag.ms or remote.copy.lag.bytes lets a closed segment be
-// uploaded (KIP-1241). age is that of its newest record, and newer the size of the segments after it.
+// copyLagReached reports whether remote.copy.lag.ms or remote.copy.lag.bytes lets a closed segment be uploaded
+// (KIP-1241). age is the age of the segment's newest record, and newer is the size of the segments after it.
 func copyLagReached(t *broker.Settings, age time.Duration, newer int64) bool {
 	const fromLocalRetention = -1
 	lagMs := t.RemoteCopyLagMs
@@ -116,9 +121,12 @@ func copyLagReached(t *broker.Settings, age time.Duration, newer int64) bool {
 // fanOut is the number of entries in an index object.
 const fanOut = 16
 
-// nextSpill returns the entries to replace by an index object, or nil. The levels of a chain rise and then
-// fall, and a run of one level has at most 2*fanOut entries. The first and the last entry are never
-// spilled, because retention and new replicas need them.
+// nextSpill returns the entries to replace by an index object ("spill"), or nil. A segment has level 0, and an index
+// object is one level above the entries that it lists.
+//
+// From the oldest entry to the newest, the levels rise and then fall, as in 0 0 1 2 1 0 0, and a run of one level has
+// at most 2*fanOut entries. The first and the last entry are never spilled, because retention and new replicas need
+// them.
 func nextSpill(entries []chain.Entry) []chain.Entry {
 	for from := 0; from < len(entries); {
 		level := entries[from].Level
@@ -129,6 +137,7 @@ func nextSpill(entries []chain.Entry) []chain.Entry {
 		falling := from > 0 && entries[from-1].Level > level
 		switch {
 		case falling && to-from > fanOut:
+			// Spill the oldest entries of the run, so that their index object adjoins the higher level before it.
 			return entries[from : from+fanOut]
 		case !falling && to-from > 2*fanOut:
 			// The oldest entries stay. Retention would soon take them out of the index object again.

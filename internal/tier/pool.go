@@ -2,11 +2,12 @@ package tier
 
 import "sync"
 
-// workQueue runs jobs in order of arrival on a limited number of goroutines, which exist only while there
-// are jobs.
+// workQueue runs jobs in order of arrival on a limited number of goroutines. A broker with thousands of tiered
+// partitions can queue an upload for each, and only a few run at once. The goroutines exist only while there are jobs,
+// so an idle queue costs nothing and needs no shutdown.
 type workQueue struct {
-	limit func() int
-	group *sync.WaitGroup
+	limit func() int      // the maximum number of workers; a function, because a dynamic config can change it
+	group *sync.WaitGroup // lets the owner wait for the workers
 
 	mu      sync.Mutex
 	jobs    []func()
@@ -34,12 +35,13 @@ func (q *workQueue) work() {
 func (q *workQueue) next() func() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	// If the limit was lowered, the surplus workers end here, between two jobs.
 	if len(q.jobs) == 0 || q.workers > q.limit() {
 		q.workers--
 		return nil
 	}
 	job := q.jobs[0]
-	q.jobs[0] = nil
+	q.jobs[0] = nil // lets the garbage collector free the job
 	q.jobs = q.jobs[1:]
 	return job
 }

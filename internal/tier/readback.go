@@ -16,16 +16,19 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// Only reading an object shows that it has the right records: the checksum that a store reports is the one that it
-// noted at the upload, and a directory has none. So that a partition's replicas do not all download each segment, its
-// leader remembers which objects one of them is reading or has just read. That only saves work: a replica that gets no
-// response reads the object itself.
+// Before a replica deletes a local segment, the remote copy is downloaded and verified. Nothing cheaper proves that the
+// object has the right records: a store reports the checksum that it noted at the upload, and a file:// store has no
+// checksums.
+//
+// With three replicas, each segment would be downloaded three times. So the partition's leader gives the first replica
+// a lease on the object, the other replicas wait, and all use the first replica's result. This state is only in memory
+// and only saves work: a replica that gets no response from the leader reads the object itself.
 
 const (
 	readBackOperation = "tier.readback"
 	// readBackTimeout bounds one request to the leader.
 	readBackTimeout = 2 * time.Second
-	// readingLease is how long the other replicas wait for the one that reads an object.
+	// readingLease is how long the other replicas wait for the replica that reads an object.
 	readingLease = time.Minute
 	// intactFor is how long a result counts. It spans the replicas' retention checks, which are 5 minutes apart by
 	// default.
@@ -41,14 +44,15 @@ const (
 	readIntact  readState = "intact"
 )
 
-// An objectVersion changes when an object is overwritten.
+// An objectVersion identifies an object's content. It includes the modification time, so that a result does not apply
+// to an object that was overwritten since.
 type objectVersion struct {
 	Key        string `json:"key"`
 	ModifiedNs int64  `json:"modified_ns"`
 }
 
-// readBackRequest is the request of readBackOperation, whose response is the object's earlier state. A caller that
-// gets readNeeded has the lease, and reports the Result in a second request.
+// readBackRequest is the request of readBackOperation, whose response is the object's state before the request. A
+// caller that gets readNeeded has the lease, and reports the Result in a second request.
 type readBackRequest struct {
 	Object objectVersion `json:"object"`
 	Result readState     `json:"result,omitempty"`
@@ -87,6 +91,7 @@ func (r *readBacks) serve(_ context.Context, _ operation.Caller, req readBackReq
 	case req.Result == readIntact:
 		r.objects[req.Object] = readBack{state: readIntact, until: now.Add(intactFor)}
 	case req.Result != "":
+		// The read has failed. End the lease, so that the next replica checks for itself.
 		delete(r.objects, req.Object)
 	case state == readNeeded:
 		r.objects[req.Object] = readBack{state: readRunning, until: now.Add(readingLease)}
@@ -122,6 +127,7 @@ func (s *Service) hasRecords(ctx context.Context, p *broker.Partition, key strin
 	req := readBackRequest{Object: objectVersion{Key: key, ModifiedNs: object.Modified.UnixNano()}}
 	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
 	state := s.callLeader(ctx, p, req)
+	// If the reading replica dies, its lease expires and another replica gets readNeeded.
 	for state == readRunning {
 		if err := backoff.Wait(ctx); err != nil {
 			return false, err
@@ -132,6 +138,7 @@ func (s *Service) hasRecords(ctx context.Context, p *broker.Partition, key strin
 		return true, nil
 	}
 
+	// No other replica has a result, so read the object and report the result to the leader.
 	err = s.readBlocks(ctx, key, meta)
 	req.Result = readIntact
 	if err != nil {

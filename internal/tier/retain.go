@@ -14,8 +14,16 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// maintain applies retention to the claimed chain of a tiered partition, and rolls its active segment if
-// that is due. Local retention is in keep.go.
+// The log of a tiered partition has two parts: the chain, which lists the segments in the object store, and the local
+// segments. retention.ms and retention.bytes apply to both together. With retention.bytes of 10 GB, 9 GB in the store
+// and 3 GB not yet uploaded, the oldest 2 GB of the chain expire.
+//
+// This file has the leader's side of retention and of DeleteRecords. Both only commit a higher log start offset, so
+// they work while the store is down; collect.go deletes the objects later. The file also rolls the active segment of a
+// quiet partition, whose records would otherwise wait a long time for their upload.
+
+// maintain applies retention to a tiered partition whose chain this leader has taken over, and rolls the active segment
+// if that is due. Local retention is in keep.go.
 func (s *Service) maintain(t *term) error {
 	if err := s.commit(t.ctx, t.p, t.epoch, reopen); err != nil {
 		return err
@@ -23,7 +31,8 @@ func (s *Service) maintain(t *term) error {
 	if err := s.reachLocalStart(t); err != nil {
 		return err
 	}
-	// A log that cannot expire, say for a corrupt index, must still be uploaded and reported.
+	// watchPending runs even if retention fails, for example on a corrupt index, because the log must still be uploaded
+	// and its state reported.
 	return errors.Join(s.expire(t), s.watchPending(t))
 }
 
@@ -32,7 +41,8 @@ func (s *Service) maintain(t *term) error {
 // an entry without objects stands for them: consumers get an error instead of skipping them, the older
 // records stay readable, and uploads go on.
 func (s *Service) reachLocalStart(t *term) error {
-	// Read before the chain: the local start follows the chain's end.
+	// Read the local start before the chain. In the other order, an upload and local retention in between would look
+	// like a gap.
 	local := t.p.Log().StartOffset()
 	var lost chain.Entry
 	err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
@@ -59,6 +69,7 @@ func (s *Service) reachLocalStart(t *term) error {
 // disk would fill with expired records while the store is down.
 func (s *Service) expire(t *term) error {
 	settings := t.p.Topic.Settings()
+	// A running backup pins the partition until it has copied the records.
 	if !settings.Expires() || t.p.Pinned() {
 		return nil
 	}
@@ -67,6 +78,7 @@ func (s *Service) expire(t *term) error {
 	now := s.cfg.Broker.Clock().Earliest()
 	start := remoteExpired(c, log.Segments(), settings, now.UnixMilli())
 	var localErr error
+	// Records expire oldest first, so local segments are considered only once the whole chain has expired.
 	if start == c.End {
 		var local model.Offset
 		local, localErr = t.p.ExpiredLocally(now)
@@ -99,6 +111,7 @@ func (s *Service) deleteRecords(ctx context.Context, p *broker.Partition, epoch 
 		if _, err := p.Lead(epoch); err != nil {
 			return broker.ErrNotLeader
 		}
+		// A new leader can change the chain only after the scheduler has committed it in the new epoch.
 		if c := p.Chain(); c != nil && c.LeaderEpoch == epoch {
 			if s.advance(ctx, p, epoch, to) == nil {
 				return nil
@@ -125,9 +138,12 @@ func (s *Service) watchPending(t *term) error {
 	}
 	settings := t.p.Topic.Settings()
 	active := segments[len(segments)-1].Base
-	// A transaction that never ends must not fill the disk unnoticed.
+	// An open transaction blocks the upload of a closed segment. That counts as a waiting upload, so that a transaction
+	// which never ends does not fill the disk unnoticed.
 	undecided := next.Size > 0 && next.Base != active && next.End > t.p.Stable()
 	t.noteDue(due || undecided)
+
+	// Only closed segments are uploaded, so decide whether to close the active segment.
 	since, pending := written[active]
 	if !pending || settings.RemoteCopyDisable {
 		return nil
@@ -153,8 +169,7 @@ func (s *Service) segmentAge(log *storage.Log, base model.Offset) (time.Duration
 	return s.cfg.Broker.Clock().Earliest().Sub(time.UnixMilli(newest)), err
 }
 
-// noteWritten replaces t.written for the given segments, and returns it. It takes the times of new ones from
-// their files, which survive a restart. Timestamps would not do, since producers may choose any.
+// noteWritten records since when each pending segment has had records, and returns the new t.written.
 func (t *term) noteWritten(pending []storage.SegmentInfo) (map[model.Offset]time.Time, error) {
 	t.mu.Lock()
 	known := t.written // replaced, never modified
@@ -163,6 +178,8 @@ func (t *term) noteWritten(pending []storage.SegmentInfo) (map[model.Offset]time
 	for _, s := range pending {
 		at, ok := known[s.Base]
 		if !ok {
+			// The file's modification time survives a restart. Record timestamps would not do, since producers may
+			// choose any value.
 			modified, err := t.p.Log().SegmentModified(s.Base)
 			if err != nil {
 				return nil, err

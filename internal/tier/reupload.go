@@ -12,10 +12,15 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// reupload stores the local records of a faulty entry again. The caller holds the keeper's lock.
+// If an object is deleted or corrupted in the store while a replica still has its records on disk, the replica can
+// repair it. keep.go finds such objects, and this file uploads them in one of two ways.
 //
-// If it can, it writes the same bytes under the same key. That needs no commit, so a follower can do it, and it also
-// repairs the restore points that name the key. Otherwise a leader gives the records new keys.
+// The preferred way, rewrite, stores the same bytes under the same key. The chain (the partition's list of remote
+// segments) does not change, so a follower can do it, and the restore points that name the key are repaired too. That
+// is impossible if only a part of the segment is local, if the lost object is an index, or if the bucket forbids
+// overwriting. Then the leader uses replace, which uploads under new keys and commits a changed chain.
+
+// reupload stores the local records of a damaged entry again. The caller holds the replica's repairLock.
 func (s *Service) reupload(ctx context.Context, p *broker.Partition, f damagedEntry) error {
 	if f.End <= p.Log().StartOffset() {
 		return errNotLocal
@@ -32,7 +37,8 @@ func (s *Service) reupload(ctx context.Context, p *broker.Partition, f damagedEn
 	return err
 }
 
-// rewrite restores the objects of a segment, or returns errNotLocal unless it would write the same batches.
+// rewrite restores the objects of a segment under their old key. It returns errNotLocal unless the local log has
+// exactly the same batches, because a key must never stand for different records.
 func (s *Service) rewrite(ctx context.Context, p *broker.Partition, e chain.Entry) error {
 	if e.Level > 0 {
 		return errNotLocal
@@ -53,6 +59,7 @@ func (s *Service) rewrite(ctx context.Context, p *broker.Partition, e chain.Entr
 	if !sameBatches(&x.meta, stored, e) {
 		return errNotLocal
 	}
+	// Write only the damaged objects: the .log, the .meta or both.
 	hasLog, err := s.hasRecords(ctx, p, e.Key+segment.LogSuffix, &x.meta)
 	if err == nil && !hasLog {
 		err = s.putLog(ctx, e.Key, x)
@@ -63,12 +70,14 @@ func (s *Service) rewrite(ctx context.Context, p *broker.Partition, e chain.Entr
 	return objstore.PutBytes(ctx, s.cfg.Store, e.Key+segment.MetaSuffix, x.meta.Encode())
 }
 
-// sameBatches reports whether local describes the .log object of an entry. stored is its Meta, or nil if that is lost.
+// sameBatches reports whether local describes the .log object of an entry. stored is the entry's Meta from the store,
+// or nil if the .meta object is lost.
 func sameBatches(local, stored *segment.Meta, e chain.Entry) bool {
 	if stored != nil {
 		return slices.Equal(local.Blocks, stored.Blocks)
 	}
-	// The key and MaxTime describe the whole object, even in an entry that was clamped.
+	// Without the checksums, compare the size, the first offset and the largest timestamp. The key and MaxTime describe
+	// the whole object, even if the entry uses only a part of it.
 	name, _ := segment.ParseKey(e.Key)
 	return local.Size > 0 && local.Size == e.Bytes && local.Start == name.Start && local.MaxTime == e.MaxTime
 }
@@ -85,11 +94,12 @@ func (s *Service) putLog(ctx context.Context, key string, x *excerpt) error {
 	return nil
 }
 
-// replace uploads what the leader has of an entry under new keys, and commits them in its place. For the offsets
-// below the local start, the entry stays. The sweep deletes what is no longer used.
+// replace uploads the leader's local records of an entry under new keys, and commits them in the entry's place. The
+// sweep later deletes the objects that are no longer used.
 func (s *Service) replace(ctx context.Context, t *term, e chain.Entry) error {
 	base := *t.p.Chain()
 	start := max(e.Start, t.p.Log().StartOffset())
+	// top is e itself, or the entry of the index object through which the chain reaches e.
 	top, found := chain.Find(base.Entries, e.End-1)
 	if !found || start >= e.End {
 		return errOvertaken
@@ -102,12 +112,15 @@ func (s *Service) replace(ctx context.Context, t *term, e chain.Entry) error {
 		return err
 	}
 	if start > e.Start {
+		// The offsets below the local start cannot be repaired. The old entry stays for them, since a chain has no
+		// gaps.
 		with = slices.Insert(with, 0, e.Clamp(e.Start, start))
 	}
 	if with, err = s.substitute(ctx, t, top, e, with); err != nil {
 		return err
 	}
 	return s.commit(ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
+		// An earlier attempt of this commit may have succeeded without a response.
 		if hasEntry(c, with[len(with)-1].Key) {
 			return c, errUnchanged
 		}
@@ -142,7 +155,8 @@ func (s *Service) uploadRange(ctx context.Context, t *term, start, end model.Off
 	return entries, nil
 }
 
-// uploadExcerpt returns no entry if an earlier compaction has removed all records of the range.
+// uploadExcerpt uploads the offsets from start to end as one new segment. It returns the zero entry if an earlier
+// compaction has removed all records of the range.
 func (s *Service) uploadExcerpt(ctx context.Context, t *term, start, end model.Offset) (chain.Entry, error) {
 	x, err := openExcerpt(ctx, t.p, start, end)
 	if err != nil {
@@ -160,8 +174,8 @@ func (s *Service) uploadExcerpt(ctx context.Context, t *term, start, end model.O
 	return entryOf(key, &x.meta, start, s.nowMs()), err
 }
 
-// substitute returns what replaces the entry top, if old is replaced in or below it. It copies the index objects
-// on the path between them.
+// substitute replaces the entry old, which is top or is listed below top, and returns the entries that take the place
+// of top. Index objects never change, so it stores a modified copy of each index on the path (copy-on-write).
 func (s *Service) substitute(
 	ctx context.Context, t *term, top, old chain.Entry, with []chain.Entry,
 ) ([]chain.Entry, error) {

@@ -15,6 +15,14 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file schedules all background work of tiered storage. One goroutine passes over the broker's partitions,
+// periodically and after each metadata change, and compares each log with its chain, the list of its remote segments.
+// No list of tasks is stored: if an upload fails or the broker restarts, the next pass sees that the segment is not in
+// the chain, and queues it again.
+//
+// The jobs run in separate queues. Otherwise, during an outage of the store, hanging uploads would take all workers,
+// retention would stop, and the disks would fill.
+
 const (
 	// retryInterval is the time between passes while a replica waits for its chain.
 	retryInterval = 250 * time.Millisecond
@@ -30,15 +38,14 @@ const (
 	controlWorkers = 32
 )
 
-// scheduler holds the state of the background work. One goroutine makes passes over the partitions, and
-// derives the jobs from their state. It does no I/O itself.
+// scheduler holds the state of the background work. Its goroutine only starts jobs, and does no I/O itself.
 type scheduler struct {
 	interval time.Duration // between periodic passes
 	wake     chan struct{}
 	jobs     sync.WaitGroup
 
-	// controls runs the jobs that need only the catalog, so that they never wait for the store, and
-	// transfers runs those that use the store. checks runs the jobs of keepers, so that local retention does not wait
+	// controls runs the jobs that need only the catalog of chains, so that they never wait for the store. transfers
+	// runs the uploads and deletions. checks verifies objects before local retention (keep.go), which so does not wait
 	// for a backlog of uploads.
 	controls, transfers, checks workQueue
 	quota                       copyQuota
@@ -106,8 +113,9 @@ func (s *Service) schedule(ctx context.Context) {
 	}
 }
 
-// pass starts the jobs that are due. A pass that is not periodic only loads chains. It reports whether the
-// broker has tiered partitions, and whether any of them waits for its chain.
+// pass starts the jobs that are due. A pass that is not periodic leaves out the routine jobs of leaders and the routine
+// polls of followers, and attends to changes of role and config. pass reports whether the broker has tiered partitions,
+// and whether any of them waits for its chain.
 func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool) {
 	_, hasCatalog := s.cfg.Broker.Image().Topic(model.TierTopic)
 	var followed, untiered []*broker.Partition
@@ -126,6 +134,7 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 			continue
 		}
 		tiered = true
+		// Every replica applies local retention by itself, whether it leads or not.
 		if p.Tiered() {
 			s.startChecks(ctx, p)
 		}
@@ -133,12 +142,15 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 			t := s.termOf(ctx, p, role.Epoch)
 			settled := t.settled()
 			waiting = waiting || !settled
-			switchingOff := p.Tiered() && !p.TieringEnabled() // it waits for the followers
+			// A switch-off waits for the followers, so their progress is checked in every pass.
+			switchingOff := p.Tiered() && !p.TieringEnabled()
 			if periodic || ((!settled || switchingOff) && t.mayRetry()) {
 				s.startControl(t)
 			}
 			continue
 		}
+
+		// A follower only reads the chain. After an election, it polls until the new leader has committed the chain.
 		c := p.Chain()
 		outdated := role.Leader != model.NoNode && (c == nil || c.LeaderEpoch < role.Epoch)
 		if p.Tiered() && hasCatalog && (periodic || outdated) {
@@ -146,6 +158,8 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 			waiting = waiting || outdated
 		}
 	}
+
+	// Each of the remaining jobs serves many partitions at once.
 	if len(followed) > 0 {
 		s.startOnce(&s.work.polling, func() { s.pollChains(ctx, followed) })
 	}
@@ -161,7 +175,7 @@ func (s *Service) pass(ctx context.Context, periodic bool) (tiered, waiting bool
 	return tiered, waiting
 }
 
-// startOnce runs a job in the background, unless the previous one with the same flag is still running.
+// startOnce runs a job in the background, unless the previous job with the same flag is still running.
 func (s *Service) startOnce(running *atomic.Bool, job func()) {
 	if running.Swap(true) {
 		return
@@ -189,7 +203,7 @@ func (s *Service) pollChains(ctx context.Context, partitions []*broker.Partition
 	}
 }
 
-// termOf returns the term of a partition that this broker leads, and begins it if necessary.
+// termOf returns the state of this broker's leadership of a partition in an epoch, and creates it if necessary.
 func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.Epoch) *term {
 	k := s.checksOf(p)
 	s.work.mu.Lock()
@@ -203,13 +217,16 @@ func (s *Service) termOf(ctx context.Context, p *broker.Partition, epoch model.E
 	}
 	t = &term{p: p, checks: k, epoch: epoch}
 	t.ctx, t.cancel = context.WithCancel(ctx)
-	half := soonSweep / 2 * s.work.interval // the other half is random, so that the partitions take turns
+	// The previous leader may have left unused objects, so the first sweep for them comes soon. Half of the delay is
+	// random, so that partitions which are elected together do not all list the store at once.
+	half := soonSweep / 2 * s.work.interval
 	t.sweepAt = time.Now().Add(half + time.Duration(s.cfg.Rand.Int64N(int64(half))))
 	s.work.terms[p] = t
 	return t
 }
 
-// claimedTerm returns the current term of a partition if it has claimed the chain, or nil.
+// claimedTerm returns the term of a partition that this broker leads, once it has committed the chain in its epoch.
+// Otherwise it returns nil.
 func (s *Service) claimedTerm(p *broker.Partition) *term {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
@@ -279,7 +296,8 @@ func (s *Service) transfer(t *term) (more bool) {
 	select {
 	case t.checks.repairLock <- struct{}{}:
 		defer func() { <-t.checks.repairLock }()
-	default: // records are being uploaded again
+	// If a repair is uploading records again, the remaining steps could undo it. They wait for a later round.
+	default:
 		return uploaded
 	}
 	reshaped, err := s.reshape(t)
@@ -289,14 +307,15 @@ func (s *Service) transfer(t *term) (more bool) {
 	return uploaded || reshaped
 }
 
-// collectIfDue deletes dropped objects. Credentials may lack that right on purpose, so a denial is retried rarely,
-// and left for `ottla doctor` to report.
+// collectIfDue deletes the objects of the entries that have left the chain.
 func (s *Service) collectIfDue(t *term) {
 	if time.Now().Before(t.collectAt) {
 		return
 	}
 	err := s.collect(t)
 	if objstore.Forbidden(err) {
+		// The credentials may lack the right to delete on purpose. So a denial is retried rarely, and left for `ottla
+		// doctor` to report.
 		t.collectAt = time.Now().Add(soonSweep * s.work.interval)
 		err = nil
 	}

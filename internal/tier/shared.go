@@ -22,8 +22,10 @@ const (
 	sharedTimeout = 5 * time.Second
 )
 
-// A sharingCheck finds brokers with different stores, such as a file:// directory on each broker's own disk.
-// Each such broker works by itself, so the mistake would otherwise show only after a change of leader.
+// A sharingCheck finds brokers that do not share one store. For example, all brokers may have
+// ottla.tier.url=file:///tier, where /tier is on each broker's own disk. Every broker can read its own uploads, so the
+// mistake would show only after a change of leader. At the request of `ottla doctor`, one broker writes an empty probe
+// object with a random name, and the other brokers look for it.
 type sharingCheck struct {
 	broker *broker.Broker
 	store  objstore.Store
@@ -36,6 +38,7 @@ func HandleSharing(table *operation.Table, b *broker.Broker, store objstore.Stor
 	operation.Handle(table, seesOperation, acl.ClusterAction, c.sees)
 }
 
+// compare is the handler of status.Shared. It returns the requested brokers that do not see this broker's probe.
 func (c sharingCheck) compare(
 	ctx context.Context, _ operation.Caller, req status.SharedRequest,
 ) (resp status.SharedResponse, _ error) {
@@ -56,6 +59,7 @@ func (c sharingCheck) compare(
 			seen, err := operation.Call[bool](limited, c.broker.Peer(model.NodeID(id)), seesOperation, name)
 			mu.Lock()
 			defer mu.Unlock()
+			// A broker that does not respond proves nothing about its store.
 			if err == nil && !seen {
 				resp.Apart = append(resp.Apart, id)
 			}
@@ -64,12 +68,14 @@ func (c sharingCheck) compare(
 	asking.Wait()
 	slices.Sort(resp.Apart)
 
+	// The deletion has its own timeout, because a silent broker may have used up the first.
 	cleanup, cancel := context.WithTimeout(ctx, sharedTimeout)
 	defer cancel()
 	_ = c.store.Delete(cleanup, objstore.ProbePrefix+name) // status.Check reports a store that cannot delete
 	return resp, nil
 }
 
+// sees is the handler of seesOperation.
 func (c sharingCheck) sees(ctx context.Context, _ operation.Caller, name string) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, sharedTimeout)
 	defer cancel()

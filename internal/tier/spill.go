@@ -9,14 +9,20 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// reshape keeps a chain's record small and its first entry a segment, so that retention works segment by
-// segment. It reports whether it has changed the chain.
+// A partition's chain, the list of its remote segments, is a single record that every commit rewrites. With 100,000
+// segments that record would have megabytes. So the leader "spills" runs of 16 entries into an index object in the
+// store, and keeps one entry that points to the index. Index entries are spilled in the same way, so the record grows
+// only with the logarithm of the number of segments. When retention reaches an index, the leader "unspills" it, which
+// puts the listed entries back.
+
+// reshape does at most one spill or unspill, and reports whether it has changed the chain.
 func (s *Service) reshape(t *term) (changed bool, err error) {
 	c := *t.p.Chain()
 	if run := nextSpill(c.Entries); run != nil {
 		err = s.spill(t, run)
 		return err == nil, err
 	}
+	// Retention removes whole entries. The first entry must be a segment, or many segments could expire only together.
 	if len(c.Entries) > 0 && c.Entries[0].Level > 0 {
 		err = s.unspill(t, c.Entries[0])
 		return err == nil, err
@@ -31,9 +37,11 @@ func (s *Service) spill(t *term, run []chain.Entry) error {
 		return err
 	}
 	return s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
+		// An earlier attempt of this commit may have succeeded without a response.
 		if hasEntry(c, index[0].Key) {
 			return c, errUnchanged
 		}
+		// Retention may have removed a part of the run while the index was being stored.
 		if slices.ContainsFunc(run, func(e chain.Entry) bool { return !hasEntry(c, e.Key) }) {
 			return c, errOvertaken
 		}
@@ -41,7 +49,7 @@ func (s *Service) spill(t *term, run []chain.Entry) error {
 	})
 }
 
-// putIndex stores an index object, and returns the one entry that stands for the listed ones.
+// putIndex stores an index object that lists the given entries, and returns a slice with the index's own entry.
 func (s *Service) putIndex(ctx context.Context, t *term, listed []chain.Entry) ([]chain.Entry, error) {
 	index := chain.Summarize(s.newKey(t, *t.p.Chain(), listed[0].Start), listed)
 	err := objstore.PutBytes(ctx, s.cfg.Store, index.Key+segment.IndexSuffix, segment.EncodeIndex(listed))

@@ -18,10 +18,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// Producers notice nothing when uploads fail, until the disk is full. This file makes such problems visible, through
+// the broker's health conditions and two operations. status.Describe reports each partition's progress from memory, so
+// it also works while the store hangs. status.Check, which `ottla doctor` calls, probes the store and looks for missing
+// objects. Both cover the partitions that this broker leads; a term is the state of one such leadership.
+
 const (
 	// checkTimeout bounds the operation status.Check.
 	checkTimeout = 10 * time.Second
-	// checkWorkers is the number of partitions that it checks at the same time.
+	// checkWorkers is the number of partitions whose objects are checked at the same time.
 	checkWorkers = 8
 )
 
@@ -59,13 +64,14 @@ func (t *term) describe() status.Partition {
 	return d
 }
 
-// troubleLocked reports whether the partition's uploads are stalled, and the most important current error.
+// stallLocked reports whether the partition's uploads are stalled, and the most important current error.
 func (t *term) stallLocked() (stalled bool, cause string) {
 	for _, at := range []step{stepControl, stepUpload, stepIndex} {
 		if f, failing := t.failures[at]; failing && time.Since(f.since) >= failingLimit {
 			return true, f.err.Error()
 		}
 	}
+	// Uploads can also be stalled without any error.
 	if !t.dueSince.IsZero() && time.Since(t.dueSince) >= waitingLimit {
 		cause = "the store may be slow, the upload quota too low, or the replicas behind"
 		if first, open := t.p.Log().UnstableOffset(); open {
@@ -73,7 +79,8 @@ func (t *term) stallLocked() (stalled bool, cause string) {
 		}
 		return true, fmt.Sprintf("no upload has completed for %v; %s", time.Since(t.dueSince).Round(time.Second), cause)
 	}
-	// A sweep is retried so rarely that its error would outlast the outage.
+	// The partition is not stalled, but a current error is still shown. The sweep for unused objects is left out: it is
+	// retried so rarely that its error would outlast the outage.
 	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete} {
 		if f, failing := t.failures[at]; failing {
 			return false, f.err.Error()
@@ -129,7 +136,8 @@ func (s *Service) leaderConditions() []condition.Condition {
 	return found
 }
 
-// ledTerms is tieredTerms with an empty term for each partition that the scheduler has yet to notice.
+// ledTerms is like tieredTerms, but adds an empty term for each partition that the scheduler has yet to notice. The
+// status therefore lists a partition as soon as this broker leads it.
 func (s *Service) ledTerms() []*term {
 	terms := s.tieredTerms()
 	begun := map[*broker.Partition]bool{}
@@ -160,7 +168,7 @@ func (s *Service) serveStatus(_ context.Context, caller operation.Caller, req st
 	resp := status.Response{Partitions: []status.Partition{}}
 	for _, t := range selected(s.ledTerms(), caller, req) {
 		d := t.describe()
-		// Errors name the store's address.
+		// Errors contain the store's address, which the right to describe a topic must not reveal.
 		if d.Error != "" && !caller.MaySee(acl.Describe, acl.Cluster, acl.ClusterName) {
 			d.Error = "the cause is shown to users who may describe the cluster"
 		}
@@ -169,7 +177,8 @@ func (s *Service) serveStatus(_ context.Context, caller operation.Caller, req st
 	return resp, nil
 }
 
-// suspectFollowed has the followers on this broker check their records, which the leaders may no longer have.
+// requestFollowerChecks makes the followers on this broker check their objects in the background. A follower may be
+// able to repair a segment that the leader no longer has on disk.
 func (s *Service) requestFollowerChecks() {
 	for p := range s.cfg.Broker.Partitions() {
 		if p.Tiered() && !p.Role().Leading {
@@ -194,6 +203,8 @@ func (s *Service) serveCheck(
 	if limits.AbortUploads != nil {
 		resp.UploadsError = limits.AbortUploads.Error()
 	}
+
+	// Compare each partition's list of remote segments with the store, a few partitions at a time.
 	terms := selected(s.tieredTerms(), caller, req)
 	s.requestFollowerChecks()
 	errs := make([]error, len(terms))

@@ -10,9 +10,14 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// A leader that crashes after it has uploaded a segment, but before it has committed the segment to the chain (the
+// partition's list of remote segments), leaves objects that retention will never delete. The sweep lists the
+// partition's objects and deletes the unused ones. It runs rarely, but sooner after an election or a failed upload.
+
 const (
-	// soonSweep bounds the time from an election or a failed upload to the next sweep, and regularSweep is
-	// the time between the others. Both are in task intervals: by default, an hour and a day.
+	// soonSweep bounds the time from an election or a failed upload to the next sweep, and regularSweep is the time
+	// between sweeps otherwise. Both are multiples of remote.log.manager.task.interval.ms: by default, an hour and a
+	// day.
 	soonSweep    = 120
 	regularSweep = 24 * soonSweep
 	// abandonedAfter is the age at which an unfinished multipart upload is aborted.
@@ -42,10 +47,10 @@ func (s *Service) sweepIfDue(t *term) {
 
 // sweep deletes the objects of a partition that neither its chain nor a restore point names.
 //
-// It needs no clock to be safe. It is part of the transfer job, so no upload of this term is under way.
-// It first commits the chain, after which no commit that was sent earlier can succeed. And it keeps the
-// objects of later leaders.
+// An object that is about to be committed looks unused too. The sweep rules that out without a clock. It runs in the
+// same job as the uploads, so no upload of this leader is under way, and it keeps the objects of later leaders.
 func (s *Service) sweep(t *term) error {
+	// Committing the unchanged chain raises its version, after which no commit that was sent earlier can succeed.
 	if err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) { return c, nil }); err != nil {
 		return err
 	}
@@ -54,18 +59,20 @@ func (s *Service) sweep(t *term) error {
 	if err != nil {
 		return err
 	}
-	// If objects are missing, an unused one may be the only copy of their records.
+	// used is nil if objects are missing. An unused object may then be the only copy of their records.
 	if used == nil {
 		s.sweepSoon(t)
 		return nil
 	}
+	// Readers may still use the entries that have just left the chain. collect deletes them after a delay.
 	for _, d := range c.Dropped {
 		used[d.Key] = true
 	}
 	_, _, err = s.deleteListed(t.ctx, t.p.ID(), func(object objstore.Object) bool {
 		key, _ := segment.EntryKey(object.Key)
 		name, ours := segment.ParseKey(key)
-		// An object older than the chain belongs to a chain that was lost with the catalog.
+		// An object from before the chain's first epoch belongs to an earlier chain that __ottla_tier has lost, and is
+		// kept.
 		return ours && !used[key] && name.Epoch >= c.FirstEpoch && name.Epoch <= t.epoch
 	})
 	if err != nil {
@@ -75,6 +82,7 @@ func (s *Service) sweep(t *term) error {
 	return s.cfg.Store.AbortUploads(t.ctx, prefix, time.Now().Add(-abandonedAfter))
 }
 
+// add counts a missing object of the entry e, and describes it unless missingShown objects are described already.
 func (m *missingObjects) add(p *broker.Partition, e chain.Entry, object string) {
 	m.count++
 	m.end = max(m.end, e.End)

@@ -15,8 +15,13 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// Switching tiering off keeps the records on the leader's disk. Other replicas may lack them and may lead at any
-// time, so the chain is first closed at the leader's local start, and emptied only once all replicas have the rest.
+// Switching tiering off deletes the remote segments, and keeps the records that are on the leader's disk. Suppose that
+// the leader has the offsets 0 to 99 on disk, and a new follower only 80 to 99. If the objects were deleted at once and
+// that follower were elected, the offsets 0 to 79 would be lost.
+//
+// So the chain, the partition's list of remote segments, is first marked as closed, with the leader's local start as
+// its log start offset. It stays readable while the short followers are rebuilt, and is emptied once every replica has
+// all records from that offset on.
 
 // switchOffWait is how long a change of the store waits for switches that are under way.
 const switchOffWait = 3 * time.Second
@@ -25,7 +30,8 @@ const switchOffWait = 3 * time.Second
 func (s *Service) switchOff(t *term) error {
 	t.noteDue(false)
 	starts := t.p.ReplicaStarts()
-	// A leader that only stands in for the preferred one may have just the tail of what that had.
+	// This leader's disk determines what is kept only if it has led since before the switch and is the preferred
+	// leader. Another leader may have just the tail of the records that the preferred leader has.
 	ownStartCounts := t.sawTiered && slices.Index(t.p.Role().Replicas, s.cfg.Broker.NodeID()) == 0
 	err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
 		return switchedOff(c, starts, ownStartCounts, s.nowMs())
@@ -36,7 +42,8 @@ func (s *Service) switchOff(t *term) error {
 	return s.expire(t)
 }
 
-// switchedOff returns the next chain. ownStartCounts means that only the records on this leader's disk are to be kept.
+// switchedOff returns the next version of a chain whose topic is no longer tiered. starts has the replicas' local start
+// offsets. ownStartCounts means that only the records on this leader's disk are to be kept.
 func switchedOff(c chain.Chain, starts broker.ReplicaStarts, ownStartCounts bool, now int64) (chain.Chain, error) {
 	start := c.Start
 	switch {
@@ -44,14 +51,17 @@ func switchedOff(c chain.Chain, starts broker.ReplicaStarts, ownStartCounts bool
 		return c, errUnchanged
 	case starts.Own > c.End: // the chain does not reach the log
 		start = starts.Own
-	case c.Closed:
+	case c.Closed: // an earlier commit has chosen the start
 	case ownStartCounts:
 		start = max(start, starts.Own)
 	case starts.Known: // any of the replicas may have been the leader
 		start = max(start, starts.Lowest)
 	default:
+		// Wait until the start offsets of all replicas are known.
 		return c, errUnchanged
 	}
+
+	// The objects can go once no replica needs them for an offset from start on.
 	onAllDisks := starts.Known && starts.Highest <= start
 	if onAllDisks || start >= c.End {
 		return c.Reset(start, now), nil
@@ -90,7 +100,8 @@ func (s *Service) switchOffConditions() []condition.Condition {
 	return nil
 }
 
-// CheckUnused returns an error if a partition still needs the store, although no topic is tiered.
+// CheckUnused returns an error if a partition still needs the store, although no topic is tiered. The node calls it
+// before it accepts a change or the removal of the store.
 func CheckUnused(ctx context.Context, b *broker.Broker) error {
 	if _, used := b.Image().Topic(model.TierTopic); !used {
 		return nil

@@ -33,8 +33,13 @@ const (
 	maxClaimBackoff = 5 * time.Second
 )
 
-// term is the time for which this broker leads a partition in one leader epoch. It holds only what
-// reporting and pacing need: the work itself follows from the log and the chain.
+// A term is the state of this broker's leadership of one partition in one leader epoch. If the broker loses the
+// partition during an upload, the scheduler cancels the term's context, which stops the upload. A later election starts
+// a new term without the old errors and timers.
+//
+// A term holds only the state for reporting and pacing. The work itself follows from the log and from the chain, the
+// partition's list of remote segments, so nothing has to be handed over to the next leader. Two jobs do that work: the
+// control job (taking over the chain, and retention) and the transfer job (uploads and deletions).
 type term struct {
 	p      *broker.Partition
 	checks *replicaChecks
@@ -54,13 +59,13 @@ type term struct {
 	empty atomic.Pointer[offsetRange]
 
 	mu sync.Mutex
-	// controlled means that a control job has succeeded, and tiered is the config that it saw.
+	// controlled means that a control job has succeeded, and tiered is the value of remote.storage.enable that it saw.
 	controlled, tiered bool
-	changed            time.Time // when one of the two last did
+	changed            time.Time // when controlled or tiered last changed
 	failures           map[step]failure
 	// written has, for each local segment that is not uploaded, a time by which it had records.
 	written map[model.Offset]time.Time
-	// dueSince is the time since which an upload is due without any having completed, or zero.
+	// dueSince is the time since which an upload has been due and no upload has completed, or zero.
 	dueSince time.Time
 	// missing is the result of the last search for missing objects.
 	missing missingObjects
@@ -103,7 +108,8 @@ func (t *term) settled() bool {
 	return t.controlled && t.tiered == t.p.TieringEnabled()
 }
 
-// mayRetry reports whether the back-off after a failed control job is over. It grows with the outage.
+// mayRetry reports whether the back-off after a failed control job is over. The back-off is a quarter of the time for
+// which the job has been failing, up to maxClaimBackoff.
 func (t *term) mayRetry() bool {
 	const share = 4
 	t.mu.Lock()
@@ -112,8 +118,10 @@ func (t *term) mayRetry() bool {
 	return !failing || time.Since(f.last) >= min(f.last.Sub(f.since)/share, maxClaimBackoff)
 }
 
-// record notes the outcome of a step. It logs a failure once it has lasted, and the recovery after that.
+// record notes the outcome of a step. It logs a failure only once the step has failed for failingLimit, so that a brief
+// outage does not log a line for every partition. After a logged failure it also logs the recovery.
 func (s *Service) record(t *term, at step, err error) {
+	// Losing the leadership, or a race with another change of the chain, is not a failure of tiered storage.
 	if t.ctx.Err() != nil || t.leads() != nil || errors.Is(err, errOvertaken) {
 		return
 	}

@@ -1,9 +1,10 @@
 // Package tier keeps the older segments of tiered topics in an object store (KIP-405).
 //
-// Each broker with a store has one Service. For the partitions that it leads, it uploads closed segments
-// and applies retention; for all its replicas, it deletes local segments that it finds there. What is in the
-// store is described by a chain for each partition (package chain), which the Catalog keeps in an internal
-// topic. docs/internals/tier.md has the design.
+// Each broker with a store has one Service. For the partitions that the broker leads, the Service uploads closed
+// segments and applies retention. For all replicas, it deletes old local segments once it has verified their copies in
+// the store. Each partition has a chain (package chain), the list of its remote segments, which the Catalog keeps in an
+// internal topic. An upload counts only when the chain that names it is committed. The work starts in schedule.go, and
+// docs/internals/tier.md has the design.
 //
 // Nothing here is on the path of a write or of a local read, so a store that is down delays only uploads
 // and remote reads.
@@ -33,7 +34,8 @@ type Config struct {
 	ClusterID model.ClusterID
 	// Operations is the table to which New adds the service's handlers.
 	Operations *operation.Table
-	// Held returns which of the objects a restore point needs. If it is nil, none does.
+	// Held returns which of the objects a restore point (a backup) needs, so that they are not deleted. If Held is nil,
+	// no object is needed.
 	Held    func(ctx context.Context, keys []string) (map[string]bool, error)
 	Rand    *rand.Rand // for the exclusive use of the Service
 	Metrics *metric.Registry

@@ -17,14 +17,19 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// nextUpload returns the oldest segment that is not uploaded, and whether its upload is due. It must be
-// closed and below the last stable offset, so that all its transactions are decided, and no rewind may need it.
+// A leader uploads its closed segments in order, each in three steps: the .log object with the batches, the .meta
+// object that describes them, and a commit that appends an entry to the chain, the partition's list of remote segments.
+// Only the commit makes the upload count. If the broker dies before it, no reader sees half a segment: the next leader
+// uploads the records under a new key, and its sweep (sweep.go) deletes the unused objects.
+
+// nextUpload returns the oldest segment that is not uploaded, and whether its upload is due.
 func (s *Service) nextUpload(t *term) (next storage.SegmentInfo, due bool, err error) {
 	settings := t.p.Topic.Settings()
 	log := t.p.Log()
 	final := t.p.Final()
 	segments := log.Segments()
 	end := t.p.Chain().End
+	// A chain that ends below the local log must first be extended by reachLocalStart.
 	if !settings.RemoteStorage || settings.RemoteCopyDisable || end < log.StartOffset() {
 		return next, false, nil
 	}
@@ -33,6 +38,8 @@ func (s *Service) nextUpload(t *term) (next storage.SegmentInfo, due bool, err e
 		return next, false, nil
 	}
 	next = pending[0]
+	// An object never changes. So the segment must be closed, all its transactions must be decided, and no rewind (an
+	// ordered truncation) may still remove its records.
 	if next.Base == segments[len(segments)-1].Base || next.End > final {
 		return next, false, nil
 	}
@@ -48,14 +55,16 @@ type offsetRange struct{ start, end model.Offset }
 
 // pending returns the segments that have batches beyond the end of the chain.
 func (t *term) pending(segments []storage.SegmentInfo, chainEnd model.Offset) []storage.SegmentInfo {
-	// The chain ends before that range again if tiering was switched off and on.
+	// Skip the range in which an upload has found no batches, but only if the chain has reached it. After tiering was
+	// switched off and on, the chain may end before that range again.
 	if empty := t.empty.Load(); empty != nil && empty.start <= chainEnd {
 		chainEnd = max(chainEnd, empty.end)
 	}
 	return pendingSegments(segments, chainEnd)
 }
 
-// uploadNext uploads and commits one segment if one is due, and reports whether it did.
+// uploadNext uploads and commits one segment if a segment is due. It also returns true if it has skipped a segment, so
+// that the caller goes on with the next.
 func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
 	next, due, err := s.nextUpload(t)
 	if err != nil || !due {
@@ -69,6 +78,9 @@ func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
 	if now := t.pending(t.p.Log().Segments(), base.End); len(now) == 0 || now[0].Base != next.Base {
 		return true, nil
 	}
+
+	// Verify the segment and compute its block checksums. Replicas roll at different offsets, so a new leader may start
+	// in the middle of the file, at the chain's end.
 	meta := new(segment.Meta)
 	closed, err := t.p.Log().OpenClosed(t.ctx, next.Base, base.End, meta.Add)
 	if err != nil {
@@ -82,6 +94,7 @@ func (s *Service) uploadNext(t *term) (uploaded bool, err error) {
 	meta.Aborted = closed.Aborted
 	meta.Producers = closed.Producers
 	key := s.newKey(t, base, meta.Start)
+	// The upload reads the file a second time. Checked fails if the bytes differ from the verified ones.
 	if err := s.cfg.Store.Put(t.ctx, key+segment.LogSuffix, meta.Checked(closed), meta.Size); err != nil {
 		return false, err
 	}
@@ -112,13 +125,15 @@ func entryOf(key string, meta *segment.Meta, start model.Offset, now int64) chai
 	return e
 }
 
-// appending returns the change that appends an entry which was made for the chain base.
+// appending returns the change that appends the entry e. base is the chain as it was when the upload started.
 func appending(e chain.Entry, base chain.Chain) change {
 	return func(c chain.Chain) (chain.Chain, error) {
 		switch {
 		case hasEntry(c, e.Key):
+			// An earlier attempt of this commit has succeeded without a response.
 			return c, errUnchanged
 		case c.Generation != base.Generation || c.End >= e.End:
+			// During the upload, the chain was restarted, or retention has passed the whole segment.
 			return c, errOvertaken
 		}
 		// The log start offset may have moved into the segment meanwhile.
@@ -130,7 +145,8 @@ func hasEntry(c chain.Chain, key string) bool {
 	return slices.ContainsFunc(c.Entries, func(e chain.Entry) bool { return e.Key == key })
 }
 
-// newKey returns a key that has never been used.
+// newKey returns a key that has never been used. A retry needs a new key, because a write that timed out may still take
+// effect.
 func (s *Service) newKey(t *term, c chain.Chain, start model.Offset) string {
 	var random [8]byte
 	_, _ = rand.Read(random[:]) // never fails
@@ -167,8 +183,8 @@ func (q *copyQuota) take(ctx context.Context, n int64) error {
 	}
 }
 
-// try charges n bytes and returns 0, or returns how long to wait. That is at most a second, because the
-// rate may be raised.
+// try charges n bytes and returns 0, or returns how long to wait. The wait is at most a second, so that a raised quota
+// takes effect soon.
 func (q *copyQuota) try(n int64) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()

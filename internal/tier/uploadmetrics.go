@@ -8,6 +8,9 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
+// This file defines the metrics of uploads and deletions. The gauges are computed at each scrape from the partitions
+// that this broker leads, so a sum over all brokers counts each partition once.
+
 // uploadCounters count the work of a broker's leaders.
 type uploadCounters struct {
 	segments, bytes, deleted prometheus.Counter
@@ -26,7 +29,8 @@ func (s *Service) registerUploadMetrics() {
 		errors: r.Counter("ottla_tier_errors_total",
 			"Number of failed steps of tiered storage: catalog, upload, index, delete or sweep.", "step"),
 	}
-	// A series that appeared with the first failure would show no increase for it.
+	// Create each series with the value 0. If it first appeared with the value 1, Prometheus would see no increase for
+	// the first failure.
 	for _, at := range []step{stepControl, stepUpload, stepIndex, stepDelete, stepSweep} {
 		s.counters.errors.WithLabelValues(string(at))
 	}
@@ -55,6 +59,7 @@ func (s *Service) registerUploadMetrics() {
 			if d.Stalled {
 				stalledPartitions++
 			}
+			// Records that are not meant to be uploaded are no backlog.
 			if !d.CopyDisabled {
 				pendingBytes += d.PendingBytes
 				ageMs = max(ageMs, d.PendingAgeMs)

@@ -11,11 +11,15 @@ import (
 // read at the same time.
 const maxBuffers = 8
 
-// Checked returns a reader of the bytes that m describes, which fails with ErrCorrupt instead of returning
-// other bytes. An upload reads its file long after it was verified, and may become the only copy. The reader
-// is safe for concurrent use.
+// Checked returns a reader of the bytes that m describes, which fails with ErrCorrupt instead of returning other bytes.
+// The reader is safe for concurrent use.
+//
+// An upload reads its segment file twice: first to verify it and compute m, and later to send it. If a bit flips on the
+// disk in between, the store would get a corrupt object that may become the only copy. So the reader loads whole blocks
+// (about 256 KiB each), and compares each with its checksum in m before it returns any byte.
 func (m *Meta) Checked(source io.ReaderAt) io.ReaderAt { return &checked{meta: m, source: source} }
 
+// checked is the reader of Checked. It caches recent blocks, so that small reads do not verify a block many times.
 type checked struct {
 	meta   *Meta
 	source io.ReaderAt
@@ -48,11 +52,12 @@ func (c *checked) ReadAt(p []byte, position int64) (n int, err error) {
 	return n, nil
 }
 
-// load returns block i. A sequential reader gets the buffer of its previous block again.
+// load returns the verified block i, which belongs to the caller until release.
 func (c *checked) load(i int) (buffer, error) {
 	if b, ok := c.take(i); ok {
 		return b, nil
 	}
+	// A sequential reader has finished with the previous block, so its memory can be reused.
 	b, _ := c.take(i - 1)
 	start := c.meta.Blocks[i].Position
 	size := int(c.meta.BlockEnd(i) - start)
@@ -77,6 +82,7 @@ func (c *checked) take(block int) (b buffer, ok bool) {
 	return b, true
 }
 
+// release caches a block, and evicts the oldest block if the cache is full.
 func (c *checked) release(b buffer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

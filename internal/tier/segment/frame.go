@@ -7,6 +7,9 @@ import (
 	"hash/crc32"
 )
 
+// This file has the binary framing that .meta and .index objects share. The frame lets a reader distinguish a damaged
+// object, which can be uploaded again, from an intact object that a later release has written.
+
 // Errors of the codecs.
 var (
 	// ErrCorrupt means that an object differs from what was written.
@@ -50,7 +53,8 @@ func (e *encoder) bytes(b []byte) {
 // finish appends the checksum and returns the object.
 func (e *encoder) finish() []byte { return binary.BigEndian.AppendUint32(e.b, checksum(0, e.b)) }
 
-// decoder reads what an encoder wrote. Past the end it returns zeros, and finish fails.
+// decoder reads the fields that an encoder wrote. Past the end it returns zeros and makes finish fail, so callers check
+// for an error only once.
 type decoder struct {
 	b     []byte
 	short bool
@@ -66,6 +70,7 @@ func newDecoder(magic string, object []byte) (*decoder, error) {
 	if computed := checksum(0, body); computed != stored {
 		return nil, fmt.Errorf("%w: CRC mismatch: stored %08x, computed %08x", ErrCorrupt, stored, computed)
 	}
+	// The version is checked after the checksum, so that a flipped bit in it counts as corruption.
 	if v := binary.BigEndian.Uint16(object[magicSize:]); v != version {
 		return nil, fmt.Errorf("%w: found %d, expected %d", ErrVersion, v, version)
 	}
@@ -90,6 +95,7 @@ func (d *decoder) bytes() []byte { return d.take(d.count(1)) }
 // count reads the length of a list whose elements have at least size bytes each.
 func (d *decoder) count(size int) int {
 	n := int(d.int32())
+	// A length that the remaining bytes cannot hold must not cause a huge allocation.
 	if n < 0 || n > len(d.b)/size {
 		d.short = true
 		return 0
@@ -97,6 +103,7 @@ func (d *decoder) count(size int) int {
 	return n
 }
 
+// finish returns an error unless the reads have consumed exactly the whole body.
 func (d *decoder) finish() error {
 	if d.short || len(d.b) > 0 {
 		return fmt.Errorf("%w: its size does not match its contents", ErrCorrupt)

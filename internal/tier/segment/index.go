@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
+// A partition's chain, the list of its remote segments, is stored as one record. To keep that record small, runs of
+// entries move into .index objects, which form a tree: a segment has level 0, and an index lists entries of lower
+// levels. This file encodes and reads such trees.
+//
+// An object never changes, but the entry that points to it can. If an index lists the offsets 0 to 999 and the chain is
+// truncated at 600, only the entry's range shrinks. Readers therefore clamp the listed entries to that range.
+
 // EncodeIndex returns the contents of an .index object that lists consecutive entries.
 func EncodeIndex(listed []chain.Entry) []byte {
 	text, _ := json.Marshal(listed) // cannot fail: entries have only numbers and strings
@@ -55,8 +62,8 @@ func ReadMeta(ctx context.Context, store objstore.Store, e chain.Entry) (*Meta, 
 	return m, nil
 }
 
-// ReadIndex returns all that the object of an index entry lists, including what the entry's range
-// excludes. The result depends only on the key.
+// ReadIndex returns all entries in the object of an index entry, including entries outside the index entry's range. The
+// result depends only on the key, so it can be cached.
 func ReadIndex(ctx context.Context, store objstore.Store, index chain.Entry) ([]chain.Entry, error) {
 	object, err := objstore.GetBytes(ctx, store, index.Key+IndexSuffix)
 	if err != nil {
@@ -72,7 +79,8 @@ func ReadIndex(ctx context.Context, store objstore.Store, index chain.Entry) ([]
 	return listed, nil
 }
 
-// checkListed returns an error unless the entries fit their index. Descending levels end every walk.
+// checkListed returns an error unless the listed entries cover the range of their index and have lower levels. The
+// check of the levels rules out cycles, so every walk ends.
 func checkListed(index chain.Entry, listed []chain.Entry) error {
 	whole := chain.Summarize(index.Key, listed)
 	if whole.Level > index.Level || whole.Start > index.Start || whole.End < index.End {
@@ -99,9 +107,9 @@ func Resolve(ctx context.Context, store objstore.Store, index chain.Entry) ([]ch
 	return Within(index, listed), err
 }
 
-// Walk yields the entries and all below them, depth first and by offset: an index entry precedes what it
-// lists. If an index object cannot be read, Walk yields its entry with the error instead, and goes on
-// after it unless the caller stops. It holds one index object for each level in memory.
+// Walk yields the entries and their descendants, depth first and by offset: an index entry precedes the entries that it
+// lists. If an index object cannot be read, Walk yields its entry with the error, and continues with the next entry
+// unless the caller stops. Walk holds one index object for each level in memory.
 func Walk(ctx context.Context, store objstore.Store, entries []chain.Entry) iter.Seq2[chain.Entry, error] {
 	return func(yield func(chain.Entry, error) bool) { walk(ctx, store, entries, yield) }
 }

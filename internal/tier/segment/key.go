@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file builds and parses the keys of remote segments:
+//
+//	CLUSTER/topics/TOPIC_ID/PARTITION/GENERATION/OFFSET.EPOCH-RANDOM.log
+//
+// An entry of a chain (a partition's list of remote segments) stores the key without the suffix. The key has the
+// topic's ID instead of its name, so a topic that is deleted and created again never meets its old objects.
+
 // Suffixes that turn the key of a chain entry into the keys of its objects.
 const (
 	LogSuffix   = ".log"
@@ -16,11 +23,11 @@ const (
 	IndexSuffix = ".index"
 )
 
-// Name is what the key of a chain entry consists of.
+// Name has the components of the key of a chain entry.
 type Name struct {
 	Cluster    model.ClusterID
 	Partition  model.TopicIDPartition
-	Generation int32
+	Generation int32 // how often the chain was restarted, as when tiering is switched off
 	Start      model.Offset
 	Epoch      model.Epoch // of the leader that wrote the object
 	Random     uint64      // differs for each attempt, since a write that timed out may still take effect
@@ -76,7 +83,7 @@ func EntryKey(object string) (key string, ok bool) {
 	return "", false
 }
 
-// Objects returns the keys of an entry's own objects, without those that an index object lists.
+// Objects returns the keys of an entry's own objects. For an index entry, the listed segments are not included.
 func Objects(e chain.Entry) []string {
 	if e.Level > 0 {
 		return []string{e.Key + IndexSuffix}

@@ -9,7 +9,12 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// BlockBytes is the size at which a block ends with its current batch.
+// A consumer that wants one offset should not have to download a segment of 1 GiB. So each .log object has a small
+// .meta object, which takes the place of Kafka's index and snapshot files. It divides the segment into blocks, so that
+// a reader can request a range of bytes and verify it. The uploader builds a Meta with Add and Encode, and readers get
+// it from ParseMeta.
+
+// BlockBytes is the target size of a block. A block ends with the batch that takes it to this size.
 const BlockBytes = 256 << 10
 
 // Block is a run of whole batches in a .log object. The blocks are the segment's offset index, its
@@ -167,6 +172,7 @@ func ParseMeta(object []byte) (*Meta, error) {
 	if m.Producers, err = format.ParseSnapshot(snapshot); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
+	// Readers use the blocks for binary searches and buffer sizes without further checks.
 	if !m.blocksAscend() {
 		return nil, fmt.Errorf("%w: its blocks do not cover the segment in order", ErrCorrupt)
 	}
