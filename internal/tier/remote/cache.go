@@ -13,6 +13,17 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// This file loads the items of the cache: .meta and .index objects, and chunks (about 4 MiB) of .log objects. If ten
+// consumers fetch the same remote offset, the first creates an item and starts its download, and all ten get a context
+// that ends when they should try again. No fetch waits for the store here.
+//
+//	idle ──request──▶ loading ──▶ ready
+//	  ▲                  │ failure
+//	  └──── pausing ◀────┘
+//
+// After a failure the item pauses, so that retrying consumers do not flood a store that is down. Only a new request
+// starts the next load. evict.go removes items.
+
 // key identifies an item of the cache.
 type key struct {
 	entry  string // chain.Entry.Key
@@ -32,7 +43,7 @@ const (
 	ready
 )
 
-// content is what a load returns. The field that is set depends on the key's suffix.
+// content is the result of a load. The field that is set depends on the key's suffix.
 type content struct {
 	meta   *segment.Meta
 	listed []chain.Entry
@@ -69,19 +80,20 @@ type request struct {
 	key        key
 	owner      model.TopicPartition
 	load       func(ctx context.Context, it *item) (content, error)
-	cachedOnly bool
-	ahead      bool
-	run        int
+	cachedOnly bool // do not start a load
+	ahead      bool // the request is read-ahead, so no reader waits for it
+	run        int  // as in item
 }
 
-// with returns the request with the options of how.
+// with returns a request for q's item that has the owner and the options of how.
 func (q request) with(how request) request {
 	how.key = q.key
 	how.load = q.load
 	return how
 }
 
-// result is the state of an item. If retry is nil, the item is ready.
+// result is a snapshot of an item's state. If retry is nil, the item is ready. Otherwise the caller should try again
+// when retry ends.
 type result struct {
 	content
 	item    *item
@@ -97,6 +109,7 @@ func (r *Reader) get(q request) result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	it := r.items[q.key]
+	// Read-ahead uses only spare download slots, so that it does not queue in front of waiting readers.
 	mayLoad := !q.cachedOnly && r.ctx.Err() == nil && (!q.ahead || r.active < r.threads())
 	if it == nil && mayLoad {
 		it = r.addLocked(q)
@@ -104,6 +117,8 @@ func (r *Reader) get(q request) result {
 	if it == nil {
 		return result{retry: context.Background()} // no load has started that could signal
 	}
+
+	// Record the request for eviction, which prefers items that no reader will come back to.
 	it.used = time.Now()
 	it.ahead = it.ahead && q.ahead
 	it.readToEnd = false
@@ -128,7 +143,7 @@ func (r *Reader) get(q request) result {
 	return got
 }
 
-// await is like get, but waits for the load. It must not be used for chunks.
+// await is like get, but waits for the load. It must not be used for chunks, because it would not unpin them.
 func (r *Reader) await(ctx context.Context, q request) (content, error) {
 	for {
 		got := r.get(q)
@@ -150,6 +165,7 @@ func (r *Reader) await(ctx context.Context, q request) (content, error) {
 
 func (r *Reader) threads() int { return int(r.cfg.Settings().Int(config.RemoteLogReaderThreads)) }
 
+// addLocked adds an idle item, and wakes Run, which sleeps while the cache is empty.
 func (r *Reader) addLocked(q request) *item {
 	it := &item{key: q.key, ahead: q.ahead}
 	r.items[q.key] = it
@@ -160,7 +176,7 @@ func (r *Reader) addLocked(q request) *item {
 	return it
 }
 
-// enter changes the state, and wakes those who wait for the previous one to end.
+// enter changes the item's state, and wakes the callers that wait for the previous state to end.
 func (it *item) enter(next state) {
 	if it.signal != nil {
 		it.signal()
@@ -173,6 +189,7 @@ func (it *item) enter(next state) {
 	}
 }
 
+// startLocked loads an item in the background. The load outlives the request that has started it.
 func (r *Reader) startLocked(it *item, load func(context.Context, *item) (content, error)) {
 	it.enter(loading)
 	r.active++
@@ -198,6 +215,7 @@ var (
 // wantedFor is how long after its last request an item that waits for a slot is still loaded.
 const wantedFor = 30 * time.Second
 
+// loadInSlot waits for a download slot, and then loads the item unless its readers have left meanwhile.
 func (r *Reader) loadInSlot(it *item, load func(context.Context, *item) (content, error)) (content, error) {
 	release, err := r.acquireSlot(r.ctx)
 	if err != nil {
@@ -217,6 +235,7 @@ func (r *Reader) loadInSlot(it *item, load func(context.Context, *item) (content
 func (r *Reader) acquireSlot(ctx context.Context) (release func(), _ error) {
 	r.mu.Lock()
 	if n := r.threads(); cap(r.slots) != n {
+		// The config has changed. Requests in progress release their slots in the old channel.
 		r.slots = make(chan struct{}, n)
 	}
 	slots := r.slots
@@ -260,12 +279,14 @@ func (r *Reader) fail(it *item, err error) time.Duration {
 	r.active--
 	it.uncharge()
 	it.enter(pausing)
+	// The store is not at fault in these cases, so no new error is recorded for the readers.
 	if errors.Is(err, errNoSpace) || errors.Is(err, errUnwanted) || r.ctx.Err() != nil {
 		r.mu.Unlock()
 		return spacePause
 	}
 	it.err = classify(err)
 	it.failures++
+	// Copy the item, to log it without the lock.
 	failed := *it
 	r.mu.Unlock()
 	r.reportFailure(&failed)

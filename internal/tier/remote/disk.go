@@ -16,6 +16,12 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// Downloaded parts of remote segments (chunks) are cached as files in the broker's log directories, so that responses
+// can be sent from them as from local segments. The cache shares these disks with the logs: a consumer that replays a
+// month of records must not fill a disk and get producers rejected. This file therefore chooses the directory with the
+// most free space, and avoids directories that are nearly full, stalled or failing. If no directory is usable, the
+// caller keeps the chunk in memory.
+
 // LogDir is a log directory in which the cache may keep files. *storage.LogDir implements it.
 type LogDir interface {
 	Path() string
@@ -25,16 +31,16 @@ type LogDir interface {
 	Failed() error
 }
 
-// The cache's files are in the one subdirectory of a log directory that Apache Kafka does not take for a
-// partition. They are never synced, and none is used after a restart.
+// The cache's files are in the only subdirectory of a log directory that Apache Kafka does not mistake for a partition.
+// They are never synced, because no file is used after a restart.
 const (
 	cacheDir   = "remote-log-index-cache"
 	filePrefix = "ottla-"
 	fileSuffix = ".tmp"
 )
 
-// The cache leaves this much of a disk free beyond its reserve, so that it gives way before producers are
-// rejected. On a small disk it leaves the given share.
+// A disk's reserve is the free space below which producers are rejected. The cache leaves headroom bytes free beyond
+// the reserve, or 1/headroomShare of the disk if that is less.
 const (
 	headroom      = 1 << 30
 	headroomShare = 10
@@ -86,7 +92,8 @@ func (d *disks) removeLeftovers() {
 	}
 }
 
-// clean removes a directory's leftovers, once. Errors show when a file is created.
+// clean removes the files of an earlier process from a directory, once. It ignores errors, because a broken directory
+// is reported when a file is created in it.
 func (d *disks) clean(dir *dir) {
 	dir.cleaned.Do(func() {
 		entries, _ := d.fs.ReadDir(dir.path)
@@ -113,7 +120,7 @@ func (d *disks) choose(size int64) (best *dir) {
 	return best
 }
 
-// tight returns the directories that the cache must leave.
+// tight reports for each responding directory whether it is so full that the cache must remove its files.
 func (d *disks) tight() map[*dir]bool {
 	found := map[*dir]bool{}
 	for _, dir := range d.dirs {
@@ -127,6 +134,7 @@ func (d *disks) tight() map[*dir]bool {
 
 // create returns an empty chunk in a directory, and its open file.
 func (d *disks) create(dir *dir) (*chunk, vfs.File, error) {
+	// File numbers restart with the process, so the cleanup must not run after the first new file exists.
 	d.clean(dir)
 	if err := d.fs.Mkdir(dir.path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, nil, err
@@ -137,7 +145,7 @@ func (d *disks) create(dir *dir) (*chunk, vfs.File, error) {
 	return c, file, err
 }
 
-// remove removes the files of chunks. One that stays is removed at the next start.
+// remove removes the files of chunks. A file that cannot be removed now is removed at the next start.
 func (d *disks) remove(chunks []*chunk) {
 	for _, c := range chunks {
 		if c.dir != nil && c.dir.responds() {
@@ -153,7 +161,7 @@ type chunk struct {
 	data []byte
 }
 
-// source is an open, pinned chunk. It implements storage.Source.
+// source is an open chunk, pinned against eviction while a response refers to it. It implements storage.Source.
 type source struct {
 	io.ReaderAt
 	file  vfs.File // nil in memory

@@ -18,8 +18,13 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// This file downloads the items of the cache. A request for each fetch would pay the store's latency every time, and a
+// request for a whole segment would make the first fetch wait for up to a gigabyte. So a segment is read in chunks of
+// about 4 MiB, at fixed boundaries so that all readers share them. A chunk consists of blocks, which are runs of
+// batches of about 256 KiB with a CRC in the segment's Meta. Each block is verified before it is used.
+
 const (
-	// chunkBytes divides a .log object. A chunk has the blocks that begin in one such part.
+	// chunkBytes divides a .log object into equal parts. A chunk has the blocks that start in one such part.
 	chunkBytes = 4 << 20
 	// smallChunk is the size below which a chunk is not worth a file.
 	smallChunk = 64 << 10
@@ -60,7 +65,8 @@ func (r *Reader) metadataRequest(e chain.Entry) request {
 			if err != nil {
 				return content{}, err
 			}
-			meta.Producers = withOpenTxns(meta.Producers) // nothing needs the others, and they can be many
+			// Readers need only the producers with open transactions, and the other producers can take much memory.
+			meta.Producers = withOpenTxns(meta.Producers)
 			return content{meta: meta}, nil
 		},
 	}
@@ -89,6 +95,7 @@ func (r *Reader) loadChunk(ctx context.Context, it *item, m *segment.Meta) (*chu
 	if size >= smallChunk && size <= r.disk.limit {
 		target = r.disks.choose(size)
 	}
+	// Try the disk and then memory without evicting chunks that other readers still want, and only then with force.
 	for _, force := range []bool{false, true} {
 		if target != nil && r.reserve(it, &r.disk, size, force) {
 			return r.loadToDisk(ctx, it.key, m, target)
@@ -110,7 +117,8 @@ func (r *Reader) loadToMemory(ctx context.Context, k key, m *segment.Meta) (*chu
 	return &chunk{data: data}, err
 }
 
-// loadToDisk returns errNoSpace after an error of the disk, which the next attempt avoids.
+// loadToDisk downloads a chunk into a file. A disk error must not fail the read, so it is returned as errNoSpace, and
+// the next attempt avoids the directory.
 func (r *Reader) loadToDisk(ctx context.Context, k key, m *segment.Meta, dir *dir) (*chunk, error) {
 	c, file, diskErr := r.disks.create(dir)
 	if diskErr != nil {
@@ -134,7 +142,7 @@ func (r *Reader) loadToDisk(ctx context.Context, k key, m *segment.Meta, dir *di
 	return c, err
 }
 
-// download is readBlocks within remote.log.manager.fetch.max.bytes.per.second.
+// download calls readBlocks within the quota remote.log.manager.fetch.max.bytes.per.second.
 func (r *Reader) download(ctx context.Context, entry string, m *segment.Meta, s span, use func([]byte) error) error {
 	buf := r.blocks.Get().(*[]byte)
 	defer r.blocks.Put(buf)
@@ -157,6 +165,7 @@ func (r *Reader) throttle(ctx context.Context, s span, m *segment.Meta) error {
 		if err := r.quota.WaitN(ctx, int(min(left, quotaBurst))); err != nil {
 			return context.DeadlineExceeded // the limiter does not begin a wait that would outlast ctx
 		}
+		// A change of the quota also applies to a download that is already waiting.
 		perSecond = r.cfg.Settings().Long(config.RemoteLogManagerFetchMaxBytesPerSecond)
 	}
 	return nil
@@ -196,7 +205,8 @@ func isCorrupt(err error) bool {
 	return errors.Is(err, segment.ErrCorrupt) || errors.Is(err, objstore.ErrRange)
 }
 
-// classify wraps an error of the store in the one that the broker expects.
+// classify wraps an error of the store in broker.ErrRemoteLost if the object is missing or corrupt, and otherwise in
+// broker.ErrRemote. The broker chooses the consumer's error code by that.
 func classify(err error) error {
 	if isCorrupt(err) || errors.Is(err, objstore.ErrNotFound) {
 		return fmt.Errorf("%w: %w", broker.ErrRemoteLost, err)

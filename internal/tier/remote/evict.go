@@ -5,7 +5,13 @@ import (
 	"time"
 )
 
-// pool is the budget of one medium.
+// This file keeps the cache of remote reads within its limits. Plain LRU would fail with more readers than the cache
+// can hold: with five consumers and space for two chunks (the 4 MiB units of download), each download could evict a
+// chunk before its consumer has fetched from it, and no consumer would advance. So eviction first takes the chunks that
+// were read to their end or abandoned. If that is not enough, read-ahead gives up, and a waiting reader may evict only
+// read-ahead chunks and chunks that were unused for a second.
+
+// pool is the byte budget of one part of the cache: chunks on disk, chunks in memory, or metadata.
 type pool struct {
 	limit, used int64
 	order       list.List // of the *item that are ready, least recently used first
@@ -52,16 +58,15 @@ func metadataSize(c content) int64 {
 	return int64(size)
 }
 
-// A chunk that is not read to its end probably has a reader that will come back. Read-ahead leaves it
-// alone for abandonedAfter. A reader that waits for space leaves it alone for fairTurn, so that more
-// readers than the cache can hold take turns instead of evicting each other's chunks unread.
+// A chunk that is not read to its end probably has a reader that will come back. After its last use, it is safe from
+// read-ahead for abandonedAfter, and from a reader that waits for space for minResidency.
 const (
 	abandonedAfter = 10 * time.Second
 	minResidency   = time.Second
 )
 
-// reserve charges a chunk to a pool, and reports whether there was space or could be made. Only with
-// force, and only for a reader that waits, does it evict chunks that are still wanted.
+// reserve charges a chunk to a pool, evicting other chunks if necessary, and reports whether the chunk fits. It evicts
+// chunks that are still wanted only if force is set and a reader waits for the new chunk.
 func (r *Reader) reserve(it *item, p *pool, size int64, force bool) bool {
 	now := time.Now()
 	r.mu.Lock()
@@ -79,12 +84,13 @@ func (r *Reader) reserve(it *item, p *pool, size int64, force bool) bool {
 		p.charge(it, size)
 	}
 	r.mu.Unlock()
+	// Files are removed without the lock, so that a slow disk does not block all readers.
 	r.disks.remove(evicted)
 	return ok
 }
 
-// evictLocked removes the least recently used items that may go until size more bytes fit. It returns
-// their chunks, whose files the caller must remove.
+// evictLocked removes unpinned items for which mayGo returns true, least recently used first, until size more bytes
+// fit. It returns their chunks, whose files the caller must remove.
 func (r *Reader) evictLocked(p *pool, size int64, mayGo func(*item) bool) (evicted []*chunk) {
 	for e := p.order.Front(); e != nil && !p.fits(size); {
 		it := e.Value.(*item)
@@ -128,7 +134,7 @@ func (r *Reader) unpin(it *item) {
 	it.pins--
 }
 
-// markSpent records that a read has reached the end of a chunk.
+// markReadToEnd records that a read has reached the end of a chunk, which makes the chunk a first choice for eviction.
 func (r *Reader) markReadToEnd(it *item) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,6 +154,7 @@ func (r *Reader) sweep() bool {
 	now := time.Now()
 	return r.removeIf(func(it *item) bool {
 		if it.state == idle {
+			// An idle item has no content. It only remembers a load that has failed or was given up.
 			return now.Sub(it.used) >= keepFailed
 		}
 		if c := it.content.chunk; c != nil && tight[c.dir] {

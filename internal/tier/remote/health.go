@@ -9,8 +9,12 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// lastingFailures is the number of consecutive failures that make a condition. A single one may be a
-// read of an object that retention has just deleted, which no reader asks for again.
+// A consumer whose remote records cannot be downloaded sees only a delay or an error code. This file gives the operator
+// the cause, through health conditions, rate-limited log lines and metrics. The conditions are derived from the failed
+// items in the cache, so they end by themselves when a download succeeds or the item expires.
+
+// lastingFailures is the number of consecutive failures of an item from which they are reported as a condition. A
+// single failure may be a read of an object that retention has just deleted, which no reader requests again.
 const lastingFailures = 2
 
 // Conditions returns the problems of the objects that readers have asked for within the last minute. It
@@ -27,6 +31,7 @@ func (r *Reader) Conditions() (found []condition.Condition) {
 		if errors.Is(it.err, broker.ErrRemoteLost) {
 			kind = condition.RemoteDataLost
 		}
+		// Report one example of each kind. Taking the lowest key keeps the message stable despite the map's order.
 		if other := first[kind]; other == nil || it.key.entry < other.key.entry {
 			first[kind] = it
 		}
@@ -39,7 +44,7 @@ func (r *Reader) Conditions() (found []condition.Condition) {
 	return found
 }
 
-// subject names what the item belongs to.
+// subject names the partition or the search that has requested the item, for messages.
 func (it *item) subject() string {
 	if it.owner.Topic == "" {
 		return "search by timestamp"

@@ -13,7 +13,15 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// place is where a chain has an offset, as far as the cache knows.
+// This file serves a fetch of an offset that is in the object store. The lookup goes from the partition's chain (its
+// list of remote segments) through index objects to the segment's .meta object, and then to the chunk of about 4 MiB
+// that has the offset. At the first item that is not cached, Read starts the download and returns a context on which
+// the fetch can wait, so the other partitions of the fetch are not delayed.
+//
+// With 100 ms for each request, one chunk at a time would limit a consumer to 40 MiB/s. So a consumer that reads in
+// sequence gets a growing number of chunks downloaded ahead of it.
+
+// place is the result of looking up an offset: its segment and chunk, as far as the cached metadata leads.
 type place struct {
 	result // of the last lookup: the chunk, or the metadata that is not ready
 
@@ -60,7 +68,9 @@ func (r *Reader) locate(c *chain.Chain, offset model.Offset, how request) place 
 	}
 	block := at.meta.BlockOf(offset)
 	q := r.chunkRequest(at.entry, at.meta, block)
-	if q.key.blocks.first == 0 { // read-ahead may have got only as far as the metadata
+	// The length of the sequential run carries over into a new segment. Read-ahead may have noted it only on the
+	// segment's metadata.
+	if q.key.blocks.first == 0 {
 		how.run = max(how.run, at.run)
 	}
 	at.blocks = q.key.blocks
@@ -71,7 +81,8 @@ func (r *Reader) locate(c *chain.Chain, offset model.Offset, how request) place 
 	return at
 }
 
-// keepSplit reports whether a chunk is read block by block, and keeps that knowledge from expiring.
+// keepSplit reports whether a chunk is corrupt and therefore read block by block. It marks the failed item as used, so
+// that the cache does not forget this.
 func (r *Reader) keepSplit(k key) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,6 +106,7 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 	for from := q.From; from < min(c.End, q.Limit); {
 		at := r.locate(c, from, how)
 		if at.retry != nil {
+			// A sequential reader has caught up with the downloads, so start more of them while it waits.
 			if at.run > 0 && at.err == nil {
 				r.readAhead(c, &at, q.LocalStart, how)
 			}
@@ -107,6 +119,7 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 		if found.atEnd {
 			r.markReadToEnd(at.item)
 		}
+		// A reader that only samples a few records at the start of a chunk causes no read-ahead.
 		if found.size > 0 && (at.run > 0 || found.pastMiddle) {
 			r.readAhead(c, &at, q.LocalStart, how)
 		}
@@ -118,7 +131,8 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 	return broker.RemoteSlice{ContinueAt: c.End}
 }
 
-// readChunk selects batches from a pinned chunk. The pin ends with the result's Chunk.
+// readChunk selects batches from a pinned chunk. The chunk is unpinned when the result's Chunk is closed, or at once if
+// nothing is selected.
 func (r *Reader) readChunk(at *place, from model.Offset, q *broker.RemoteRead) (broker.RemoteSlice, selection, error) {
 	it := at.item
 	src, err := r.disks.open(at.chunk, func() { r.unpin(it) })
@@ -141,21 +155,23 @@ func (r *Reader) readChunk(at *place, from model.Offset, q *broker.RemoteRead) (
 
 // discard removes a chunk that cannot be read from the cache, so that it is downloaded again.
 func (r *Reader) discard(at *place, err error) broker.RemoteSlice {
-	if at.chunk.dir == nil { // the blocks match their CRCs, so they were uploaded like this
+	// A chunk in memory has passed its CRCs, so it was uploaded like this, and another download would not help.
+	if at.chunk.dir == nil {
 		return broker.RemoteSlice{Retry: context.Background(), Err: classify(errors.Join(segment.ErrCorrupt, err))}
 	}
 	if !errors.Is(err, fs.ErrNotExist) { // a missing file was removed to free space
 		r.reportDisk(at.chunk.dir, err)
 	}
 	r.removeIf(func(it *item) bool { return it == at.item })
+	// A context that has already ended makes the fetch retry at once.
 	now, cancel := context.WithCancel(context.Background())
 	cancel()
 	return broker.RemoteSlice{Retry: now}
 }
 
-// aheadChunks returns how many chunks are read ahead of a reader that has read run chunks in sequence
-// before the current one. The number grows quickly, because each step costs the latency of a request.
-// It ends above the default of remote.log.reader.threads, since it includes the chunks that have arrived.
+// aheadChunks returns how many chunks are read ahead of a reader that has read run chunks in sequence before its
+// current chunk. The number grows quickly, because each step costs the latency of a request. The maximum is above the
+// default of remote.log.reader.threads, since it includes the chunks that have already arrived.
 func aheadChunks(run int) int64 {
 	steps := [maxRun + 1]int64{2, 8, 12}
 	return steps[run]
@@ -164,12 +180,14 @@ func aheadChunks(run int) int64 {
 // maxRun is the length at which a run of chunks is no longer counted.
 const maxRun = 2
 
-// readAhead starts to download the chunks after the one that is being read.
+// readAhead starts to download the chunks that follow the chunk at. It stops at localStart, where the local log takes
+// over.
 func (r *Reader) readAhead(c *chain.Chain, at *place, localStart model.Offset, how request) {
 	how.ahead = true
 	how.run = min(at.run+1, maxRun)
 	end := min(c.End, localStart)
-	// Downloads end in any order. In a small cache, a later chunk would take the place of the next.
+	// Use at most half of the cache. Downloads end in any order, so in a small cache a later chunk could take the space
+	// of the chunk that is needed next.
 	capacity := max(1, max(r.disk.limit, r.memory.limit)/2/chunkBytes)
 	if at.retry != nil {
 		capacity-- // for the chunk that the reader waits for
@@ -181,10 +199,10 @@ func (r *Reader) readAhead(c *chain.Chain, at *place, localStart model.Offset, h
 		}
 		last = r.locate(c, last.next, how)
 		if last.meta == nil && last.entry.Bytes > chunkBytes {
-			return // the next chunks are in this entry
+			return // the next chunks are in this entry, whose metadata has not arrived
 		}
 	}
-	// Otherwise all downloads would pause at the next segment, until its metadata has arrived.
+	// Request the next segment's metadata early. Otherwise all downloads would pause there until it has arrived.
 	if at.run == maxRun && last.entry.End < end {
 		r.locateSegment(c, last.entry.End, how)
 	}

@@ -1,14 +1,13 @@
 // Package remote reads the segments of tiered partitions from the object store.
 //
-// A segment is downloaded in chunks of about 4 MiB, each with one request however many readers wait for
-// it. Every block of a chunk is checked against its CRC, and the chunk is then kept in a file of a log
-// directory, from which responses are sent like those of a local segment. Small chunks, and those for
-// which the disks have no space, are kept in memory. A reader that goes on reading gets the next chunks
-// downloaded ahead of it.
+// A segment is downloaded in chunks of about 4 MiB, each with one request however many readers wait for it. Every block
+// (about 256 KiB) of a chunk is checked against its CRC. The chunk is then kept in a file of a log directory, from
+// which responses are sent as from a local segment. A chunk is kept in memory if it is small or the disks have no
+// space. For a reader that reads in sequence, the next chunks are downloaded in advance.
 //
-// [Reader.Read] never waits for the store. It starts a download that outlives the call, and tells the
-// caller when to try again. A download that fails is repeated after a pause, and only while a reader
-// still wants it. The searches by time block, and bypass the cache of chunks.
+// [Reader.Read] never waits for the store, because a fetch may also have local partitions. Read starts a download that
+// outlives the call, and tells the caller when to try again. A failed download is repeated after a pause, and only
+// while a reader still wants it. Searches by timestamp do wait for the store, and bypass the cache of chunks.
 //
 // Objects never change and keys are never reused, so nothing in the cache is ever invalid. All methods
 // are safe for concurrent use. The cache has one lock, which is never held across I/O.
@@ -70,7 +69,8 @@ type Reader struct {
 	disk, memory, metadata pool
 }
 
-// The cache's memory is a share of the process's limit, within these bounds. Chunks get two thirds.
+// The cache's memory is an eighth of the process's limit, within these bounds. Chunks get two thirds of it, and segment
+// metadata the rest.
 const (
 	memoryShare = 8
 	minMemory   = 12 << 20
@@ -114,6 +114,7 @@ func (r *Reader) Run(ctx context.Context) error {
 			return nil
 		case <-r.filled:
 		}
+		// Sweep until the cache is empty. A broker without remote reads then runs no timer.
 		for retry.Sleep(ctx, sweepInterval) == nil && r.sweep() {
 		}
 	}

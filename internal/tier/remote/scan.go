@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
+// A cached chunk has about 4 MiB of a remote segment, and a fetch may want 1 MiB from an offset in its middle. This
+// file finds the range of bytes with the whole batches for such a fetch. It reads only batch headers, and even skips
+// the headers of the blocks (runs of batches that the segment's Meta indexes) that fit completely. The response is then
+// sent directly from the chunk.
+
 // selection is a run of batches in a chunk.
 type selection struct {
 	position, size int64
@@ -18,8 +23,8 @@ type selection struct {
 	batches        []header     // set only for a read that wants summaries
 
 	more       bool // a larger MaxBytes would have selected more
-	atEnd      bool // the chain uses no later batch of this chunk
-	pastMiddle bool // it ends in the second half of the chunk
+	atEnd      bool // the chunk has no later batch that belongs to the log
+	pastMiddle bool // the selection ends in the second half of the chunk
 }
 
 // header has the fields of a batch that a read needs.
@@ -31,7 +36,7 @@ type header struct {
 
 const noProducer = -1
 
-// selectBatches finds the batches of a chunk for a read that has got as far as the offset from.
+// selectBatches selects batches of a chunk within the limits of q, starting with the batch that has the offset from.
 func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.RemoteRead) (selection, error) {
 	m := at.meta
 	base, size := at.blocks.extent(m)
@@ -47,10 +52,12 @@ func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.Remo
 			s.position += h.size
 			continue
 		}
+		// After a truncation, the object can have batches that no longer belong to the log.
 		if h.First >= at.entry.End {
 			break
 		}
 		wanted := h.Last < q.Limit && (s.size == 0 || s.next <= q.Through)
+		// With MinOne the first batch is returned even if it exceeds MaxBytes, so that the consumer makes progress.
 		s.more = wanted && s.size+h.size > q.MaxBytes && (s.size > 0 || !q.MinOne)
 		if !wanted || s.more {
 			s.atEnd = false
@@ -62,7 +69,8 @@ func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.Remo
 			s.batches = append(s.batches, h)
 			continue
 		}
-		for ; block < at.blocks.end; block++ { // whole blocks need no look at their headers
+		// Extend the selection by whole blocks while they are within all limits. The Meta has their sizes and offsets.
+		for ; block < at.blocks.end; block++ {
 			with := m.BlockEnd(block) - base - s.position
 			next := offsetOf(m, block+1)
 			if with > q.MaxBytes || next > min(q.Limit, at.entry.End) || next > q.Through {
@@ -88,6 +96,7 @@ type headerReader struct {
 	small bool  // the last batch was small, so the next read should cover many
 }
 
+// at returns the header of the batch at a position. Positions must ascend from call to call.
 func (r *headerReader) at(position int64) (header, error) {
 	const (
 		smallBatch = 4 << 10
@@ -133,6 +142,7 @@ func summarize(batches []header, aborted []format.AbortedTxn) []storage.BatchSum
 			markers[aborted[0].Producer] = aborted[0].Last
 		}
 		marker, ok := markers[b.producer]
+		// A batch is aborted if it lies between the first offset and the marker of its producer's aborted transaction.
 		b.Aborted = ok && b.First <= marker
 		summaries = append(summaries, b.BatchSummary)
 	}

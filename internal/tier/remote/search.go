@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// This file serves ListOffsets by timestamp for records in the object store. Finding the first record after 09:00 must
+// not download the whole log. Each level knows its largest timestamp: the entries of the chain (the partition's list of
+// remote segments), the blocks of a segment, and the batches of a block. The search descends only into the parts that
+// can improve its result, and so normally downloads a single block of about 256 KiB.
+
 // search looks for a record by its timestamp. The largest timestamp of an entry or a block is only an
 // upper bound, since the record that has it may be outside the range that the chain uses.
 type search struct {
@@ -44,14 +49,14 @@ func (r *Reader) MaxTimestamp(
 	return s.found, s.ok && err == nil, err
 }
 
-// part is an entry, a block, a batch or a record.
+// part is a range of offsets at any level of the search: an entry, a block, a batch or a record.
 type part struct {
 	index      int // in its parent
 	start, end model.Offset
 	maxTime    int64
 }
 
-// promising reports whether a part may have a better record than the one found so far.
+// promising reports whether a part may have a better record than s.found.
 func (s *search) promising(p part) bool {
 	switch {
 	case p.maxTime < s.least || p.end <= s.start || p.start >= s.limit || p.start >= p.end:
@@ -61,6 +66,7 @@ func (s *search) promising(p part) bool {
 	case s.largest && p.maxTime != s.found.Timestamp:
 		return p.maxTime > s.found.Timestamp
 	}
+	// Among records that qualify equally, the lowest offset wins.
 	return p.start < s.found.Offset
 }
 
@@ -80,6 +86,7 @@ func (s *search) visit(parts []part, look func(part) error) error {
 	return nil
 }
 
+// entries searches entries of a chain. An entry above level 0 is an index object that lists further entries.
 func (s *search) entries(ctx context.Context, entries []chain.Entry) error {
 	parts := make([]part, len(entries))
 	for i, e := range entries {
@@ -118,6 +125,7 @@ func (r *Reader) scanBlocks(ctx context.Context, entry string, m *segment.Meta, 
 	}
 	defer release()
 	err = r.download(ctx, entry, m, s, use)
+	// The end of the caller's time is not reported as a failure of the store.
 	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) {
 		return cmp.Or(ctx.Err(), err)
 	}
@@ -126,6 +134,7 @@ func (r *Reader) scanBlocks(ctx context.Context, entry string, m *segment.Meta, 
 	return failed.err
 }
 
+// records searches the records of a batch, and updates s.found.
 func (s *search) records(b batch.Batch) error {
 	if !s.promising(part{start: b.BaseOffset(), end: b.NextOffset(), maxTime: b.MaxTimestamp()}) {
 		return nil

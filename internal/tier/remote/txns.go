@@ -11,9 +11,12 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// This file finds what a chain shows about transactions, for a leader that has lost their markers.
+// After an unclean election, a leader may have the records of a transaction without its marker. If the previous leader
+// has uploaded these records, consumers have already seen them as committed or aborted, and the new marker must agree.
+// This file gives the broker the outcomes and the open transactions from the .meta objects of the chain, the
+// partition's list of remote segments. Unlike Read, its methods wait for the store.
 
-// AbortedAt implements broker.RemoteLogs.
+// AbortedAt implements broker.RemoteLogs. It returns the aborted transactions whose range includes an offset.
 func (r *Reader) AbortedAt(ctx context.Context, c *chain.Chain, offset model.Offset) ([]format.AbortedTxn, error) {
 	_, meta, err := r.awaitSegment(ctx, c, offset)
 	if err != nil {
@@ -22,7 +25,8 @@ func (r *Reader) AbortedAt(ctx context.Context, c *chain.Chain, offset model.Off
 	return meta.AbortedIn(offset, offset+1), nil
 }
 
-// OpenTxnsAt implements broker.RemoteLogs.
+// OpenTxnsAt implements broker.RemoteLogs. It returns the producers whose transactions are open after the batches below
+// end.
 func (r *Reader) OpenTxnsAt(ctx context.Context, c *chain.Chain, end model.Offset) ([]format.ProducerEntry, error) {
 	if end <= c.Start {
 		return nil, nil
@@ -35,7 +39,8 @@ func (r *Reader) OpenTxnsAt(ctx context.Context, c *chain.Chain, end model.Offse
 		return withOpenTxns(meta.Producers), nil
 	}
 
-	// The chain was cut within this segment, so the segment's producer state is that of a later offset.
+	// The segment stores the producer state only for its own end, and the chain was truncated before that. So take the
+	// state at the start of the segment, and replay the batches up to end.
 	open, err := r.OpenTxnsAt(ctx, c, e.Start)
 	if err != nil {
 		return nil, err
@@ -60,7 +65,8 @@ func withOpenTxns(producers []format.ProducerEntry) (open []format.ProducerEntry
 	return open
 }
 
-// openAfter returns the transactions that are open after a batch, given those before it.
+// openAfter updates the list of open transactions for one batch. A marker ends its producer's transaction, and the
+// producer's first transactional batch opens one.
 func openAfter(open []format.ProducerEntry, b batch.Batch) []format.ProducerEntry {
 	at := slices.IndexFunc(open, func(p format.ProducerEntry) bool { return p.Producer.ID == b.Producer().ID })
 	switch isOpen := at >= 0; {
