@@ -40,8 +40,8 @@ func (c checksums) with(changed checksums) checksums {
 	return next
 }
 
-// within returns the checksums that a ledger still uses.
-func (c checksums) within(l *ledger) checksums {
+// within returns the checksums that a topic map still uses.
+func (c checksums) within(l *topicMap) checksums {
 	next := maps.Clone(c)
 	maps.DeleteFunc(next, func(name string, _ uint64) bool { return !l.Topics[name].Summed })
 	return next
@@ -84,14 +84,14 @@ func (t *table) hash(row *tuple) uint64 {
 
 // dropChecksum notes that a topic's checksum no longer describes it.
 func (t *task) dropChecksum(name string) {
-	if t.position.ledger != nil && t.position.ledger.Topics[name].Summed {
-		t.position.ledger = t.position.ledger.withTopic(name, func(topic *topicState) { topic.Summed = false })
+	if t.position.topicMap != nil && t.position.topicMap.Topics[name].Summed {
+		t.position.topicMap = t.position.topicMap.withTopic(name, func(topic *topicState) { topic.Summed = false })
 	}
 }
 
 // dropChecksumDurably ends a topic's checksum before it gets rows that a restart would not repeat.
 func (s *stream) dropChecksumDurably(ctx context.Context, name string) error {
-	if !s.position.ledger.Topics[name].Summed {
+	if !s.position.topicMap.Topics[name].Summed {
 		return nil
 	}
 	s.dropChecksum(name)
@@ -102,7 +102,7 @@ func (s *stream) dropChecksumDurably(ctx context.Context, name string) error {
 // sumChange applies a change to its topic's checksum. before is the whole old row, or nil. The result
 // enters the position only at the commit, because a restart gets the whole transaction again.
 func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
-	topic := s.position.ledger.Topics[t.qualified]
+	topic := s.position.topicMap.Topics[t.qualified]
 	if !topic.Summed {
 		return
 	}
@@ -112,7 +112,7 @@ func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
 	}
 	removesRow := op == cdc.Update || op == cdc.Delete
 	// A topic that may differ from its table need not have the old row.
-	unknownRow := removesRow && (before == nil || topic.inDoubt())
+	unknownRow := removesRow && (before == nil || topic.mayDiffer())
 	noRoom := !exists && len(s.position.checksums)+len(s.changedSums) >= maxChecksums
 	if unknownRow || noRoom || s.Skips(op) {
 		s.dropChecksum(t.qualified)
@@ -133,26 +133,26 @@ func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
 // keepsChecksum reports whether the topic of a reading gets a checksum if all its rows are read.
 func (s *snapshot) keepsChecksum(r reading) bool {
 	return s.streams() && r.identity == "f" && r.part == 0 && s.SelectOverride(r.id) == "" &&
-		s.position.ledger.Topics[r.id.String()].Flaw == "" && len(s.position.checksums) < maxLastingChecksums
+		s.position.topicMap.Topics[r.id.String()].Stale == "" && len(s.position.checksums) < maxLastingChecksums
 }
 
 func (s *snapshot) setChecksum(name string, sum uint64) {
 	s.position.checksums = s.position.checksums.with(checksums{name: sum})
-	s.position.ledger = s.position.ledger.withTopic(name, func(topic *topicState) { topic.Summed = true })
+	s.position.topicMap = s.position.topicMap.withTopic(name, func(topic *topicState) { topic.Summed = true })
 }
 
-// withoutNeedless removes the truncate events of empty topics, and the readings of tables that equal
+// skipEqualTables removes the truncate events of empty topics, and the readings of tables that equal
 // their topics. The other readings end their checksums now, before the position is stored: after a
 // crash, a topic can have rows of a snapshot that no offset accounts for.
-func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (needed []reading, err error) {
+func (s *snapshot) skipEqualTables(ctx context.Context, readings []reading) (needed []reading, err error) {
 	equal := map[uint32]bool{}
 	for _, r := range readings {
 		name := r.id.String()
-		summed := r.owed && r.part == 0 && s.position.ledger.Topics[name].Summed
+		summed := r.required && r.part == 0 && s.position.topicMap.Topics[name].Summed
 		switch sum := s.position.checksums[name]; {
 		case !summed:
 		case sum == 0:
-			s.position.ledger = s.position.ledger.truncated(r)
+			s.position.topicMap = s.position.topicMap.truncated(r)
 			r.truncate = false
 		case s.SelectOverride(r.id) == "":
 			actual, err := s.sumTable(ctx, r)
@@ -160,7 +160,7 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 				return nil, fmt.Errorf("cannot compare %s with its topic: %w", r.id, err)
 			}
 			if actual == sum {
-				s.position.ledger = s.position.ledger.truncated(r).read(r)
+				s.position.topicMap = s.position.topicMap.truncated(r).read(r)
 				equal[r.oid] = true
 			}
 		}
@@ -172,7 +172,7 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 			equal[r.oid] = true // its partitions need no reading either
 			continue
 		}
-		r.truncate = r.truncate && s.position.ledger.Topics[name].Flaw != "" // unless a warning has replaced it
+		r.truncate = r.truncate && s.position.topicMap.Topics[name].Stale != "" // unless a warning has replaced it
 		needed = append(needed, r)
 	}
 	return needed, nil
@@ -181,9 +181,9 @@ func (s *snapshot) withoutNeedless(ctx context.Context, readings []reading) (nee
 // isLeftToRepair hands the flaw of a topic over, now that its checksum has not ruled it out. It reports whether that
 // replaces the reading.
 func (s *snapshot) isLeftToRepair(r reading) (left bool) {
-	s.position.ledger = s.position.ledger.withTopic(r.id.String(), func(topic *topicState) {
-		*topic = s.handOver(*topic, r.tableInfo, s.definitions[r.oid])
-		left = topic.Flaw == "" && topic.Unread == ""
+	s.position.topicMap = s.position.topicMap.withTopic(r.id.String(), func(topic *topicState) {
+		*topic = s.delegateToRepair(*topic, r.tableInfo, s.definitions[r.oid])
+		left = topic.Stale == "" && topic.Unread == ""
 	})
 	return left
 }

@@ -332,7 +332,7 @@ type settings struct {
 	types             typeMapper
 	stopsCompaction   bool
 
-	// isTracked reports whether the connector's ledger has a topic for a table.
+	// isTracked reports whether the connector's topic map has a topic for a table.
 	isTracked func(oid uint32) bool
 }
 
@@ -352,7 +352,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		slot:        cfg.String("slot.name"),
 		publication: cfg.String("publication.name"),
 		mode:        cfg.String("snapshot.mode"),
-		isTracked:   newLedger().tracks,
+		isTracked:   newTopicMap().tracks,
 	}
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")

@@ -55,7 +55,7 @@ func (s *stream) watchDeferrableKey(t *table, op cdc.Op, before, after *tuple) {
 	if !t.deferrable || !t.keyInIdentity || !s.takenKeys.note(t, op, before, after) {
 		return
 	}
-	s.suspect(cdc.Warning{
+	s.addCatalogWarning(cdc.Warning{
 		Fault: cdc.MissingRows,
 		Table: t.ID,
 		Message: fmt.Sprintf("the topic of %s may lack rows, because its key is deferrable, and a transaction "+

@@ -41,7 +41,7 @@ func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedT
 			return nil, fmt.Errorf("invalid offset: %w", err)
 		}
 	}
-	s.isTracked = stored.ledger.tracks
+	s.isTracked = stored.topicMap.tracks
 	c := &catalog{env: env, cachesAllTypes: true}
 	defer c.close(ctx)
 	all, err := c.describeTables(ctx, s)

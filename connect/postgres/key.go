@@ -43,23 +43,23 @@ func (s *settings) recordKey(id cdc.TableID, r relation) tableKey {
 	return r.ownKey()
 }
 
-// keyEvidence is what is known about a table besides the stream's description. That description has
+// keySources is what is known about a table besides the stream's description. That description has
 // the columns as they were when a change was made. It marks those of the replica identity, but not
 // their order, and with REPLICA IDENTITY FULL it marks all. The catalog is newer than the change.
-type keyEvidence struct {
+type keySources struct {
 	current  relation  // from the catalog; it has no columns if the table was dropped
-	namesake relation  // if it was dropped, the table that has its name now
+	sameName relation  // if it was dropped, the table that has its name now
 	earlier  *tableKey // from the offset
 	xid      uint32    // of the change
 }
 
 // candidates returns the keys that the table may have had at the change, the most likely first.
-func (e keyEvidence) candidates(sent relation) []tableKey {
+func (e keySources) candidates(sent relation) []tableKey {
 	var keys []tableKey
 	if e.current.columns != nil {
 		keys = append(keys, e.current.ownKey())
-	} else if e.namesake.columns != nil {
-		keys = append(keys, e.namesake.ownKey())
+	} else if e.sameName.columns != nil {
+		keys = append(keys, e.sameName.ownKey())
 	}
 	if e.earlier == nil {
 		return keys
@@ -81,7 +81,7 @@ const (
 )
 
 // locate returns the position of a key column in the stream's description, whatever its name was.
-func (e keyEvidence) locate(sent relation, name string, number int) int {
+func (e keySources) locate(sent relation, name string, number int) int {
 	if e.current.columns == nil || number == 0 {
 		if i := sent.column(name); i >= 0 {
 			return i
@@ -131,7 +131,7 @@ func (e keyEvidence) locate(sent relation, name string, number int) int {
 // complete adds the key, the nullability and the defaults to the stream's description of a table.
 // known is false if nothing shows whether the table had a key. If the stream lacks a key column, or it
 // is unclear which one that is, the key has only the others, and the result has a keyProblem.
-func (e keyEvidence) complete(sent relation) (r relation, known bool) {
+func (e keySources) complete(sent relation) (r relation, known bool) {
 	r = e.withAttributes(sent)
 	var marked []int // the columns of the primary key or identity index at the time
 	for i, a := range r.columns {
@@ -167,13 +167,13 @@ func (e keyEvidence) complete(sent relation) (r relation, known bool) {
 }
 
 // withPartialKey sets a key that has only some of its columns, or none.
-func (e keyEvidence) withPartialKey(r relation, whole tableKey, positions []int, problem error) relation {
+func (e keySources) withPartialKey(r relation, whole tableKey, positions []int, problem error) relation {
 	r = e.withKey(r, tableKey{Primary: whole.Primary, Sparse: whole.Sparse}, positions)
 	r.keyProblem = problem
 	return r
 }
 
-func (e keyEvidence) locateAll(sent relation, key tableKey) (positions []int, unsent []string, ambiguous bool) {
+func (e keySources) locateAll(sent relation, key tableKey) (positions []int, unsent []string, ambiguous bool) {
 	for i, name := range key.Names {
 		switch position := e.locate(sent, name, key.Numbers[i]); position {
 		case columnAbsent:
@@ -206,10 +206,10 @@ func inKeyOrder(marked []int, candidates []tableKey) []int {
 }
 
 // withAttributes copies what the stream does not describe from the columns of the same names.
-func (e keyEvidence) withAttributes(r relation) relation {
+func (e keySources) withAttributes(r relation) relation {
 	source := e.current
 	if source.columns == nil {
-		source = e.namesake
+		source = e.sameName
 	}
 	r.streamed = true
 	r.hasUniqueIndex = source.hasUniqueIndex
@@ -230,7 +230,7 @@ func (e keyEvidence) withAttributes(r relation) relation {
 }
 
 // withKey sets the key. Its schema must be the one that earlier records have, even after a rename.
-func (e keyEvidence) withKey(r relation, key tableKey, positions []int) relation {
+func (e keySources) withKey(r relation, key tableKey, positions []int) relation {
 	r.primary = key.Primary
 	r.sparse = key.Sparse
 	for i, position := range positions {

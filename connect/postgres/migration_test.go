@@ -190,7 +190,7 @@ func addedPartition(d *database) {
 	// An offset of Debezium or of an earlier release does not list the tables.
 	for partition, text := range offsets {
 		o := parseOffset(d.T, text)
-		o.ledger = nil
+		o.topicMap = nil
 		o.timeline = nil
 		offsets[partition] = string(must(o.MarshalJSON()))
 	}
@@ -282,7 +282,7 @@ func exactCopy(d *database) {
 	d.exec("INSERT INTO t VALUES (2, 'b'); UPDATE t SET v = 'c' WHERE id = 1", fmt.Sprintf(swap, "TABLE t"))
 	offsets = d.oneByOne(offsets, "t c [2, b]", "t u [1, a] [1, c]")
 	s := d.start(offsets)
-	d.awaitSettled(s, "t")
+	d.awaitSynced(s, "t")
 	d.exec("INSERT INTO t VALUES (3, 'd')")
 	d.expect(s, "t c [3, d]")
 	offsets = d.stop(s)
@@ -290,8 +290,8 @@ func exactCopy(d *database) {
 	d.oneByOne(offsets, "t t", "t r [1, c] first", "t r [2, x] true", "t r [3, d] last")
 }
 
-// awaitSettled waits until the offset says that a topic equals the table that has its name now.
-func (d *database) awaitSettled(s *connecttest.Source, table string) {
+// awaitSynced waits until the offset says that a topic equals the table that has its name now.
+func (d *database) awaitSynced(s *connecttest.Source, table string) {
 	d.Helper()
 	conn := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
 	defer closeConn(d.Context(), conn)
@@ -300,7 +300,7 @@ func (d *database) awaitSettled(s *connecttest.Source, table string) {
 	wait.Within(d, testbed.Timeout, "the topic is settled", func() error {
 		for _, text := range s.Offsets() {
 			o := parseOffset(d.T, text)
-			if topic := o.ledger.Topics["public."+table]; topic.OID == oid && !topic.inDoubt() && o.snapshot == nil {
+			if topic := o.topicMap.Topics["public."+table]; topic.OID == oid && !topic.mayDiffer() && o.snapshot == nil {
 				return nil
 			}
 		}

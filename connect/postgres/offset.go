@@ -46,7 +46,7 @@ type offset struct {
 
 	// These are nil in an offset of Debezium or of an earlier release.
 	timeline  *timeline
-	ledger    *ledger
+	topicMap  *topicMap
 	checksums checksums // as they were at commit
 	// written is how much of the WAL the records depend on. An idle stream's commit is far beyond it.
 	written lsn
@@ -57,7 +57,7 @@ type snapshotProgress struct {
 	done  string // the OIDs of the complete tables, each followed by a comma
 	table uint32
 	order string // identifies the sort key of table
-	added bool   // the snapshot reads only what the ledger requires
+	added bool   // the snapshot reads only what the topic map requires
 	// others are the unfinished tables besides table, if several are read at a time.
 	others []bookmark
 }
@@ -111,7 +111,7 @@ func (o *offset) boundary(at lsn) offset {
 		rows:      o.rows,
 		requests:  o.requests,
 		timeline:  o.timeline,
-		ledger:    o.ledger,
+		topicMap:  o.topicMap,
 		checksums: o.checksums,
 		written:   o.written,
 	}
@@ -154,8 +154,8 @@ func (o *offset) MarshalJSON() ([]byte, error) {
 		m["ottla_timeline_start"] = uint64(t.start)
 		m["ottla_written"] = uint64(o.written)
 	}
-	if o.ledger != nil {
-		m["ottla_tables"] = o.ledger.String()
+	if o.topicMap != nil {
+		m["ottla_tables"] = o.topicMap.String()
 	}
 	if len(o.checksums) > 0 {
 		text, err := json.Marshal(o.checksums)
@@ -269,7 +269,7 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 		o.written = lsn(m.Written)
 	}
 	if m.Tables != "" {
-		if o.ledger, err = parseLedger(m.Tables); err != nil {
+		if o.topicMap, err = parseTopicMap(m.Tables); err != nil {
 			return fmt.Errorf("invalid member ottla_tables: %w; remove it to accept the topics as they are", err)
 		}
 		if o.checksums, err = parseChecksums(m.Checksums); err != nil {

@@ -17,8 +17,8 @@ type partStamp struct {
 	FirstXID uint32 `json:"firstXid,omitempty"`
 }
 
-// withPart returns the ledger after a change of a partition that was sent under its root's name.
-func (l *ledger) withPart(root string, part, xid uint32) *ledger {
+// withPart returns the topic map after a change of a partition that was sent under its root's name.
+func (l *topicMap) withPart(root string, part, xid uint32) *topicMap {
 	if _, known := l.Topics[root].Stamps[part]; known {
 		return l
 	}
@@ -29,9 +29,9 @@ func (l *ledger) withPart(root string, part, xid uint32) *ledger {
 	})
 }
 
-// withRootTruncated returns the ledger after the truncate event of a table, which gives each of its
-// partitions a new file. A table that is not settled yet has no stamps, but its settlement needs the transaction too.
-func (l *ledger) withRootTruncated(root string, xid uint32) *ledger {
+// withRootTruncated returns the topic map after the truncate event of a table, which gives each of its
+// partitions a new file. A table that is not synced yet has no stamps, but its catalog sync needs the transaction too.
+func (l *topicMap) withRootTruncated(root string, xid uint32) *topicMap {
 	if topic := l.Topics[root]; len(topic.Stamps) == 0 && topic.Origin != originCreated {
 		return l
 	}
@@ -45,9 +45,9 @@ func (l *ledger) withRootTruncated(root string, xid uint32) *ledger {
 	})
 }
 
-// settleStamps records a table's partitions, and reports whether an earlier one may have lost rows.
+// syncStamps records a table's partitions, and reports whether an earlier one may have lost rows.
 // VACUUM FULL and CLUSTER cannot be told from TRUNCATE.
-func (s settlement) settleStamps(topic *topicState, root tableInfo) (lost bool) {
+func (s catalogSync) syncStamps(topic *topicState, root tableInfo) (lost bool) {
 	stamps := map[uint32]partStamp{}
 	for _, leaf := range s.published.descendants[root.oid] {
 		earlier, known := topic.Stamps[leaf.oid]
@@ -77,7 +77,7 @@ func (s settlement) settleStamps(topic *topicState, root tableInfo) (lost bool) 
 	return lost
 }
 
-// hasNewFile reports whether a partition was rewritten or truncated between two settlements.
+// hasNewFile reports whether a partition was rewritten or truncated between two catalog syncs.
 func hasNewFile(earlier, current map[uint32]partStamp) bool {
 	for part, stamp := range current {
 		if file := earlier[part].File; file != 0 && file != stamp.File {
@@ -87,7 +87,7 @@ func hasNewFile(earlier, current map[uint32]partStamp) bool {
 	return false
 }
 
-// fileOrigin is where a table has got its file from since the last settlement.
+// fileOrigin is where a table has got its file from since the last catalog sync.
 type fileOrigin int
 
 const (
@@ -96,9 +96,9 @@ const (
 	fileOfTruncator // a transaction whose truncation the stream has had, and which may have rewritten the table too
 )
 
-// settleFile records the file of a table without partitions as its only stamp, if it can be made unlogged: the server
+// syncFile records the file of a table without partitions as its only stamp, if it can be made unlogged: the server
 // rejects that for one that a publication lists.
-func settleFile(topic topicState, t tableInfo, srv *server) (topicState, fileOrigin) {
+func syncFile(topic topicState, t tableInfo, srv *server) (topicState, fileOrigin) {
 	earlier, known := topic.Stamps[t.oid]
 	truncated := earlier.File == 0 && t.alteredXID == topic.TruncatedXID
 	topic.Stamps = nil

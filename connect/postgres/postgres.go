@@ -7,7 +7,7 @@
 // exactly where it stopped. Signals in the stream request incremental snapshots, whose chunks go
 // between its transactions.
 //
-// The stream has no DDL. So an offset also has a ledger of the table and key behind each topic. It
+// The stream has no DDL. So an offset also has a topic map of the table and key behind each topic. It
 // gives late changes their key, and a comparison with the catalog shows which tables were added or
 // replaced and need a snapshot of their own.
 //

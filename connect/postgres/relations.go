@@ -10,7 +10,7 @@ import (
 )
 
 // This file has the stream's knowledge of tables: it completes their descriptions, and keeps the
-// ledger up to date.
+// topic map up to date.
 
 // maxCreationWait is how long the stream waits for queries to see a table that it has a change of.
 const maxCreationWait = 10 * time.Second
@@ -33,7 +33,7 @@ func (s *stream) notePartition(t *table) {
 	part := s.lastDescribed[1]
 	clear(s.lastDescribed[:])
 	if t != nil && root == t.relation.oid && part != root {
-		s.position.ledger = s.position.ledger.withPart(t.qualified, part, uint32(s.current.xid))
+		s.position.topicMap = s.position.topicMap.withPart(t.qualified, part, uint32(s.current.xid))
 	}
 }
 
@@ -63,87 +63,87 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 	if !ok {
 		return nil, fmt.Errorf("the server sent a change of relation %d without describing it", oid)
 	}
-	seen := sighting{name: sent.id.String(), oid: oid, captured: s.captures(sent.id)}
+	seen := observedTable{name: sent.id.String(), oid: oid, captured: s.captures(sent.id)}
 	if !seen.captured {
-		if former, fed := s.position.ledger.names[oid]; fed && former != seen.name {
+		if former, fed := s.position.topicMap.names[oid]; fed && former != seen.name {
 			s.warn(fmt.Sprintf(
 				"changes of %s are no longer captured, because it was renamed to %s; capture that name too",
 				former,
 				sent.id,
 			))
 		}
-		s.position.ledger = s.position.ledger.with(seen)
+		s.position.topicMap = s.position.topicMap.with(seen)
 		return nil, s.checkDropped(ctx, sent)
 	}
-	omitted := sighting{name: seen.name, oid: oid}
+	omitted := observedTable{name: seen.name, oid: oid}
 	if s.awaitsReview(sent) {
-		s.position.ledger = s.position.ledger.with(omitted)
+		s.position.topicMap = s.position.topicMap.with(omitted)
 		return nil, nil
 	}
-	evidence, err := s.gatherEvidence(ctx, sent)
+	sources, err := s.readKeySources(ctx, sent)
 	if err != nil {
 		return nil, err
 	}
-	rel := s.complete(sent, evidence)
+	rel := s.complete(sent, sources)
 	// The table has lost its key since the last review, and a compacted topic would reject its rows.
 	if s.SkipsUnfit && len(s.recordKey(rel.id, rel).Names) == 0 && !s.isSignalTable(rel.id) {
-		s.position.ledger = s.position.ledger.with(omitted)
+		s.position.topicMap = s.position.topicMap.with(omitted)
 		s.reviewSoon()
 		return nil, nil
 	}
 	if err := s.checkKey(rel); err != nil {
 		return nil, err
 	}
-	seen.key = s.keyToSight(rel, evidence)
-	if next := s.position.ledger.with(seen); next != s.position.ledger {
-		s.position.ledger = next
+	seen.key = s.keyForTopicMap(rel, sources)
+	if next := s.position.topicMap.with(seen); next != s.position.topicMap {
+		s.position.topicMap = next
 		s.reviewSoon()
 		s.reported = time.Time{}
 	}
-	s.noteColumns(ctx, sent, evidence.current)
+	s.noteColumns(ctx, sent, sources.current)
 	return s.newTable(ctx, rel)
 }
 
-// keyToSight returns the key that the ledger gets for a change. One that lacks a column is no new key of
-// the table: the ledger would then disagree with the catalog, and the table would be read again and again.
-func (s *stream) keyToSight(rel relation, evidence keyEvidence) tableKey {
+// keyForTopicMap returns the key that the topic map gets for a change. One that lacks a column is no new key of
+// the table: the topic map would then disagree with the catalog, and the table would be read again and again.
+func (s *stream) keyForTopicMap(rel relation, sources keySources) tableKey {
 	switch {
 	case rel.keyProblem == nil:
-	case evidence.earlier != nil:
-		return *evidence.earlier
-	case evidence.current.columns != nil:
-		return s.recordKey(rel.id, evidence.current)
+	case sources.earlier != nil:
+		return *sources.earlier
+	case sources.current.columns != nil:
+		return s.recordKey(rel.id, sources.current)
 	}
 	return s.recordKey(rel.id, rel)
 }
 
-// gatherEvidence returns what the catalog and the ledger know about a table that the stream has described.
-func (s *stream) gatherEvidence(ctx context.Context, sent relation) (keyEvidence, error) {
-	evidence := keyEvidence{earlier: s.position.ledger.key(sent.oid), xid: uint32(s.current.xid)}
+// readKeySources returns what the catalog and the topic map know about a table that the stream has described.
+func (s *stream) readKeySources(ctx context.Context, sent relation) (keySources, error) {
+	sources := keySources{earlier: s.position.topicMap.key(sent.oid), xid: uint32(s.current.xid)}
 	err := s.with(ctx, func(conn *pgx.Conn) (err error) {
 		if err := s.awaitCatalog(ctx, conn, sent.oid); err != nil {
 			return err
 		}
-		evidence.current, err = s.describe(ctx, conn, sent.oid)
-		if err == nil && evidence.current.columns == nil {
-			evidence.namesake, err = s.describeNamed(ctx, conn, sent.id)
+		sources.current, err = s.describe(ctx, conn, sent.oid)
+		if err == nil && sources.current.columns == nil {
+			sources.sameName, err = s.describeNamed(ctx, conn, sent.id)
 		}
 		return err
 	})
-	return evidence, err
+	return sources, err
 }
 
 // complete adds the evidence to the stream's description of a table.
-func (s *stream) complete(sent relation, evidence keyEvidence) relation {
+func (s *stream) complete(sent relation, sources keySources) relation {
 	overrideProblem := cmp.Or(
-		s.checkOverrideIsWhole(sent.id, sent, evidence.earlier), s.checkOverrideIsSent(sent, evidence.current),
+		s.checkOverrideIsWhole(sent.id, sent, sources.earlier), s.checkOverrideIsSent(sent, sources.current),
 	)
 	if s.KeyOverride(sent.id, sent.columnNames()) != nil {
-		rel := evidence.withAttributes(sent)
+		rel := sources.withAttributes(sent)
 		rel.keyProblem = overrideProblem
 		return rel
 	}
-	rel, known := evidence.complete(sent)
+	rel, known := sources.complete(sent)
 	rel.keyProblem = cmp.Or(overrideProblem, rel.keyProblem)
 	if !known {
 		s.warn(fmt.Sprintf(
@@ -194,25 +194,25 @@ func (s *stream) refresh(ctx context.Context, t *table, row *tuple) (*table, err
 	return t, err
 }
 
-// settle compares the ledger with the catalog of the last review, once the stream has had all
+// settle compares the topic map with the catalog of the last review, once the stream has had all
 // transactions that commit before reached and so has caught up with it. It is called between
 // transactions, and finishes the stream if a snapshot is due.
-func (s *stream) settle(ctx context.Context, reached lsn) {
-	if s.unsettled == nil || reached < s.unsettled.at || s.resuming || s.until != 0 {
+func (s *stream) sync(ctx context.Context, reached lsn) {
+	if s.pendingCatalog == nil || reached < s.pendingCatalog.at || s.resuming || s.until != 0 {
 		return
 	}
-	settlement := s.settlement(s.unsettled)
-	s.unsettled = nil
-	old := s.position.ledger
-	s.position.ledger = settlement.settle(old)
-	s.reconcile(ctx, settlement.server, old)
-	next := s.position.ledger
+	catalogSync := s.catalogSync(s.pendingCatalog)
+	s.pendingCatalog = nil
+	old := s.position.topicMap
+	s.position.topicMap = catalogSync.sync(old)
+	s.reconcile(ctx, catalogSync.server, old)
+	next := s.position.topicMap
 	if next.equal(old) {
-		s.position.ledger = old // it is encoded already
+		s.position.topicMap = old // it is encoded already
 	} else {
 		s.position.checksums = s.position.checksums.within(next)
 		s.advance(s.position)
-		// A table's next change gets the key that the ledger has now, and is dropped only if it is still skipped.
+		// A table's next change gets the key that the topic map has now, and is dropped only if it is still skipped.
 		for oid, t := range s.tables {
 			key := next.key(oid)
 			hasOtherKey := t != nil && key != nil && !key.equal(s.recordKey(t.ID, t.relation))
@@ -221,7 +221,7 @@ func (s *stream) settle(ctx context.Context, reached lsn) {
 			}
 		}
 	}
-	obstacle := s.snapshotObstacle(settlement.server)
-	s.setConditions(wholeLedger, settlement.streamWarnings(next, obstacle))
-	s.finished = len(settlement.due(next)) > 0 && obstacle == ""
+	obstacle := s.snapshotObstacle(catalogSync.server)
+	s.setConditions(allTopics, catalogSync.streamWarnings(next, obstacle))
+	s.finished = len(catalogSync.due(next)) > 0 && obstacle == ""
 }

@@ -13,22 +13,22 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file connects the stream with cdc.Repairs: it reports what the ledger shows, and implements cdc.Database.
+// This file connects the stream with cdc.Repairs: it reports what the topic map shows, and implements cdc.Database.
 
 // countTimeout is how long the stream stands still to count rows.
 const countTimeout = 2 * time.Second
 
 // suspect adds a warning that comes from the catalog, which is ahead of the stream.
-func (t *task) suspect(warning cdc.Warning) {
+func (t *task) addCatalogWarning(warning cdc.Warning) {
 	t.emitter.Warnings.Add(warning)
-	delete(t.holds, warning.Table)
+	delete(t.repairAfter, warning.Table)
 }
 
-// reconcile follows the settlement of the ledger with a catalog. It records the shapes of the tables, and turns what
-// differs from them into warnings. earlier is the ledger before that settlement.
-func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
+// reconcile follows the catalog sync of the topic map with a catalog. It records the shapes of the tables, and turns what
+// differs from them into warnings. earlier is the topic map before that catalog sync.
+func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 	t.noteSkipped(srv)
-	old := t.position.ledger
+	old := t.position.topicMap
 	next := old.clone()
 	moveHorizon := old.Horizon == 0 || uint32(srv.oldestXID)-old.Horizon > maxHorizonLag
 	for _, info := range srv.tables {
@@ -51,7 +51,7 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 		}
 		if !info.partitioned {
 			var origin fileOrigin
-			topic, origin = settleFile(topic, info, srv)
+			topic, origin = syncFile(topic, info, srv)
 			if len(altered) == 0 && t.isRewritten(ctx, info, origin) {
 				t.warnOfRewrite(ctx, old.Topics[name], info.id, cmp.Or(t.reconciledXID, old.Horizon))
 			}
@@ -62,12 +62,12 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *ledger) {
 		moveHorizon = moveHorizon ||
 			slices.ContainsFunc(current.columns, func(a attribute) bool { return a.changedSince(old.Horizon) })
 		t.noteHiddenRows(topic, info)
-		next.Topics[name] = t.handOver(topic, info, current)
+		next.Topics[name] = t.delegateToRepair(topic, info, current)
 	}
 	if moveHorizon {
 		next.Horizon = uint32(srv.oldestXID)
 	}
-	t.position.ledger = next
+	t.position.topicMap = next
 	t.reconciledXID = uint32(srv.oldestXID)
 }
 
@@ -79,7 +79,7 @@ func (t *task) noteHiddenRows(topic topicState, info tableInfo) {
 	isUnread := t.position.inFullSnapshot() || topic.Unread != "" || len(topic.UnreadParts) > 0
 	if info.rowSecurity && isUnread && t.mirrors(info.id) && t.SelectOverride(info.id) == "" {
 		message := fmt.Sprintf("the topic of %s may lack rows that row-level security hid from its snapshot", info.id)
-		t.suspect(cdc.Warning{Fault: cdc.MissingRows, Table: info.id, Message: message})
+		t.addCatalogWarning(cdc.Warning{Fault: cdc.MissingRows, Table: info.id, Message: message})
 	}
 }
 
@@ -104,7 +104,7 @@ func (t *task) isRewritten(ctx context.Context, info tableInfo, origin fileOrigi
 // warnOfRewrite adds the warning about a table that has got a new file since a transaction, and so may have been
 // unlogged. SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER keep theirs.
 func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.TableID, since uint32) {
-	if topic.Flaw != "" || topic.Origin != "" || !t.mirrors(id) {
+	if topic.Stale != "" || topic.Origin != "" || !t.mirrors(id) {
 		return
 	}
 	query := fmt.Sprintf(
@@ -122,12 +122,12 @@ func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.Table
 	if topic.TruncatedXID != 0 && t.Skips(cdc.Truncate) { // the topic is meant to keep the truncated rows
 		warning.Fault = cdc.MissingRows
 	}
-	t.suspect(warning)
+	t.addCatalogWarning(warning)
 }
 
 // noteShape is reshape for a topic. Other columns may end the cause of a suspension.
 func (t *task) noteShape(topic topicState, current relation) (tableShape, []attribute) {
-	next, changed := t.reshape(topic.Shape, current, t.position.ledger.Horizon)
+	next, changed := t.reshape(topic.Shape, current, t.position.topicMap.Horizon)
 	if topic.Shape.Last != 0 && next.Sum != topic.Shape.Sum {
 		t.emitter.Repairs.Resume(current.id)
 	}
@@ -136,7 +136,7 @@ func (t *task) noteShape(topic topicState, current relation) (tableShape, []attr
 
 // warnOfColumns adds the warning about changed columns, unless the topic need not have their values or gets all anyway.
 func (t *task) warnOfColumns(ctx context.Context, topic topicState, current relation, changed []attribute) {
-	replaced := topic.Flaw != "" && !topic.Summed
+	replaced := topic.Stale != "" && !topic.Summed
 	if len(changed) == 0 || replaced || !t.mirrors(current.id) {
 		return
 	}
@@ -144,14 +144,14 @@ func (t *task) warnOfColumns(ctx context.Context, topic topicState, current rela
 	if !t.emitter.Repairs.Automatic() && t.countRows(ctx, current.id, 1) == 0 {
 		return
 	}
-	t.suspect(t.alteration(current, changed))
+	t.addCatalogWarning(t.alteration(current, changed))
 }
 
 // noteColumns compares a table's columns at its first change after a description, so that the warning precedes the
 // rows that have other columns.
 func (s *stream) noteColumns(ctx context.Context, sent, current relation) {
 	name := sent.id.String()
-	topic := s.position.ledger.Topics[name]
+	topic := s.position.topicMap.Topics[name]
 	if current.columns == nil || topic.OID != sent.oid {
 		return
 	}
@@ -162,38 +162,38 @@ func (s *stream) noteColumns(ctx context.Context, sent, current relation) {
 	}
 	s.warnOfColumns(ctx, topic, current, changed)
 	if next != topic.Shape {
-		s.position.ledger = s.position.ledger.withTopic(name, func(topic *topicState) { topic.Shape = next })
+		s.position.topicMap = s.position.topicMap.withTopic(name, func(topic *topicState) { topic.Shape = next })
 		s.shaped[sent.oid] = time.Now()
 	}
 }
 
-// handOver turns the flaw of a topic into a warning, if a repair is better than a truncate event or there can be none.
+// delegateToRepair turns the flaw of a topic into a warning, if a repair is better than a truncate event or there can be none.
 // Some consumers ignore such an event, and the others are empty until the snapshot has ended.
-func (t *task) handOver(topic topicState, info tableInfo, current relation) topicState {
-	if topic.Flaw == "" || !t.mirrors(info.id) {
+func (t *task) delegateToRepair(topic topicState, info tableInfo, current relation) topicState {
+	if topic.Stale == "" || !t.mirrors(info.id) {
 		return topic
 	}
 	isOutbox := t.emitter.Repairs.IsOutbox(info.id)
-	if isOutbox && (topic.Flaw == flawPartition || topic.Flaw == flawRekeyed) { // each row has had its message
-		topic.Flaw = ""
+	if isOutbox && (topic.Stale == stalePartition || topic.Stale == staleRekeyed) { // each row has had its message
+		topic.Stale = ""
 		return topic
 	}
 	// The stream has also had the rows that row-level security hides, and no snapshot would bring them back.
 	truncates := !t.Skips(cdc.Truncate) && !info.rowSecurity
 	// A consumer cannot delete by a key whose columns it no longer has.
-	repairs := t.emitter.Repairs.Automatic() && topic.Flaw != flawRekeyed && topic.Flaw != flawRequested &&
+	repairs := t.emitter.Repairs.Automatic() && topic.Stale != staleRekeyed && topic.Stale != staleRequested &&
 		repairKey(current) != nil && !info.rowSecurity && t.SelectOverride(info.id) == "" && !isOutbox
 	// A snapshot first compares the table with the checksum, and calls this function again if they differ.
 	mayBeEqual := topic.Summed && (truncates || topic.Unread != "")
 	if topic.Member == 0 || mayBeEqual || truncates && !repairs {
 		return topic
 	}
-	t.suspect(cdc.Warning{
+	t.addCatalogWarning(cdc.Warning{
 		Fault:   cdc.StaleRows,
 		Table:   info.id,
-		Message: fmt.Sprintf("the topic may differ from the table for %s, because %s", info.id, topic.Flaw.cause()),
+		Message: fmt.Sprintf("the topic may differ from the table for %s, because %s", info.id, topic.Stale.cause()),
 	})
-	topic.Flaw = ""
+	topic.Stale = ""
 	topic.Summed = false
 	if repairs {
 		topic.Unread = ""
@@ -255,15 +255,15 @@ func (s repairSource) Position() connect.Position { return s.at(s.position) }
 func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
 	captured, err := s.capturedTables(ctx)
 	return slices.DeleteFunc(captured, func(id cdc.TableID) bool {
-		_, feeds := s.position.ledger.Topics[id.String()]
+		_, feeds := s.position.topicMap.Topics[id.String()]
 		return !feeds || s.isSignalTable(id)
 	}), err
 }
 
-// holdsBack reports whether the stream is still before the end that the WAL had when a table's repair became due.
+// delaysRepair reports whether the stream is still before the end that the WAL had when a table's repair became due.
 // Until then it may bring rows from before the fault, which must not follow the mark.
-func (s repairSource) holdsBack(ctx context.Context, id cdc.TableID) (bool, error) {
-	until, known := s.holds[id]
+func (s repairSource) delaysRepair(ctx context.Context, id cdc.TableID) (bool, error) {
+	until, known := s.repairAfter[id]
 	if !known {
 		err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN).Scan(&until) })
 		if err != nil {
@@ -271,10 +271,10 @@ func (s repairSource) holdsBack(ctx context.Context, id cdc.TableID) (bool, erro
 		}
 	}
 	if s.reached < until {
-		s.holds[id] = until
+		s.repairAfter[id] = until
 		return true, nil
 	}
-	delete(s.holds, id)
+	delete(s.repairAfter, id)
 	return false, nil
 }
 
@@ -297,14 +297,14 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	if !s.captures(id) {
 		return cdc.TableFacts{Obstacle: "it is no longer captured"}, nil
 	}
-	if facts.Later, err = s.holdsBack(ctx, id); err != nil || facts.Later {
+	if facts.Later, err = s.delaysRepair(ctx, id); err != nil || facts.Later {
 		return facts, err
 	}
 	info, current, err := s.find(ctx, id)
-	topic, feeds := s.position.ledger.Topics[id.String()]
+	topic, feeds := s.position.topicMap.Topics[id.String()]
 	facts.Rows = info.rows
 	facts.ChangesOnly = !s.mirrors(id)
-	facts.Unread = topic.Flaw != "" || topic.Unread != ""
+	facts.Unread = topic.Stale != "" || topic.Unread != ""
 	role := quote(s.cfg.String("database.user"))
 	switch {
 	case err != nil:
@@ -331,10 +331,10 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	return facts, nil
 }
 
-// reload makes the ledger owe a truncate event and a snapshot.
+// reload makes the topic map owe a truncate event and a snapshot.
 func (s repairSource) reload(id cdc.TableID) {
-	s.position.ledger = s.position.ledger.withTopic(id.String(), func(topic *topicState) {
-		topic.Flaw = flawRequested
+	s.position.topicMap = s.position.topicMap.withTopic(id.String(), func(topic *topicState) {
+		topic.Stale = staleRequested
 		topic.Summed = false
 	})
 	s.reviewSoon()

@@ -111,8 +111,8 @@ func awaitSQL(t *testing.T, pg *testbed.Postgres, condition string) {
 	conn := must(pgx.Connect(t.Context(), pg.URL("postgres")))
 	defer closeConn(t.Context(), conn)
 	wait.For(t, condition, func() error {
-		var holds bool
-		if err := conn.QueryRow(t.Context(), "SELECT "+condition).Scan(&holds); err != nil || !holds {
+		var repairAfter bool
+		if err := conn.QueryRow(t.Context(), "SELECT "+condition).Scan(&repairAfter); err != nil || !repairAfter {
 			return fmt.Errorf("it does not hold (%w)", err)
 		}
 		return nil

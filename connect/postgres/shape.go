@@ -22,11 +22,11 @@ const (
 	// horizonWindow is how many transactions after a horizon count as later. IDs wrap around, so an old one can
 	// seem to be anywhere.
 	horizonWindow = 1 << 28
-	// maxHorizonLag is how far a ledger's horizon may fall behind the server's.
+	// maxHorizonLag is how far a topic map's horizon may fall behind the server's.
 	maxHorizonLag = 1 << 24
 )
 
-// tableShape is what the ledger remembers of a table's columns and storage. It has a hash in place of the columns,
+// tableShape is what the topic map remembers of a table's columns and storage. It has a hash in place of the columns,
 // because it is part of each offset. The zero value is unknown.
 type tableShape struct {
 	Sum   uint32 `json:"sum"`             // of the columns' names, types and labels

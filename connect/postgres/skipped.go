@@ -12,7 +12,7 @@ import (
 
 // This file applies ottla.skip.unfit.tables. Each reading of the catalog moves the unfit tables out of server.tables,
 // so that validation, the publication and snapshots do not see them. When a table gets its key, it appears in the next
-// review like a table that was added to the filters: the task publishes it, and the ledger owes its rows.
+// review like a table that was added to the filters: the task publishes it, and the topic map owes its rows.
 
 // repackTable matches the tables that pg_repack has while it rebuilds another.
 var repackTable = regexp.MustCompile(`^repack\.(log|table)_\d+$`)
@@ -164,7 +164,7 @@ func (t *task) noteSkipped(srv *server) {
 	for _, o := range srv.omitted {
 		if o.reason != "" {
 			skipped[o.id] = true
-			wasCaptured := t.position.ledger != nil && slices.Contains(t.position.ledger.Retired, o.id.String())
+			wasCaptured := t.position.topicMap != nil && slices.Contains(t.position.topicMap.Retired, o.id.String())
 			repairs.Skip(o.id, o.reason, wasCaptured)
 		}
 	}
@@ -176,7 +176,7 @@ func (t *task) noteSkipped(srv *server) {
 }
 
 // awaitsReview reports whether the stream drops the changes of a selected table, because no review has found it fit
-// yet. Nothing is lost: the ledger owes a snapshot of the table from the review that does.
+// yet. Nothing is lost: the topic map owes a snapshot of the table from the review that does.
 func (s *stream) awaitsReview(sent relation) bool {
 	return s.SkipsUnfit && !s.isTracked(sent.oid) && (s.mirrors(sent.id) || s.emitter.Repairs.Skipped(sent.id))
 }

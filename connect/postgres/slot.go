@@ -92,7 +92,7 @@ func (s slotState) isAheadAfterRewind(o *offset) bool {
 type plan struct {
 	resume               bool // the stream continues from the stored offset
 	snapshot             bool
-	added                bool // the snapshot reads only what the ledger requires
+	added                bool // the snapshot reads only what the topic map requires
 	postponable          bool // the stream may continue instead, and the snapshot follow later
 	dropSlot, createSlot bool
 	warning              string
@@ -125,7 +125,7 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 			"restore; the connector takes a new snapshot once the connector in the former cluster has stopped",
 			s.slot, slot.activePID)
 	case slot.isAheadAfterRewind(o):
-		// The snapshot gives each topic flawGap, so a repair follows and writes the lost deletes.
+		// The snapshot gives each topic staleGap, so a repair follows and writes the lost deletes.
 		fresh.notice = fmt.Sprintf("a failover or a restore has moved the offset back to %v, "+
 			"but replication slot %s is at %v", o.commit, s.slot, slot.confirmed)
 	case s.mode == "always" || s.mode == "when_needed":

@@ -62,7 +62,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	if err != nil {
 		return err
 	}
-	if readings, err = s.withoutNeedless(ctx, readings); err != nil {
+	if readings, err = s.skipEqualTables(ctx, readings); err != nil {
 		return err
 	}
 	// The position is stored before any row, so that a restart streams the deletion of a row that
@@ -72,7 +72,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	start.rows = t.position.rows
 	start.requests = t.position.requests
 	start.timeline = t.position.timeline
-	start.ledger = t.position.ledger
+	start.topicMap = t.position.topicMap
 	start.checksums = t.position.checksums
 	start.written = start.commit
 	t.advance(start)
@@ -89,7 +89,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	return nil
 }
 
-// catchUp brings the stream and the ledger to the position of the snapshot's transaction, and
+// catchUp brings the stream and the topic map to the position of the snapshot's transaction, and
 // returns what remains to be read.
 func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, error) {
 	srv := server{readAt: time.Now()}
@@ -100,26 +100,26 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 	if err := s.lockShared(ctx, unfinished); err != nil || !s.streams() {
 		return s.arrange(unfinished, nil), err
 	}
-	settlement := s.settlement(&srv)
-	earlier := newLedger()
+	catalogSync := s.catalogSync(&srv)
+	earlier := newTopicMap()
 	switch {
 	case p.resume:
 		if err := s.replicate(ctx, at); err != nil {
 			return nil, err
 		}
-		earlier = s.position.ledger
-		s.position.ledger = settlement.settle(earlier)
-	case s.position.ledger != nil:
-		s.position.ledger = settlement.afterGap(s.position.ledger)
+		earlier = s.position.topicMap
+		s.position.topicMap = catalogSync.sync(earlier)
+	case s.position.topicMap != nil:
+		s.position.topicMap = catalogSync.afterGap(s.position.topicMap)
 	default:
-		s.position.ledger = settlement.baseline(true)
+		s.position.topicMap = catalogSync.baseline(true)
 	}
 	s.reconcile(ctx, &srv, earlier)
 	s.definitions = srv.definitions
-	s.position.checksums = s.position.checksums.within(s.position.ledger)
-	s.unsettled = nil // it may be older than the ledger
-	s.setConditions(wholeLedger, settlement.warnings(s.position.ledger))
-	return s.arrange(unfinished, settlement.due(s.position.ledger)), nil
+	s.position.checksums = s.position.checksums.within(s.position.topicMap)
+	s.pendingCatalog = nil // it may be older than the topic map
+	s.setConditions(allTopics, catalogSync.warnings(s.position.topicMap))
+	return s.arrange(unfinished, catalogSync.due(s.position.topicMap)), nil
 }
 
 func (s *snapshot) readAll(ctx context.Context, readings []reading) error {
@@ -141,7 +141,7 @@ func (s *snapshot) readAll(ctx context.Context, readings []reading) error {
 		return err
 	}
 	for _, r := range readings { // the empty tables had no last row
-		s.position.ledger = s.position.ledger.read(r)
+		s.position.topicMap = s.position.topicMap.read(r)
 	}
 	return nil
 }
@@ -154,12 +154,12 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 	t, _, err := s.open(ctx, r)
 	o := &s.position
 	if cdc.IsTableError(err) { // the repair of the suspended table takes over
-		o.ledger = o.ledger.truncated(r)
+		o.topicMap = o.topicMap.truncated(r)
 	}
 	if err != nil {
 		return err
 	}
-	o.ledger = o.ledger.truncated(r)
+	o.topicMap = o.topicMap.truncated(r)
 	if b, found := o.bookmark(r.oid); found {
 		b.After = nil
 		o.setBookmark(b)
@@ -241,22 +241,22 @@ func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 }
 
 // arrange merges the unfinished tables with the owed readings. The one that was interrupted is first.
-func (s *snapshot) arrange(unfinished []tableInfo, owed []reading) (readings []reading) {
-	isOwed := map[uint32]bool{}
-	for _, r := range owed {
+func (s *snapshot) arrange(unfinished []tableInfo, required []reading) (readings []reading) {
+	isRequired := map[uint32]bool{}
+	for _, r := range required {
 		if r.part == 0 {
-			isOwed[r.oid] = true
+			isRequired[r.oid] = true
 		}
 		if s.position.snapshot.added {
 			s.total += r.rows
 		}
 	}
 	for _, t := range unfinished {
-		if !isOwed[t.oid] {
+		if !isRequired[t.oid] {
 			readings = append(readings, reading{tableInfo: t})
 		}
 	}
-	readings = append(readings, owed...)
+	readings = append(readings, required...)
 	if i := slices.IndexFunc(readings, func(r reading) bool { return r.source() == s.position.snapshot.table }); i > 0 {
 		interrupted := readings[i]
 		readings = slices.Insert(slices.Delete(readings, i, i+1), 0, interrupted)

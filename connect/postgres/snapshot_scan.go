@@ -82,7 +82,7 @@ func (s *snapshot) queryOf(ctx context.Context, r reading, t *table, file uint32
 		}
 	}
 	q.key, q.order = sortKey(r.tableInfo, t.relation, file, movesStreamed)
-	if r.owed { // rows that were read for another topic, or before a gap, do not count
+	if r.required { // rows that were read for another topic, or before a gap, do not count
 		q.order += fmt.Sprint(r.id, ":", r.member)
 	}
 	if b, found := s.position.bookmark(r.source()); found && b.Order == q.order && len(b.After) == len(q.key) {
@@ -239,7 +239,7 @@ func (c *tableScan) release(ctx context.Context, lastInTable, last bool) error {
 	o.rows++
 	o.setBookmark(bookmark{c.reading.source(), c.query.order, c.held.key})
 	if lastInTable {
-		o.ledger = o.ledger.read(c.reading)
+		o.topicMap = o.topicMap.read(c.reading)
 		o.finishTable(c.reading.source())
 	}
 	if last {

@@ -116,7 +116,7 @@ func (s *stream) keepalive(ctx context.Context, at lsn) error {
 		if !s.resuming && at > s.position.commit {
 			s.advance(s.position.boundary(at))
 		}
-		s.settle(ctx, at)
+		s.sync(ctx, at)
 		if s.finished {
 			return nil
 		}
@@ -182,7 +182,7 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 	if err := s.noticePromotion(ctx, commit+1); err != nil {
 		return err
 	}
-	s.settle(ctx, commit)
+	s.sync(ctx, commit)
 	if s.finished {
 		return nil
 	}
@@ -397,7 +397,7 @@ func (s *stream) truncate(ctx context.Context, r *reader, at lsn) error {
 		t, err := s.table(ctx, r)
 		if t != nil {
 			s.sumChange(t, cdc.Truncate, nil, nil)
-			s.position.ledger = s.position.ledger.withRootTruncated(t.qualified, uint32(s.current.xid))
+			s.position.topicMap = s.position.topicMap.withRootTruncated(t.qualified, uint32(s.current.xid))
 		}
 		if t != nil && !s.Skips(cdc.Truncate) {
 			s.change.Op = cdc.Truncate

@@ -16,7 +16,7 @@ import (
 type table struct {
 	*cdc.Table
 	relation        relation
-	qualified       string // the name, as in the ledger
+	qualified       string // the name, as in the topic map
 	columns         []column
 	namespace, name any  // for the source block
 	keyInIdentity   bool // an old key in the stream has all columns of the record's key
@@ -41,7 +41,7 @@ var errUnsent = errors.New("an update has left out a large unchanged value, and 
 // snapshotTable is newTable for a snapshot. Its key lacks the columns that the stream's would lack.
 func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) {
 	rel.keyProblem = t.checkKeyIsSent(rel.id, rel)
-	if l := t.position.ledger; l != nil { // there is none with snapshot.mode=initial_only
+	if l := t.position.topicMap; l != nil { // there is none with snapshot.mode=initial_only
 		rel.keyProblem = cmp.Or(rel.keyProblem, t.checkOverrideIsWhole(rel.id, rel, l.key(rel.oid)))
 	}
 	if err := t.checkKey(rel); err != nil {
@@ -134,7 +134,7 @@ func unsentOldKey(id cdc.TableID) string {
 // keepKeyDefaults gives the schema of a key the defaults that it had in the topic's first record. They are part of
 // its bytes, so a new default would give each row a second key, which compaction keeps and another partition may get.
 func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
-	if t.position.ledger == nil || of.Key == nil {
+	if t.position.topicMap == nil || of.Key == nil {
 		return nil
 	}
 	var names, defaults []string
@@ -146,12 +146,12 @@ func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
 		}
 		defaults = append(defaults, a.expression)
 	}
-	topic := t.position.ledger.Topics[of.qualified]
+	topic := t.position.topicMap.Topics[of.qualified]
 	switch {
 	case topic.OID != of.relation.oid, !slices.Equal(topic.Key.Names, names), slices.Equal(topic.KeyDefaults, defaults):
 		return nil
 	case len(topic.KeyDefaults) != len(names):
-		t.position.ledger = t.position.ledger.withTopic(of.qualified, func(s *topicState) { s.KeyDefaults = defaults })
+		t.position.topicMap = t.position.topicMap.withTopic(of.qualified, func(s *topicState) { s.KeyDefaults = defaults })
 		return nil
 	}
 	for field, i := range of.KeyColumns {

@@ -29,13 +29,13 @@ type task struct {
 	stored     atomic.Uint64 // the slot may advance to here
 	rewound    bool          // see cdc.Repairs.FollowsRewind
 
-	unsettled   *server // a review's catalog, until the stream has caught up with it
-	fromStandby bool    // the server's timeline can change without a new connection
-	withInserts bool    // the stream also subscribes to the insert publication
-	findsTables bool    // the task must publish new tables, so it reviews the catalog more often
+	pendingCatalog *server // a review's catalog, until the stream has caught up with it
+	fromStandby    bool    // the server's timeline can change without a new connection
+	withInserts    bool    // the stream also subscribes to the insert publication
+	findsTables    bool    // the task must publish new tables, so it reviews the catalog more often
 
-	holds  map[cdc.TableID]lsn  // see holdsBack
-	shaped map[uint32]time.Time // when a change, and not a review, gave a table its shape
+	repairAfter map[cdc.TableID]lsn  // see delaysRepair
+	shaped      map[uint32]time.Time // when a change, and not a review, gave a table its shape
 	// reconciledXID is the oldest running transaction in the catalog of this run's last reconciliation, or 0.
 	reconciledXID uint32
 
@@ -56,10 +56,10 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		emitter:      cdc.NewEmitter(s.Settings, "postgresql", env, worker),
 		partition:    partitionOf(env.Config),
 		sourceSchema: sourceSchema(),
-		holds:        map[cdc.TableID]lsn{},
+		repairAfter:  map[cdc.TableID]lsn{},
 		shaped:       map[uint32]time.Time{},
 	}
-	s.isTracked = func(oid uint32) bool { return t.position.ledger.tracks(oid) }
+	s.isTracked = func(oid uint32) bool { return t.position.topicMap.tracks(oid) }
 	t.messageTopic = newMessageTopic(s, t.sourceSchema)
 	defer t.close(ctx)
 	defer func() {
@@ -140,7 +140,7 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	if p.resume {
 		t.stored.Store(uint64(max(t.position.commit, slot.confirmed)))
 	} else {
-		t.position = offset{requests: t.position.requests, timeline: t.position.timeline, ledger: t.position.ledger}
+		t.position = offset{requests: t.position.requests, timeline: t.position.timeline, topicMap: t.position.topicMap}
 		t.stored.Store(0)
 		t.lastCommit = 0
 	}
@@ -186,7 +186,7 @@ func (t *task) startAtSlot(ctx context.Context, slot slotState, create bool) err
 		micros:   time.Now().UnixMicro(),
 		requests: t.position.requests,
 		timeline: t.position.timeline,
-		ledger:   t.settlement(t.unsettled).baseline(false),
+		topicMap: t.catalogSync(t.pendingCatalog).baseline(false),
 	})
 	return t.worker.Commit(ctx)
 }
@@ -199,9 +199,9 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	}
 	connect.Connected(t.worker)
 	t.fromStandby = t.standby
-	if hasOffset && t.position.ledger == nil && t.streams() {
-		// The ledger is stored first, so that no restart takes an added table for a complete one.
-		t.position.ledger = t.settlement(&r.server).baseline(false)
+	if hasOffset && t.position.topicMap == nil && t.streams() {
+		// The topic map is stored first, so that no restart takes an added table for a complete one.
+		t.position.topicMap = t.catalogSync(&r.server).baseline(false)
 		if r.setup != nil {
 			t.advance(t.position)
 			if err := t.worker.Commit(ctx); err != nil {
@@ -225,10 +225,10 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	if r.settings == nil {
 		return connect.Errors(r.problems)
 	}
-	if !t.streams() { // otherwise the skipped tables change together with the ledger
+	if !t.streams() { // otherwise the skipped tables change together with the topic map
 		t.noteSkipped(&r.server)
 	}
-	return t.emitter.ClaimTopics(t.settlement(&r.server).feeding())
+	return t.emitter.ClaimTopics(t.catalogSync(&r.server).feeding())
 }
 
 func (t *task) dropSlotOnStop(ctx context.Context) {

@@ -16,8 +16,8 @@ const (
 	maxConditions = 40
 	// wholeSetup stands for the OID of a table in the conditions that a review finds.
 	wholeSetup = 0
-	// wholeLedger does so in the conditions of topics that differ from their tables.
-	wholeLedger = 1
+	// allTopics does so in the conditions of topics that differ from their tables.
+	allTopics = 1
 	// reviewInterval is how often a stream reviews a set-up that had no problem.
 	reviewInterval = 30 * time.Second
 	// reviewShare is the ratio of the time between reviews to the time that one takes.
@@ -128,14 +128,14 @@ func (t *task) noteReview(r *review, took time.Duration) {
 	t.setConditions(wholeSetup, messages)
 	if r.settings != nil && t.streams() {
 		// An earlier one is kept, or a stream that stays behind would never reach any.
-		t.unsettled = cmp.Or(t.unsettled, &r.server)
-		if t.position.ledger != nil {
+		t.pendingCatalog = cmp.Or(t.pendingCatalog, &r.server)
+		if t.position.topicMap != nil {
 			obstacle := t.snapshotObstacle(&r.server)
-			t.setConditions(wholeLedger, t.settlement(&r.server).streamWarnings(t.position.ledger, obstacle))
+			t.setConditions(allTopics, t.catalogSync(&r.server).streamWarnings(t.position.topicMap, obstacle))
 		}
 	}
 	for oid := range t.warnings.conditions {
-		if oid > wholeLedger && r.settings != nil &&
+		if oid > allTopics && r.settings != nil &&
 			!slices.ContainsFunc(r.server.tables, func(table tableInfo) bool { return table.oid == oid }) {
 			t.setConditions(oid, nil)
 		}

@@ -10,7 +10,7 @@ import (
 
 // Absent implements repair.Source. Say a captured table is renamed: the database no longer lists it, but its topic
 // remains and is out of date. Only its warning and the include list still show that the user wants it.
-func (s visitable) Absent(captured []repair.Table) map[string]string {
+func (s verifySource) Absent(captured []repair.Table) map[string]string {
 	settings := s.r.emitter.settings
 	properties := settings.cfg.Original()
 	accounted := strings.Split(strings.ReplaceAll(properties["signal.data.collection"], " ", ""), ",")

@@ -59,7 +59,7 @@ func (e *Emitter) topicOf(id TableID, usual string) string {
 // start, after Repairs.Restore, so that a table without changes counts as well.
 func (e *Emitter) ClaimTopics(tables []TableID) error {
 	e.Repairs.forgetDisplaced(tables)
-	clear(e.topics.rivals)
+	clear(e.topics.candidates)
 	var others []TableID
 	for _, id := range tables {
 		if !e.settings.spellsOut(id) {
@@ -69,8 +69,8 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 		}
 	}
 	for _, id := range others {
-		if topic := e.settings.Topic(id.Namespace, id.Name); !slices.Contains(e.topics.rivals[topic], id) {
-			e.topics.rivals[topic] = append(e.topics.rivals[topic], id)
+		if topic := e.settings.Topic(id.Namespace, id.Name); !slices.Contains(e.topics.candidates[topic], id) {
+			e.topics.candidates[topic] = append(e.topics.candidates[topic], id)
 		}
 	}
 	for _, id := range others {
@@ -116,8 +116,8 @@ func (e *Emitter) assignTopic(id TableID) TableID {
 	}
 	// None of several tables that start together gets the topic. After a reset of the offsets, nothing shows whose
 	// rows it has.
-	if rivals := e.topics.rivals[topic]; len(rivals) > 1 && e.Repairs.IsStrict(StaleRows) {
-		return rivals[slices.IndexFunc(rivals, func(rival TableID) bool { return rival != id })]
+	if candidates := e.topics.candidates[topic]; len(candidates) > 1 && e.Repairs.IsStrict(StaleRows) {
+		return candidates[slices.IndexFunc(candidates, func(candidate TableID) bool { return candidate != id })]
 	}
 	e.topics.owners[topic] = id
 	if r := e.Repairs; r.state.Strict && !e.settings.spellsOut(id) && len(r.state.Owners) < maxStoredTables {

@@ -12,10 +12,10 @@ import (
 
 // topicUse is what a task has seen of its topics.
 type topicUse struct {
-	owners   map[string]TableID   // by topic
-	claimed  map[TableID]TableID  // for each table that was seen, the result of assignTopic
-	rivals   map[string][]TableID // by topic, the tables at the start whose names it does not spell out
-	suffixed map[TableID]string   // the topics of the tables whose names give that of another
+	owners     map[string]TableID   // by topic
+	claimed    map[TableID]TableID  // for each table that was seen, the result of assignTopic
+	candidates map[string][]TableID // by topic, the tables at the start whose names it does not spell out
+	suffixed   map[TableID]string   // the topics of the tables whose names give that of another
 
 	// needsTopic is the SourceRecord.NeedsTopic of all rows, so that a row allocates no closure. It
 	// sets rejection. It is nil if the task must fail instead.
@@ -30,10 +30,10 @@ type topicUse struct {
 
 func (e *Emitter) trackTopics() {
 	e.topics = topicUse{
-		owners:   map[string]TableID{},
-		claimed:  map[TableID]TableID{},
-		rivals:   map[string][]TableID{},
-		suffixed: map[TableID]string{},
+		owners:     map[string]TableID{},
+		claimed:    map[TableID]TableID{},
+		candidates: map[string][]TableID{},
+		suffixed:   map[TableID]string{},
 	}
 	if !e.settings.FailsAt(MissingRows) {
 		e.topics.needsTopic = func(cause error) {

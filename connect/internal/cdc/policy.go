@@ -123,7 +123,7 @@ func isFromCaptureCommand(cfg connect.Config) bool {
 // returns nil if the source may go on. Otherwise it returns the cause, as an error from Stop or as a TableError.
 func (w *Warnings) Accept(warning Warning, cause error) error {
 	switch {
-	case w.sparesOutbox(warning):
+	case w.isHarmlessForOutbox(warning):
 	case reactionTo(warning.Fault, w.cfg) == reactFail:
 		return warning.Fault.Stop(cause)
 	case w.repairs.stopsTableAt(warning.Fault):

@@ -86,7 +86,7 @@ func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 		return "it has a statement in snapshot.select.statement.overrides, which only the initial snapshot runs"
 	case n.Requested:
 		return ""
-	case !r.repairsUnasked(n.Customary):
+	case !r.repairsWithoutRequest(n.Customary):
 		return repair.ModeProperty + " is not auto"
 	case facts.Reload != nil:
 		return "it has no key to be read by, so only a request replaces its rows, with a truncate event and a snapshot"
@@ -192,7 +192,7 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 // noteUnknownKeys asks for a truncate event before the reading. If other tables may write to the topic, a consumer
 // would lose their rows too, so the sweep decides: it sees their records.
 func (r *Repairs) noteUnknownKeys(ctx context.Context, db Database, j *job) error {
-	j.Pass.Flaw = cmp.Or(j.Pass.Flaw, "its topic has expired records, whose keys are unknown")
+	j.Pass.Unremoved = cmp.Or(j.Pass.Unremoved, "its topic has expired records, whose keys are unknown")
 	if r.worker == nil {
 		j.Pass.Truncate = true
 		return nil
@@ -257,7 +257,7 @@ func (r *Repairs) truncate(ctx context.Context, db Database, j *job) error {
 	}
 	j.Pass.Truncated = true
 	if r.truncated {
-		j.Pass.Flaw = ""
+		j.Pass.Unremoved = ""
 		message := fmt.Sprintf("the topic of %s lacks its rows since the truncate event of a repair", id)
 		r.emitter.Warnings.record(Warning{Fault: MissingRows, Table: id, Message: message}, true)
 	}
@@ -295,10 +295,10 @@ const (
 func (r *Repairs) endPass(j *job) {
 	id := j.id()
 	r.notePace(j)
-	if j.Pass.Flaw != "" {
+	if j.Pass.Unremoved != "" {
 		j.Wanted = j.Wanted.and(need{Faulty: true, Stale: true})
 		r.stop(j, connectstatus.TableFailed, "its rows were read again, but consumers may keep others, because "+
-			j.Pass.Flaw+", and no truncate event could be written")
+			j.Pass.Unremoved+", and no truncate event could be written")
 		return
 	}
 	r.log.Info("a table was read again", "table", id.String(), "rows", j.Pass.Rows)
@@ -395,13 +395,13 @@ func (r *Repairs) endSweep(j *job, swept repair.Swept) {
 func (r *Repairs) followSweep(j *job, swept repair.Swept) {
 	p := &j.Pass
 	if swept.Unremovable > 0 {
-		p.Flaw = "its topic has records without a key or with an earlier form of the key"
+		p.Unremoved = "its topic has records without a key or with an earlier form of the key"
 	}
-	if p.Flaw != "" && swept.Shared {
-		p.Flaw += ", and other tables share that topic"
+	if p.Unremoved != "" && swept.Shared {
+		p.Unremoved += ", and other tables share that topic"
 	}
 	// Without a row, only a truncate event shows readers that the rest of an expired topic is complete.
-	wantsTruncate := p.Flaw != "" || p.Mark.Expired && p.Rows == 0
+	wantsTruncate := p.Unremoved != "" || p.Mark.Expired && p.Rows == 0
 	switch {
 	case wantsTruncate && !swept.Shared && !p.Truncated && !r.emitter.settings.Skips(Truncate):
 		p.Truncate = true

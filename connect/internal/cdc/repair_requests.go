@@ -24,7 +24,7 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 		return nil
 	}
 	for _, call := range r.worker.Calls() {
-		call(ctx, visitable{r, db})
+		call(ctx, verifySource{r, db})
 	}
 	for _, request := range r.worker.Requests() {
 		if slices.ContainsFunc(r.state.Requests, func(a connectstatus.Request) bool { return a.ID == request.ID }) {
@@ -37,7 +37,7 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 		known = slices.DeleteFunc(known, r.Skipped)
 		// A dropped table loses all its keys, so only a request that names it covers it.
 		if len(request.Tables) > 0 {
-			known = r.withTroubled(append(known, r.SkippedTables()...))
+			known = r.withWarnedTables(append(known, r.SkippedTables()...))
 		}
 		earlier := r.state.Requests[max(0, len(r.state.Requests)-maxRequests+1):]
 		r.state.Requests = append(slices.Clone(earlier), r.accept(request, known))
@@ -51,16 +51,16 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 	return nil
 }
 
-// withTroubled adds the tables that are dropped but still have a warning or a repair.
-func (r *Repairs) withTroubled(known []TableID) []TableID {
-	var troubled []TableID
+// withWarnedTables adds the tables that are dropped but still have a warning or a repair.
+func (r *Repairs) withWarnedTables(known []TableID) []TableID {
+	var warned []TableID
 	for _, w := range r.emitter.Warnings.list {
-		troubled = append(troubled, w.id())
+		warned = append(warned, w.id())
 	}
 	for _, j := range r.state.Jobs {
-		troubled = append(troubled, j.id())
+		warned = append(warned, j.id())
 	}
-	for _, id := range troubled {
+	for _, id := range warned {
 		if id.Name != "" && !slices.Contains(known, id) {
 			known = append(known, id)
 		}
@@ -134,12 +134,12 @@ func someOf(tables []TableID) string {
 }
 
 // visitable is the repair.Source of a poll.
-type visitable struct {
+type verifySource struct {
 	r  *Repairs
 	db Database
 }
 
-func (s visitable) Resolve(ctx context.Context, names []string) (tables []repair.Table, _ error) {
+func (s verifySource) Resolve(ctx context.Context, names []string) (tables []repair.Table, _ error) {
 	known, err := s.db.Tables(ctx)
 	if err != nil {
 		return nil, err
@@ -151,7 +151,7 @@ func (s visitable) Resolve(ctx context.Context, names []string) (tables []repair
 	return tables, err
 }
 
-func (s visitable) Visit(v *repair.Visit) { s.r.visits = append(s.r.visits, &visit{Visit: v}) }
+func (s verifySource) Visit(v *repair.Visit) { s.r.visits = append(s.r.visits, &visit{Visit: v}) }
 
 type visit struct {
 	*repair.Visit
@@ -191,16 +191,16 @@ func (r *Repairs) continueVisits(ctx context.Context, db Database) error {
 }
 
 func (v *visit) end() {
-	doubt := ""
+	unreliable := ""
 	switch {
 	case !v.ended:
 		v.err = context.Canceled
 	case v.pass.Skipped:
-		doubt = skippedRows
+		unreliable = skippedRows
 	case v.pass.Scattered:
-		doubt = scatteredRows
+		unreliable = scatteredRows
 	}
-	v.End(doubt, v.err)
+	v.End(unreliable, v.err)
 }
 
 func (r *Repairs) startVisit(ctx context.Context, db Database, v *visit) error {

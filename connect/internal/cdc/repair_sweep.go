@@ -61,7 +61,7 @@ func (s *Settings) sampleDelete(id TableID) connect.Record {
 // planSweep returns the sweep of a table, without a mark.
 func (r *Repairs) planSweep(ctx context.Context, db Database, id TableID) (repair.Sweep, error) {
 	o, err := r.ownerOf(ctx, db, id)
-	return repair.Sweep{Route: r.route(id), Judge: o.judge, Delete: makeDelete, Shared: o.shared}, err
+	return repair.Sweep{Route: r.route(id), Judge: o.classify, Delete: makeDelete, Shared: o.shared}, err
 }
 
 func (r *Repairs) ownerOf(ctx context.Context, db Database, id TableID) (owner, error) {
@@ -83,7 +83,7 @@ type owner struct {
 	shared bool // another table of this connector has that topic
 }
 
-func (o owner) judge(value any, header func(name string) []byte) repair.Verdict {
+func (o owner) classify(value any, header func(name string) []byte) repair.Verdict {
 	var values Values
 	fields := change.Scan(values, values.Items(value))
 	op, err := fields.RowOp()

@@ -130,7 +130,7 @@ type pass struct {
 
 	Skipped   bool   `json:"skipped,omitempty"`   // a row has no record
 	Scattered bool   `json:"scattered,omitempty"` // a row's record has another topic than the mark
-	Flaw      string `json:"flaw,omitempty"`      // why even a complete pass leaves the topic in doubt
+	Unremoved string `json:"flaw,omitempty"`      // why even a complete pass leaves the topic in doubt
 }
 
 func (j *job) id() TableID { return TableID{Namespace: j.Namespace, Name: j.Table} }
@@ -281,8 +281,8 @@ func (r *Repairs) FollowsRewind(ctx context.Context, partition connect.SourcePar
 	return r.worker.Rewound(ctx, string(partition))
 }
 
-// repairsUnasked is Automatic for a fault that may be customary.
-func (r *Repairs) repairsUnasked(customary bool) bool {
+// repairsWithoutRequest is Automatic for a fault that may be customary.
+func (r *Repairs) repairsWithoutRequest(customary bool) bool {
 	cfg := r.emitter.settings.cfg
 	return r.automatic ||
 		customary && cfg.String(repair.ModeProperty) == "" && reactionTo(StaleRows, cfg) != reactIgnore
@@ -291,7 +291,7 @@ func (r *Repairs) repairsUnasked(customary bool) bool {
 // noteFault schedules the repair of a fault, and reports whether it has. A fault may recur with each row.
 func (r *Repairs) noteFault(w Warning) bool {
 	repeatsMessages := w.Fault != MissingRows && r.IsOutbox(w.Table)
-	if !r.repairsUnasked(w.Customary) || repeatsMessages {
+	if !r.repairsWithoutRequest(w.Customary) || repeatsMessages {
 		return false
 	}
 	j := r.want(w.Table, need{Faulty: true, Stale: w.Fault == StaleRows, Customary: w.Customary})

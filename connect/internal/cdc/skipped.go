@@ -117,7 +117,7 @@ func (r *Repairs) restoreSelection() {
 	for _, id := range r.SkippedTables() {
 		r.skipped[id] = ""
 	}
-	for _, id := range r.withTroubled(r.SkippedTables()) {
+	for _, id := range r.withWarnedTables(r.SkippedTables()) {
 		if r.emitter.settings.Removed.Match(id.String()) {
 			r.forget(id)
 			r.Unskip(id)

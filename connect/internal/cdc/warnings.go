@@ -122,13 +122,13 @@ func (w *Warnings) Tolerate(warning Warning) bool {
 // Add records a fault at which the task goes on, unless the configuration ignores it. If the fault is curable and
 // repairs are automatic, it also schedules one.
 func (w *Warnings) Add(warning Warning) {
-	if !w.sparesOutbox(warning) && !w.repairs.Skipped(warning.Table) {
+	if !w.isHarmlessForOutbox(warning) && !w.repairs.Skipped(warning.Table) {
 		w.record(warning, warning.stored().curable() && w.repairs.noteFault(warning))
 	}
 }
 
-// sparesOutbox reports whether a fault is that of an outbox, and loses none of its messages.
-func (w *Warnings) sparesOutbox(warning Warning) bool {
+// isHarmlessForOutbox reports whether a fault is that of an outbox, and loses none of its messages.
+func (w *Warnings) isHarmlessForOutbox(warning Warning) bool {
 	hasAllInserts := warning.HasAllInserts || warning.Fault == OutdatedRows
 	return hasAllInserts && w.repairs.IsOutbox(warning.Table)
 }

@@ -74,23 +74,23 @@ type keyRange struct {
 	balance uint64
 	rows    int64 // of the table
 	// unsettled is set if the range has a version for which checksums cannot decide.
-	unsettled bool
+	needsKeyCheck bool
 }
 
-func (r *keyRange) isEqual() bool { return r.balance == 0 && !r.unsettled }
+func (r *keyRange) isEqual() bool { return r.balance == 0 && !r.needsKeyCheck }
 
 // A listedRow is an encoded entry with what decides whether its range is equal.
 type listedRow struct {
-	side       byte
-	unsettled  bool
-	key, entry []byte
-	checksum   uint64
+	side          byte
+	needsKeyCheck bool
+	key, entry    []byte
+	checksum      uint64
 }
 
 func decodeListed(data []byte) listedRow {
 	end := len(data) - 8
 	d := decoder{data: data[:end]}
-	row := listedRow{side: d.tag(), unsettled: d.tag() == tagTrue, key: d.sized()}
+	row := listedRow{side: d.tag(), needsKeyCheck: d.tag() == tagTrue, key: d.sized()}
 	row.entry = d.data
 	row.checksum = binary.BigEndian.Uint64(data[end:])
 	return row
@@ -200,7 +200,7 @@ func (c *Comparer) compareRanges(ctx context.Context) (*tempstore.Map, error) {
 	err := c.rows.Scan(func(item []byte) error {
 		row := decodeListed(item)
 		r := rangeOf(row.key)
-		r.unsettled = r.unsettled || row.unsettled
+		r.needsKeyCheck = r.needsKeyCheck || row.needsKeyCheck
 		if row.side == tableSide {
 			r.balance += row.checksum
 			r.rows++

@@ -25,7 +25,7 @@ type History struct {
 	steps *stepStore
 	// departed has the delete events of changed keys, by their positions in the database's log. The event with the new
 	// key lacks the large values of the row that they delete.
-	departed   *tempstore.Map
+	oldKeys    *tempstore.Map
 	clocks     []int64 // by partition: the highest time so far
 	keys       int64   // an upper bound
 	partitions map[connect.TopicPartition]uint32
@@ -64,7 +64,7 @@ func (r *Run) NewHistory(placeholder string) *History {
 	h := &History{
 		run:        r,
 		steps:      r.newStepStore(),
-		departed:   r.store.NewMap(),
+		oldKeys:    r.store.NewMap(),
 		partitions: map[connect.TopicPartition]uint32{},
 		originsBy:  map[originID]int{},
 	}
@@ -101,7 +101,7 @@ func (h *History) Add(c *Change) error {
 		}
 		return nil
 	case change.Delete:
-		if err := h.depart(c, &s); err != nil {
+		if err := h.noteKeyChange(c, &s); err != nil {
 			return err
 		}
 	case change.Upsert:
@@ -199,19 +199,19 @@ func (c *Change) position() string {
 
 // depart keeps the row of a delete event, if it is the first half of a change of its key. That row is only known once
 // all partitions have been read.
-func (h *History) depart(c *Change, deletion *step) error {
+func (h *History) noteKeyChange(c *Change, deletion *step) error {
 	if !c.envelope || c.header(change.NewKeyHeader) == nil {
 		return nil
 	}
 	position := []byte(c.position())
 	// After a restart the source repeats events, and the key may have another row by now.
-	if _, repeated, err := h.departed.Get(position); repeated || err != nil {
+	if _, repeated, err := h.oldKeys.Get(position); repeated || err != nil {
 		return err
 	}
-	if err := h.departed.Set(position, deletion.append(appendSized(nil, c.Key), &h.run.codec)); err != nil {
+	if err := h.oldKeys.Set(position, deletion.append(appendSized(nil, c.Key), &h.run.codec)); err != nil {
 		return err
 	}
-	// departedRow looks up the key's steps, of which another partition may have the first.
+	// rowBeforeKeyChange looks up the key's steps, of which another partition may have the first.
 	h.steps.reserve(appendSized(nil, c.Key))
 	if err := h.steps.sort(); err != nil {
 		return err

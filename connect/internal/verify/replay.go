@@ -84,28 +84,28 @@ func (s *step) follows(other *step) bool {
 
 // A replay has the state of one key.
 type replay struct {
-	latest  step
-	settled step // without the recent changes
-	recent  bool // there are some
+	latest       step
+	beforeRecent step // without the recent changes
+	recent       bool // there are some
 }
 
 // add applies the next stored step of the key, unless a later change has replaced it.
 func (r *replay) add(s *step) {
 	r.recent = r.recent || s.recent
-	if !s.recent && s.follows(&r.settled) {
-		r.settled = s.after(r.settled)
+	if !s.recent && s.follows(&r.beforeRecent) {
+		r.beforeRecent = s.after(r.beforeRecent)
 	}
 	if !r.recent {
-		r.latest = r.settled
+		r.latest = r.beforeRecent
 	} else if s.follows(&r.latest) {
 		r.latest = s.after(r.latest)
 	}
 }
 
-// departedRow returns the state of a key before the delete event at a position of the database's log. Its op is None
+// rowBeforeKeyChange returns the state of a key before the delete event at a position of the database's log. Its op is None
 // if that is unknown.
-func (h *History) departedRow(position string) (step, error) {
-	data, found, err := h.departed.Get([]byte(position))
+func (h *History) rowBeforeKeyChange(position string) (step, error) {
+	data, found, err := h.oldKeys.Get([]byte(position))
 	if !found || err != nil {
 		return step{}, err
 	}
@@ -181,7 +181,7 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 		if key == nil {
 			return nil
 		}
-		return yield(r.settled, r.recent)
+		return yield(r.beforeRecent, r.recent)
 	}
 	err := h.steps.scanAll(func(stored, value []byte) error {
 		d := decoder{data: stored}
@@ -216,12 +216,12 @@ func (h *History) version(key []byte, s step) (*Version, error) {
 	// A key may change many times, but each of those has its own position, so the bound only guards against a cycle.
 	const maxMoves = 1000
 	for moves := 0; s.movedAt != "" && s.row.hasUnknown() && moves < maxMoves; moves++ {
-		departed, err := h.departedRow(s.movedAt)
+		oldRow, err := h.rowBeforeKeyChange(s.movedAt)
 		if err != nil {
 			return nil, err
 		}
 		s.movedAt = ""
-		s = s.after(departed)
+		s = s.after(oldRow)
 	}
 	v.Op = s.op
 	v.Row = s.row

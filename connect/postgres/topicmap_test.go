@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// The ledger is in every stored offset, which must fit into one record.
+// The topic map is in every stored offset, which must fit into one record.
 func TestLedgerOfManyTablesIsSmall(t *testing.T) {
-	l := newLedger()
+	l := newTopicMap()
 	for i := range uint32(5000) {
 		key := tableKey{Names: []string{"id"}, Numbers: []int{1}, Primary: true}
-		l.note(sighting{
+		l.note(observedTable{
 			name:     fmt.Sprintf("tenant_%d.table_%d", i/50, i%50),
 			oid:      firstUserOID + 7*i,
 			captured: true,
@@ -26,11 +26,11 @@ func TestLedgerOfManyTablesIsSmall(t *testing.T) {
 	if size := len(l.String()); size > 150<<10 {
 		t.Errorf("it takes %d bytes", size)
 	}
-	if got := must(parseLedger(l.String())); !got.equal(l) || got.key(firstUserOID) == nil {
+	if got := must(parseTopicMap(l.String())); !got.equal(l) || got.key(firstUserOID) == nil {
 		t.Error("it changes when it is stored")
 	}
 	for _, text := range []string{"x", "{", `{"topics":null}`, `{"topics":{"a":{"key":{"names":["id"]}}}}`} {
-		if _, err := parseLedger(text); err == nil {
+		if _, err := parseTopicMap(text); err == nil {
 			t.Errorf("%s is accepted", text)
 		}
 	}

@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// maxRetired bounds the names of former tables that a ledger remembers.
+	// maxRetired bounds the names of former tables that a topic map remembers.
 	maxRetired = 1000
-	// maxPlainLedger is the size in bytes above which a stored ledger is compressed.
-	maxPlainLedger = 2 << 10
-	// maxLedgerBytes bounds the size to which a stored ledger may expand.
-	maxLedgerBytes = 64 << 20
+	// maxPlainTopicMap is the size in bytes above which a stored topic map is compressed.
+	maxPlainTopicMap = 2 << 10
+	// maxTopicMapBytes bounds the size to which a stored topic map may expand.
+	maxTopicMapBytes = 64 << 20
 )
 
-// ledger records which table feeds each topic, and with which key. The stream has no DDL, so only a
+// topic map records which table feeds each topic, and with which key. The stream has no DDL, so only a
 // comparison with this record shows that a table was added, replaced or given another key.
 //
-// A ledger is part of offsets, so it never changes once it is in use. Methods that change one are
+// A topic map is part of offsets, so it never changes once it is in use. Methods that change one are
 // called only on a fresh clone.
-type ledger struct {
+type topicMap struct {
 	Topics  map[string]topicState `json:"topics"`            // by the table's qualified name
 	Retired []string              `json:"retired,omitempty"` // names whose table is gone, the oldest first
 	Others  oidSet                `json:"others,omitempty"`  // tables that feed no topic under their own name
@@ -48,29 +48,29 @@ type topicState struct {
 	Key    tableKey   `json:"key,omitzero"`
 	Member uint32     `json:"member,omitempty"` // the OID of the publication's entry that covers the table
 	Parts  oidSet     `json:"parts,omitempty"`  // the partitions whose changes are sent under its name
-	Absent bool       `json:"absent,omitempty"` // the catalog lacked it when the ledger was last settled
+	Absent bool       `json:"absent,omitempty"` // the catalog lacked it when the topic map was last synced
 	Summed bool       `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
 	Shape  tableShape `json:"shape,omitzero"`
 
 	KeyDefaults []string `json:"defaults,omitempty"` // see keepKeyDefaults
 
-	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions, or see settleFile
+	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions, or see syncFile
 	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the last truncation of all of them
 
-	Origin      origin `json:"origin,omitempty"` // set until the ledger is settled
-	Unread      unread `json:"unread,omitempty"`
-	UnreadParts oidSet `json:"unreadParts,omitempty"`
-	Flaw        flaw   `json:"flaw,omitempty"`
+	Origin      origin     `json:"origin,omitempty"` // set until the topic map is synced
+	Unread      unread     `json:"unread,omitempty"`
+	UnreadParts oidSet     `json:"unreadParts,omitempty"`
+	Stale       staleCause `json:"flaw,omitempty"`
 }
 
-// inDoubt reports whether the topic may differ from its table.
-func (t topicState) inDoubt() bool {
-	return t.Origin != "" || t.Unread != "" || t.Flaw != "" || len(t.UnreadParts) > 0
+// mayDiffer reports whether the topic may differ from its table.
+func (t topicState) mayDiffer() bool {
+	return t.Origin != "" || t.Unread != "" || t.Stale != "" || len(t.UnreadParts) > 0
 }
 
-// getsOtherKey reports whether the key has changed between the settlements before t and in next.
+// getsOtherKey reports whether the key has changed between the catalog syncs before t and in next.
 func (t topicState) getsOtherKey(next topicState) bool {
-	return t.OID == next.OID && (t.Flaw == flawRekeyed || t.Origin == originExisting || !t.Key.equal(next.Key))
+	return t.OID == next.OID && (t.Stale == staleRekeyed || t.Origin == originExisting || !t.Key.equal(next.Key))
 }
 
 // origin is what a table was before it began to feed a topic.
@@ -91,42 +91,42 @@ const (
 )
 
 // flaw is why a topic may have rows that its table lacks. A snapshot alone cannot remove them.
-type flaw string
+type staleCause string
 
 const (
-	flawReplaced    flaw = "replaced"
-	flawRekeyed     flaw = "rekeyed"
-	flawRepublished flaw = "republished"
-	flawGap         flaw = "gap"
-	flawPartition   flaw = "partition"
-	flawRequested   flaw = "requested"
+	staleReplaced    staleCause = "replaced"
+	staleRekeyed     staleCause = "rekeyed"
+	staleRepublished staleCause = "republished"
+	staleGap         staleCause = "gap"
+	stalePartition   staleCause = "partition"
+	staleRequested   staleCause = "requested"
 )
 
-func (f flaw) cause() string {
-	return map[flaw]string{
-		flawReplaced:    "the table was replaced, or was not captured for a time",
-		flawRekeyed:     "the key's columns or their names changed",
-		flawRepublished: "the table's entry in the publication was missing or changed",
-		flawGap:         "changes were lost before the last snapshot",
-		flawPartition:   "a partition was dropped, detached, truncated or rewritten",
-		flawRequested:   "its snapshot was requested",
+func (f staleCause) cause() string {
+	return map[staleCause]string{
+		staleReplaced:    "the table was replaced, or was not captured for a time",
+		staleRekeyed:     "the key's columns or their names changed",
+		staleRepublished: "the table's entry in the publication was missing or changed",
+		staleGap:         "changes were lost before the last snapshot",
+		stalePartition:   "a partition was dropped, detached, truncated or rewritten",
+		staleRequested:   "its snapshot was requested",
 	}[f]
 }
 
 // sighting is a table as the stream or the catalog shows it.
-type sighting struct {
+type observedTable struct {
 	name     string
 	oid      uint32
 	captured bool
 	key      tableKey
 }
 
-func newLedger() *ledger {
-	return &ledger{Topics: map[string]topicState{}, names: map[uint32]string{}}
+func newTopicMap() *topicMap {
+	return &topicMap{Topics: map[string]topicState{}, names: map[uint32]string{}}
 }
 
-func (l *ledger) clone() *ledger {
-	return &ledger{
+func (l *topicMap) clone() *topicMap {
+	return &topicMap{
 		Topics:  maps.Clone(l.Topics),
 		Retired: slices.Clone(l.Retired),
 		Others:  slices.Clone(l.Others),
@@ -136,16 +136,16 @@ func (l *ledger) clone() *ledger {
 	}
 }
 
-func (l *ledger) equal(other *ledger) bool {
+func (l *topicMap) equal(other *topicMap) bool {
 	return reflect.DeepEqual(l.Topics, other.Topics) && slices.Equal(l.Retired, other.Retired) &&
 		slices.Equal(l.Others, other.Others) && slices.Equal(l.Roots, other.Roots) && l.Horizon == other.Horizon
 }
 
 // tracks reports whether a table feeds a topic. l may be nil.
-func (l *ledger) tracks(oid uint32) bool { return l != nil && l.names[oid] != "" }
+func (l *topicMap) tracks(oid uint32) bool { return l != nil && l.names[oid] != "" }
 
 // key returns the last known key of a table, or nil.
-func (l *ledger) key(oid uint32) *tableKey {
+func (l *topicMap) key(oid uint32) *tableKey {
 	name, ok := l.names[oid]
 	if !ok {
 		return nil
@@ -153,8 +153,8 @@ func (l *ledger) key(oid uint32) *tableKey {
 	return new(l.Topics[name].Key)
 }
 
-// with returns the ledger after a sighting, which is l itself if that is no news.
-func (l *ledger) with(s sighting) *ledger {
+// with returns the topic map after a sighting, which is l itself if that is no news.
+func (l *topicMap) with(s observedTable) *topicMap {
 	topic := l.Topics[s.name]
 	_, feeds := l.names[s.oid]
 	if s.captured && topic.OID == s.oid && topic.Key.equal(s.key) ||
@@ -166,8 +166,8 @@ func (l *ledger) with(s sighting) *ledger {
 	return next
 }
 
-// withTopic returns the ledger with a changed topic.
-func (l *ledger) withTopic(name string, change func(*topicState)) *ledger {
+// withTopic returns the topic map with a changed topic.
+func (l *topicMap) withTopic(name string, change func(*topicState)) *topicMap {
 	next := l.clone()
 	topic := next.Topics[name]
 	change(&topic)
@@ -175,8 +175,8 @@ func (l *ledger) withTopic(name string, change func(*topicState)) *ledger {
 	return next
 }
 
-// note changes the ledger according to a sighting.
-func (l *ledger) note(s sighting) {
+// note changes the topic map according to a sighting.
+func (l *topicMap) note(s observedTable) {
 	from := originCreated
 	var renamed topicState
 	if l.Others.has(s.oid) {
@@ -202,7 +202,7 @@ func (l *ledger) note(s sighting) {
 	case len(topic.Key.Names) == 0:
 		topic.Origin = originExisting
 	default:
-		topic.Flaw = flawRekeyed
+		topic.Stale = staleRekeyed
 		topic.KeyDefaults = nil
 	}
 	topic.Key = s.key
@@ -210,7 +210,7 @@ func (l *ledger) note(s sighting) {
 }
 
 // assign makes a table the one that feeds the topic of its name, and returns the topic's state.
-func (l *ledger) assign(s sighting, from origin) topicState {
+func (l *topicMap) assign(s observedTable, from origin) topicState {
 	former, occupied := l.Topics[s.name]
 	if occupied {
 		l.Others = l.Others.with(former.OID)
@@ -220,7 +220,7 @@ func (l *ledger) assign(s sighting, from origin) topicState {
 	topic := topicState{OID: s.oid, Origin: from, Summed: true} // a new topic is empty
 	if i := slices.Index(l.Retired, s.name); i >= 0 {
 		l.Retired = slices.Delete(l.Retired, i, i+1)
-		topic.Flaw = flawReplaced
+		topic.Stale = staleReplaced
 		topic.Summed = former.Summed
 	}
 	if former.Key.equal(s.key) {
@@ -230,18 +230,18 @@ func (l *ledger) assign(s sighting, from origin) topicState {
 }
 
 // retire notes that a topic has lost its table.
-func (l *ledger) retire(name string) {
+func (l *topicMap) retire(name string) {
 	delete(l.names, l.Topics[name].OID)
 	delete(l.Topics, name)
 	l.Retired = append(l.Retired, name)
 	l.Retired = l.Retired[max(0, len(l.Retired)-maxRetired):]
 }
 
-// String returns the ledger as it is stored: as JSON, or as gzip in base64.
-func (l *ledger) String() string {
+// String returns the topic map as it is stored: as JSON, or as gzip in base64.
+func (l *topicMap) String() string {
 	l.encode.Do(func() {
 		text, _ := json.Marshal(l) // strings and numbers always encode
-		if len(text) <= maxPlainLedger {
+		if len(text) <= maxPlainTopicMap {
 			l.encoded = string(text)
 			return
 		}
@@ -254,16 +254,16 @@ func (l *ledger) String() string {
 	return l.encoded
 }
 
-func parseLedger(text string) (*ledger, error) {
+func parseTopicMap(text string) (*topicMap, error) {
 	var r io.Reader = strings.NewReader(text)
 	if !strings.HasPrefix(text, "{") {
 		expanded, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, r))
 		if err != nil {
 			return nil, err
 		}
-		r = io.LimitReader(expanded, maxLedgerBytes)
+		r = io.LimitReader(expanded, maxTopicMapBytes)
 	}
-	l := newLedger()
+	l := newTopicMap()
 	if err := json.NewDecoder(r).Decode(l); err != nil {
 		return nil, err
 	}

@@ -9,30 +9,30 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// settlement compares a ledger with the catalog, and decides which tables a snapshot must read. It
+// catalog sync compares a topic map with the catalog, and decides which tables a snapshot must read. It
 // is valid only if the stream is at the position at which the catalog was read.
-type settlement struct {
+type catalogSync struct {
 	*settings
 	server    *server
 	published *publication
 }
 
-func (s *settings) settlement(srv *server) settlement {
-	return settlement{settings: s, server: srv, published: srv.published()}
+func (s *settings) catalogSync(srv *server) catalogSync {
+	return catalogSync{settings: s, server: srv, published: srv.published()}
 }
 
 // mirrors reports whether a table's topic is meant to have all its rows, and not only their changes.
 func (s *settings) mirrors(id cdc.TableID) bool { return s.snapshots() && s.inSnapshot(id) }
 
 // feedsTopic reports whether changes are, or would be, captured under the name of a table.
-func (s settlement) feedsTopic(t tableInfo) (feeds, sent bool) {
+func (s catalogSync) feedsTopic(t tableInfo) (feeds, sent bool) {
 	name, sent := s.published.sentAs(t)
 	feeds = s.captures(t.id) && name.oid == t.oid && (!t.partitioned || sent && s.server.viaRoot)
 	return feeds, sent
 }
 
 // feeding returns the tables that feed a topic.
-func (s settlement) feeding() (ids []cdc.TableID) {
+func (s catalogSync) feeding() (ids []cdc.TableID) {
 	for _, t := range s.server.tables {
 		if feeds, _ := s.feedsTopic(t); feeds {
 			ids = append(ids, t.id)
@@ -41,10 +41,10 @@ func (s settlement) feeding() (ids []cdc.TableID) {
 	return ids
 }
 
-// baseline returns a ledger in which no topic lacks anything. If a snapshot is about to read the
+// baseline returns a topic map in which no topic lacks anything. If a snapshot is about to read the
 // tables, it includes those that are not published.
-func (s settlement) baseline(snapshot bool) *ledger {
-	l := s.compare(newLedger(), snapshot)
+func (s catalogSync) baseline(snapshot bool) *topicMap {
+	l := s.compare(newTopicMap(), snapshot)
 	l.Horizon = uint32(s.server.oldestXID)
 	for name, topic := range l.Topics {
 		current := s.server.definitions[topic.OID]
@@ -52,19 +52,19 @@ func (s settlement) baseline(snapshot bool) *ledger {
 		topic.Shape = s.shapeOf(current)
 		topic.Unread = ""
 		topic.UnreadParts = nil
-		topic.Flaw = ""
+		topic.Stale = ""
 		topic.Summed = false
 		l.Topics[name] = topic
 	}
 	return l
 }
 
-// afterGap returns the ledger for a new snapshot that replaces lost changes.
-func (s settlement) afterGap(old *ledger) *ledger {
+// afterGap returns the topic map for a new snapshot that replaces lost changes.
+func (s catalogSync) afterGap(old *topicMap) *topicMap {
 	l := s.baseline(true)
 	for _, name := range slices.Concat(old.Retired, slices.Sorted(maps.Keys(old.Topics))) {
 		if topic, ok := l.Topics[name]; ok {
-			topic.Flaw = flawGap
+			topic.Stale = staleGap
 			l.Topics[name] = topic
 		} else if len(l.Retired) < maxRetired {
 			l.Retired = append(l.Retired, name)
@@ -73,10 +73,10 @@ func (s settlement) afterGap(old *ledger) *ledger {
 	return l
 }
 
-// settle returns the ledger that agrees with the catalog.
-func (s settlement) settle(old *ledger) *ledger { return s.compare(old, false) }
+// settle returns the topic map that agrees with the catalog.
+func (s catalogSync) sync(old *topicMap) *topicMap { return s.compare(old, false) }
 
-func (s settlement) compare(old *ledger, unpublished bool) *ledger {
+func (s catalogSync) compare(old *topicMap, unpublished bool) *topicMap {
 	l := old.clone()
 	var others, roots oidSet
 	for _, t := range s.server.tables {
@@ -87,11 +87,11 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 		_, tracked := l.names[t.oid]
 		// The topic of a root that was withdrawn from the publication still has its rows.
 		feeds = feeds || tracked && !sent && t.partitioned && s.server.viaRoot && s.captures(t.id)
-		seen := sighting{name: t.id.String(), oid: t.oid}
+		seen := observedTable{name: t.id.String(), oid: t.oid}
 		if seen.captured = feeds && (sent || tracked || unpublished); seen.captured {
 			seen.key = s.keyToRecord(t, l.key(t.oid))
 			l.note(seen)
-			l.Topics[seen.name] = s.settleTopic(l.Topics[seen.name], t, old.Roots)
+			l.Topics[seen.name] = s.syncTopic(l.Topics[seen.name], t, old.Roots)
 			continue
 		}
 		others = append(others, t.oid)
@@ -102,7 +102,7 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 	for _, t := range s.server.omitted {
 		others = append(others, t.oid)
 		if l.tracks(t.oid) {
-			l.note(sighting{name: t.id.String(), oid: t.oid})
+			l.note(observedTable{name: t.id.String(), oid: t.oid})
 		}
 	}
 	slices.Sort(others)
@@ -122,9 +122,9 @@ func (s settlement) compare(old *ledger, unpublished bool) *ledger {
 	return l
 }
 
-// keyToRecord returns the key that the ledger gets for a table. One that has lost a column stays as
+// keyToRecord returns the key that the topic map gets for a table. One that has lost a column stays as
 // it was, so that the table's next record reports that.
-func (s settlement) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
+func (s catalogSync) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 	definition := s.server.definitions[t.oid]
 	if s.checkOverrideIsWhole(t.id, definition, earlier) != nil {
 		return *earlier
@@ -132,8 +132,8 @@ func (s settlement) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 	return s.recordKey(t.id, definition)
 }
 
-// settleTopic decides what a topic lacks. roots are the publication's entries that were known before.
-func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) topicState {
+// syncTopic decides what a topic lacks. roots are the publication's entries that were known before.
+func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topicState {
 	// The connector is responsible for the changes that its own publication missed.
 	missed := unreadRows
 	if s.managesTables(s.server) && !s.isSignalTable(t.id) {
@@ -144,51 +144,51 @@ func (s settlement) settleTopic(topic topicState, t tableInfo, roots oidSet) top
 	rewritten := !t.partitioned && t.file != t.oid && t.alteredXID != topic.TruncatedXID // its first file has its OID
 	switch {
 	case member != 0 && member != topic.Member && (topic.Origin == "" || topic.Member != 0):
-		topic.Flaw = flawRepublished
+		topic.Stale = staleRepublished
 		topic.Unread = missed
 	case topic.Origin == "":
 	case topic.Origin == originCreated && s.server.allTables && rewritten:
 		// It may have been loaded while it was unlogged, and so in no publication.
 		topic.Unread = unreadRows
-		topic.Flaw = cmp.Or(topic.Flaw, flawRepublished)
+		topic.Stale = cmp.Or(topic.Stale, staleRepublished)
 	case topic.Origin == originCreated && (s.server.allTables || s.createdUnder(t, wasPublished)):
 		// The stream has had all its rows.
 	case s.server.sendsInserts && topic.Member == 0:
 		// The stream has had its inserts, but may have missed the deletion of those rows.
 		topic.Unread = unreadRows
-		if topic.Origin == originCreated || topic.Flaw == flawReplaced {
+		if topic.Origin == originCreated || topic.Stale == staleReplaced {
 			topic.Unread = missed
 		}
-		topic.Flaw = cmp.Or(topic.Flaw, flawRepublished)
-	case topic.Origin == originCreated || topic.Flaw == flawReplaced:
+		topic.Stale = cmp.Or(topic.Stale, staleRepublished)
+	case topic.Origin == originCreated || topic.Stale == staleReplaced:
 		topic.Unread = missed
 	case topic.Unread == "":
 		topic.Unread = unreadRows
 	}
 	if t.partitioned {
-		topic = s.settleParts(topic, t)
+		topic = s.syncParts(topic, t)
 		// To skip truncate events is also to keep the rows of removed partitions.
-		if lost := s.settleStamps(&topic, t); lost && !s.Skips(cdc.Truncate) {
-			topic.Flaw = cmp.Or(topic.Flaw, flawPartition)
+		if lost := s.syncStamps(&topic, t); lost && !s.Skips(cdc.Truncate) {
+			topic.Stale = cmp.Or(topic.Stale, stalePartition)
 		}
 	}
 	topic.Origin = ""
 	topic.Member = member
 	if !s.mirrors(t.id) {
-		topic.Flaw = ""
+		topic.Stale = ""
 		topic.UnreadParts = nil
 		if topic.Unread == unreadRows {
 			topic.Unread = ""
 		}
 	}
-	if t.identity != "f" && !topic.inDoubt() { // the next update would end the checksum
+	if t.identity != "f" && !topic.mayDiffer() { // the next update would end the checksum
 		topic.Summed = false
 	}
 	return topic
 }
 
-// settleParts finds the partitions that were attached with rows of their own.
-func (s settlement) settleParts(topic topicState, root tableInfo) topicState {
+// syncParts finds the partitions that were attached with rows of their own.
+func (s catalogSync) syncParts(topic topicState, root tableInfo) topicState {
 	isRoot := func(ancestor tableInfo) bool { return ancestor.oid == root.oid }
 	readsAll := topic.Origin != "" && topic.Unread != ""
 	var parts, unreadParts oidSet
@@ -207,7 +207,7 @@ func (s settlement) settleParts(topic topicState, root tableInfo) topicState {
 }
 
 // createdUnder reports whether a table has been a partition of a matching ancestor since its creation.
-func (s settlement) createdUnder(t tableInfo, match func(ancestor tableInfo) bool) bool {
+func (s catalogSync) createdUnder(t tableInfo, match func(ancestor tableInfo) bool) bool {
 	for _, ancestor := range s.published.ancestors(t) {
 		if !t.createdAsPartition {
 			return false
@@ -222,7 +222,7 @@ func (s settlement) createdUnder(t tableInfo, match func(ancestor tableInfo) boo
 
 // membership returns the OID of the oldest entry of the publication that covers a table, or 0. It
 // changes if the table is removed and added again, or gets another column list or row filter.
-func (s settlement) membership(t tableInfo) uint32 {
+func (s catalogSync) membership(t tableInfo) uint32 {
 	if _, sent := s.published.sentAs(t); !sent {
 		return 0
 	}
@@ -244,7 +244,7 @@ func (s settlement) membership(t tableInfo) uint32 {
 type reading struct {
 	tableInfo
 	part     uint32 // the partition, or 0
-	owed     bool   // the ledger requires it
+	required bool   // the topic map requires it
 	member   uint32 // as in topicState, if it is owed
 	truncate bool   // a truncate event must precede it
 }
@@ -257,21 +257,21 @@ func (r reading) source() uint32 {
 	return r.oid
 }
 
-// owed returns what a ledger requires a snapshot to read, whether or not the role may read it.
-func (s settlement) owed(l *ledger) (list []reading) {
+// owed returns what a topic map requires a snapshot to read, whether or not the role may read it.
+func (s catalogSync) required(l *topicMap) (list []reading) {
 	for _, t := range s.server.tables {
 		topic := l.Topics[t.id.String()]
 		if topic.OID != t.oid || topic.Member == 0 {
 			continue
 		}
-		whole := reading{tableInfo: t, owed: true, member: topic.Member}
-		whole.truncate = topic.Flaw != "" && s.mirrors(t.id) && !s.Skips(cdc.Truncate)
+		whole := reading{tableInfo: t, required: true, member: topic.Member}
+		whole.truncate = topic.Stale != "" && s.mirrors(t.id) && !s.Skips(cdc.Truncate)
 		if whole.truncate || topic.Unread != "" {
 			list = append(list, whole)
 		}
 		for _, part := range topic.UnreadParts {
 			if !whole.truncate {
-				list = append(list, reading{tableInfo: t, part: part, owed: true, member: topic.Member})
+				list = append(list, reading{tableInfo: t, part: part, required: true, member: topic.Member})
 			}
 		}
 	}
@@ -279,12 +279,12 @@ func (s settlement) owed(l *ledger) (list []reading) {
 }
 
 // due returns the readings that are owed and possible.
-func (s settlement) due(l *ledger) []reading {
-	return slices.DeleteFunc(s.owed(l), func(r reading) bool { return !r.readable })
+func (s catalogSync) due(l *topicMap) []reading {
+	return slices.DeleteFunc(s.required(l), func(r reading) bool { return !r.readable })
 }
 
 // streamWarnings is warnings for a stream, which postpones a snapshot while there is an obstacle.
-func (s settlement) streamWarnings(l *ledger, obstacle string) []string {
+func (s catalogSync) streamWarnings(l *topicMap, obstacle string) []string {
 	messages := s.warnings(l)
 	if obstacle == "" {
 		return messages
@@ -302,18 +302,18 @@ func (s settlement) streamWarnings(l *ledger, obstacle string) []string {
 	))
 }
 
-// truncated returns the ledger after the truncate event of a reading.
-func (l *ledger) truncated(r reading) *ledger {
+// truncated returns the topic map after the truncate event of a reading.
+func (l *topicMap) truncated(r reading) *topicMap {
 	return l.withTopic(r.id.String(), func(topic *topicState) {
-		topic.Flaw = ""
+		topic.Stale = ""
 		topic.Unread = unreadRows
 		topic.UnreadParts = nil
 	})
 }
 
-// read returns the ledger after the last row of a reading.
-func (l *ledger) read(r reading) *ledger {
-	if !r.owed {
+// read returns the topic map after the last row of a reading.
+func (l *topicMap) read(r reading) *topicMap {
+	if !r.required {
 		return l
 	}
 	return l.withTopic(r.id.String(), func(topic *topicState) {
@@ -326,9 +326,9 @@ func (l *ledger) read(r reading) *ledger {
 }
 
 // warnings describes the topics that the connector cannot correct as it is set up.
-func (s settlement) warnings(l *ledger) (messages []string) {
+func (s catalogSync) warnings(l *topicMap) (messages []string) {
 	var unreadable []string
-	for _, r := range s.owed(l) {
+	for _, r := range s.required(l) {
 		if name := quoteTable(r.id); !r.readable && !slices.Contains(unreadable, name) {
 			unreadable = append(unreadable, name)
 		}
