@@ -12,18 +12,23 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// The replication stream identifies a column's type only by its OID, and has nothing about privileges or partitions.
+// This file reads types and tables from PostgreSQL's system catalog, on an ordinary SQL connection next to the
+// replication connection.
+
 // firstUserOID is the lowest OID that is not built in.
 const firstUserOID = 16384
 
 // catalog is a connection for queries, which is opened when it is needed.
 type catalog struct {
-	// wasWritable has the listed tables that had a usable replica identity in an earlier review.
+	// wasWritable holds the OIDs of the published tables that had a usable replica identity at an earlier check of the
+	// set-up. review.withdraw uses it to recognize a table that has lost its identity.
 	wasWritable map[uint32]bool
 
 	env         connect.Env
 	initialized bool // database.initial.statements run on the connection
 	conn        *pgx.Conn
-	borrowed    bool // conn is in a transaction of the caller, so no other can replace it
+	borrowed    bool // conn is in the caller's transaction, so reconnecting is not allowed
 	version     int  // as server_version_num
 	standby     bool
 	cachedTypes map[uint32]*dataType
@@ -31,8 +36,8 @@ type catalog struct {
 	cachesAllTypes bool
 }
 
-// with calls f with the connection. If the server closed it while it was idle, it does so again
-// with a new one.
+// with calls f with the connection, and opens the connection first if necessary. The server may have closed an idle
+// connection, so if f fails and the connection is closed, with reconnects and calls f once more.
 func (c *catalog) with(ctx context.Context, f func(*pgx.Conn) error) (err error) {
 	if c.borrowed {
 		return f(c.conn)
@@ -77,7 +82,8 @@ type dataType struct {
 	element *dataType // of an array
 }
 
-// dataType reads a type. A task caches only built-in ones, because others can change.
+// dataType reads the type with an OID. A task caches only built-in types, because a user-defined type can change: an
+// enum can get a new label, for example.
 func (c *catalog) dataType(ctx context.Context, oid uint32) (*dataType, error) {
 	if t, ok := c.cachedTypes[oid]; ok {
 		return t, nil
@@ -90,7 +96,8 @@ func (c *catalog) dataType(ctx context.Context, oid uint32) (*dataType, error) {
 			Scan(&t.name, &t.enum, &t.labels, &base, &t.typmod, &element)
 	})
 	switch {
-	case isNoRows(err): // dropped since the change was made, which must not lose its values
+	// The type was dropped after the change was written. Treating it as text keeps the change's values.
+	case isNoRows(err):
 		return &dataType{name: "text", builtin: true}, nil
 	case err != nil:
 		return nil, fmt.Errorf("cannot read type %d: %w", oid, err)
@@ -117,7 +124,7 @@ type tableInfo struct {
 	partition   bool
 	parents     []uint32 // of a partition, or by inheritance
 	unlogged    bool
-	identity    string
+	identity    string // pg_class.relreplident: d (default), n (nothing), f (full) or i (index)
 	index       string // of the replica identity
 	identified  bool   // its replica identity allows updates and deletes to be published
 	usableKey   bool   // its primary key can be its replica identity
@@ -130,19 +137,20 @@ type tableInfo struct {
 
 	file        uint32 // relfilenode
 	alteredXID  uint32 // the transaction that last wrote its row of pg_class
-	attachedXID uint32 // the one that made it a partition
+	attachedXID uint32 // the transaction that made it a partition
 
 	identityColumns    []string // of the index that is its replica identity
 	createdAsPartition bool     // it was never attached, so it never had rows outside its parent
 	generated          string   // the values of attgenerated that its columns have
-	identityGenerated  string   // those that the columns of its replica identity have
+	identityGenerated  string   // the same, for the columns of its replica identity only
 }
 
-// Only a valid index that is not deferrable is a replica identity.
+// tablesQuery selects the fields of tableInfo. An index counts as the replica identity only if it is valid and not
+// deferrable.
 //
-// CREATE TABLE writes the catalog rows of all columns in one command, and ATTACH PARTITION rewrites
-// those of the user's columns. So a partition was created as one if such a row is still as old as
-// that of a system column.
+// The catalog has no flag for createdAsPartition. But CREATE TABLE writes the pg_attribute rows of all columns in one
+// command, and ATTACH PARTITION rewrites only the rows of user columns. So a table was created as a partition if a user
+// column still has the same xmin and cmin as a system column.
 const tablesQuery = `SELECT c.oid, nspname, relname, relkind = 'p', relkind = 'r' AND relhassubclass, relpersistence = 'u', relreplident::text,
 		relreplident = 'f' OR i.indexrelid IS NOT NULL,
 		coalesce(has_schema_privilege(n.oid, 'USAGE') AND has_any_column_privilege(c.oid, 'SELECT'), false),

@@ -9,8 +9,14 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// catalog sync compares a topic map with the catalog, and decides which tables a snapshot must read. It
-// is valid only if the stream is at the position at which the catalog was read.
+// catalogSync compares the offset's topic map (the table behind each topic) with the catalog, and decides which tables
+// a snapshot must read. It does no I/O.
+//
+// Say a table with 1,000 rows is added to the publication. The stream sends only its later changes, so the sync marks
+// the topic as Unread, which requires a snapshot. If a table was removed from the publication and added again, deletes
+// may have been missed too. The topic is then also marked as Stale, which requires a truncate event or a repair.
+//
+// The result is valid only if the stream has reached the position at which the catalog was read.
 type catalogSync struct {
 	*settings
 	server    *server
@@ -41,8 +47,8 @@ func (s catalogSync) feeding() (ids []cdc.TableID) {
 	return ids
 }
 
-// baseline returns a topic map in which no topic lacks anything. If a snapshot is about to read the
-// tables, it includes those that are not published.
+// baseline returns a topic map that treats every topic as complete. If snapshot is set, a full snapshot is about to
+// run, and the map also includes the captured tables that are not published.
 func (s catalogSync) baseline(snapshot bool) *topicMap {
 	l := s.compare(newTopicMap(), snapshot)
 	l.Horizon = uint32(s.server.oldestXID)
@@ -59,7 +65,8 @@ func (s catalogSync) baseline(snapshot bool) *topicMap {
 	return l
 }
 
-// afterGap returns the topic map for a new snapshot that replaces lost changes.
+// afterGap returns the topic map for a new snapshot that replaces lost changes. The lost changes may include deletes,
+// so every previously known topic is marked as stale.
 func (s catalogSync) afterGap(old *topicMap) *topicMap {
 	l := s.baseline(true)
 	for _, name := range slices.Concat(old.Retired, slices.Sorted(maps.Keys(old.Topics))) {
@@ -73,7 +80,7 @@ func (s catalogSync) afterGap(old *topicMap) *topicMap {
 	return l
 }
 
-// settle returns the topic map that agrees with the catalog.
+// sync returns a copy of the topic map that agrees with the catalog.
 func (s catalogSync) sync(old *topicMap) *topicMap { return s.compare(old, false) }
 
 func (s catalogSync) compare(old *topicMap, unpublished bool) *topicMap {
@@ -99,6 +106,8 @@ func (s catalogSync) compare(old *topicMap, unpublished bool) *topicMap {
 			l.note(seen)
 		}
 	}
+
+	// A skipped table no longer feeds its topic.
 	for _, t := range s.server.omitted {
 		others = append(others, t.oid)
 		if l.tracks(t.oid) {
@@ -109,7 +118,8 @@ func (s catalogSync) compare(old *topicMap, unpublished bool) *topicMap {
 	slices.Sort(roots)
 	l.Others = others
 	l.Roots = roots
-	// The catalog can be a moment ahead of the stream, so the key of a dropped table is kept once more.
+	// Retire a dropped table only at the second sync that misses it. The catalog can be slightly ahead of the stream,
+	// and the table's last changes still need its key.
 	for _, name := range slices.Sorted(maps.Keys(l.Topics)) {
 		topic := l.Topics[name]
 		if _, exists := s.published.tables[topic.OID]; !exists && topic.Absent {
@@ -122,8 +132,8 @@ func (s catalogSync) compare(old *topicMap, unpublished bool) *topicMap {
 	return l
 }
 
-// keyToRecord returns the key that the topic map gets for a table. One that has lost a column stays as
-// it was, so that the table's next record reports that.
+// keyToRecord returns the key to store for a table. If a column of message.key.columns has disappeared, the earlier key
+// is kept, so that the table's next record detects and reports the problem.
 func (s catalogSync) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 	definition := s.server.definitions[t.oid]
 	if s.checkOverrideIsWhole(t.id, definition, earlier) != nil {
@@ -132,9 +142,11 @@ func (s catalogSync) keyToRecord(t tableInfo, earlier *tableKey) tableKey {
 	return s.recordKey(t.id, definition)
 }
 
-// syncTopic decides what a topic lacks. roots are the publication's entries that were known before.
+// syncTopic decides whether a topic lacks rows or has stale rows. roots are the publication's entries for partitioned
+// tables at the previous sync.
 func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topicState {
-	// The connector is responsible for the changes that its own publication missed.
+	// If the connector manages the publication, it is at fault for changes from before it added the table. It then
+	// reads the table even if snapshots are turned off.
 	missed := unreadRows
 	if s.managesTables(s.server) && !s.isSignalTable(t.id) {
 		missed = unreadChanges
@@ -144,9 +156,10 @@ func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topi
 	rewritten := !t.partitioned && t.file != t.oid && t.alteredXID != topic.TruncatedXID // its first file has its OID
 	switch {
 	case member != 0 && member != topic.Member && (topic.Origin == "" || topic.Member != 0):
+		// The table has a new entry in the publication, so it may have been unpublished in between.
 		topic.Stale = staleRepublished
 		topic.Unread = missed
-	case topic.Origin == "":
+	case topic.Origin == "": // a known table
 	case topic.Origin == originCreated && s.server.allTables && rewritten:
 		// It may have been loaded while it was unlogged, and so in no publication.
 		topic.Unread = unreadRows
@@ -174,6 +187,7 @@ func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topi
 	}
 	topic.Origin = ""
 	topic.Member = member
+	// A topic that is meant to hold only changes need not equal its table.
 	if !s.mirrors(t.id) {
 		topic.Stale = ""
 		topic.UnreadParts = nil
@@ -187,7 +201,8 @@ func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topi
 	return topic
 }
 
-// syncParts finds the partitions that were attached with rows of their own.
+// syncParts finds the partitions that were attached to a table. ATTACH PARTITION sends no events for the existing rows,
+// so a snapshot must read them.
 func (s catalogSync) syncParts(topic topicState, root tableInfo) topicState {
 	isRoot := func(ancestor tableInfo) bool { return ancestor.oid == root.oid }
 	readsAll := topic.Origin != "" && topic.Unread != ""
@@ -245,7 +260,7 @@ type reading struct {
 	tableInfo
 	part     uint32 // the partition, or 0
 	required bool   // the topic map requires it
-	member   uint32 // as in topicState, if it is owed
+	member   uint32 // topicState.Member, if required is set
 	truncate bool   // a truncate event must precede it
 }
 
@@ -257,7 +272,7 @@ func (r reading) source() uint32 {
 	return r.oid
 }
 
-// owed returns what a topic map requires a snapshot to read, whether or not the role may read it.
+// required returns the readings that the topic map calls for, whether or not the role may read the tables.
 func (s catalogSync) required(l *topicMap) (list []reading) {
 	for _, t := range s.server.tables {
 		topic := l.Topics[t.id.String()]
@@ -270,6 +285,7 @@ func (s catalogSync) required(l *topicMap) (list []reading) {
 			list = append(list, whole)
 		}
 		for _, part := range topic.UnreadParts {
+			// After a truncate event the whole table is read, which includes the partition.
 			if !whole.truncate {
 				list = append(list, reading{tableInfo: t, part: part, required: true, member: topic.Member})
 			}
@@ -278,12 +294,12 @@ func (s catalogSync) required(l *topicMap) (list []reading) {
 	return list
 }
 
-// due returns the readings that are owed and possible.
+// due returns the required readings whose tables the role may read.
 func (s catalogSync) due(l *topicMap) []reading {
 	return slices.DeleteFunc(s.required(l), func(r reading) bool { return !r.readable })
 }
 
-// streamWarnings is warnings for a stream, which postpones a snapshot while there is an obstacle.
+// streamWarnings returns the result of warnings, plus a warning about postponed snapshots if obstacle is not empty.
 func (s catalogSync) streamWarnings(l *topicMap, obstacle string) []string {
 	messages := s.warnings(l)
 	if obstacle == "" {
@@ -325,7 +341,7 @@ func (l *topicMap) read(r reading) *topicMap {
 	})
 }
 
-// warnings describes the topics that the connector cannot correct as it is set up.
+// warnings returns a warning about the tables that need a snapshot but that the role may not read.
 func (s catalogSync) warnings(l *topicMap) (messages []string) {
 	var unreadable []string
 	for _, r := range s.required(l) {

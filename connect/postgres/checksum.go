@@ -12,21 +12,26 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file keeps checksums of the rows that topics have. A table that was replaced by an exact copy,
-// or that got only inserts before it was published, then needs no truncate event and no snapshot.
+// A migration tool may rebuild a table by copying its rows, dropping the original and renaming the copy. The connector
+// sees a new table under the old name, and would have to write all rows to the topic again. To avoid that, the offset
+// keeps a checksum of the topic's rows. If the new table has the same checksum, nothing is written. The same holds for
+// a new table that received only inserts before it was added to the publication.
 //
-// A checksum is the sum of the hashes of the rows, so a change can update it only if the stream has
-// the whole old row. A topic without a checksum is read again, which is always right.
+// A checksum is the sum of the rows' hashes. An update or delete must subtract the old row's hash, and the stream has
+// the whole old row only with REPLICA IDENTITY FULL. Whenever a checksum cannot be maintained, it is dropped. That is
+// always safe, because a table without a checksum is simply read again.
 
 const (
 	// maxChecksums bounds the checksums, which are copied for each transaction that changes one.
 	maxChecksums = 64
-	// maxLastingChecksums leaves room for those of new tables, which are needed only for a moment.
+	// maxLastingChecksums bounds the checksums that snapshots create. The rest of maxChecksums is reserved for new
+	// tables, which need a checksum only until they are published.
 	maxLastingChecksums = maxChecksums / 2
 )
 
-// checksums has the sum of each topic whose state is Summed, by the table's name. A missing one is 0,
-// as for an empty topic. A value is part of offsets, so it never changes once it is in use.
+// checksums maps a table's qualified name to the checksum of its topic. An entry is valid only if topicState.Summed is
+// set, and a missing entry then means 0, the checksum of an empty topic. Offsets share the map, so it must not be
+// modified once it is in use.
 type checksums map[string]uint64
 
 // with returns the checksums after some of them have changed.
@@ -57,12 +62,12 @@ func parseChecksums(text string) (c checksums, err error) {
 	return c, nil
 }
 
-// hash returns the hash of a row's records: of its key's columns, and its names and values. Offsets
-// store sums of these hashes, so the function, XXH64, cannot change.
+// hash hashes the names of the key columns, and the names and values of the row's captured columns. Offsets store sums
+// of these hashes, so neither the input nor the function (XXH64) may change.
 func (t *table) hash(row *tuple) uint64 {
 	var h xxhash.Digest
 	h.Reset()
-	// Writing to a hash does not fail. The zero byte is in no name.
+	// Writing to a hash does not fail. A zero byte is a safe terminator, because no name contains it.
 	writeName := func(column int) {
 		_, _ = h.WriteString(t.relation.columns[column].name)
 		_, _ = h.WriteString("\x00")
@@ -89,7 +94,8 @@ func (t *task) dropChecksum(name string) {
 	}
 }
 
-// dropChecksumDurably ends a topic's checksum before it gets rows that a restart would not repeat.
+// dropChecksumDurably drops a topic's checksum and commits the offset. It precedes the rows of an incremental snapshot:
+// a restart does not replay such rows, so the stored checksum would not account for them.
 func (s *stream) dropChecksumDurably(ctx context.Context, name string) error {
 	if !s.position.topicMap.Topics[name].Summed {
 		return nil
@@ -111,7 +117,7 @@ func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
 		sum, exists = s.position.checksums[t.qualified]
 	}
 	removesRow := op == cdc.Update || op == cdc.Delete
-	// A topic that may differ from its table need not have the old row.
+	// If the topic may differ from the table, it may never have had the old row, so subtracting would be wrong.
 	unknownRow := removesRow && (before == nil || topic.mayDiffer())
 	noRoom := !exists && len(s.position.checksums)+len(s.changedSums) >= maxChecksums
 	if unknownRow || noRoom || s.Skips(op) {
@@ -130,7 +136,8 @@ func (s *stream) sumChange(t *table, op cdc.Op, before, after *tuple) {
 	s.changedSums[t.qualified] = sum
 }
 
-// keepsChecksum reports whether the topic of a reading gets a checksum if all its rows are read.
+// keepsChecksum reports whether the snapshot should compute a checksum while it reads a table. The snapshot's rows must
+// be the topic's whole content, and the stream must be able to maintain the sum afterwards.
 func (s *snapshot) keepsChecksum(r reading) bool {
 	return s.streams() && r.identity == "f" && r.part == 0 && s.SelectOverride(r.id) == "" &&
 		s.position.topicMap.Topics[r.id.String()].Stale == "" && len(s.position.checksums) < maxLastingChecksums
@@ -141,9 +148,8 @@ func (s *snapshot) setChecksum(name string, sum uint64) {
 	s.position.topicMap = s.position.topicMap.withTopic(name, func(topic *topicState) { topic.Summed = true })
 }
 
-// skipEqualTables removes the truncate events of empty topics, and the readings of tables that equal
-// their topics. The other readings end their checksums now, before the position is stored: after a
-// crash, a topic can have rows of a snapshot that no offset accounts for.
+// skipEqualTables uses the checksums to save work. It leaves out the tables that already equal their topics, and
+// cancels the truncate event of an empty topic. It returns the readings that remain.
 func (s *snapshot) skipEqualTables(ctx context.Context, readings []reading) (needed []reading, err error) {
 	equal := map[uint32]bool{}
 	for _, r := range readings {
@@ -151,6 +157,7 @@ func (s *snapshot) skipEqualTables(ctx context.Context, readings []reading) (nee
 		summed := r.required && r.part == 0 && s.position.topicMap.Topics[name].Summed
 		switch sum := s.position.checksums[name]; {
 		case !summed:
+		// The topic is empty, so the table must be read but there is nothing to truncate.
 		case sum == 0:
 			s.position.topicMap = s.position.topicMap.truncated(r)
 			r.truncate = false
@@ -167,19 +174,22 @@ func (s *snapshot) skipEqualTables(ctx context.Context, readings []reading) (nee
 		if equal[r.oid] {
 			continue
 		}
+		// Drop the checksum before the snapshot's position is stored. After a crash, the topic can hold snapshot rows
+		// that no stored offset accounts for.
 		s.dropChecksum(name)
 		if summed && s.isLeftToRepair(r) {
 			equal[r.oid] = true // its partitions need no reading either
 			continue
 		}
-		r.truncate = r.truncate && s.position.topicMap.Topics[name].Stale != "" // unless a warning has replaced it
+		// isLeftToRepair may have replaced the truncate event with a warning.
+		r.truncate = r.truncate && s.position.topicMap.Topics[name].Stale != ""
 		needed = append(needed, r)
 	}
 	return needed, nil
 }
 
-// isLeftToRepair hands the flaw of a topic over, now that its checksum has not ruled it out. It reports whether that
-// replaces the reading.
+// isLeftToRepair calls delegateToRepair for a topic whose checksum did not prove it equal to its table. It reports
+// whether the snapshot no longer needs to read the table.
 func (s *snapshot) isLeftToRepair(r reading) (left bool) {
 	s.position.topicMap = s.position.topicMap.withTopic(r.id.String(), func(topic *topicState) {
 		*topic = s.delegateToRepair(*topic, r.tableInfo, s.definitions[r.oid])

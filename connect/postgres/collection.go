@@ -12,6 +12,9 @@ import (
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
+// This file decodes PostgreSQL's text form of arrays ({1,NULL,"a b"}), hstore values ("k"=>"v") and pgvector vectors
+// into the values that Debezium writes.
+
 // array maps an array with one dimension.
 func (m typeMapper) array(element *dataType, typmod int) codec {
 	element, typmod = element.resolve(typmod)
@@ -30,11 +33,15 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	if !element.enum {
 		items = items.AsOptional()
 	}
+	// PostGIS declares a colon as the array delimiter of its types.
 	if element.name == "geometry" || element.name == "geography" {
 		delimiter = ':'
 	}
 	c := codec{schema: &connect.Schema{Type: connect.TypeArray, Value: items}, zero: []any{}}
 	c.decode = func(text []byte) (any, error) { return parseArray(text, delimiter, e.decode, items.Optional) }
+
+	// An update omits a large array that it did not change. The placeholder for the omitted value must fit the array's
+	// schema, so an integer array gets the bytes of the placeholder text as its elements.
 	var placeholder []any
 	switch {
 	case element.name == "uuid":
@@ -53,9 +60,10 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	return c
 }
 
-// parseArray returns errNotFinite together with the array, which then has null for those elements.
+// parseArray parses a one-dimensional array. An element that is NaN or infinite and has no decimal value becomes null,
+// and parseArray then returns both the array and errNotFinite.
 func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any, error) {
-	start := bytes.IndexByte(text, '{') // bounds may precede it
+	start := bytes.IndexByte(text, '{') // skips explicit bounds, as in [0:1]={1,2}
 	if start < 0 || text[len(text)-1] != '}' {
 		return nil, invalid("array")
 	}
@@ -75,6 +83,7 @@ func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any
 			}
 			element = text[:end]
 			text = text[end:]
+			// Only an unquoted NULL is null. The server quotes the string "NULL".
 			if string(element) == "NULL" {
 				if !nullable {
 					return nil, errors.New("null elements are not supported in arrays of an enum")
@@ -138,6 +147,7 @@ func (m typeMapper) hstore() codec {
 				entries = append(entries, entry)
 				text = bytes.TrimPrefix(text, []byte(", "))
 			}
+			// Debezium writes the entries in the iteration order of a Java HashMap.
 			java.HashOrder(entries, java.DefaultCapacity, func(e connect.Entry) int32 {
 				key, _ := e.Key.(string)
 				return java.HashCode(key)

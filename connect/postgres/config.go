@@ -12,8 +12,12 @@ import (
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
+// This file defines the connector's properties and parses them into settings. The names are Debezium's, so that an
+// existing configuration can be reused. The Doc strings become the manual's reference page.
+
 func properties() connect.ConfigDef {
 	signals := cdc.Group("Signals", incremental.Properties("SCHEMA"))
+	// The common list marks the signal properties as unsupported. This connector has its own definitions.
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		_, own := signals.Lookup(p.Name)
 		return own
@@ -332,7 +336,8 @@ type settings struct {
 	types             typeMapper
 	stopsCompaction   bool
 
-	// isTracked reports whether the connector's topic map has a topic for a table.
+	// isTracked reports whether the offset records a topic for the table, that is, whether the connector has already
+	// started to capture it.
 	isTracked func(oid uint32) bool
 }
 
@@ -354,6 +359,8 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 		mode:        cfg.String("snapshot.mode"),
 		isTracked:   newTopicMap().tracks,
 	}
+
+	// Collect all problems, so that one validation reports them together.
 	var schemas, messages []connect.Problem
 	s.schemas, schemas = cdc.NewFilter(cfg, "schema")
 	s.messages, messages = cdc.NewFilter(cfg, "message.prefix")
@@ -384,8 +391,10 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	return s, problems
 }
 
+// parseIdentities parses the entries of replica.identity.autoset.values, such as "public.a:FULL".
 func parseIdentities(entries []string) (rules []identityRule, err error) {
 	for _, entry := range entries {
+		// Split at the last colon, because the table's regular expression may contain colons.
 		i := strings.LastIndexByte(entry, ':')
 		kind, index, _ := strings.Cut(strings.TrimSpace(entry[i+1:]), " ")
 		rule := identityRule{clause: strings.ToUpper(kind)}
@@ -407,7 +416,8 @@ func parseIdentities(entries []string) (rules []identityRule, err error) {
 	return rules, nil
 }
 
-// captures reports whether the filters select a table.
+// captures reports whether the connector captures a table. A signaling table is captured whatever the filters specify,
+// because signals arrive through the stream.
 func (s *settings) captures(id cdc.TableID) bool {
 	return s.schemas.Match(id.Namespace) && s.Tables.Match(id.String()) || s.isSignalTable(id)
 }

@@ -18,6 +18,10 @@ import (
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
+// This file opens the connector's two kinds of connections: for queries (open) and for replication (openReplication).
+// Both limit how long the server may be silent. Without that limit, a proxy that keeps the connection open but stops
+// forwarding responses would make the task hang while its status shows it as running.
+
 const (
 	// maxMessageBytes is the most that PostgreSQL sends for one row.
 	maxMessageBytes = 1 << 30
@@ -31,9 +35,10 @@ const (
 	replicationTimeout = "replication.timeout.ms"
 )
 
-// connConfig returns the parameters of a connection. The library takes defaults from the
-// environment and from files in the home directory, so every one of them is replaced.
+// connConfig returns the connection parameters for the connector's configuration.
 func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
+	// pgx takes defaults from PG* environment variables and from files in the home directory. A connector must not
+	// inherit them from the worker, so this string overrides them with fixed values.
 	c, err := pgx.ParseConfig(
 		"host=localhost port=5432 user=x password=x dbname=x sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow " +
 			"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' " +
@@ -61,6 +66,7 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	if c.SSLNegotiation == "direct" {
 		c.TLSConfig.NextProtos = []string{"postgresql"}
 	}
+	// As in libpq, prefer tries TLS and then plaintext, and allow tries them in the opposite order.
 	switch mode {
 	case "prefer":
 		c.Fallbacks = []*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}
@@ -71,7 +77,7 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	return c, nil
 }
 
-// tlsOptions reads pgJDBC's parameters.
+// tlsOptions reads the TLS properties, which have the names of the JDBC driver's parameters.
 func tlsOptions(cfg connect.Config) keystore.Database {
 	roots := keystore.Property(cfg, "database.sslrootcert")
 	return keystore.Database{
@@ -99,7 +105,8 @@ func limitSilence(c *pgconn.Config, cfg connect.Config, property string) {
 		if err != nil {
 			return nil, err
 		}
-		// Not a read deadline, with which the library and the stream interrupt a read.
+		// Use a timer instead of a read deadline. pgx and the stream set the deadline to interrupt a read, and
+		// resetting it here would undo that.
 		timer := time.AfterFunc(limit, func() { _ = conn.Close() })
 		timer.Stop()
 		return &watchedConn{conn, timer, limit, property}, nil
@@ -117,6 +124,7 @@ type watchedConn struct {
 func (c *watchedConn) Read(p []byte) (int, error) {
 	c.timer.Reset(c.limit)
 	n, err := c.Conn.Read(p)
+	// If the timer has fired, replace the error about a closed connection with the real cause.
 	if !c.timer.Stop() {
 		err = fmt.Errorf("timeout: the server sent nothing for %v; check the server and the network, or raise %s",
 			c.limit, c.property)
@@ -143,8 +151,8 @@ func open(ctx context.Context, env connect.Env) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-// connectError reduces the library's list of attempts, one for each address with and without TLS,
-// to one line with those that explain the failure.
+// connectError shortens pgx's connection error. pgx lists every attempt, for each address with and without TLS. The
+// result is one line that has only the attempts that explain the failure.
 func connectError(err error) error {
 	failed, ok := errors.AsType[*pgconn.ConnectError](err)
 	if !ok {
@@ -164,7 +172,9 @@ func connectError(err error) error {
 			attempt = response
 		}
 		switch {
-		case responded && response.Code != "28000": // pg_hba.conf may reject an attempt only because an earlier one failed
+		// A response such as "wrong password" replaces the earlier causes. A rejection by pg_hba.conf (28000) does not:
+		// it may concern only the plaintext fallback after a failed TLS attempt.
+		case responded && response.Code != "28000":
 			causes = []error{attempt}
 		case len(failed.Config.Fallbacks) > 0 && strings.HasSuffix(attempt.Error(), "server refused TLS connection"): // TLS is optional
 		case !slices.ContainsFunc(causes, func(c error) bool { return c.Error() == attempt.Error() }):
@@ -178,7 +188,8 @@ func connectError(err error) error {
 	for _, next := range causes[1:] {
 		cause = fmt.Errorf("%w; %w", cause, next)
 	}
-	if strings.Contains(cause.Error(), "unsupported startup parameter") { // PgBouncer's text; its code is a general one
+	// Match PgBouncer's message, because its error code is not specific.
+	if strings.Contains(cause.Error(), "unsupported startup parameter") {
 		cause = fmt.Errorf("%w; %s", cause, poolerRemedy)
 	}
 	c := failed.Config
@@ -188,6 +199,7 @@ func connectError(err error) error {
 
 // initialize runs database.initial.statements.
 func initialize(ctx context.Context, conn *pgx.Conn, cfg connect.Config) error {
+	// A doubled semicolon is a literal semicolon. A zero byte hides it from the split.
 	for statement := range strings.SplitSeq(
 		strings.ReplaceAll(cfg.String("database.initial.statements"), ";;", "\x00"), ";",
 	) {

@@ -10,17 +10,21 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// With a deferrable key, a row can take a key before another has given it up, as in SET id = id + 1. The delete of
-// that key then follows the record of its new row, and takes that row out of the topic. This file finds the
-// transactions that may have done so, and has their tables read again.
+// With a deferrable key, a row can take a key that another row still has. Say a table has the ids 1 and 2, and a
+// transaction runs UPDATE t SET id = id + 1. The records are: delete 1, create 2, delete 2, create 3. The delete of 2
+// removes the wrong row from the topic.
+//
+// The stream does not reorder records. It remembers the keys that rows have received in the transaction. If such a key
+// is given up later in the same transaction, it adds a warning, so that the table is read again.
 
 // maxTakenKeys bounds the memory for one transaction. Beyond it, any key counts as taken.
 const maxTakenKeys = 1 << 16
 
-// takenKeys are the hashes of the deferrable keys that rows have got in a transaction. The zero value has none.
+// takenKeys holds the hashes of the keys that rows have received in the current transaction. The zero value is empty.
 type takenKeys struct{ hashes map[uint64]bool }
 
-// note takes a change, and reports whether it gives up a key that was taken before. before or after may be nil.
+// note records a change, and reports whether the change gives up a key that a row received earlier in the transaction.
+// before or after may be nil.
 func (k *takenKeys) note(t *table, op cdc.Op, before, after *tuple) (givesUpTaken bool) {
 	keepsKey := op == cdc.Update && (before == nil || t.hashKey(before) == t.hashKey(after))
 	if keepsKey {
@@ -50,7 +54,8 @@ func (t *table) hashKey(row *tuple) uint64 {
 	return xxhash.Sum64(text)
 }
 
-// watchDeferrableKey sees each change, also one that an earlier run has written: a restart can split a transaction.
+// watchDeferrableKey adds the warning if a change may delete another row's record. It must also see the changes that an
+// earlier run has already written, because a restart can fall between the create and the delete.
 func (s *stream) watchDeferrableKey(t *table, op cdc.Op, before, after *tuple) {
 	if !t.deferrable || !t.keyInIdentity || !s.takenKeys.note(t, op, before, after) {
 		return

@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file reads a table's columns and key from the catalog. Snapshots build their queries from the result, and the
+// stream uses it for the facts that pgoutput does not send, such as NOT NULL and defaults.
+//
+// The definition includes the publication's restrictions. If the publication is FOR TABLE t (id, name) WHERE (id <
+// 100), a snapshot that ignored them would reveal other columns, and write rows that the stream never updates.
+
 // The values of pg_attribute.attgenerated for generated columns.
 const (
 	generatedStored  = "s"
@@ -41,6 +47,7 @@ type relation struct {
 	keyProblem error
 }
 
+// attribute is a column of a table.
 type attribute struct {
 	name       string
 	number     int // attnum, which survives a rename; 0 in the stream
@@ -68,7 +75,8 @@ func (r relation) columnNames() []string {
 	return names
 }
 
-// orderBy returns the quoted names of a sort key, and a text that changes with its names and types.
+// orderBy returns the quoted columns of a sort key, and a fingerprint of their names and types. A snapshot resumes from
+// a stored key value only if the fingerprint is unchanged.
 func (r relation) orderBy(key []string) (columns []string, order string) {
 	for _, name := range key {
 		columns = append(columns, quote(name))
@@ -77,8 +85,12 @@ func (r relation) orderBy(key []string) (columns []string, order string) {
 	return columns, order
 }
 
-// Printing a default locks its table in recent releases, so that is optional. The system column with the
-// number -1 dates from the creation of the table. The missing values of a partitioned table are in its partitions.
+// columnsQuery selects the columns of the tables $1. It reads defaults only if $2 is true, because pg_get_expr locks
+// the table in recent PostgreSQL releases.
+//
+// A column counts as altered if its xmin differs from the xmin of system column -1, which dates from CREATE TABLE. The
+// "missing value", which ADD COLUMN stores for existing rows, is kept in the partitions of a partitioned table, and is
+// used only if they agree.
 const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, attnotnull OR typtype = 'd' AND typnotnull,
 		attgenerated::text, coalesce(CASE WHEN $2 THEN pg_get_expr(adbin, adrelid) END, ''),
 		NOT EXISTS (SELECT FROM pg_attribute s WHERE s.attrelid = a.attrelid AND s.attnum = -1 AND s.xmin = a.xmin),
@@ -95,8 +107,9 @@ const columnsQuery = `SELECT attrelid, attname, attnum, atttypid, atttypmod, att
 	FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
 	WHERE attrelid = ANY ($1) AND attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum`
 
-// A partial or invalid index does not identify a row. An index on a generated column is used only
-// if the table declares it as its key, because the stream may lack that column.
+// keysQuery selects the best unique index of each table. A partial or invalid index does not identify a row. An index
+// on a generated column is used only if it is the primary key or the replica identity, because the stream may lack that
+// column.
 const keysQuery = `SELECT DISTINCT ON (indrelid) indrelid, k.names, indisprimary, NOT indimmediate, i.xmin::text::int8,
 		NOT indisprimary AND to_json(i)->>'indnullsnotdistinct' IS DISTINCT FROM 'true'
 	FROM pg_index i JOIN pg_class c ON c.oid = indexrelid,
@@ -147,6 +160,7 @@ func (t *task) describe(ctx context.Context, conn *pgx.Conn, oid uint32) (relati
 	r := all[oid]
 	r.oid = oid
 	r.hasUniqueIndex = r.key != nil
+	// An index that is unusable as a key still affects how records without a key are handled.
 	if err == nil && r.key == nil {
 		const query = "SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = $1 AND indisunique)"
 		err = conn.QueryRow(ctx, query, oid).Scan(&r.hasUniqueIndex)
@@ -160,8 +174,9 @@ func (t *task) describe(ctx context.Context, conn *pgx.Conn, oid uint32) (relati
 	return r, nil
 }
 
-// With publish_via_partition_root, the topmost listed ancestor's entry applies. Otherwise each
-// descendant has its own. A published schema overrides row filters.
+// restrictionsQuery selects the column list and row filter that publication $2 applies to table $1. With
+// publish_via_partition_root, they come from the topmost ancestor that the publication lists. Otherwise each descendant
+// has its own restrictions. If the table's whole schema is published, PostgreSQL ignores the row filter.
 const restrictionsQuery = `WITH RECURSIVE descendant(id) AS (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1::oid
 		UNION SELECT inhrelid FROM pg_inherits JOIN descendant ON inhparent = id)
 	SELECT coalesce(to_json(p)->>'pubgencols' = 's', false),
@@ -177,8 +192,8 @@ const restrictionsQuery = `WITH RECURSIVE descendant(id) AS (SELECT inhrelid FRO
 			ON id = prrelid WHERE prpubid = p.oid AND (pubviaroot OR height = 0) ORDER BY height DESC LIMIT 1) entry ON true
 	WHERE pubname = $2`
 
-// restrict applies the publication's column list and row filter, and its rule for generated columns,
-// so that a snapshot has what the stream has.
+// restrict applies the publication's column list, row filter and rule for generated columns, so that a snapshot reads
+// the same rows and columns that the stream sends.
 func (t *task) restrict(ctx context.Context, conn *pgx.Conn, r *relation) error {
 	var sendsStored, hasList bool
 	var list []string
@@ -206,7 +221,7 @@ func (t *task) restrict(ctx context.Context, conn *pgx.Conn, r *relation) error 
 	return nil
 }
 
-// describeNamed is like describe for the table that has a name now.
+// describeNamed is like describe, but looks the table up by its current name.
 func (t *task) describeNamed(ctx context.Context, conn *pgx.Conn, id cdc.TableID) (relation, error) {
 	var oid uint32
 	err := conn.QueryRow(ctx, `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace

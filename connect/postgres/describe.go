@@ -13,24 +13,31 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file lists the tables that a configuration captures, with their topics, schemas and sizes, without starting a
+// task or changing the database. Callers use the list to prepare topics. For example, compaction is unsafe for a table
+// whose updates omit large (TOAST) values, because it would remove the only record that has the value.
+
 // contentsQuery reports whether a table is empty, and whether it or one of its partitions has values that updates do
 // not send. Its arguments are the table's OID and name.
 const contentsQuery = `SELECT %[1]d::oid, NOT EXISTS (SELECT FROM %[2]s), EXISTS (SELECT FROM pg_class
 	WHERE oid = ANY (array(SELECT relid::oid FROM pg_partition_tree(%[1]d::oid::regclass)) || %[1]d::oid)
 		AND relreplident <> 'f' AND reltoastrelid <> 0 AND pg_relation_size(reltoastrelid) > 0)`
 
-// tablesPerQuery is how many tables share a round trip. A query locks each with its indexes, and locks are limited.
+// tablesPerQuery is how many tables one query inspects. A query locks each table and its indexes, and the server's lock
+// table has a limited size.
 const tablesPerQuery = 25
 
 // contents is the result of contentsQuery.
 type contents struct{ empty, omitsValues bool }
 
-// describeCaptured is connect.Connector.Describe.
+// describeCaptured implements connect.Connector.Describe.
 func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedTable, error) {
 	s, problems := newSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
 		return nil, err
 	}
+
+	// Whether a table is skipped depends on whether the connector already captures it, which the offset shows.
 	offsets, err := cdc.StoredOffsets(ctx, env)
 	if err != nil {
 		return nil, err
@@ -45,7 +52,7 @@ func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedT
 	c := &catalog{env: env, cachesAllTypes: true}
 	defer c.close(ctx)
 	all, err := c.describeTables(ctx, s)
-	if sqlState(err) == undefinedTable { // one was dropped meanwhile
+	if sqlState(err) == undefinedTable { // a table was dropped between the queries
 		return c.describeTables(ctx, s)
 	}
 	return all, err
@@ -90,6 +97,8 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 		all = append(all, d)
 		ids = append(ids, info.id)
 	}
+
+	// Skipped tables come last, so that AssignTopics gets only the captured tables.
 	for _, o := range srv.omitted {
 		if o.reason != "" {
 			d := s.outline(o.tableInfo)
@@ -100,7 +109,7 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 	return all, s.AssignTopics(ctx, c.env, ids, all[:len(ids)])
 }
 
-// outline returns the part of a description that a skipped table has too.
+// outline returns the fields that the descriptions of captured and skipped tables have in common.
 func (s *settings) outline(info tableInfo) connect.CapturedTable {
 	return connect.CapturedTable{
 		Name:     info.id.String(),

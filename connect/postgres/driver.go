@@ -9,8 +9,11 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// Debezium passes each property that starts with one of these to pgJDBC, without the prefix. This
-// file has the parameters of pgJDBC that affect security or the records.
+// Debezium passes connection properties on to pgJDBC, PostgreSQL's JDBC driver. This connector uses pgx, so it has to
+// translate them. Ignoring database.ssl=true, for example, would silently turn off certificate verification. Each
+// pgJDBC parameter that affects security or the records is therefore either applied or rejected here.
+
+// Debezium accepts a pgJDBC parameter under either of these prefixes.
 const (
 	databasePrefix = "database."
 	driverPrefix   = "driver."
@@ -112,7 +115,8 @@ func checkDriverProperties(cfg connect.Config) (problems []connect.Problem) {
 	return problems
 }
 
-// sslMode returns the value of database.sslmode, or the one that database.ssl implies.
+// sslMode returns the effective TLS mode. As in pgJDBC, database.ssl implies verify-full if it is true or empty and
+// database.sslmode is not set.
 func sslMode(cfg connect.Config) string {
 	original := cfg.Original()
 	_, hasSSL := original["database.ssl"]
@@ -132,7 +136,7 @@ func applyDriverProperties(c *pgconn.Config, cfg connect.Config) {
 	case "secondary", "slave":
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsStandby
 	}
-	// configureSession follows these options, so they cannot change the formats.
+	// configureSession runs after these options apply, so they cannot change the text formats that the decoders expect.
 	if options := cfg.String("database.options"); options != "" {
 		c.RuntimeParams["options"] = options
 	}

@@ -12,6 +12,9 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file maps geometric values to Debezium's geometry structs, which hold Well-Known Binary (WKB). The built-in
+// types arrive as text, such as "((0,0),(1,1))", and are encoded here. PostGIS values already arrive as WKB.
+
 // The geometry types of the Well-Known Binary format.
 const (
 	wkbPoint      = 1
@@ -55,7 +58,8 @@ func shape(name string) codec {
 		cdc.Optional("srid", connect.TypeInt32),
 	)
 	pointValues := func(v []float64) []any { return []any{v[0], v[1], wkb(wkbPoint, v[:2]), nil} }
-	// of builds a codec for a text with at least n numbers.
+	// of builds the codec of a type whose text has at least n numbers. The types differ only in their brackets, so one
+	// parser extracts the numbers and fields arranges them.
 	of := func(schema *connect.Schema, n int, fields func(v []float64, text []byte) []any) codec {
 		return structured(schema, "(0,0),(0,0)", func(text []byte) ([]any, error) {
 			var v []float64
@@ -95,6 +99,7 @@ func shape(name string) codec {
 		)
 	case "box":
 		return of(generalGeometry(), 4, func(v []float64, text []byte) []any {
+			// A box is given by two opposite corners, and becomes a polygon with all four.
 			return outline(name, []float64{v[0], v[1], v[0], v[3], v[2], v[3], v[2], v[1]}, text)
 		})
 	case "lseg", "path", "polygon":
@@ -112,17 +117,19 @@ func outline(name string, v []float64, text []byte) []any {
 	if name == "path" || name == "lseg" {
 		return []any{wkb(wkbLineString, v), nil, extensions}
 	}
+	// A WKB ring must end with its first point.
 	if name == "box" || !slices.Equal(v[:2], v[len(v)-2:]) {
 		v = append(v, v[:2]...)
 	}
 	return []any{wkb(wkbPolygon, v), nil, extensions}
 }
 
+// wkb encodes a point, a line string or a polygon. coordinates alternates between x and y.
 func wkb(kind uint32, coordinates []float64) []byte {
 	order := binary.LittleEndian
-	b := order.AppendUint32([]byte{1}, kind)
+	b := order.AppendUint32([]byte{1}, kind) // the first byte means little-endian
 	if kind == wkbPolygon {
-		b = order.AppendUint32(b, 1) // ring
+		b = order.AppendUint32(b, 1) // the number of rings
 	}
 	if kind != wkbPoint {
 		b = order.AppendUint32(b, uint32(len(coordinates)/2))
@@ -145,6 +152,7 @@ func postGIS(name string) codec {
 		if err != nil || len(b) < 9 {
 			return nil, invalid(name)
 		}
+		// The header has one byte for the byte order, four for the type, and optionally four for the SRID.
 		var order binary.ByteOrder = binary.LittleEndian
 		if b[0] == 0 {
 			order = binary.BigEndian

@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// hosting has the remedies for a hosted service, which denies ALTER SYSTEM and may deny ALTER ROLE … REPLICATION.
-// The zero value is a server that the user runs.
+// hosting holds the instructions that validation errors give for one hosted PostgreSQL service. Advice such as "ALTER
+// SYSTEM SET wal_level = logical" is useless on Amazon RDS, which denies that statement and has a parameter group
+// instead. A service is recognized by a role that it creates. The zero value stands for a self-managed server.
 type hosting struct {
-	role        string // only this service has it
+	role        string // a role whose existence identifies the service
 	parameters  string // where the user changes the server's parameters
-	logical     string // how to get wal_level=logical, if not by that parameter
-	replication string // how a role, which is %s, gets the right to replicate, if not by ALTER ROLE
+	logical     string // how to enable logical decoding; empty if wal_level is set directly
+	replication string // how to let the role %s replicate; empty if ALTER ROLE works
 }
 
 func hostings() []hosting {
@@ -62,7 +63,7 @@ func hostingOf(roles []string) hosting {
 	return hosting{}
 }
 
-// set returns how to change a parameter that takes a restart.
+// set returns the instruction for changing a server parameter that requires a restart.
 func (h hosting) set(name string, value any) string {
 	if h.parameters == "" {
 		return fmt.Sprintf("run this and restart the server: ALTER SYSTEM SET %s = %v;", name, value)

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// maxChunkWait is how long the stream stands still for a lock or for a transaction to become
-	// visible. It then continues for chunkRetry before the next attempt.
+	// maxChunkWait is how long a chunk may block the stream while it waits for a lock, or for a transaction to become
+	// visible. After a failed attempt, the stream runs for chunkRetry before the next attempt.
 	maxChunkWait = 250 * time.Millisecond
 	chunkRetry   = time.Second
 	// recentTransactions is the least number of streamed transactions whose visibility is checked.
@@ -30,28 +30,30 @@ const (
 	valueOverhead = 32
 )
 
-// chunkReader reads the requested tables in chunks, between the transactions of the stream.
+// chunkReader takes incremental snapshots: it reads a table in chunks while the stream continues. Signals, repairs and
+// verifications all read tables this way.
 //
-// A chunk is read, and then held until the stream reaches the end that the WAL had at that moment.
-// The changes that arrive meanwhile and that its query did not see are applied to it, so its rows are
-// never older than a record before them. Nothing is written to the database.
+// The queries and the stream are not synchronized. Say a query reads v=1 for a row, and the stream then emits an update
+// to v=2. Emitting the chunk afterwards would put v=1 back. So a chunk is held in memory until the stream reaches the
+// WAL position of the query, and streamed changes that the query did not see are applied to the held rows. A snapshot
+// row is therefore never older than a record before it. No watermarks are written to the database.
 type chunkReader struct {
 	chunk   *chunk
 	table   *table // of the last chunk
 	limit   int    // of the rows of the next chunk; 0 before the first
 	retryAt time.Time
-	waiting string // for what, if the last attempt read no chunk
+	waiting string // for the status: why the last attempt read no chunk
 
-	// recent are transactions that the stream has had. One that waits for a synchronous standby is
-	// in the stream before a query can see it.
+	// recent holds the IDs of streamed transactions that queries may not see yet. A transaction that waits for a
+	// synchronous standby appears in the stream before it becomes visible.
 	recent []uint32
 }
 
 type chunk struct {
 	incremental.Chunk[[]byte]
-	until lsn
+	until lsn // the chunk is emitted once the stream has reached this position
 
-	// The query saw the transactions before horizon, except those that were running.
+	// The query saw all transactions with IDs below horizon, except for the IDs in running.
 	horizon int64
 	running []int64
 }
@@ -63,8 +65,8 @@ func (n *chunkReader) remember(xid int64) {
 	n.recent = append(n.recent, uint32(xid))
 }
 
-// lacks reports whether the held chunk lacks a transaction's changes to a table. One that it has
-// must not be applied again: a later TRUNCATE or ALTER TABLE may have replaced its values.
+// lacks reports whether the held chunk is from table t and its query did not see transaction xid. A transaction that
+// the query saw must not be applied again: a later TRUNCATE or ALTER TABLE may have replaced its values.
 func (n *chunkReader) lacks(t *table, xid int64) bool {
 	return n.chunk != nil && n.table.relation.oid == t.relation.oid &&
 		(int32(xid-n.chunk.horizon) >= 0 ||
@@ -88,13 +90,13 @@ func (n *chunkReader) apply(rel relation, op cdc.Op, before, after *tuple) {
 	oldKey := keyOf(before)
 	newKey := keyOf(after)
 	if oldKey == "" && newKey == "" {
-		n.chunk = nil // it is read again
+		n.chunk = nil // the affected row is unknown, so the chunk must be read again
 		return
 	}
 	if oldKey != newKey {
 		n.chunk.Delete(oldKey)
 	}
-	// The row is kept, because the update's own record may lack large values.
+	// Update the held row instead of dropping it, because the update's own record may lack unchanged large values.
 	if values := n.chunk.Find(newKey); values != nil {
 		for j, a := range rel.columns {
 			k := n.table.relation.column(a.name)
@@ -109,6 +111,8 @@ func (n *chunkReader) apply(rel relation, op cdc.Op, before, after *tuple) {
 // that commit before reached. It is called between transactions.
 func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) {
 	s.reached = reached
+	// Read no chunks while a partly written transaction is due to be sent again, or while the stream is only catching
+	// up for a regular snapshot.
 	for n := &s.incremental; err == nil && !s.resuming && s.until == 0; {
 		if err := s.pollRepairs(ctx); err != nil {
 			return err
@@ -129,7 +133,8 @@ func (s *stream) continueSnapshot(ctx context.Context, reached lsn) (err error) 
 	return err
 }
 
-// nextChunk reads a chunk, postpones that, or gives up the table.
+// nextChunk tries to read the next chunk. After a temporary obstacle it schedules a retry, and after another error of
+// the table it abandons that table. Only a failure of the connection is returned.
 func (s *stream) nextChunk(ctx context.Context) error {
 	n := &s.incremental
 	q := s.position.requests
@@ -137,6 +142,7 @@ func (s *stream) nextChunk(ctx context.Context) error {
 	err := s.with(ctx, func(conn *pgx.Conn) error {
 		n.chunk = nil
 		failure = nil
+		// A query that misses an already streamed transaction would return rows older than the topic's.
 		if visible, err := n.awaitVisible(ctx, conn); err != nil || !visible {
 			return err
 		}
@@ -169,6 +175,7 @@ func (s *stream) nextChunk(ctx context.Context) error {
 		s.advance(s.position)
 	}
 	if n.waiting != waited {
+		// Show the new state in the status at once.
 		s.reported = time.Time{}
 	}
 	return nil
@@ -185,7 +192,8 @@ func (n *chunkReader) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 		if err != nil {
 			return false, err
 		}
-		// The stream's IDs have 32 bits and wrap around, so one far ahead is an old one.
+		// Keep the transactions that are still running or are not below the snapshot's xmax. The stream's IDs have 32
+		// bits and wrap around, so an ID that seems far ahead of xmax is in the past.
 		n.recent = slices.DeleteFunc(n.recent, func(xid uint32) bool {
 			return xid-uint32(next) > 1<<24 &&
 				!slices.ContainsFunc(running, func(r int64) bool { return uint32(r) == xid })
@@ -204,8 +212,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if !s.captures(r.ID()) { // the request may be older than the configuration
 		return nil, errors.New("the table is no longer captured")
 	}
-	// The lock precedes the transaction's snapshot, so no rewrite or truncation comes in between. A
-	// slow statement fails before the connection does, and so ends only this table's snapshot.
+	// Take the lock before the first query fixes the transaction's snapshot, so that no rewrite or truncation comes in
+	// between. The statement timeout is half the connection's, so a slow query ends only this table's snapshot and not
+	// the task.
 	_, err := conn.Exec(
 		ctx,
 		fmt.Sprintf(
@@ -218,7 +227,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	)
 	var oid uint32
 	var rowSecurity bool
-	if err == nil { // the snapshot of a standby does not list the running transactions
+	// Record which transactions the chunk sees. A standby does not list running transactions, so its horizon is xmin
+	// instead of xmax.
+	if err == nil {
 		err = conn.QueryRow(ctx, `SELECT t, row_security_active(t), (CASE WHEN standby THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text,
 				CASE WHEN standby THEN txid_snapshot_xmin(s) ELSE txid_snapshot_xmax(s) END, array(SELECT txid_snapshot_xip(s))
 			FROM CAST($1::text::regclass AS oid) t, pg_is_in_recovery() standby, txid_current_snapshot() s`,
@@ -227,7 +238,7 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if err != nil {
 		return nil, err
 	}
-	if rowSecurity && r.Repair != 0 { // the hidden rows would count as gone
+	if rowSecurity && r.Repair != 0 { // a repair would delete the hidden rows from the topic
 		return nil, errors.New("row-level security may hide its rows")
 	} else if rowSecurity {
 		s.warn(
@@ -238,6 +249,8 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 			),
 		)
 	}
+
+	// The table may have been altered since the previous chunk.
 	rel, err := s.describe(ctx, conn, oid)
 	if err != nil {
 		return nil, err
@@ -253,7 +266,8 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	}
 	key, order := rel.orderBy(c.Key)
 	if q.Order != order {
-		// Without an end, new rows could keep the snapshot going for ever.
+		// This is the first chunk, or the sort key has changed. Start at the first row, and stop at the current highest
+		// key, or else inserts could keep the snapshot going for ever.
 		last := conn.PgConn().
 			ExecParams(
 				ctx,
@@ -355,9 +369,10 @@ func (s *stream) emitChunk(ctx context.Context) error {
 		change.Source.Values[sourceLSN] = nil
 	}
 	for i, row := range c.Rows {
+		// Each record's offset has its row's key, so a restart resumes within the chunk.
 		q := c.After(i)
 		s.position.requests = q
-		if row.Values == nil {
+		if row.Values == nil { // deleted while the chunk was held
 			continue
 		}
 		var err error

@@ -11,10 +11,13 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// A publication FOR ALL TABLES makes UPDATE and DELETE fail on each table that is created later without
-// a replica identity. So by default the connector creates two. The named one lists the captured tables,
-// and the task adds new ones that have an identity. The insert publication is for all tables, but sends
-// only inserts and truncations, which need no identity, so that a new table's first rows are not missed.
+// A publication FOR ALL TABLES can break the application: if a table without a replica identity is created later,
+// PostgreSQL rejects UPDATE and DELETE on it. A publication that lists its tables is safe, but misses the first rows of
+// a new table.
+//
+// So by default the connector creates and subscribes to two publications. The main publication (publication.name) lists
+// the captured tables, and the task adds each new table that has a replica identity. The "insert publication" is FOR
+// ALL TABLES, but sends only inserts and truncations, which need no replica identity.
 
 const (
 	autocreateProperty = "publication.autocreate.mode"
@@ -30,12 +33,14 @@ func (s *settings) insertPublication() string {
 	if len(name) <= maxNameBytes {
 		return name
 	}
+	// PostgreSQL would truncate the name. The hash keeps long names with a common prefix distinct.
 	end := fmt.Sprintf("_%08x%s", crc32.ChecksumIEEE([]byte(s.publication)), insertsSuffix)
 	return strings.ToValidUTF8(s.publication[:maxNameBytes-len(end)], "") + end
 }
 
-// The insert publication would override the row filters, column lists and options of the named one,
-// so it is used only while they agree.
+// insertsQuery reports whether the insert publication exists, and whether the stream may use it. The server sends the
+// union of both publications, so the insert publication would override the row filters, column lists and options of the
+// main publication. It is used only while the two agree.
 const insertsQuery = `SELECT count(*) > 0, coalesce(bool_and(p.pubinsert AND (p.pubtruncate OR NOT i.pubtruncate)
 		AND to_json(p)->>'pubviaroot' IS NOT DISTINCT FROM to_json(i)->>'pubviaroot'
 		AND to_json(p)->>'pubgencols' IS NOT DISTINCT FROM to_json(i)->>'pubgencols'
@@ -51,17 +56,17 @@ func (srv *server) readInserts(ctx context.Context, conn *pgx.Conn, s *settings)
 	return conn.QueryRow(ctx, insertsQuery, s.publication, s.insertPublication()).Scan(&srv.paired, &srv.sendsInserts)
 }
 
-// createInsertsSQL returns the statements that create the insert publication. One may remain from a
-// named publication that was dropped.
+// createInsertsSQL returns the statements that create the insert publication. They first drop any insert publication
+// that was left over when the main publication was dropped.
 func (r *review) createInsertsSQL() string {
 	name := quote(r.insertPublication())
 	return "DROP PUBLICATION IF EXISTS " + name + "; CREATE PUBLICATION " + name + " FOR ALL TABLES" +
 		r.publicationOptions("publish = 'insert, truncate'") + ";"
 }
 
-// unlistRoots leaves out the partitioned tables whose partitions are all captured. An entry for such
-// a table would publish each new partition, with or without a replica identity, and would end for
-// a partition while it is detached.
+// unlistRoots marks the partitioned tables whose partitions are all captured, so that the publication lists the
+// partitions instead. Listing the root would publish each new partition even if it has no replica identity, and would
+// miss the changes of a partition while it is detached.
 func (r *review) unlistRoots() {
 	r.unlistedRoots = map[uint32]bool{}
 	descendants := r.server.published().descendants

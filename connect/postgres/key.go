@@ -9,12 +9,20 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file finds the key that a table had when a change was written. Say the connector is stopped, a row is deleted,
+// and the key column id is then renamed to code. When the delete is finally streamed, the catalog shows the key (code),
+// but the change has the column id. Using the catalog's key would produce a delete that matches no earlier record.
+//
+// keySources.complete therefore takes candidate keys from the catalog and from the offset, locates their columns in the
+// change by column number, and picks the first candidate that fits. If the key remains unclear, it reports a problem
+// instead of guessing.
+
 // tableKey is the key that a table had at some time.
 type tableKey struct {
 	Names   []string `json:"names,omitempty"`
 	Numbers []int    `json:"numbers,omitempty"` // for each name its attnum, or 0 if that is unknown
 	Primary bool     `json:"primary,omitempty"`
-	Sparse  bool     `json:"sparse,omitempty"`
+	Sparse  bool     `json:"sparse,omitempty"` // a unique index that allows several rows with a null
 }
 
 func (k tableKey) equal(other tableKey) bool { return slices.Equal(k.Names, other.Names) }
@@ -43,9 +51,9 @@ func (s *settings) recordKey(id cdc.TableID, r relation) tableKey {
 	return r.ownKey()
 }
 
-// keySources is what is known about a table besides the stream's description. That description has
-// the columns as they were when a change was made. It marks those of the replica identity, but not
-// their order, and with REPLICA IDENTITY FULL it marks all. The catalog is newer than the change.
+// keySources holds the information that supplements the stream's description of a table. That description has the
+// columns as they were at the change, but does not define the key: it marks the replica identity's columns without
+// their order, and with REPLICA IDENTITY FULL it marks all columns.
 type keySources struct {
 	current  relation  // from the catalog; it has no columns if the table was dropped
 	sameName relation  // if it was dropped, the table that has its name now
@@ -64,7 +72,8 @@ func (e keySources) candidates(sent relation) []tableKey {
 	if e.earlier == nil {
 		return keys
 	}
-	// Without a replica identity there are only inserts, for which a later key is valid too.
+	// Prefer the stored key if the table is gone, or if its current key is missing or newer than the change. A table
+	// without a replica identity is an exception: it has only inserts, for which a later key is valid too.
 	identified := slices.ContainsFunc(sent.columns, func(a attribute) bool { return a.inIdentity })
 	keyIsNewer := e.current.key == nil || int32(e.xid-e.current.keyXID) < 0
 	if e.current.columns == nil || identified && keyIsNewer {
@@ -80,7 +89,8 @@ const (
 	columnAmbiguous = -3
 )
 
-// locate returns the position of a key column in the stream's description, whatever its name was.
+// locate returns the position of a key column in the stream's description, even if the column has been renamed. number
+// is its attnum, or 0 if that is unknown.
 func (e keySources) locate(sent relation, name string, number int) int {
 	if e.current.columns == nil || number == 0 {
 		if i := sent.column(name); i >= 0 {
@@ -96,7 +106,9 @@ func (e keySources) locate(sent relation, name string, number int) int {
 	if column.unsent && sent.column(column.name) < 0 {
 		return columnUnsent
 	}
-	// Columns keep their order. Only those that are dropped or optional in the stream can shift one.
+	// Columns never change their order, which bounds the position. It is at least the number of preceding columns that
+	// still exist and are always sent, and at most attnum-1. Only dropped, generated and unpublished columns make the
+	// two bounds differ.
 	first := 0
 	for _, a := range e.current.columns[:index] {
 		if !a.unsent && a.generated == "" {
@@ -110,11 +122,16 @@ func (e keySources) locate(sent relation, name string, number int) int {
 	case first == number-1:
 		return first
 	}
+
+	// Within the bounds, try the key's name for the column and then its current name.
 	for _, n := range []string{name, column.name} {
 		if i := sent.column(n); first <= i && i <= last {
 			return i
 		}
 	}
+
+	// The column had yet another name. Accept a column of the same type whose name no longer exists, provided that
+	// there is only one.
 	found := columnAbsent
 	for i := first; i <= last; i++ {
 		if sent.columns[i].typ != column.typ || e.current.column(sent.columns[i].name) >= 0 {
@@ -128,9 +145,9 @@ func (e keySources) locate(sent relation, name string, number int) int {
 	return found
 }
 
-// complete adds the key, the nullability and the defaults to the stream's description of a table.
-// known is false if nothing shows whether the table had a key. If the stream lacks a key column, or it
-// is unclear which one that is, the key has only the others, and the result has a keyProblem.
+// complete adds the key, the nullability and the defaults to the stream's description of a table. known is false if no
+// source shows whether the table had a key. If a key column is not sent or cannot be identified, the key consists of
+// the remaining columns, and the result has a keyProblem.
 func (e keySources) complete(sent relation) (r relation, known bool) {
 	r = e.withAttributes(sent)
 	var marked []int // the columns of the primary key or identity index at the time
@@ -144,6 +161,8 @@ func (e keySources) complete(sent relation) (r relation, known bool) {
 	for _, key := range candidates {
 		positions, unsent, ambiguous := e.locateAll(sent, key)
 		present := len(positions)+len(unsent) == len(key.Names)
+		// A candidate must agree with the marked columns. With REPLICA IDENTITY USING INDEX, however, the marks
+		// describe that index and cannot rule out a primary key.
 		fits := marked == nil || slices.Equal(slices.Sorted(slices.Values(positions)), marked) ||
 			r.identity == 'i' && key.Primary
 		switch {
@@ -155,6 +174,8 @@ func (e keySources) complete(sent relation) (r relation, known bool) {
 			lost = &key
 		}
 	}
+
+	// No candidate fits. Fall back to the marked columns, or else to the part of a key that could be located.
 	if marked != nil {
 		key := tableKey{Primary: r.identity == 'd'}
 		return e.withKey(r, key, inKeyOrder(marked, candidates)), true
@@ -188,8 +209,8 @@ func (e keySources) locateAll(sent relation, key tableKey) (positions []int, uns
 	return positions, unsent, ambiguous
 }
 
-// inKeyOrder arranges the marked columns like those of the first candidate with as many columns,
-// which is the same key if its columns were only renamed.
+// inKeyOrder puts the marked columns into key order. It takes the order from the first candidate with the same number
+// of columns, which is the same key if its columns were only renamed.
 func inKeyOrder(marked []int, candidates []tableKey) []int {
 	for _, key := range candidates {
 		if len(key.Numbers) != len(marked) || slices.Contains(key.Numbers, 0) {
@@ -205,7 +226,8 @@ func inKeyOrder(marked []int, candidates []tableKey) []int {
 	return marked
 }
 
-// withAttributes copies what the stream does not describe from the columns of the same names.
+// withAttributes copies the attributes that the stream does not send, such as NOT NULL and the default, from the
+// catalog's columns of the same names.
 func (e keySources) withAttributes(r relation) relation {
 	source := e.current
 	if source.columns == nil {
@@ -229,7 +251,8 @@ func (e keySources) withAttributes(r relation) relation {
 	return r
 }
 
-// withKey sets the key. Its schema must be the one that earlier records have, even after a rename.
+// withKey makes the columns at positions the key. It looks their attributes up by column number, so that a renamed
+// column keeps the key schema of earlier records.
 func (e keySources) withKey(r relation, key tableKey, positions []int) relation {
 	r.primary = key.Primary
 	r.sparse = key.Sparse
@@ -283,8 +306,8 @@ func (s *settings) checkKeyIsSent(id cdc.TableID, r relation) error {
 	return nil
 }
 
-// checkOverrideIsWhole fails if a table has lost a column that message.key.columns made part of its
-// key. The other columns would give different rows one key. earlier may be nil.
+// checkOverrideIsWhole fails if a column that message.key.columns selected has been renamed or dropped. With only the
+// remaining columns, different rows could get the same key. earlier may be nil.
 func (s *settings) checkOverrideIsWhole(id cdc.TableID, r relation, earlier *tableKey) error {
 	if earlier == nil {
 		return nil
@@ -312,7 +335,7 @@ func (r *review) generatedColumns() {
 			case a.generated == "" || a.generated == generatedStored && r.sendsStored(t):
 			case slices.Contains(key, a.name) && keyless < maxListed:
 				keyless++
-				// A connector that is in use continues until it needs the key.
+				// If the slot exists, the connector is in use. Only warn, so that it runs until a change needs the key.
 				r.problems = append(r.problems, connect.Problem{
 					Property: "message.key.columns",
 					Message:  unsentKeyError(t.id, a.name).Error(),

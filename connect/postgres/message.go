@@ -8,6 +8,9 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// An application can write a message to the WAL with pg_logical_emit_message, without changing a table. This file emits
+// such messages to the topic PREFIX.message, in Debezium's format.
+
 // messageTopic describes the records of pg_logical_emit_message.
 type messageTopic struct {
 	name                      string
@@ -40,22 +43,25 @@ func (s *stream) message(ctx context.Context, r *reader, at lsn) error {
 	r.bytes(9) // whether it is transactional, and the LSN again
 	prefix := r.string()
 	content := r.bytes(int(r.uint32()))
+	// A message outside a transaction has no BEGIN, at which a stream with an end position normally stops.
 	if s.finished = !s.inTransaction && s.until != 0 && at > s.until; s.finished || r.invalid {
 		return r.check()
 	}
 	m := &s.messageTopic
 	wanted := s.messages.Match(prefix)
 	var block any
+	// Advance the position even if the prefix filters drop the message.
 	if s.inTransaction {
 		s.position.written = s.committed
 		if wanted && s.emitter.Transactions {
 			block = s.emitter.Count("message", s.transactionID(at), m.block)
 		}
-		if s.next("MESSAGE", at) == cdc.StepLast {
+		if s.next("MESSAGE", at) == cdc.StepLast { // written before a restart
 			return nil
 		}
 		s.position = s.inside(s.kind, at, s.current.events)
 	} else {
+		// A message outside a transaction counts as a commit of its own.
 		s.lastCommit = at
 		s.position = s.position.boundary(at)
 		if wanted {

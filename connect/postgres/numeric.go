@@ -10,14 +10,20 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file decodes numeric and money values as Connect decimals, doubles or strings, according to
+// decimal.handling.mode. A Connect decimal has a fixed scale and cannot hold NaN or infinity.
+
 var errNotFinite = errors.New("NaN and infinity have no decimal value; set decimal.handling.mode to string or double")
 
 // numericSize decodes the modifier of numeric(precision, scale). The scale may be negative.
 func numericSize(typmod int) (precision, scale int) {
+	// After subtracting the 4-byte header, the precision is in the upper 16 bits and the scale is a signed 11-bit
+	// number.
 	return (typmod - 4) >> 16 & 0xffff, (typmod-4)&0x7ff ^ 0x400 - 0x400
 }
 
 func (m typeMapper) numeric(typmod int) codec {
+	// A numeric without a declared scale can have a different scale in each row.
 	if typmod < 0 && m.decimals == "precise" {
 		return variableScale()
 	}
@@ -49,6 +55,7 @@ func (m typeMapper) decimal(scale int) codec {
 			if dot := bytes.IndexByte(text, '.'); dot >= 0 && len(text)-dot-1 >= scale {
 				return string(text), nil
 			}
+			// Pad the fraction with zeros up to the scale.
 			d, err := parseDecimal(text)
 			if err != nil {
 				return nil, err
@@ -72,7 +79,7 @@ func (m typeMapper) decimal(scale int) codec {
 	}}
 }
 
-// special returns Debezium's name of a numeric that is no finite number, or "".
+// special returns Debezium's name for NaN or an infinity, or "" for a finite number.
 func special(text []byte) string {
 	switch string(text) {
 	case "NaN":
@@ -93,6 +100,8 @@ func parseDecimal(text []byte) (connect.Decimal, error) {
 	return d, nil
 }
 
+// variableScale returns the codec of Debezium's VariableScaleDecimal, a struct in which each value carries its own
+// scale. Trailing zeros of the fraction are dropped.
 func variableScale() codec {
 	schema := cdc.Struct("io.debezium.data.VariableScaleDecimal",
 		cdc.Required("scale", connect.TypeInt32), cdc.Required("value", connect.TypeBytes))
@@ -132,6 +141,7 @@ func (m typeMapper) money() codec {
 	decode := c.decode
 	c.decode = func(text []byte) (any, error) {
 		var number []byte
+		// Some locales write a negative amount in parentheses.
 		if bytes.ContainsAny(text, "-(") {
 			number = append(number, '-')
 		}

@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
+// PostgreSQL can restart a stream only at a transaction boundary. If a task stops after 600 rows of a transaction with
+// 1,000, the server sends all 1,000 again. So an offset has two positions: the commit from which to restart, and the
+// last record that was written, up to which the task skips.
+//
+// The offset is also the task's only durable state. It carries the progress of snapshots, the known tables and the
+// warnings, so that they are committed together with the position.
+
 type lsn = pglogrepl.LSN
 
 // The values of messageType that are not changes of rows.
@@ -26,12 +33,13 @@ type offset struct {
 	// kind is the last message that was processed completely. It is empty before the first.
 	kind   string
 	lsn    lsn   // of that message, or else of the snapshot
-	events int64 // the processed changes that have this LSN; COPY writes many rows with one
+	events int64 // how many changes with this LSN are processed; the rows of a COPY share an LSN
 	xid    int64
 	micros int64
 	// commit is where the stream restarts: all transactions that commit before it are complete.
 	commit lsn
-	// partial is the next change, if only some of its records are written. Debezium repeats them.
+	// partial identifies the last written record of a change that has several records, such as a delete and its
+	// tombstone. Debezium ignores this member and repeats the whole change.
 	partial mark
 	counts  []cdc.Count // with transaction metadata
 
@@ -48,7 +56,8 @@ type offset struct {
 	timeline  *timeline
 	topicMap  *topicMap
 	checksums checksums // as they were at commit
-	// written is how much of the WAL the records depend on. An idle stream's commit is far beyond it.
+	// written is the end of the WAL that emitted records depend on. While only uncaptured tables change, commit
+	// advances and written does not. After a database failover, written shows whether the lost WAL mattered.
 	written lsn
 }
 
@@ -74,7 +83,8 @@ type mark struct {
 	step   cdc.Step
 }
 
-// done returns the last step of a change that is not after the mark.
+// done returns the last step of a change that is already written, given that m is the last written record. It returns 0
+// if no record of the change is written, and cdc.StepLast if all are.
 func (m mark) done(xid int64, at lsn, events int64) cdc.Step {
 	switch order := cmp.Or(cmp.Compare(at, m.lsn), cmp.Compare(events, m.events)); {
 	case xid != m.xid || order > 0:
@@ -98,7 +108,7 @@ func (o *offset) resume() mark {
 	return mark{o.xid, o.lsn, max(o.events, 1), cdc.StepLast}
 }
 
-// boundary returns the offset between transactions at a position.
+// boundary returns an offset at a position between two transactions, and carries over the rest of the task's state.
 func (o *offset) boundary(at lsn) offset {
 	return offset{
 		kind:      kindCommit,
@@ -121,6 +131,7 @@ const partialFormat = "%d:%d:%d:%d"
 
 // MarshalJSON returns the offset as it is stored.
 func (o *offset) MarshalJSON() ([]byte, error) {
+	// Kafka Connect allows only primitive values in an offset, so nested state is encoded as strings.
 	m := map[string]any{"lsn": uint64(o.lsn), "ts_usec": o.micros}
 	if o.xid != 0 {
 		m["txId"] = o.xid
@@ -247,7 +258,8 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 	if m.Processed != 0 {
 		o.kind = m.Kind
 	}
-	// Old releases store no message type, and a message outside a transaction has no ID.
+	// Old Debezium releases store no message type, and a message outside a transaction has no transaction ID. For a
+	// position inside a transaction, any kind of row change has the same effect on resume.
 	if m.Processed != 0 && (m.Kind == "" || m.XID == 0) {
 		o.kind = kindCommit
 		if m.Processed != m.Commit && m.XID != 0 {
@@ -276,6 +288,8 @@ func (o *offset) UnmarshalJSON(data []byte) error {
 			return err
 		}
 	}
+
+	// The remaining members apply only to the offset of a snapshot.
 	if m.Snapshot != true && m.Snapshot != "true" && m.Snapshot != "INITIAL" {
 		return nil
 	}
@@ -296,6 +310,7 @@ func partitionOf(cfg connect.Config) connect.SourcePartition {
 	return connect.NewSourcePartition(map[string]any{"server": cfg.String("topic.prefix")})
 }
 
+// checkOffset validates an offset that a user wants to set. A null value resets the offset.
 func checkOffset(cfg connect.Config, partition, value []byte) error {
 	var members map[string]any
 	err := json.Unmarshal(partition, &members)

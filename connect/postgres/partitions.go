@@ -5,8 +5,11 @@ import (
 	"strings"
 )
 
-// This file finds the partitions that have taken rows out of a table that is published through its
-// root. The stream shows nothing when one is dropped, detached or truncated.
+// With publish_via_partition_root, all partitions of a table share one topic. If the partition orders_2020 is then
+// dropped, detached or truncated, the stream has no event, and the topic would keep its rows for ever.
+//
+// So the offset keeps a "stamp" for each partition, with its storage file and the transactions that attached it. Each
+// comparison with the catalog (catalogSync) checks the stamps, and a missing or changed stamp marks the topic as stale.
 
 // partStamp identifies a partition's storage and its attachment to the root.
 type partStamp struct {
@@ -17,7 +20,8 @@ type partStamp struct {
 	FirstXID uint32 `json:"firstXid,omitempty"`
 }
 
-// withPart returns the topic map after a change of a partition that was sent under its root's name.
+// withPart returns the topic map with a stamp for a partition that appeared in the stream. Without it, a partition that
+// is created, filled and dropped between two catalog syncs would go unnoticed.
 func (l *topicMap) withPart(root string, part, xid uint32) *topicMap {
 	if _, known := l.Topics[root].Stamps[part]; known {
 		return l
@@ -29,9 +33,10 @@ func (l *topicMap) withPart(root string, part, xid uint32) *topicMap {
 	})
 }
 
-// withRootTruncated returns the topic map after the truncate event of a table, which gives each of its
-// partitions a new file. A table that is not synced yet has no stamps, but its catalog sync needs the transaction too.
+// withRootTruncated returns the topic map after a streamed TRUNCATE of a whole table. The statement gives each
+// partition a new file, which the next catalog sync must not mistake for an unreported truncation.
 func (l *topicMap) withRootTruncated(root string, xid uint32) *topicMap {
+	// A new table has no stamps yet, but its first catalog sync needs TruncatedXID too.
 	if topic := l.Topics[root]; len(topic.Stamps) == 0 && topic.Origin != originCreated {
 		return l
 	}
@@ -45,8 +50,8 @@ func (l *topicMap) withRootTruncated(root string, xid uint32) *topicMap {
 	})
 }
 
-// syncStamps records a table's partitions, and reports whether an earlier one may have lost rows.
-// VACUUM FULL and CLUSTER cannot be told from TRUNCATE.
+// syncStamps replaces a topic's stamps with the catalog's, and reports whether a known partition may have lost rows.
+// VACUUM FULL and CLUSTER also replace the file, so they count as a TRUNCATE.
 func (s catalogSync) syncStamps(topic *topicState, root tableInfo) (lost bool) {
 	stamps := map[uint32]partStamp{}
 	for _, leaf := range s.published.descendants[root.oid] {
@@ -61,10 +66,13 @@ func (s catalogSync) syncStamps(topic *topicState, root tableInfo) (lost bool) {
 			attachedLater = attachedLater || follows(t.attachedXID, earlier.FirstXID)
 		}
 		stamps[leaf.oid] = stamp
+		// A new file is expected if it comes from a TRUNCATE that the stream has reported.
 		sameFile := earlier.File == leaf.file || earlier.File == 0 && leaf.alteredXID == topic.TruncatedXID
 		sameLinks := earlier.Links == stamp.Links || earlier.FirstXID != 0 && !attachedLater
 		lost = lost || known && (!sameFile || !sameLinks)
 	}
+
+	// Look for partitions that were dropped or detached.
 	for part := range topic.Stamps {
 		_, remains := stamps[part]
 		lost = lost || !remains
@@ -87,7 +95,7 @@ func hasNewFile(earlier, current map[uint32]partStamp) bool {
 	return false
 }
 
-// fileOrigin is where a table has got its file from since the last catalog sync.
+// fileOrigin classifies the change of a table's storage file since the last catalog sync.
 type fileOrigin int
 
 const (
@@ -96,13 +104,15 @@ const (
 	fileOfTruncator // a transaction whose truncation the stream has had, and which may have rewritten the table too
 )
 
-// syncFile records the file of a table without partitions as its only stamp, if it can be made unlogged: the server
-// rejects that for one that a publication lists.
+// syncFile tracks the file of a table without partitions, as the topic's only stamp. A table that is made UNLOGGED for
+// a time sends no changes, and a new file is the only trace of that.
 func syncFile(topic topicState, t tableInfo, srv *server) (topicState, fileOrigin) {
 	earlier, known := topic.Stamps[t.oid]
 	truncated := earlier.File == 0 && t.alteredXID == topic.TruncatedXID
 	topic.Stamps = nil
 	topic.TruncatedXID = 0
+	// PostgreSQL rejects SET UNLOGGED for a table that a publication lists by name. And if truncations are not
+	// published, a new file is not conclusive.
 	if topic.Member == 0 || srv.listed[t.oid].oid != 0 || !strings.Contains(srv.operations, "t") {
 		return topic, fileUnchanged
 	}

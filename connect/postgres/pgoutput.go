@@ -8,11 +8,14 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file parses the binary messages of pgoutput, PostgreSQL's built-in logical decoding plugin. See "Logical
+// Replication Message Formats" in the PostgreSQL manual. stream.receive dispatches on the message type.
+
 // epochMicros is the start of PostgreSQL's timestamps, 2000-01-01, in Unix time.
 const epochMicros = 946684800 * 1_000_000
 
-// reader reads a message of version 1 of the pgoutput protocol without copying it. After the end
-// of the data it returns zeros, and check fails.
+// reader reads a message of protocol version 1. Returned slices point into the message. A read past the end returns
+// zeros and makes check fail, so a caller can read all fields and test for an error once.
 type reader struct {
 	data    []byte
 	invalid bool
@@ -29,7 +32,7 @@ func (r *reader) bytes(n int) []byte {
 	if n < 0 || n > len(r.data) {
 		r.invalid = true
 		r.data = nil
-		return make([]byte, 8)
+		return make([]byte, 8) // enough zeros for the widest integer
 	}
 	b := r.data[:n:n]
 	r.data = r.data[n:]
@@ -61,6 +64,7 @@ func (r *reader) tuple(t *tuple, n int) {
 	r.invalid = r.uint16() != n || r.invalid
 	for i := range n {
 		var value []byte
+		// A value is text (t), an unchanged large value that the server omits (u), or null (n).
 		switch r.byte() {
 		case 't':
 			value = r.bytes(int(r.uint32()))

@@ -1,18 +1,19 @@
-// Package postgres captures the changes of a PostgreSQL database with logical replication. It has
-// the configuration, records and offsets of Debezium's PostgreSQL connector.
+// Package postgres captures the changes of a PostgreSQL database with logical replication. It has the configuration,
+// records and offsets of Debezium's PostgreSQL connector.
 //
-// A review compares the configuration with the server's set-up, both for validation and when a task
-// starts. The task then takes a snapshot if it needs one, and a stream turns the messages of the
-// pgoutput plugin into records. An offset identifies any record of either, so a task resumes
-// exactly where it stopped. Signals in the stream request incremental snapshots, whose chunks go
-// between its transactions.
+// A task (task.go) first compares the configuration with the server's set-up. This check, called a review, also serves
+// validation (validate.go). The task then takes a snapshot of the existing rows if necessary (snapshot.go), and turns
+// the messages of the pgoutput plugin into records (stream.go). An offset can identify any record of the snapshot or
+// the stream, so a task resumes exactly where it stopped. Rows in a signaling table request incremental snapshots,
+// whose chunks are emitted between transactions (incremental.go).
 //
-// The stream has no DDL. So an offset also has a topic map of the table and key behind each topic. It
-// gives late changes their key, and a comparison with the catalog shows which tables were added or
-// replaced and need a snapshot of their own.
+// The stream has no DDL, so the offset also records the table and key behind each topic (topicmap.go). This map
+// supplies the key of a change whose table has since been altered or dropped. Comparing the map with the catalog shows
+// which tables were added or replaced and need a snapshot of their own (catalog_sync.go).
 //
-// One goroutine does all of this. While it streams, a second one confirms the stored position to
-// the server; they share only that position.
+// One goroutine owns the task's state and emits all records. While it streams, a second goroutine confirms the stored
+// position to the server; they share only that position. A parallel snapshot adds goroutines that only read and decode
+// rows.
 package postgres
 
 import (
@@ -39,7 +40,7 @@ func Plugins() connect.Plugins {
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,
-		// With these, a restart reads rows again.
+		// With snapshot.mode=always or a custom snapshot query, a restart emits rows a second time.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""
 		},
@@ -49,11 +50,13 @@ func Plugins() connect.Plugins {
 	}}}
 }
 
+// leftovers describes the objects that remain in the database after the connector is deleted. A forgotten slot retains
+// WAL and can fill the server's disk.
 func leftovers(cfg connect.Config) string {
 	if cfg.String("snapshot.mode") == "initial_only" || cfg.Bool("slot.drop.on.stop") {
 		return ""
 	}
-	// No statement for the publication: nothing on the server shows who else uses it.
+	// Suggest no DROP PUBLICATION, because the server does not show whether other connectors use the publication.
 	return fmt.Sprintf(
 		"Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+
 			", if it exists. "+

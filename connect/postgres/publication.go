@@ -12,12 +12,17 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// Selecting a table in table.include.list does not guarantee that its changes arrive. The publication may lack the
+// table. Or the table orders is partitioned, the server sends its changes under the name orders_2024, and the filter
+// drops them. Neither case causes an error, so this file models the server's rules and reports such tables, with the
+// statements that fix them.
+
 // publication predicts which changes the server sends, and under which table's name.
 type publication struct {
 	member      func(tableInfo) bool
 	viaRoot     bool
 	tables      map[uint32]tableInfo
-	descendants map[uint32][]tableInfo // only those that hold rows
+	descendants map[uint32][]tableInfo // by ancestor; without partitioned tables, which hold no rows
 }
 
 func newPublication(tables []tableInfo, member func(tableInfo) bool, viaRoot bool) *publication {
@@ -47,7 +52,8 @@ func (p *publication) ancestors(t tableInfo) (list []tableInfo) {
 	return list
 }
 
-// sentAs returns the table that the stream names in the changes of t, if it has them.
+// sentAs reports whether the server sends the changes of t, and returns the table under whose name it does so. With
+// publish_via_partition_root, that is the topmost published ancestor.
 func (p *publication) sentAs(t tableInfo) (name tableInfo, sent bool) {
 	name = t
 	sent = p.member(t)
@@ -77,6 +83,7 @@ func (r *review) coverage(p *publication) {
 	}
 	name := quote(r.publication)
 	unsent := "changes"
+	// A second publication still sends the inserts; see inserts.go.
 	if r.server.sendsInserts {
 		unsent = "earlier rows, updates and deletes"
 	}
@@ -121,6 +128,7 @@ func (r *review) families(p *publication) {
 		if !r.captures(t.id) || reported == maxListed {
 			continue
 		}
+		// Find the tables that hold the rows of t, and check under which name each is sent.
 		holders := p.descendants[t.oid]
 		if !t.partitioned {
 			holders = append(slices.Clip(holders), t)
@@ -132,6 +140,7 @@ func (r *review) families(p *publication) {
 			}
 		}
 		all := len(dropped) == len(holders)
+		// Excluding some partitions explicitly is taken as deliberate. Losing all of them is always reported.
 		if !all {
 			dropped = slices.DeleteFunc(dropped, func(d tableInfo) bool {
 				return r.Tables.Exclude.Match(d.id.String())
@@ -171,8 +180,9 @@ func (r *review) familyFix(p *publication, t, sentAs tableInfo) string {
 		fmt.Sprintf("%s SET (publish_via_partition_root = %t);", alter, viaRoot)
 }
 
-// checkDropped warns if the first change of a table that is not captured belongs to a captured one.
-// Validation cannot know the partitions that are created later.
+// checkDropped is called when the stream drops a change of an uncaptured table. It warns if that table is a partition
+// or an ancestor of a captured table, because validation cannot know partitions that are created later. Each table is
+// checked once.
 func (s *stream) checkDropped(ctx context.Context, sent relation) error {
 	oid := sent.oid
 	id := sent.id

@@ -5,6 +5,13 @@ import (
 	"strings"
 )
 
+// This file plans the CREATE PUBLICATION and ALTER PUBLICATION statements that publication.autocreate.mode calls for.
+// It runs nothing: the statements go to review.setup, and task.setUp executes them, so validation can use the same
+// code.
+//
+// Publishing a table that has no replica identity makes PostgreSQL reject the application's UPDATE and DELETE on it.
+// The plan therefore leaves such a table out, or fails with the statement that fixes the table.
+
 // managesTables reports whether the connector adds the captured tables to the publication.
 func (s *settings) managesTables(srv *server) bool {
 	return !srv.allTables && (srv.paired || s.cfg.String(autocreateProperty) == "filtered")
@@ -15,7 +22,8 @@ func (r *review) wanted(t tableInfo) bool {
 	return r.captures(t.id) && !t.unlogged && !r.unlistedRoots[t.oid] && !r.unlistedPartitions[t.oid]
 }
 
-// publishedName returns how a publication's statement names a table without those that inherit from it.
+// publishedName returns a table's name for use in a publication statement. ONLY keeps PostgreSQL from also publishing
+// the tables that inherit from it.
 func publishedName(t tableInfo) string { return when(t.inherited, "ONLY ") + quoteTable(t.id) }
 
 // tableList returns the matching tables for a publication's statement.
@@ -29,7 +37,7 @@ func (r *review) tableList(match func(tableInfo) bool) string {
 	return strings.Join(names, ", ")
 }
 
-// publish plans the publication, and returns it as it will be.
+// publish plans the changes to the publication, and returns a model of the publication after them.
 func (r *review) publish() *publication {
 	srv := &r.server
 	r.perTable(
@@ -50,7 +58,7 @@ func (r *review) publish() *publication {
 	switch {
 	case !srv.publication:
 		return r.createPublication()
-	case r.SkipsUnfit && r.altersPublication(): // also if the last table was removed
+	case r.SkipsUnfit && r.altersPublication(): // alter it even if no wanted table remains
 	case r.SkipsUnfit, !r.managesTables(srv), srv.standby, !slices.ContainsFunc(srv.tables, r.wanted):
 		return srv.published()
 	}
@@ -65,6 +73,7 @@ func (r *review) alterPublication() *publication {
 	// A running task removes nothing, or two connectors that share a publication would never agree.
 	removes := !r.running && !srv.paired
 	removed := func(t tableInfo) bool { return removes && !r.wanted(t) && srv.listed[t.oid].oid != 0 }
+	// Tables that have lost their replica identity are dropped even by a running task, to make them writable again.
 	withdrawn := r.withdraw()
 	kept := newPublication(srv.tables, func(t tableInfo) bool {
 		return srv.hasMember(t) && !removed(t) && !withdrawn[t.oid]
@@ -74,7 +83,7 @@ func (r *review) alterPublication() *publication {
 			return false
 		}
 		remedies, _ := r.remedies(kept, t)
-		return remedies == "" // otherwise coverage reports it
+		return remedies == "" // coverage warns about a table that must be fixed first
 	}
 	if list := r.tableList(removed); list != "" {
 		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")
@@ -105,16 +114,18 @@ func (r *review) createPublication() *publication {
 	name := quote(r.publication)
 	mode := r.cfg.String(autocreateProperty)
 	allowed := srv.creates && (mode != "all_tables" || srv.superuser)
+	// If the connector cannot create the publication, the statement is still built, for the error message.
 	manual := mode == "disabled" || srv.standby || !allowed
 	filtered := slices.ContainsFunc(
 		[]string{"table.include.list", "table.exclude.list", "schema.include.list", "schema.exclude.list"},
 		func(property string) bool { return r.cfg.String(property) != "" },
 	)
-	// The superuser of a hosted service may publish all tables, but can list only those that it owns.
+	// By default, create a list of tables together with an insert publication (see inserts.go).
 	paired := !manual && !r.cfg.IsSet(autocreateProperty)
 	if paired && !r.cfg.Bool("publish.via.partition.root") {
 		r.unlistRoots()
 	}
+	// The superuser of a hosted service may publish all tables, but can list only tables that it owns.
 	if foreign := r.tableNames(func(t tableInfo) bool { return r.wanted(t) && !t.owned }); paired && foreign != "" {
 		r.fail(autocreateProperty, "role %s does not own %s, so it cannot list them in publication %s; grant it the "+
 			"owner's role, or set %s=all_tables, with which UPDATE and DELETE fail on new tables that have no key",
@@ -138,6 +149,7 @@ func (r *review) createPublication() *publication {
 	create += r.publicationOptions() + ";"
 	p := newPublication(srv.tables, member, r.cfg.Bool("publish.via.partition.root"))
 
+	// Find the tables whose writes the publication would break, and then either schedule the statement or fail.
 	broken := r.tableNames(func(t tableInfo) bool { return r.breaks(p, t) })
 	caution := when(
 		broken != "", "creating it makes UPDATE and DELETE fail on "+broken+", so first correct them, and then ",
@@ -186,7 +198,8 @@ func (r *review) publicationOptions(options ...string) string {
 	if r.cfg.Bool("publish.via.partition.root") {
 		options = append(options, "publish_via_partition_root = true")
 	}
-	// Without this, version 18 rejects the updates of a table whose replica identity has such a column.
+	// Without this option, PostgreSQL 18 rejects updates of a table whose replica identity has a stored generated
+	// column.
 	if r.server.version >= version18 {
 		options = append(options, "publish_generated_columns = stored")
 	}

@@ -9,10 +9,14 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// This file has the stream's knowledge of tables: it completes their descriptions, and keeps the
-// topic map up to date.
+// A streamed change identifies its table only by OID. Before a table's first change, and again after DDL, the server
+// sends a Relation message with the names and types of the columns. That is not enough for a record's schema, which
+// also needs the key, NOT NULL and defaults.
+//
+// This file completes each description from the catalog and caches the result. It also records the table in the
+// offset's topic map, which is how the stream notices that a table was renamed, replaced or given another key.
 
-// maxCreationWait is how long the stream waits for queries to see a table that it has a change of.
+// maxCreationWait is how long the stream waits for a newly created table to become visible to queries.
 const maxCreationWait = 10 * time.Second
 
 // relation notes a table's description. It is completed at the next change, because the server also
@@ -42,6 +46,7 @@ func (s *stream) table(ctx context.Context, r *reader) (t *table, err error) {
 	oid := r.uint32()
 	t, ok := s.tables[oid]
 	if !ok {
+		// The description has already suspended the table. Do not query the catalog again for each of its rows.
 		if s.unusable[oid] && s.emitter.Repairs.Suspended(s.described[oid].id) {
 			return nil, nil
 		}
@@ -57,7 +62,8 @@ func (s *stream) table(ctx context.Context, r *reader) (t *table, err error) {
 	return t, nil
 }
 
-// firstChange returns the table for the first change after its description.
+// firstChange builds a table's schemas and decoders when the first change after its description arrives. It returns nil
+// if the table's changes are to be dropped.
 func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 	sent, ok := s.described[oid]
 	if !ok {
@@ -95,6 +101,7 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		return nil, err
 	}
 	seen.key = s.keyForTopicMap(rel, sources)
+	// A new table or key may require a snapshot, so check the catalog soon.
 	if next := s.position.topicMap.with(seen); next != s.position.topicMap {
 		s.position.topicMap = next
 		s.reviewSoon()
@@ -104,8 +111,8 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 	return s.newTable(ctx, rel)
 }
 
-// keyForTopicMap returns the key that the topic map gets for a change. One that lacks a column is no new key of
-// the table: the topic map would then disagree with the catalog, and the table would be read again and again.
+// keyForTopicMap returns the key to record in the topic map for a change. An incomplete key is not recorded if a better
+// source exists: the map would disagree with the catalog, and the table would be read again and again.
 func (s *stream) keyForTopicMap(rel relation, sources keySources) tableKey {
 	switch {
 	case rel.keyProblem == nil:
@@ -133,7 +140,8 @@ func (s *stream) readKeySources(ctx context.Context, sent relation) (keySources,
 	return sources, err
 }
 
-// complete adds the evidence to the stream's description of a table.
+// complete adds the key and the columns' attributes to the stream's description of a table. message.key.columns takes
+// precedence over the table's own key.
 func (s *stream) complete(sent relation, sources keySources) relation {
 	overrideProblem := cmp.Or(
 		s.checkOverrideIsWhole(sent.id, sent, sources.earlier), s.checkOverrideIsSent(sent, sources.current),
@@ -154,15 +162,17 @@ func (s *stream) complete(sent relation, sources keySources) relation {
 	return rel
 }
 
-// awaitCatalog waits until queries see the current transaction, which may have created or altered a
-// table. The stream has it earlier, by as long as a synchronous standby takes to confirm it. That
-// standby may be this connector, so the wait is short unless the table is missing.
+// awaitCatalog waits until queries see the current transaction, which may have created or altered the table. A
+// transaction is streamed as soon as its commit is flushed, but becomes visible only after any synchronous standby has
+// confirmed it.
 func (s *stream) awaitCatalog(ctx context.Context, conn *pgx.Conn, table uint32) error {
 	current := chunkReader{recent: []uint32{uint32(s.current.xid)}}
 	for start := time.Now(); time.Since(start) < maxCreationWait; {
 		if visible, err := current.awaitVisible(ctx, conn); err != nil || visible {
 			return err
 		}
+		// The synchronous standby may be this connector, which would then be waiting for itself. So keep waiting only
+		// if the table is not visible at all.
 		var exists bool
 		err := conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_class WHERE oid = $1)", table).Scan(&exists)
 		if err != nil || exists {
@@ -194,10 +204,10 @@ func (s *stream) refresh(ctx context.Context, t *table, row *tuple) (*table, err
 	return t, err
 }
 
-// settle compares the topic map with the catalog of the last review, once the stream has had all
-// transactions that commit before reached and so has caught up with it. It is called between
-// transactions, and finishes the stream if a snapshot is due.
+// sync compares the topic map with the catalog that an earlier review has read. It is called between transactions, when
+// all transactions that commit before reached have been processed. It ends the stream if a table needs a snapshot.
 func (s *stream) sync(ctx context.Context, reached lsn) {
+	// Wait until the stream has caught up with the catalog. Until then, older changes would undo the result.
 	if s.pendingCatalog == nil || reached < s.pendingCatalog.at || s.resuming || s.until != 0 {
 		return
 	}
@@ -208,11 +218,12 @@ func (s *stream) sync(ctx context.Context, reached lsn) {
 	s.reconcile(ctx, catalogSync.server, old)
 	next := s.position.topicMap
 	if next.equal(old) {
-		s.position.topicMap = old // it is encoded already
+		s.position.topicMap = old // keeps the cached encoding
 	} else {
 		s.position.checksums = s.position.checksums.within(next)
 		s.advance(s.position)
-		// A table's next change gets the key that the topic map has now, and is dropped only if it is still skipped.
+		// Evict the cached tables whose key has changed, or that have started or stopped being skipped. Their next
+		// change builds them again.
 		for oid, t := range s.tables {
 			key := next.key(oid)
 			hasOtherKey := t != nil && key != nil && !key.equal(s.recordKey(t.ID, t.relation))

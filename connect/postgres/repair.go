@@ -13,19 +13,25 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file connects the stream with cdc.Repairs: it reports what the topic map shows, and implements cdc.Database.
+// Some statements change rows without producing change events. After ALTER COLUMN price TYPE int, for example, the
+// table has rounded prices and the topic does not. A repair corrects that: cdc.Repairs has the table read again while
+// the stream continues, and deletes the keys that no longer exist.
+//
+// This file is the PostgreSQL side of repairs. reconcile and noteColumns turn differences in the catalog into the
+// warnings that start a repair, and repairSource gives cdc.Repairs access to the database.
 
-// countTimeout is how long the stream stands still to count rows.
+// countTimeout is how long a counting query may block the stream.
 const countTimeout = 2 * time.Second
 
-// suspect adds a warning that comes from the catalog, which is ahead of the stream.
+// addCatalogWarning adds a warning that was derived from the catalog. The catalog is ahead of the stream, so it also
+// resets the position that the stream must reach before the repair starts; see delaysRepair.
 func (t *task) addCatalogWarning(warning cdc.Warning) {
 	t.emitter.Warnings.Add(warning)
 	delete(t.repairAfter, warning.Table)
 }
 
-// reconcile follows the catalog sync of the topic map with a catalog. It records the shapes of the tables, and turns what
-// differs from them into warnings. earlier is the topic map before that catalog sync.
+// reconcile runs after each catalog sync. It records each table's shape (a summary of its columns and storage), and
+// adds a warning if a change of the shape may have changed values. earlier is the topic map before the sync.
 func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 	t.noteSkipped(srv)
 	old := t.position.topicMap
@@ -39,6 +45,7 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 		}
 		current := srv.definitions[info.oid]
 		current.id = info.id
+		// Skip the comparison if the stream has recorded a shape that is newer than this catalog.
 		if !t.shaped[info.oid].After(srv.readAt) {
 			delete(t.shaped, info.oid)
 			var changed []attribute
@@ -47,15 +54,18 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 		}
 		altered := t.alteredColumns(current, old.Horizon)
 		if info.partitioned && hasNewFile(earlier.Topics[name].Stamps, topic.Stamps) {
-			t.warnOfColumns(ctx, topic, current, altered) // its shape has no file that would show a conversion
+			// A partitioned table has no file of its own, so only its partitions show that a column was converted.
+			t.warnOfColumns(ctx, topic, current, altered)
 		}
 		if !info.partitioned {
 			var origin fileOrigin
 			topic, origin = syncFile(topic, info, srv)
+			// A rewrite that no altered column explains may come from SET UNLOGGED and SET LOGGED.
 			if len(altered) == 0 && t.isRewritten(ctx, info, origin) {
 				t.warnOfRewrite(ctx, old.Topics[name], info.id, cmp.Or(t.reconciledXID, old.Horizon))
 			}
 		}
+		// A new key may remove the reason why the table was suspended.
 		if earlier.Topics[name].getsOtherKey(topic) {
 			t.emitter.Repairs.Resume(info.id)
 		}
@@ -64,6 +74,7 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 		t.noteHiddenRows(topic, info)
 		next.Topics[name] = t.delegateToRepair(topic, info, current)
 	}
+	// Advance the horizon only after a column change or a long lag, so that the stored map rarely changes.
 	if moveHorizon {
 		next.Horizon = uint32(srv.oldestXID)
 	}
@@ -71,9 +82,9 @@ func (t *task) reconcile(ctx context.Context, srv *server, earlier *topicMap) {
 	t.reconciledXID = uint32(srv.oldestXID)
 }
 
-// noteHiddenRows marks a topic as incomplete if a snapshot is about to read its table under row-level security. The
-// warning of validation ends with BYPASSRLS, although the rows are still missing then. This warning is stored, and its
-// repair starts once the role sees all rows.
+// noteHiddenRows marks a topic as incomplete if a snapshot is about to read its table under row-level security.
+// Validation warns too, but stops once the role has BYPASSRLS, although the rows are still missing. This warning is
+// stored, and its repair starts once the role sees all rows.
 func (t *task) noteHiddenRows(topic topicState, info tableInfo) {
 	t.emitter.Warnings.SetHidesRows(info.id, info.rowSecurity)
 	isUnread := t.position.inFullSnapshot() || topic.Unread != "" || len(topic.UnreadParts) > 0
@@ -97,16 +108,19 @@ func (t *task) isRewritten(ctx context.Context, info tableInfo, origin fileOrigi
 		WHERE c.oid = %d AND x = c.xmin AND command::text::int8 <= c.cmin::text::int8`,
 		quoteTable(info.id), sampledRows, info.oid)
 	copiedRows, err := t.count(ctx, query)
-	// A table that is locked, as by the next TRUNCATE, is worth a repair but not a warning that needs an operator.
+	// The query fails if the table is locked, as by the next TRUNCATE. Assume a rewrite if the repair is automatic, but
+	// do not bother an operator with a guess.
 	return copiedRows > 0 || err != nil && t.emitter.Repairs.Automatic()
 }
 
-// warnOfRewrite adds the warning about a table that has got a new file since a transaction, and so may have been
-// unlogged. SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER keep theirs.
+// warnOfRewrite warns about a table that was rewritten after transaction since. The table may have been unlogged for a
+// time, during which its changes were not streamed.
 func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.TableID, since uint32) {
 	if topic.Stale != "" || topic.Origin != "" || !t.mirrors(id) {
 		return
 	}
+	// SET LOGGED gives all rows its own transaction ID, whereas VACUUM FULL and CLUSTER preserve the rows' IDs. One
+	// older row therefore shows that the rewrite was harmless.
 	query := fmt.Sprintf(
 		"SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
 		quoteTable(id),
@@ -125,7 +139,8 @@ func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.Table
 	t.addCatalogWarning(warning)
 }
 
-// noteShape is reshape for a topic. Other columns may end the cause of a suspension.
+// noteShape returns a table's new shape and its changed columns. If the columns differ, it resumes a suspended table,
+// because the column that caused the suspension may have been fixed.
 func (t *task) noteShape(topic topicState, current relation) (tableShape, []attribute) {
 	next, changed := t.reshape(topic.Shape, current, t.position.topicMap.Horizon)
 	if topic.Shape.Last != 0 && next.Sum != topic.Shape.Sum {
@@ -134,7 +149,8 @@ func (t *task) noteShape(topic topicState, current relation) (tableShape, []attr
 	return next, changed
 }
 
-// warnOfColumns adds the warning about changed columns, unless the topic need not have their values or gets all anyway.
+// warnOfColumns warns about changed columns. It does nothing if the topic is meant to hold only changes, or if all its
+// rows will be replaced anyway.
 func (t *task) warnOfColumns(ctx context.Context, topic topicState, current relation, changed []attribute) {
 	replaced := topic.Stale != "" && !topic.Summed
 	if len(changed) == 0 || replaced || !t.mirrors(current.id) {
@@ -147,8 +163,8 @@ func (t *task) warnOfColumns(ctx context.Context, topic topicState, current rela
 	t.addCatalogWarning(t.alteration(current, changed))
 }
 
-// noteColumns compares a table's columns at its first change after a description, so that the warning precedes the
-// rows that have other columns.
+// noteColumns checks for changed columns when the stream has described a table, without waiting for the next catalog
+// sync. The warning thus precedes the first record with the new columns.
 func (s *stream) noteColumns(ctx context.Context, sent, current relation) {
 	name := sent.id.String()
 	topic := s.position.topicMap.Topics[name]
@@ -167,20 +183,22 @@ func (s *stream) noteColumns(ctx context.Context, sent, current relation) {
 	}
 }
 
-// delegateToRepair turns the flaw of a topic into a warning, if a repair is better than a truncate event or there can be none.
-// Some consumers ignore such an event, and the others are empty until the snapshot has ended.
+// delegateToRepair decides how a topic gets rid of stale rows, and returns the topic's new state. If Stale stays set, a
+// snapshot writes a truncate event and all rows. Otherwise a warning replaces it, and can start a repair. A repair is
+// preferred: some consumers ignore truncate events, and the others are empty until the snapshot ends.
 func (t *task) delegateToRepair(topic topicState, info tableInfo, current relation) topicState {
 	if topic.Stale == "" || !t.mirrors(info.id) {
 		return topic
 	}
 	isOutbox := t.emitter.Repairs.IsOutbox(info.id)
-	if isOutbox && (topic.Stale == stalePartition || topic.Stale == staleRekeyed) { // each row has had its message
+	// An outbox's topic holds messages and not a copy of the rows, and neither of these causes loses a message.
+	if isOutbox && (topic.Stale == stalePartition || topic.Stale == staleRekeyed) {
 		topic.Stale = ""
 		return topic
 	}
-	// The stream has also had the rows that row-level security hides, and no snapshot would bring them back.
+	// Never truncate under row-level security. The topic has streamed rows that a snapshot could not see and restore.
 	truncates := !t.Skips(cdc.Truncate) && !info.rowSecurity
-	// A consumer cannot delete by a key whose columns it no longer has.
+	// A changed key needs a truncate event, because a consumer cannot delete by key columns that it no longer has.
 	repairs := t.emitter.Repairs.Automatic() && topic.Stale != staleRekeyed && topic.Stale != staleRequested &&
 		repairKey(current) != nil && !info.rowSecurity && t.SelectOverride(info.id) == "" && !isOutbox
 	// A snapshot first compares the table with the checksum, and calls this function again if they differ.
@@ -202,7 +220,8 @@ func (t *task) delegateToRepair(topic topicState, info tableInfo, current relati
 	return topic
 }
 
-// repairKey returns the columns by which a table can be read in chunks, or nil.
+// repairKey returns the columns by which a table can be read in chunks, or nil. A nullable key does not qualify,
+// because a range condition skips nulls.
 func repairKey(r relation) []string {
 	if !r.primary && slices.ContainsFunc(r.key, func(name string) bool { return !r.columns[r.column(name)].notNull }) {
 		return nil
@@ -210,7 +229,7 @@ func repairKey(r relation) []string {
 	return r.key
 }
 
-// countRows counts the rows of a table up to a limit, which it also returns if it cannot.
+// countRows counts the rows of a table up to limit. If the query fails, it returns limit.
 func (t *task) countRows(ctx context.Context, id cdc.TableID, limit int64) int64 {
 	count, err := t.count(ctx, fmt.Sprintf("SELECT count(*) FROM (SELECT FROM %s LIMIT %d) t", quoteTable(id), limit))
 	if err != nil {
@@ -234,7 +253,8 @@ func (t *task) count(ctx context.Context, query string) (count int64, _ error) {
 	return count, err
 }
 
-// pollRepairs lets the repairs move on, and makes the requests follow them. It is called between transactions.
+// pollRepairs advances the repairs, and updates the incremental snapshot requests to match the table that they need to
+// read. It is called between transactions.
 func (s *stream) pollRepairs(ctx context.Context) error {
 	if err := s.emitter.Repairs.Poll(ctx, repairSource{s}); err != nil {
 		return err
@@ -260,8 +280,9 @@ func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
 	}), err
 }
 
-// delaysRepair reports whether the stream is still before the end that the WAL had when a table's repair became due.
-// Until then it may bring rows from before the fault, which must not follow the mark.
+// delaysRepair reports whether a table's repair must wait for the stream to reach the WAL position at which the repair
+// became due. A repair takes every record after its start as proof that the row exists, so changes from before the
+// fault must be emitted first.
 func (s repairSource) delaysRepair(ctx context.Context, id cdc.TableID) (bool, error) {
 	until, known := s.repairAfter[id]
 	if !known {
@@ -325,13 +346,14 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	case s.Skips(cdc.Truncate) || facts.ChangesOnly || topic.Member == 0:
 		facts.Obstacle = "it has no primary key; add one, or let snapshots and truncate events replace its rows"
 	default:
+		// The table has no key to read chunks by, so only a truncate event and a regular snapshot can replace its rows.
 		facts.Later = facts.Unread
 		facts.Reload = func() { s.reload(id) }
 	}
 	return facts, nil
 }
 
-// reload makes the topic map owe a truncate event and a snapshot.
+// reload marks a topic as stale, so that the next catalog sync schedules a truncate event and a snapshot.
 func (s repairSource) reload(id cdc.TableID) {
 	s.position.topicMap = s.position.topicMap.withTopic(id.String(), func(topic *topicState) {
 		topic.Stale = staleRequested
@@ -355,7 +377,7 @@ func (s repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 	current.id = id
 	t, err := s.newTable(ctx, current)
 	if cdc.IsTableError(err) {
-		return nil // the reading reports it
+		return nil // reading the table will report the same error
 	} else if err != nil {
 		return err
 	}
@@ -377,7 +399,8 @@ func (t *task) emitTruncate(ctx context.Context, of *table, source *sourceBlock)
 	})
 }
 
-// suspendAt suspends a table if that is what an error concerns, and returns any other error.
+// suspendAt suspends the table if err is a cdc.TableError, so that the other tables continue. It returns any other
+// error unchanged.
 func (t *task) suspendAt(id cdc.TableID, err error) error {
 	if !cdc.IsTableError(err) || !t.streams() {
 		return err

@@ -15,6 +15,12 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file runs the replication connection. The task's goroutine receives messages and passes them to a stream, and a
+// second goroutine sends status updates.
+//
+// A status update lets the server discard WAL up to a position. It therefore confirms only the offset that the worker
+// has committed. Confirming the received position would lose changes if the task crashed before they reached Kafka.
+
 // replicate streams changes from the current position until all transactions that commit before
 // until are complete. If until is 0, it returns nil only when added tables need a snapshot.
 func (t *task) replicate(ctx context.Context, until lsn) error {
@@ -24,7 +30,9 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 	}
 	// From here the connection is used directly: this goroutine reads, and another writes.
 	statusCtx, cancel := context.WithCancel(ctx)
-	context.AfterFunc(statusCtx, func() { // errors mean that the connection is closed already
+	// An expired read deadline interrupts Receive, and the write deadline leaves time for the Terminate message. An
+	// error means that the connection is already closed.
+	context.AfterFunc(statusCtx, func() {
 		_ = conn.Conn().SetReadDeadline(time.Now())
 		_ = conn.Conn().SetWriteDeadline(time.Now().Add(closeTimeout))
 	})
@@ -50,6 +58,8 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 			err = s.receive(ctx, msg.Data)
 		case *pgproto3.ErrorResponse:
 			err = fmt.Errorf("replication from slot %s failed: %w", t.slot, pgconn.ErrorResponseToPgError(msg))
+			// 42704 is undefined_object. The server looks the publication up as of each change, so creating it
+			// afterwards does not help.
 			if msg.Code == "42704" && strings.Contains(msg.Message, t.publication) {
 				err = fmt.Errorf(
 					"%w; the slot has changes from before the publication was created, which cannot be read. "+
@@ -68,8 +78,8 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 	return err
 }
 
-// startReplication waits for the slot if another connection has it, such as that of the task's
-// previous run.
+// startReplication opens a connection and starts streaming from the task's position. It retries while the slot is in
+// use, because the server may not have noticed the end of the task's previous connection yet.
 func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	args := []string{"proto_version '1'", "publication_names " + literal(t.publicationNames())}
 	if t.version >= 140000 {
@@ -130,6 +140,8 @@ func (t *task) sendStatus(ctx context.Context, conn *pgconn.PgConn) {
 		if manual {
 			confirmed = 0
 		}
+		// A CopyData message (d) of 38 bytes holds a standby status update (r): the written, flushed and applied
+		// positions, the time, and a last byte that requests a reply.
 		status := []byte{'d', 0, 0, 0, 38, 'r'}
 		for _, field := range []uint64{confirmed, confirmed, confirmed, uint64(time.Now().UnixMicro() - epochMicros)} {
 			status = binary.BigEndian.AppendUint64(status, field)

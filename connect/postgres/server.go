@@ -7,10 +7,12 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// server is the part of a server's set-up that the connector depends on.
+// server is a copy of the server's set-up at one moment: its settings, the role's rights, the tables and the
+// publication. Validation and the task make their decisions from this copy, without further queries. It is read in one
+// transaction, because concurrent DDL could otherwise make the tables and the publication disagree.
 type server struct {
 	at                  lsn       // the end of the flushed WAL just before the catalog was read
-	readAt              time.Time // just before that too
+	readAt              time.Time // the local time just before the catalog was read
 	version             int
 	standby             bool
 	walLevel            string
@@ -32,12 +34,12 @@ type server struct {
 	allTables       bool               // it is FOR ALL TABLES
 	viaRoot         bool               // it has publish_via_partition_root
 	sendsStored     bool               // it has publish_generated_columns
-	operations      string             // those of c, u, d and t that it sends
-	listed          map[uint32]listing // by the tables that it names
+	operations      string             // the published operations, as letters from "cudt"
+	listed          map[uint32]listing // its entries, by table OID
 	schemas         map[string]uint32  // the OIDs of its entries for whole schemas
 
-	paired       bool // the connector created it with an insert publication, and so adds its tables
-	sendsInserts bool // the stream also subscribes to that one
+	paired       bool // it has an insert publication (see inserts.go), so the connector adds its tables
+	sendsInserts bool // the stream also subscribes to the insert publication
 }
 
 // listing is a publication's entry for a table.
@@ -59,7 +61,7 @@ func (srv *server) published() *publication {
 
 const flushedLSN = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text"
 
-// readNow reads the set-up in a transaction of its own, so that its parts agree.
+// readNow reads the set-up in a new repeatable-read transaction.
 func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) error {
 	srv.readAt = time.Now()
 	if err := conn.QueryRow(ctx, flushedLSN).Scan(&srv.at); err != nil {
@@ -71,7 +73,9 @@ func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) err
 
 const oldestXID = "txid_snapshot_xmin(txid_current_snapshot())"
 
-// Amazon RDS grants replication through a role, and hosted services have their own superusers.
+// serverQuery selects the settings, the role's rights and the options of publication $1. Amazon RDS grants replication
+// through a role, and hosted services have their own superuser roles. to_json reads the columns that older releases
+// lack without causing an error.
 const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('wal_level'),
 		rolsuper OR rolreplication OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')),
 		has_database_privilege(current_database(), 'CREATE'),
@@ -94,6 +98,7 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 		&srv.publicationOID, &srv.allTables, &srv.viaRoot, &srv.sendsStored, &srv.operations,
 		&srv.ownsPublication, &roles,
 	)
+	// The remaining queries need a supported release. The caller reports the version.
 	if err != nil || srv.version < oldestVersion {
 		return err
 	}
@@ -120,8 +125,8 @@ func (srv *server) read(ctx context.Context, conn *pgx.Conn, s *settings) error 
 	return srv.omitTables(ctx, conn, s)
 }
 
-// readEntries reads the publication's tables and schemas. The view pg_publication_tables would not
-// do, because it shows the newest state in any transaction.
+// readEntries reads the publication's tables and schemas. It avoids the view pg_publication_tables, which ignores the
+// transaction's snapshot and shows the newest state.
 func (srv *server) readEntries(ctx context.Context, conn *pgx.Conn) error {
 	srv.listed = map[uint32]listing{}
 	srv.schemas = map[string]uint32{}

@@ -14,13 +14,15 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file gives a new connection its settings, also through a pooler such as PgBouncer. A setting that does not
-// apply changes values without an error: with extra_float_digits=0, the server rounds floats.
+// The decoders parse the server's text output, which depends on session settings. A wrong setting causes no error: with
+// extra_float_digits=0, the server just rounds floats. This file applies the settings to each new connection and reads
+// them back. It also detects a pooler, such as PgBouncer in transaction mode, that would run later queries in a
+// different session.
 
 const (
 	poolerRemedy = "connect directly to PostgreSQL instead of its connection pooler, " +
 		"or use PgBouncer 1.23 or later with pool_mode=session"
-	// proxiedKey marks a connection in its custom data.
+	// proxiedKey is the key in a connection's CustomData that records whether it goes through a proxy.
 	proxiedKey = "proxied"
 	// poolProbeTimeout is how long checkOwnSession waits for a second session, which a full pool does not have.
 	poolProbeTimeout = 5 * time.Second
@@ -45,19 +47,21 @@ func sessionSettings() []sessionSetting {
 	}
 }
 
-// startSession checks that a connection, which was opened with config, has a session of its own, and configures that.
+// startSession checks that a new connection has a server session to itself, and configures the session. config holds
+// the parameters with which the connection was opened.
 func startSession(ctx context.Context, conn *pgconn.PgConn, config *pgconn.Config, cfg connect.Config) error {
 	process, err := backendProcess(ctx, conn)
 	if err != nil {
 		return err
 	}
-	// A proxy makes up the process ID that a client gets at its start, because it must route the cancel requests.
+	// A pooler announces a made-up process ID at startup, because it must route cancel requests itself.
 	conn.CustomData()[proxiedKey] = process != strconv.FormatUint(uint64(conn.PID()), 10)
 	switch {
 	case !isProxied(conn):
 	case config.RuntimeParams["replication"] == "":
 		err = checkOwnSession(ctx, conn, config, process)
 	default:
+		// If the pooler has opened an ordinary session, the server parses this replication command as SQL.
 		if _, err = queryText(ctx, conn, "IDENTIFY_SYSTEM"); sqlState(err) == syntaxError {
 			err = errors.New("a connection pooler does not pass replication connections on; " + poolerRemedy)
 		}
@@ -82,7 +86,8 @@ func checkOwnSession(ctx context.Context, conn *pgconn.PgConn, config *pgconn.Co
 	otherProcess := ""
 	if other, err := pgconn.ConnectConfig(probing, config.Copy()); err == nil {
 		defer closeConn(ctx, other)
-		otherProcess, _ = backendProcess(probing, other) // a client that gets no session has not got that of conn
+		// Ignore the error: a second client that gets no session is evidently not sharing the session of conn.
+		otherProcess, _ = backendProcess(probing, other)
 	}
 	laterProcess, err := backendProcess(ctx, conn)
 	if err == nil && (otherProcess == process || laterProcess != process) {
@@ -107,7 +112,8 @@ func configureSession(ctx context.Context, conn *pgconn.PgConn, cfg connect.Conf
 	if _, err := queryText(ctx, conn, "SELECT "+strings.Join(set, ", ")); err != nil {
 		return err
 	}
-	if path := cfg.String("database.currentSchema"); path != "" { // its literal needs standard_conforming_strings
+	// Set search_path only in the second statement, because quoting it relies on standard_conforming_strings.
+	if path := cfg.String("database.currentSchema"); path != "" {
 		show = append(show, setConfig("search_path", path))
 	}
 	values, err := queryText(ctx, conn, "SELECT "+strings.Join(show, ", "))
@@ -141,8 +147,8 @@ func queryText(ctx context.Context, conn *pgconn.PgConn, statement string) (valu
 	return values, nil
 }
 
-// checkReplicationPasses reports a proxy that passes queries but not replication, before a task changes the database.
-// Other failures, such as having no free WAL sender, may end before the task starts.
+// checkReplicationPasses reports a proxy that forwards queries but not replication, before a task changes the database.
+// Other failures, such as having no free WAL sender, are only warnings, because they may be temporary.
 func checkReplicationPasses(ctx context.Context, env connect.Env) []connect.Problem {
 	conn, err := openReplication(ctx, env, queryTimeout)
 	if err != nil {

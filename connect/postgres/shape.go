@@ -8,8 +8,12 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file finds the statements that change a table's values without events, from what they leave in the catalog.
-// It needs no list of them. It is pure.
+// ALTER COLUMN ... TYPE, ADD COLUMN ... DEFAULT and renaming an enum label all change a table's values without change
+// events, and the stream carries no DDL. This file detects such statements by their traces in the catalog, so it needs
+// no list of them. The offset stores a "shape" for each table, a summary of its columns and its storage file. reshape
+// compares the shape with the catalog and returns the columns whose values may have changed. The file does no I/O.
+//
+// A "horizon" is a transaction ID: the stored shapes reflect all transactions before it.
 
 // The OIDs of the types whose modifiers do not all affect the records.
 const (
@@ -19,22 +23,23 @@ const (
 )
 
 const (
-	// horizonWindow is how many transactions after a horizon count as later. IDs wrap around, so an old one can
-	// seem to be anywhere.
+	// horizonWindow is how many transaction IDs after a horizon count as later. IDs wrap around, so a very old ID can
+	// look like a future ID. A narrow window makes that mistake rare.
 	horizonWindow = 1 << 28
 	// maxHorizonLag is how far a topic map's horizon may fall behind the server's.
 	maxHorizonLag = 1 << 24
 )
 
-// tableShape is what the topic map remembers of a table's columns and storage. It has a hash in place of the columns,
-// because it is part of each offset. The zero value is unknown.
+// tableShape summarizes a table's columns and storage. It is part of each offset, so it holds a hash instead of the
+// list of columns. The zero value means that the shape is unknown.
 type tableShape struct {
 	Sum   uint32 `json:"sum"`             // of the columns' names, types and labels
 	Count int    `json:"count"`           // of the columns
 	Last  int    `json:"last"`            // the highest attnum
 	Label uint32 `json:"label,omitempty"` // the highest OID of an enum's label
 	File  uint32 `json:"file,omitempty"`  // relfilenode, unless it is the table's OID
-	// Dropped is set if the records may have a column that the table has lost, and a new one could take for its own.
+	// Dropped is set if old records may have a column that has been dropped. If a column with the same name is added,
+	// consumers would mistake the old values for values of the new column.
 	Dropped bool `json:"dropped,omitempty"`
 }
 
@@ -46,7 +51,8 @@ func (s *settings) recordColumns(r relation) []attribute {
 	})
 }
 
-// recordType identifies the form of a column's values. A longer string or a higher precision keeps it.
+// recordType identifies how a column's values appear in records. Widening a varchar or raising a numeric's precision
+// changes no value, and so does not change the result.
 func (a attribute) recordType() [2]int {
 	const scaleBits = 0xffff
 	switch {
@@ -58,7 +64,8 @@ func (a attribute) recordType() [2]int {
 	return [2]int{int(a.typ), a.typmod}
 }
 
-// sumOf returns the hash of columns, with the labels up to an OID. Offsets store it, so it cannot change.
+// sumOf hashes columns. It ignores enum labels with OIDs above lastLabel, so that adding a label does not count as a
+// change. Offsets store the result, so the hash must stay the same across releases.
 func sumOf(columns []attribute, lastLabel uint32) uint32 {
 	var text []byte
 	for _, a := range columns {
@@ -96,16 +103,14 @@ func (s *settings) alteredColumns(r relation, horizon uint32) []attribute {
 	return slices.DeleteFunc(s.recordColumns(r), func(a attribute) bool { return !a.changedSince(horizon) })
 }
 
-// filled reports whether the rows that are older than a column may have values in it, without a rewrite. The catalog
-// has that for a partitioned table only in its partitions.
+// filled reports whether ADD COLUMN may have given existing rows a value without rewriting the table. A partitioned
+// table (file 0) records that only in its partitions, so any default or NOT NULL counts.
 func (r relation) filled(a attribute) bool {
 	return a.hasMissing || r.file == 0 && (a.hasDefault || a.notNull)
 }
 
-// reshape compares a table with its earlier shape, which all transactions before the horizon precede. It returns the
-// new shape, and the columns whose values may have changed without events.
-//
-// VACUUM FULL, CLUSTER and TRUNCATE give a table a new file too, but only a conversion also alters a column.
+// reshape compares a table with its earlier shape. It returns the new shape, and the columns whose values may have
+// changed without events.
 func (s *settings) reshape(
 	earlier tableShape, r relation, horizon uint32,
 ) (next tableShape, changed []attribute) {
@@ -128,16 +133,19 @@ func (s *settings) reshape(
 	sameColumns := sumOf(kept, earlier.Label) == earlier.Sum
 	next.Dropped = earlier.Dropped || len(kept) < earlier.Count
 	switch {
+	// A new file alone may come from VACUUM FULL, CLUSTER or TRUNCATE, and an altered column alone from SET NOT NULL. A
+	// conversion or a rename alters the column and also changes the file or the hash.
 	case len(altered) > 0 && (rewritten || !sameColumns):
 		changed = altered
-	case sameColumns, len(kept) < earlier.Count:
+	case sameColumns, len(kept) < earlier.Count: // no change, or columns were dropped
 	default: // a label was renamed, or the column filters have changed
 		changed = slices.DeleteFunc(slices.Clone(kept), func(a attribute) bool { return len(a.labelOIDs) == 0 })
 		if len(changed) == 0 || len(kept) > earlier.Count {
 			changed = kept
 		}
 	}
-	// A column that came and went since the earlier shape leaves only a gap in the numbers, and values in the records.
+	// A column that was added and dropped since the earlier shape leaves only a gap in the column numbers, but its
+	// values may be in the topic.
 	newColumns := slices.DeleteFunc(slices.Clone(r.columns), func(a attribute) bool { return a.number <= earlier.Last })
 	hasGap := next.Last-earlier.Last > len(newColumns)
 	for _, a := range added {
@@ -145,12 +153,14 @@ func (s *settings) reshape(
 			changed = append(changed, a)
 		}
 	}
+	// Changed columns lead to a repair, which also replaces the records that have the dropped column.
 	next.Dropped = next.Dropped && len(changed) == 0
 	return next, changed
 }
 
-// outdatedColumns returns the columns that have changed since the stream's description of a table, in the transaction
-// xid. That also shows a change that was undone since, and one of a table that has no shape yet.
+// outdatedColumns compares the stream's description of a table in transaction xid with the current catalog, and returns
+// the columns that differ. Unlike reshape, it detects a change that has since been undone, and works for a table that
+// has no stored shape yet.
 func (s *settings) outdatedColumns(sent, current relation, xid uint32, hasShape bool) (changed []attribute) {
 	lostName := slices.ContainsFunc(sent.columns, func(a attribute) bool {
 		return current.column(a.name) < 0 && s.IncludesColumn(sent.id, a.name)
@@ -177,6 +187,7 @@ func (s *settings) alteration(r relation, changed []attribute) cdc.Warning {
 	var names []string
 	for _, a := range changed {
 		names = append(names, a.name)
+		// If key values have changed, new records do not replace the old records, which must be deleted.
 		if slices.Contains(key, a.name) {
 			warning.Fault = cdc.StaleRows
 		}

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
+// A user starts, pauses or stops an incremental snapshot by inserting a row into the signaling table
+// (signal.data.collection). The row arrives through the stream like any other insert. Package incremental interprets
+// it, and this file applies the result to the task's position.
+
 type (
 	requests = incremental.Requests
 	request  = incremental.Request
@@ -26,9 +30,11 @@ func (s *stream) signal(ctx context.Context, table cdc.TableID, row [][]byte) er
 	if !valid {
 		return err
 	}
-	// The signal's offset has its effect, so that a restart neither loses nor repeats it.
+	// Put the new requests and the position after the signal into the same offset, so that a restart neither loses nor
+	// repeats the signal.
 	s.position.requests = next
 	s.position = s.inside(s.kind, s.current.lsn, s.current.events)
+	// The held chunk carries a copy of the old requests, so discard it. Then make a status report due.
 	s.incremental.chunk = nil
 	s.reported = time.Time{}
 	return nil

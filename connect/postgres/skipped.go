@@ -10,19 +10,24 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file applies ottla.skip.unfit.tables. Each reading of the catalog moves the unfit tables out of server.tables,
-// so that validation, the publication and snapshots do not see them. When a table gets its key, it appears in the next
-// review like a table that was added to the filters: the task publishes it, and the topic map owes its rows.
+// A connector that captures a whole database should not fail because one log table has no primary key. With
+// ottla.skip.unfit.tables, it skips each "unfit" table, meaning a table that it cannot capture correctly (see
+// unfit.go).
+//
+// Whenever the catalog is read, the unfit tables are moved from server.tables to server.omitted, so validation, the
+// publication and snapshots need no special cases. Once the user fixes a table, it looks like a newly selected table:
+// the task publishes it and takes a snapshot of it.
 
-// repackTable matches the tables that pg_repack has while it rebuilds another.
+// repackTable matches the temporary tables that pg_repack creates while it rebuilds a table.
 var repackTable = regexp.MustCompile(`^repack\.(log|table)_\d+$`)
 
-// omittedTable is a table that a reading of the catalog has set aside.
+// omittedTable is a table that omitTables has removed from server.tables.
 type omittedTable struct {
 	tableInfo
-	// reason is empty if other tables account for its rows, as a root does for its partitions.
+	// reason explains why the table is skipped. It is empty if the table is not reported separately, as for the
+	// partitions of a skipped table.
 	reason string
-	// withdrawn is set if it must not stay in the publication.
+	// withdrawn is set if the table must be dropped from the publication.
 	withdrawn bool
 }
 
@@ -71,7 +76,8 @@ func (srv *server) readKeyTypes(ctx context.Context, conn *pgx.Conn, s *settings
 	return nil
 }
 
-// planned returns the publication as it is, or an empty one with the options that it will get.
+// planned returns a model of the existing publication. If there is none yet, the model is empty and has the configured
+// options.
 func (r *review) planned() *publication {
 	p := r.server.published()
 	if !r.server.publication {
@@ -101,6 +107,7 @@ func (r *review) omissions() map[uint32]omittedTable {
 			omitted[t.oid] = omittedTable{tableInfo: t, withdrawn: true}
 		default:
 			if reason := r.unfitness(p, t); reason != "" {
+				// Drop the table from the publication only if publishing it breaks the application's writes.
 				remedies, _ := r.remedies(p, t)
 				omitted[t.oid] = omittedTable{tableInfo: t, reason: reason, withdrawn: remedies != ""}
 			}
@@ -175,8 +182,8 @@ func (t *task) noteSkipped(srv *server) {
 	}
 }
 
-// awaitsReview reports whether the stream drops the changes of a selected table, because no review has found it fit
-// yet. Nothing is lost: the topic map owes a snapshot of the table from the review that does.
+// awaitsReview reports whether the stream drops the changes of a selected table because no check of the catalog has
+// found the table fit yet. No rows are lost: the check that accepts the table also schedules its snapshot.
 func (s *stream) awaitsReview(sent relation) bool {
 	return s.SkipsUnfit && !s.isTracked(sent.oid) && (s.mirrors(sent.id) || s.emitter.Repairs.Skipped(sent.id))
 }

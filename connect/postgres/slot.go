@@ -13,6 +13,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
+// A replication slot makes the server retain WAL for the connector. If the slot is at LSN 500 and the stored offset at
+// 300, as after the slot was dropped and created again, the server starts at 500 without an error and the changes in
+// between are lost.
+//
+// So each start compares the slot with the offset (gap), and decides whether to resume, take a new snapshot or fail
+// (plan). This file also creates slots.
+
 // slotState is what the server knows about the connector's slot.
 type slotState struct {
 	exists             bool
@@ -22,7 +29,7 @@ type slotState struct {
 	restart, confirmed lsn
 	end                lsn    // of the server's WAL
 	diverged           string // why the server's history does not contain the offset, if so
-	rewound            bool   // see cdc.Repairs.FollowsRewind
+	rewound            bool   // a failover or restore of Kafka has moved the offset back
 }
 
 const currentLSN = `(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END)`
@@ -32,7 +39,7 @@ func dropSlotSQL(slot string) string {
 }
 
 func (c *catalog) readSlot(ctx context.Context) (s slotState, err error) {
-	// Through JSON, because the columns that report an invalid slot differ between releases.
+	// Read the row as JSON, because the columns that report an invalid slot differ between PostgreSQL releases.
 	const query = `SELECT slot_name IS NOT NULL, coalesce(to_json(s)->>'wal_status' = 'lost' OR to_json(s)->>'conflicting' = 'true' OR to_json(s)->>'invalidation_reason' <> '', false),
 		coalesce(plugin, ''), coalesce(database, ''), coalesce(active_pid, 0), coalesce(restart_lsn, '0/0')::text, coalesce(confirmed_flush_lsn, '0/0')::text, ` + currentLSN + `::text
 		FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1`
@@ -88,7 +95,7 @@ func (s slotState) isAheadAfterRewind(o *offset) bool {
 	return s.rewound && s.diverged == "" && !s.invalid && s.confirmed > max(o.commit, o.lsn)
 }
 
-// plan is how a task starts.
+// plan holds the steps with which a task starts.
 type plan struct {
 	resume               bool // the stream continues from the stored offset
 	snapshot             bool
@@ -96,12 +103,13 @@ type plan struct {
 	postponable          bool // the stream may continue instead, and the snapshot follow later
 	dropSlot, createSlot bool
 	warning              string
-	notice               string // why a snapshot is taken that needs no operator
+	notice               string // the reason for an automatic new snapshot, which is only logged
 }
 
 // plan decides how to start. o is nil if no offset is stored.
 func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 	fresh := plan{snapshot: s.snapshots(), dropSlot: slot.invalid, createSlot: !slot.exists || slot.invalid}
+	// Two connectors on one slot would each consume changes that the other needs.
 	if o == nil && slot.activePID != 0 {
 		return plan{}, fmt.Errorf(
 			"replication slot %s is in use by server process %d, and this connector has no offset for it; "+
@@ -116,6 +124,7 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 	gap := slot.gap(s.slot, o)
 	switch strategy := s.cfg.String("offset.mismatch.strategy"); {
 	case gap == "":
+		// Resume, and continue any snapshot that was interrupted.
 		full := s.mode == "always" || o.inFullSnapshot() && s.snapshots()
 		added := !full && o.snapshot != nil && o.snapshot.added
 		return plan{resume: true, snapshot: full || added, added: added}, nil
@@ -125,7 +134,7 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 			"restore; the connector takes a new snapshot once the connector in the former cluster has stopped",
 			s.slot, slot.activePID)
 	case slot.isAheadAfterRewind(o):
-		// The snapshot gives each topic staleGap, so a repair follows and writes the lost deletes.
+		// The snapshot marks each topic as stale (staleGap), so a repair follows and writes the lost deletes.
 		fresh.notice = fmt.Sprintf("a failover or a restore has moved the offset back to %v, "+
 			"but replication slot %s is at %v", o.commit, s.slot, slot.confirmed)
 	case s.mode == "always" || s.mode == "when_needed":
@@ -164,8 +173,8 @@ type createdSlot struct {
 	start          lsn
 }
 
-// createSlot creates the connector's slot, or a temporary one that ends with its connection. Unless
-// maxWait is 0, it fails with lockNotAvailable after it has waited that long for an open transaction.
+// createSlot creates the connector's slot, or a temporary slot that the server drops when the connection closes. Unless
+// maxWait is 0, it fails with lockNotAvailable after waiting that long for an open transaction.
 func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Duration) (s createdSlot, err error) {
 	s.name = t.slot
 	options := "LOGICAL pgoutput EXPORT_SNAPSHOT"
@@ -179,7 +188,9 @@ func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Dura
 	if s.conn, err = openReplication(ctx, t.env, queryTimeout); err != nil {
 		return s, err
 	}
-	if maxWait > 0 { // the server must end the wait: it would keep the slot for a client that has only left
+	// The timeout must be on the server. If the client just disconnected, the server would go on waiting and keep the
+	// slot.
+	if maxWait > 0 {
 		if err := s.conn.Exec(ctx, fmt.Sprint("SET lock_timeout = ", maxWait.Milliseconds())).Close(); err != nil {
 			closeConn(ctx, s.conn)
 			return s, fmt.Errorf("cannot set lock_timeout: %w", err)

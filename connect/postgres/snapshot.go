@@ -18,11 +18,13 @@ import (
 // progressRows is the number of rows between two reports of a snapshot's progress.
 const progressRows = 4096
 
-// snapshot reads the captured tables in one transaction.
+// snapshot reads the existing rows of the captured tables in one transaction. The transaction imports the snapshot of a
+// newly created replication slot, so it corresponds to an exact position in the stream.
 //
-// A snapshot that resumes sees a later state than its first part did. Streaming the changes in
-// between afterwards would take the remaining rows back in time. So they are streamed first, up to
-// the exact position of the new transaction, and the remaining rows are read then.
+// An interrupted snapshot resumes in a new transaction, which sees a later state. Say an unread row changed from v=1 to
+// v=2 to v=3 in the meantime. Reading v=3 and then streaming the changes would take the row back to v=2. So the task
+// first streams up to the position of the new transaction, and only then reads the remaining rows. The snapshot of a
+// table that is added later works in the same way.
 type snapshot struct {
 	*task
 	conn   *pgx.Conn
@@ -31,7 +33,7 @@ type snapshot struct {
 
 	definitions map[uint32]relation // of the captured tables
 
-	ended  *tableScan // has been read, and still holds its last row
+	ended  *tableScan // a finished table whose last row is not emitted yet
 	change cdc.Change
 }
 
@@ -52,6 +54,7 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	if err != nil {
 		return err
 	}
+	// Keep the stored progress only if it is from the same kind of snapshot: of all tables, or of added tables.
 	if t.position.snapshot == nil || t.position.snapshot.added != p.added {
 		t.position.snapshot = &snapshotProgress{added: p.added}
 		t.position.snapshotCompleted = false
@@ -65,8 +68,8 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	if readings, err = s.skipEqualTables(ctx, readings); err != nil {
 		return err
 	}
-	// The position is stored before any row, so that a restart streams the deletion of a row that
-	// this run has written.
+	// Commit the position before emitting any row. Otherwise a crash could make the next run start from a later
+	// position, and miss the deletion of a row that this run has written.
 	start.snapshot = t.position.snapshot
 	start.after = t.position.after
 	start.rows = t.position.rows
@@ -110,6 +113,7 @@ func (s *snapshot) catchUp(ctx context.Context, p plan, at lsn) ([]reading, erro
 		earlier = s.position.topicMap
 		s.position.topicMap = catalogSync.sync(earlier)
 	case s.position.topicMap != nil:
+		// The connector has run before but cannot resume, so changes were lost.
 		s.position.topicMap = catalogSync.afterGap(s.position.topicMap)
 	default:
 		s.position.topicMap = catalogSync.baseline(true)
@@ -140,7 +144,8 @@ func (s *snapshot) readAll(ctx context.Context, readings []reading) error {
 	if err := s.releaseEnded(ctx, true); err != nil {
 		return err
 	}
-	for _, r := range readings { // the empty tables had no last row
+	// Emitting a table's last row marks the table as read. Empty tables have no such row.
+	for _, r := range readings {
 		s.position.topicMap = s.position.topicMap.read(r)
 	}
 	return nil
@@ -160,6 +165,7 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 		return err
 	}
 	o.topicMap = o.topicMap.truncated(r)
+	// The truncate event discards the rows of an earlier run, so start again at the first row.
 	if b, found := o.bookmark(r.oid); found {
 		b.After = nil
 		o.setBookmark(b)
@@ -167,6 +173,7 @@ func (s *snapshot) truncate(ctx context.Context, r reading) error {
 	return s.emitTruncate(ctx, t, &s.source)
 }
 
+// withTable appends an OID to snapshotProgress.done.
 func withTable(done string, oid uint32) string {
 	return done + strconv.FormatUint(uint64(oid), 10) + ","
 }
@@ -185,6 +192,7 @@ func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 	}
 	statements := "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;"
 	if s.streams() {
+		// A slot exports a snapshot only when it is created. If the connector's slot exists, a temporary slot is used.
 		var slot createdSlot
 		if p.postponable {
 			slot, err = s.createSlotOrPostpone(ctx)
@@ -200,7 +208,7 @@ func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 	}
 	_, err = s.conn.Exec(ctx, statements+scanSettings)
 	if err == nil {
-		// Not txid_current: a transaction with an ID would block the creation of other slots.
+		// Avoid txid_current, which would assign this transaction an ID and so block the creation of other slots.
 		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").
 			Scan(&o.xid, &o.lsn)
 	}
@@ -227,7 +235,8 @@ func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 		if progress.added || !s.inSnapshot(t.id) {
 			continue
 		}
-		// No change would update rows whose changes are sent under the name of a partition or a root.
+		// Skip a table whose changes are sent under the name of a partition or a root. Its own topic would get the rows
+		// but never their updates.
 		name, _ := published.sentAs(t)
 		if s.streams() && (name.oid != t.oid || t.partitioned && !srv.viaRoot) {
 			continue
@@ -240,7 +249,8 @@ func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 	return tables
 }
 
-// arrange merges the unfinished tables with the owed readings. The one that was interrupted is first.
+// arrange merges the unfinished tables with the readings that the topic map requires, and puts the interrupted table
+// first.
 func (s *snapshot) arrange(unfinished []tableInfo, required []reading) (readings []reading) {
 	isRequired := map[uint32]bool{}
 	for _, r := range required {
@@ -279,12 +289,13 @@ func (s *snapshot) lockShared(ctx context.Context, tables []tableInfo) error {
 	return nil
 }
 
-// lock locks a table against schema changes and returns its file's number. It fails if the table
-// was rewritten or replaced after the transaction began, which would then see it as empty.
+// lock locks a table against schema changes and returns its relfilenode. It fails if the table was rewritten or
+// replaced after the transaction began, because the transaction would then see an empty table.
 func (s *snapshot) lock(ctx context.Context, info tableInfo) (file uint32, err error) {
 	if _, err := s.conn.Exec(ctx, "SELECT FROM "+quoteTable(info.id)+" LIMIT 0"); err != nil {
 		return 0, err
 	}
+	// pg_class shows the file as of the transaction's snapshot, and pg_relation_filenode shows the current file.
 	var changed bool
 	err = s.conn.QueryRow(ctx, `SELECT coalesce(pg_relation_filenode($1::oid), 0), to_regclass($2)::oid IS DISTINCT FROM $1::oid OR EXISTS (SELECT FROM pg_class
 		WHERE oid = ANY (array(SELECT relid::oid FROM pg_partition_tree($1::oid)) || $1::oid) AND relfilenode <> 0 AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid))`,
@@ -297,8 +308,9 @@ func (s *snapshot) lock(ctx context.Context, info tableInfo) (file uint32, err e
 	return file, err
 }
 
-// sortKey returns the columns by which reading a table can resume, and a text that changes if their
-// values lose their meaning. There are none if a row has no stable place in the result.
+// sortKey returns the columns by which an interrupted read can resume: the primary key, or else the physical row
+// address (ctid). order is a fingerprint that changes when stored values of these columns become meaningless, as a ctid
+// does after a rewrite. There are no columns if rows have no stable order.
 func sortKey(info tableInfo, rel relation, file uint32, movesStreamed bool) (columns []string, order string) {
 	switch {
 	case info.inherited:
@@ -336,6 +348,7 @@ type rowRange struct {
 func selectRows(t *table, key []string, rows rowRange) (query string, args [][]byte) {
 	var list, conditions []string
 	for i, c := range t.columns {
+		// Select NULL in place of an unused column, so that the other columns keep their positions.
 		list = append(list, "NULL")
 		if c.decode != nil {
 			list[i] = quote(t.relation.columns[i].name)
@@ -361,11 +374,12 @@ func selectRows(t *table, key []string, rows rowRange) (query string, args [][]b
 		conditions = append(conditions, "("+t.relation.filter+")")
 	}
 	if rows.filter != "" {
-		conditions = append(conditions, "("+rows.filter+"\n)") // it may end with a comment
+		conditions = append(conditions, "("+rows.filter+"\n)") // the newline ends a trailing SQL comment in the user's filter
 	}
 	if conditions != nil {
 		query += " WHERE " + strings.Join(conditions, " AND ")
 	}
+	// With scanSettings, a sequential scan already returns rows in ctid order.
 	if key != nil && key[0] != "ctid" {
 		query += " ORDER BY " + strings.Join(key, ", ")
 	}

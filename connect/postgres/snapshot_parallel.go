@@ -10,10 +10,12 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file has the further connections of snapshot.max.threads, which import the snapshot of the first one.
+// With snapshot.max.threads above 1, a snapshot reads several tables at once on additional connections. They import the
+// first connection's snapshot, so all tables are read at the same position.
 //
 // Only the first connection waits for locks, and it holds them all to the end. Suppose that a migration has locked
-// table b and waits for a. If one connection held a and another waited for b, the server could not see that deadlock.
+// table b and waits for table a. If one connection held a while another waited for b, the server could not detect the
+// deadlock, because it does not know that the two connections belong together.
 
 const (
 	// joinTimeout ends the wait for a further session, which a full connection pooler queues instead of rejecting.
@@ -22,7 +24,7 @@ const (
 	scanSettings = "SET synchronize_seqscans = off; SET max_parallel_workers_per_gather = 0"
 )
 
-// readTables emits the rows of all readings, except the very last row.
+// readTables emits the rows of all readings except the very last row, which the caller emits with the end marker.
 func (s *snapshot) readTables(ctx context.Context, readings []reading) error {
 	conns := s.openReaders(ctx, s.SnapshotThreads(len(readings)))
 	for _, conn := range conns {
@@ -46,6 +48,8 @@ func (s *snapshot) readTables(ctx context.Context, readings []reading) error {
 		}
 		return scan.on(ctx, conn), nil
 	})
+
+	// The first connection already holds the locks that the other connections could not get.
 	for _, scan := range postponed {
 		if err == nil {
 			err = scan.on(ctx, s.conn).Run(ctx)
@@ -54,7 +58,8 @@ func (s *snapshot) readTables(ctx context.Context, readings []reading) error {
 	return err
 }
 
-// openReaders returns as many connections for some threads as the server grants. A single thread needs none.
+// openReaders opens up to threads additional connections, and makes do with fewer if the server rejects some. A single
+// thread uses the first connection.
 func (s *snapshot) openReaders(ctx context.Context, threads int) (conns []*pgx.Conn) {
 	if threads == 1 {
 		return nil
@@ -74,7 +79,7 @@ func (s *snapshot) openReaders(ctx context.Context, threads int) (conns []*pgx.C
 	return conns
 }
 
-// join returns a connection in a transaction that has an exported snapshot.
+// join opens a connection and starts a transaction with the exported snapshot of the given name.
 func (s *snapshot) join(ctx context.Context, name string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
@@ -97,6 +102,7 @@ func (s *snapshot) join(ctx context.Context, name string) (*pgx.Conn, error) {
 // shareLock locks a table that the first connection has locked. That fails if a statement such as ALTER TABLE is
 // waiting for the snapshot's end, because a new request would wait behind that statement.
 func shareLock(ctx context.Context, conn *pgx.Conn, id cdc.TableID) error {
+	// The rollback releases the previous table's lock, and recovers the transaction after a lock timeout.
 	_, err := conn.Exec(ctx,
 		"ROLLBACK TO unlocked; SET lock_timeout = 50; SELECT FROM "+quoteTable(id)+" LIMIT 0; RESET lock_timeout")
 	return err

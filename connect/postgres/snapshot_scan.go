@@ -12,15 +12,21 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file emits the rows of one table during a snapshot. Each record's offset has a bookmark with the row's sort key,
+// so a task that stops after a million rows continues with the next row.
+//
+// Debezium's format marks the last row of each table and of the whole snapshot in source.snapshot. A row is known to be
+// the last only after the next read, so a scan always holds one row back.
+
 // A tableScan emits the rows of one reading of a snapshot.
 type tableScan struct {
 	snapshot *snapshot
 	reading  reading
 	table    *table
 	query    rowQuery
-	summed   bool
+	summed   bool // the scan computes the table's checksum
 
-	sum uint64 // belongs to read until that returns
+	sum uint64 // the checksum; owned by the goroutine of read until read returns
 
 	rows   int
 	held   scannedRow // the last row that was read; its marker depends on whether another follows
@@ -40,7 +46,9 @@ type rowQuery struct {
 type scannedRow struct {
 	values []any
 	key    []string
-	text   [][]byte // in place of values, if converting the row takes a warning or fails
+	// text replaces values if decoding failed. The task's goroutine decodes the row again, because only it may add
+	// warnings.
+	text [][]byte
 }
 
 func (s *snapshot) newScan(ctx context.Context, r reading) (*tableScan, error) {
@@ -82,7 +90,9 @@ func (s *snapshot) queryOf(ctx context.Context, r reading, t *table, file uint32
 		}
 	}
 	q.key, q.order = sortKey(r.tableInfo, t.relation, file, movesStreamed)
-	if r.required { // rows that were read for another topic, or before a gap, do not count
+	// Invalidate a bookmark from before the table was renamed or published again. The rows up to that bookmark went to
+	// another topic, or may have missed changes.
+	if r.required {
 		q.order += fmt.Sprint(r.id, ":", r.member)
 	}
 	if b, found := s.position.bookmark(r.source()); found && b.Order == q.order && len(b.After) == len(q.key) {
@@ -92,10 +102,10 @@ func (s *snapshot) queryOf(ctx context.Context, r reading, t *table, file uint32
 	return q, nil
 }
 
-// discardFirstReading emits a truncate event if an interrupted table starts again from its first row, and has no key
-// by which the new records would replace the earlier ones.
+// discardFirstReading emits a truncate event if an interrupted table without a key starts again from its first row.
+// Consumers would otherwise have the earlier rows twice.
 func (s *snapshot) discardFirstReading(ctx context.Context, r reading, t *table) error {
-	// The stream has also had the rows that row-level security hides, and the reading would not bring them back.
+	// Never truncate under row-level security. The topic has streamed rows that the snapshot could not restore.
 	if _, interrupted := s.position.bookmark(r.oid); !interrupted || t.Key != nil || r.truncate || r.rowSecurity {
 		return nil
 	}
@@ -117,11 +127,11 @@ func (c *tableScan) on(ctx context.Context, conn *pgx.Conn) *cdc.Scan[scannedRow
 	}
 }
 
-// read runs the query. It does not use the snapshot, which belongs to another goroutine.
+// read runs the query and decodes the rows. It may run on its own goroutine, so it must not touch c.snapshot.
 func (c *tableScan) read(ctx context.Context, conn *pgx.Conn, yield func(scannedRow, int) error) error {
 	t := c.table
-	// The server sends rows only as fast as they are read. After an error the result is not closed,
-	// which would read all of it: the connection is.
+	// The server sends rows only as fast as they are read. After an error from yield, do not close the result, because
+	// that would read all remaining rows. The snapshot closes the connection instead.
 	rows := conn.PgConn().ExecParams(ctx, c.query.text, c.query.args, nil, nil, nil)
 	for rows.NextRow() {
 		text := rows.Values()
@@ -143,7 +153,7 @@ func (c *tableScan) read(ctx context.Context, conn *pgx.Conn, yield func(scanned
 	return err
 }
 
-// decodeExactly is decode without its warnings. It returns nil for a row that has a value with an error.
+// decodeExactly is like decode, but never replaces a value or adds a warning. It returns nil if any value fails.
 func (t *table) decodeExactly(text [][]byte) []any {
 	row := make([]any, len(t.columns))
 	for i := range t.columns {
@@ -168,7 +178,7 @@ func byName(rel relation, rows *pgconn.ResultReader) [][]byte {
 	return values
 }
 
-// add emits the rows that were held back, and holds a new one.
+// add emits the rows that were held back, which are evidently not the snapshot's last, and holds the new row.
 func (c *tableScan) add(ctx context.Context, row scannedRow) (err error) {
 	s := c.snapshot
 	c.rows++
@@ -188,7 +198,8 @@ func (c *tableScan) add(ctx context.Context, row scannedRow) (err error) {
 	return err
 }
 
-// end follows the table's last row. That row stays held until it is known whether it is also the snapshot's last.
+// end is called after the table's last row. That row stays held until it is known whether it is also the snapshot's
+// last.
 func (c *tableScan) end(ctx context.Context) error {
 	s := c.snapshot
 	if c.held.values == nil {
@@ -198,7 +209,7 @@ func (c *tableScan) end(ctx context.Context) error {
 	} else {
 		s.ended = c
 	}
-	if c.summed && s.keepsChecksum(c.reading) { // other tables may have used up the checksums meanwhile
+	if c.summed && s.keepsChecksum(c.reading) { // other tables may have reached the limit meanwhile
 		s.setChecksum(c.table.qualified, c.sum)
 	}
 	if c.readsAllRows() {
@@ -231,10 +242,13 @@ func (c *tableScan) release(ctx context.Context, lastInTable, last bool) error {
 	s := c.snapshot
 	o := &s.position
 	mark := cdc.SnapshotMark(o.rows == 0, !c.begun, lastInTable, last)
+	// Consecutive rows with the same marker share one source block.
 	if c.source == nil || c.source.Values[sourceSnapshot] != mark {
 		s.source.values[sourceSnapshot] = mark
 		c.source = s.source.at(c.table.namespace, c.table.name, 0, o.lsn)
 	}
+
+	// Update the position first, because the record's offset must already include this row.
 	c.begun = true
 	o.rows++
 	o.setBookmark(bookmark{c.reading.source(), c.query.order, c.held.key})
@@ -276,7 +290,8 @@ func (o *offset) bookmark(table uint32) (_ bookmark, found bool) {
 	return bookmark{}, false
 }
 
-// dropBookmark forgets the rows of a table. It replaces o.snapshot, which earlier positions share.
+// dropBookmark removes a table's bookmark. It replaces o.snapshot with a copy, because earlier offsets share the old
+// value.
 func (o *offset) dropBookmark(table uint32) {
 	others := slices.DeleteFunc(o.bookmarks(), func(b bookmark) bool { return b.Table == table })
 	o.snapshot = &snapshotProgress{done: o.snapshot.done, added: o.snapshot.added, others: others}

@@ -7,7 +7,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// The positions of the fields of the source block that change.
+// Each change event has a field "source", the source block, which names the table, transaction and LSN of the change.
+// This file builds it in Debezium's format. A block is needed for every change, so the values that a transaction's
+// changes share are prepared once and copied.
+
+// The indexes of the variable fields in sourceSchema. The first three fields, db and xmin never change.
 const (
 	sourceMillis = iota + 3
 	sourceSnapshot
@@ -70,6 +74,7 @@ func (b *sourceBlock) setOrigin(at lsn, name string) {
 
 // at returns the source block of a change. lastCommit is 0 if none has been seen.
 func (b *sourceBlock) at(namespace, table any, lastCommit, at lsn) *connect.Struct {
+	// source.sequence is a JSON array in a string, with the LSNs of the last commit and of this change: ["100","164"].
 	sequence := append(make([]byte, 0, 48), '[')
 	if lastCommit == 0 {
 		sequence = append(sequence, "null"...)

@@ -14,22 +14,28 @@ import (
 // reportInterval is how often a stream measures the WAL that its slot retains.
 const reportInterval = 5 * time.Second
 
-// stream turns the messages of one replication connection into records.
+// stream turns the messages of one replication connection into records. The server sends whole transactions in commit
+// order: BEGIN, the changes, COMMIT. Between transactions, the stream also compares its tables with the catalog and
+// emits the chunks of incremental snapshots.
+//
+// If the task stopped in the middle of a transaction, the server sends that transaction again from its start. The
+// stream processes the repeated changes to rebuild its checksums and counts, but emits only the records after resume.
 type stream struct {
 	*task
-	until     lsn
+	until     lsn // the position at which to stop for a snapshot, or 0
 	finished  bool
 	tables    map[uint32]*table   // nil for a table that is not captured
 	described map[uint32]relation // as the server sent them
 	checked   map[uint32]bool     // the tables that checkDropped has seen
-	unusable  map[uint32]bool     // those whose description has suspended them
+	unusable  map[uint32]bool     // the tables that were suspended because of their description
 	reached   lsn                 // the stream has had all transactions that commit before it
 	reported  time.Time
 	lag       time.Duration // of the last transaction; 0 when idle
 	replayed  lsn           // the standby had not been promoted before this position
 
-	// resume is the last record that an earlier run wrote of an incomplete transaction. Until that
-	// transaction has been sent again, the position must not be replaced by one between transactions.
+	// resume is the last record that an earlier run wrote of an incomplete transaction. resuming is set until that
+	// transaction has been received again. Meanwhile the position must not move to a transaction boundary, or another
+	// restart would repeat the written records.
 	resume   mark
 	resuming bool
 
@@ -65,6 +71,7 @@ func newStream(t *task, until lsn) *stream {
 	}
 	s.resuming = s.resume.xid != 0
 	s.change.Position = s.positionAfter
+	// The previous run's last transaction may still be invisible to queries.
 	if t.position.kind != "" && t.position.xid != 0 {
 		s.incremental.remember(t.position.xid)
 	}
@@ -76,6 +83,7 @@ func (s *stream) receive(ctx context.Context, data []byte) error {
 	r := &reader{data: data}
 	kind := r.byte()
 	at := r.lsn()
+	// A message is either a keepalive (k) or WAL data, which wraps one pgoutput message.
 	if kind == 'k' && !r.invalid {
 		return s.keepalive(ctx, at)
 	}
@@ -130,6 +138,7 @@ func (s *stream) keepalive(ctx context.Context, at lsn) error {
 // periodic emits a heartbeat and reports the status, if they are due.
 func (s *stream) periodic(ctx context.Context) error {
 	o := s.position
+	// While written changes are being replayed, the emitter's counts lag behind the position and must not be stored.
 	if s.inTransaction && s.emitter.Transactions &&
 		s.resume.done(s.current.xid, s.current.lsn, s.current.events) != cdc.StepLast {
 		o.counts = s.emitter.Counts()
@@ -147,6 +156,7 @@ func (s *stream) periodic(ctx context.Context) error {
 	return s.report(ctx)
 }
 
+// report updates the task's status and gauges, and checks the server's set-up again if that is due.
 func (s *stream) report(ctx context.Context) error {
 	slot, err := s.readSlot(ctx)
 	if err != nil {
@@ -182,6 +192,8 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 	if err := s.noticePromotion(ctx, commit+1); err != nil {
 		return err
 	}
+	// All earlier transactions are complete. Do the work between transactions here too, because a busy stream may get
+	// few keepalives.
 	s.sync(ctx, commit)
 	if s.finished {
 		return nil
@@ -201,6 +213,7 @@ func (s *stream) begin(ctx context.Context, r *reader, at lsn) error {
 		return nil
 	}
 	s.position.written = s.committed
+	// A resumed transaction already has its BEGIN record.
 	done := xid == s.resume.xid
 	if !done {
 		s.position = s.inside(kindBegin, at, 0)
@@ -247,6 +260,7 @@ func (s *stream) inside(kind string, at lsn, events int64) offset {
 
 // positionAfter returns the position after a record of the current change.
 func (s *stream) positionAfter(step cdc.Step) connect.Position {
+	// More records of this change follow, so the offset stays at the previous change and notes the step.
 	if step != cdc.StepLast {
 		o := s.position
 		o.partial = s.current
@@ -260,7 +274,8 @@ func (s *stream) positionAfter(step cdc.Step) connect.Position {
 	return s.at(o)
 }
 
-// next makes a change the current one, and returns its last step that is already written.
+// next advances to the next change, and returns the last step of it that an earlier run has written. Changes that share
+// an LSN, such as the rows of a COPY, are told apart by counting.
 func (s *stream) next(kind string, at lsn) cdc.Step {
 	if s.current.lsn != at {
 		s.current.lsn = at
@@ -281,12 +296,14 @@ func (s *stream) emit(ctx context.Context, t *table, done cdc.Step) error {
 		c.TransactionID = s.transactionID(s.current.lsn)
 	}
 	err := s.emitter.Change(ctx, c)
+	// A replayed change must not move the position backwards.
 	if done != cdc.StepLast {
 		s.position = s.inside(s.kind, s.current.lsn, s.current.events)
 	}
 	return err
 }
 
+// row processes an INSERT, UPDATE or DELETE message.
 func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	op := cdc.Create
 	name := "INSERT"
@@ -310,7 +327,7 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 		before = &s.before
 		r.tuple(before, len(t.columns))
 		if op == cdc.Update {
-			r.byte()
+			r.byte() // the N before the new row
 		}
 	}
 	if op != cdc.Delete {
@@ -323,12 +340,15 @@ func (s *stream) row(ctx context.Context, r *reader, kind byte, at lsn) error {
 	if err := r.check(); err != nil {
 		return err
 	}
+
+	// The checksum and the check of deferrable keys need every change, including replayed changes.
 	if part == 'O' {
 		s.sumChange(t, op, before, after)
 	} else {
 		s.sumChange(t, op, nil, after)
 	}
 	s.watchDeferrableKey(t, op, before, after)
+	// With transaction metadata, a replayed change still goes to the emitter to be counted.
 	if done == cdc.StepLast && !s.emitter.Transactions {
 		return nil
 	}
@@ -353,6 +373,7 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 	c.Before = nil
 	c.After = nil
 	c.PartialBefore = part == 'K' && !t.keyInIdentity
+	// Without all key columns, the delete event cannot match the row's earlier records.
 	if c.PartialBefore && c.Op == cdc.Delete {
 		warning := cdc.Warning{Fault: cdc.StaleRows, Table: t.ID, Message: unsentOldKey(t.ID), HasAllInserts: true}
 		if err := s.emitter.Diverge(warning); err != nil {
@@ -360,6 +381,7 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 		}
 	}
 	c.NeedsHistory = s.stopsCompaction && after != nil && t.omitsValues(after)
+	// Check the schema only against whole rows. An old key has null in all other columns.
 	if part == 'O' {
 		if t, err = s.refresh(ctx, t, &s.before); err != nil {
 			return err
@@ -380,7 +402,7 @@ func (s *stream) emitRow(ctx context.Context, t *table, part byte, before, after
 	return s.emit(ctx, t, done)
 }
 
-// fill takes the unchanged values of a new row from the old one, as far as it has them.
+// fill copies the unchanged large values that the server omitted from the new row, if the old row has them.
 func (t *tuple) fill(old *tuple) {
 	t.unchanged = slices.DeleteFunc(t.unchanged, func(i int) bool {
 		t.values[i] = old.values[i]

@@ -12,6 +12,12 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file turns a table's definition into record schemas and column decoders, and decodes rows with them. Snapshots
+// and the stream share it, so a row looks the same in both.
+//
+// Some values do not fit their schema, such as NaN in a decimal field. decode then substitutes null, a default or an
+// approximation and adds a warning, unless the connector's policy demands an error.
+
 // table is one version of a table, with a decoder for each column.
 type table struct {
 	*cdc.Table
@@ -32,13 +38,14 @@ type column struct {
 	unavailable any             // stands for a TOASTed value that was not sent
 	labels      map[string]bool // of an enum
 
-	lacksPlaceholder bool // unavailable is null or zero, which a reader takes for the value
+	lacksPlaceholder bool // unavailable is null or zero, which consumers cannot tell from a real value
 }
 
 var errUnsent = errors.New("an update has left out a large unchanged value, and its type has no placeholder; " +
 	"give the table REPLICA IDENTITY FULL, with which later updates include it")
 
-// snapshotTable is newTable for a snapshot. Its key lacks the columns that the stream's would lack.
+// snapshotTable is newTable for a snapshot. If the stream cannot send a key column, the snapshot's key omits that
+// column too, so that later changes replace the snapshot's records.
 func (t *task) snapshotTable(ctx context.Context, rel relation) (*table, error) {
 	rel.keyProblem = t.checkKeyIsSent(rel.id, rel)
 	if l := t.position.topicMap; l != nil { // there is none with snapshot.mode=initial_only
@@ -60,6 +67,8 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		keyInIdentity: true,
 		warnings:      t.emitter.Warnings,
 	}
+
+	// Map each column's type, and collect warnings about columns that the records cannot represent.
 	described := make([]cdc.Column, len(rel.columns))
 	var conditions []string
 	for i, a := range rel.columns {
@@ -101,10 +110,13 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 	if rel.keyProblem != nil {
 		result.WrongKey = rel.keyProblem.Error()
 	}
+	// These properties of the table's index do not apply to a key from message.key.columns.
 	if t.KeyOverride(rel.id, rel.columnNames()) == nil {
 		result.SparseKey = rel.sparse
 		result.deferrable = rel.deferrable
 	}
+
+	// Do not decode columns that are in neither the key nor the value.
 	for i := range result.columns {
 		if !result.Uses(i) {
 			result.columns[i] = column{}
@@ -131,8 +143,9 @@ func unsentOldKey(id cdc.TableID) string {
 		"deleted row, or the old key of an updated one; run: ALTER TABLE %s REPLICA IDENTITY FULL;", id, quoteTable(id))
 }
 
-// keepKeyDefaults gives the schema of a key the defaults that it had in the topic's first record. They are part of
-// its bytes, so a new default would give each row a second key, which compaction keeps and another partition may get.
+// keepKeyDefaults gives the key schema the defaults that it had in the topic's first record. A serialized key can
+// include its schema. After ALTER COLUMN id SET DEFAULT, each row would then get a second key, which compaction keeps
+// and which may hash to another partition.
 func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
 	if t.position.topicMap == nil || of.Key == nil {
 		return nil
@@ -151,6 +164,7 @@ func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
 	case topic.OID != of.relation.oid, !slices.Equal(topic.Key.Names, names), slices.Equal(topic.KeyDefaults, defaults):
 		return nil
 	case len(topic.KeyDefaults) != len(names):
+		// No defaults are stored for this key yet.
 		t.position.topicMap = t.position.topicMap.withTopic(of.qualified, func(s *topicState) { s.KeyDefaults = defaults })
 		return nil
 	}
@@ -193,6 +207,8 @@ func (t *table) decode(text *tuple) ([]any, error) {
 			return nil, fmt.Errorf("column %s: %w", t.relation.columns[i].name, err)
 		}
 	}
+
+	// Fill in placeholders for the large values that an update did not change and the server did not send.
 	for _, i := range text.unchanged {
 		c := &t.columns[i]
 		row[i] = c.unavailable
@@ -212,7 +228,7 @@ func (t *table) omitsValues(row *tuple) bool {
 	return slices.ContainsFunc(row.unchanged, func(i int) bool { return t.columns[i].decode != nil })
 }
 
-// replacement returns what stands for a value that was decoded with an error, if anything may.
+// replacement returns the substitute for a value that failed to decode, or an error if no substitute is allowed.
 func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	required := t.columns[column].required
 	notFinite := errors.Is(cause, errNotFinite)
@@ -222,11 +238,12 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	case errors.Is(cause, errMonths):
 		value = decoded
 		replacement = "approximations"
-	case notFinite && required && decoded != nil: // the elements of an array can be null, although it cannot
+	case notFinite && required && decoded != nil: // a NOT NULL array can still have null elements
 		value = decoded
 		replacement = "null elements"
 	case required && t.columns[column].fallback != nil && !slices.Contains(t.KeyColumns, column):
-		// Debezium leaves the field unset, and Connect then writes its default. Without one, its task fails.
+		// Debezium leaves the field unset, and Connect then writes the default. Without a default, Debezium's task
+		// fails.
 		value = t.columns[column].fallback
 		replacement = "the column's default"
 	case required, !notFinite && slices.Contains(t.KeyColumns, column):
@@ -238,15 +255,17 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	return value, nil
 }
 
-// accept returns nil if a value that has an error may be replaced, and warns then.
+// accept applies the connector's policy to a replaced value. It adds a warning and returns nil if the replacement is
+// allowed.
 func (t *table) accept(column, replacement string, cause error) error {
 	message := fmt.Sprintf("values of column %s.%s are replaced with %s: %v", t.qualified, column, replacement, cause)
 	warning := cdc.Warning{Fault: cdc.ChangedValues, Table: t.ID, Column: column, Message: message}
 	return t.warnings.Accept(warning, cause)
 }
 
-// contradicted returns a corrected definition if a whole row has a null in a required column, or a
-// label that its enum lacks.
+// contradicted returns a corrected definition if a row does not fit the table's schema: it has null in a required
+// column, or an unknown enum label. That happens when the row was written before SET NOT NULL, or after a label was
+// added.
 func (t *table) contradicted(row *tuple) (rel relation, stale bool) {
 	for i := range t.columns {
 		c := &t.columns[i]

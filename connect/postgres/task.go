@@ -14,7 +14,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// task is a run of the connector. All but stored belongs to the goroutine of run.
+// This file has the life cycle of the connector's task. run restores the state from the stored offset, prepare checks
+// the server and sets up the publication, and capture takes the initial snapshot and then streams. Whenever a table is
+// added or replaced, the stream stops for a snapshot of that table and then continues.
+
+// task is one run of the connector. All fields except stored belong to the goroutine that calls run.
 type task struct {
 	*settings
 	catalog
@@ -35,8 +39,8 @@ type task struct {
 	findsTables    bool    // the task must publish new tables, so it reviews the catalog more often
 
 	repairAfter map[cdc.TableID]lsn  // see delaysRepair
-	shaped      map[uint32]time.Time // when a change, and not a review, gave a table its shape
-	// reconciledXID is the oldest running transaction in the catalog of this run's last reconciliation, or 0.
+	shaped      map[uint32]time.Time // when the stream, rather than a catalog sync, last recorded a table's shape
+	// reconciledXID is the oldest transaction that was running when the catalog of the last reconcile was read, or 0.
 	reconciledXID uint32
 
 	postponed postponement
@@ -68,6 +72,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 			err = ctx.Err()
 		}
 	}()
+	// The server may discard WAL only up to an offset that the worker has committed.
 	worker.OnCommit(func(p connect.Position) {
 		if o, ok := p.Offset.(*offset); ok {
 			t.stored.Store(uint64(o.commit))
@@ -87,6 +92,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if t.rewound, err = t.emitter.Repairs.FollowsRewind(ctx, t.partition); err != nil {
 		return err
 	}
+	// Store the offset without the warnings that the configuration has dismissed. This must come after FollowsRewind,
+	// which examines the stored offset.
 	if dismissed {
 		t.advance(t.position)
 	}
@@ -96,6 +103,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if t.position.incremental {
 		t.warn("Debezium's incremental snapshot was incomplete and is not continued; send its execute-snapshot signal again")
 	}
+	// With snapshot.mode=initial_only, nothing remains to be done after the snapshot.
 	if !t.streams() && found && !t.position.inFullSnapshot() {
 		t.report("snapshot completed")
 		return nil
@@ -112,6 +120,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 
 // capture takes a snapshot if one is needed, and then streams.
 func (t *task) capture(ctx context.Context, hasOffset bool) error {
+	// Check that the slot and the server's WAL history can continue from the offset.
 	slot, err := t.readSlot(ctx)
 	if err != nil {
 		return err
@@ -140,6 +149,7 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	if p.resume {
 		t.stored.Store(uint64(max(t.position.commit, slot.confirmed)))
 	} else {
+		// Start from a new position, but keep the topic map: it shows which topics already have rows.
 		t.position = offset{requests: t.position.requests, timeline: t.position.timeline, topicMap: t.position.topicMap}
 		t.stored.Store(0)
 		t.lastCommit = 0
@@ -162,6 +172,8 @@ func (t *task) capture(ctx context.Context, hasOffset bool) error {
 	default:
 		err = t.startAtSlot(ctx, slot, p.createSlot)
 	}
+
+	// replicate returns nil when a table needs a snapshot.
 	for err == nil || errors.Is(err, errPostponed) {
 		if err = t.replicate(ctx, 0); err == nil {
 			err = t.snapshot(ctx, plan{resume: true, snapshot: true, added: true, postponable: true})
@@ -200,7 +212,8 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	connect.Connected(t.worker)
 	t.fromStandby = t.standby
 	if hasOffset && t.position.topicMap == nil && t.streams() {
-		// The topic map is stored first, so that no restart takes an added table for a complete one.
+		// An offset from Debezium has no topic map. Store the map before changing the publication, or a restart would
+		// take a newly published table for a table whose topic is complete.
 		t.position.topicMap = t.catalogSync(&r.server).baseline(false)
 		if r.setup != nil {
 			t.advance(t.position)
@@ -222,7 +235,7 @@ func (t *task) prepare(ctx context.Context, hasOffset bool) error {
 	t.withInserts = r.server.sendsInserts
 	t.findsTables = t.managesTables(&r.server)
 	t.noteReview(r, 0)
-	if r.settings == nil {
+	if r.settings == nil { // the catalog could not be read
 		return connect.Errors(r.problems)
 	}
 	if !t.streams() { // otherwise the skipped tables change together with the topic map
@@ -238,6 +251,7 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	err := t.exec(ctx, dropSlotSQL(t.slot))
+	// The server releases the slot a moment after the replication connection has closed.
 	for sqlState(err) == objectInUse && retry.Sleep(ctx, 50*time.Millisecond) == nil {
 		err = t.exec(ctx, dropSlotSQL(t.slot))
 	}
@@ -246,12 +260,14 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 	}
 }
 
+// at returns an offset as a position for the worker, with the current warnings and repairs.
 func (t *task) at(o offset) connect.Position {
 	o.warnings = t.emitter.Warnings.Stored()
 	o.repairs = t.emitter.Repairs.Stored()
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
+// advance moves the task's position without emitting a record.
 func (t *task) advance(o offset) {
 	t.position = o
 	t.worker.Advance(t.at(o))
@@ -263,7 +279,9 @@ func (t *task) report(activity string) {
 	t.warnings.unreported = false
 }
 
-// reject handles a row that cannot be converted.
+// reject handles a row that cannot be converted. By default it suspends the row's table, so that the other tables
+// continue. If the user has configured error handling, the row is skipped or the task fails. A nil result means that
+// the caller goes on without the row.
 func (t *task) reject(id cdc.TableID, where string, cause error) error {
 	const property = "event.processing.failure.handling.mode"
 	isReadAgain := t.emitter.Repairs.SkipRow()
@@ -271,7 +289,8 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 	// Without a stream, nothing would resume a suspended table.
 	isDecided := t.cfg.IsSet(property) || t.cfg.IsSet("errors.tolerance") || cdc.IsStop(cause) || !t.streams()
 	switch {
-	case cdc.IsTableError(cause): // the properties for whole rows must not turn a replaced value into a lost row
+	// The policy for values has rejected a replacement. Skipping the whole row instead would lose even more.
+	case cdc.IsTableError(cause):
 		return t.emitter.Repairs.RejectRow(id, fmt.Errorf("cannot convert %s: %w", where, cause))
 	case !isDecided && isReadAgain: // the repair fails, and the table's changes go on
 	case !isDecided:

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file decodes dates, times, timestamps and intervals into Debezium's types, according to time.precision.mode and
+// interval.handling.mode. It relies on the session settings DateStyle=ISO and IntervalStyle=postgres. The text is
+// parsed by hand, because PostgreSQL has values that time.Parse rejects: infinity, years BC or after 9999, and
+// 24:00:00.
+
 const (
 	secondsPerDay   = 86400
 	microsPerDay    = secondsPerDay * 1_000_000
@@ -25,7 +30,7 @@ const (
 	minusInfinityMillis = -9223372036832400000
 )
 
-// fractionDigits returns the precision of a time type.
+// fractionDigits returns the precision of a time type. A type without a modifier (-1) has 6 digits.
 func fractionDigits(typmod int) int { return min(typmod&0xffff, 6) }
 
 // scanner reads the parts of a date or time in the ISO style.
@@ -104,7 +109,7 @@ func parseInstant(text []byte) (instant, error) {
 		micros = s.clock() - s.zone()
 	}
 	if beforeChrist {
-		year = 1 - year
+		year = 1 - year // 1 BC is year 0
 	}
 	if s.invalid || len(s.text) > 0 {
 		return instant{}, invalid("date or timestamp")
@@ -115,7 +120,8 @@ func parseInstant(text []byte) (instant, error) {
 	}, nil
 }
 
-// count returns the time since 1970 in a unit. Infinity is the largest or smallest number.
+// count returns the time since 1970 in a unit. Infinity becomes the JDBC driver's constant in milliseconds, and the
+// largest or smallest int64 in finer units.
 func (t instant) count(unit time.Duration) (any, error) {
 	perSecond := int64(time.Second / unit)
 	switch {
@@ -132,6 +138,7 @@ func (t instant) count(unit time.Duration) (any, error) {
 }
 
 func (m typeMapper) temporal(name string, typmod int) codec {
+	// In the adaptive modes, the unit depends on the column's precision: timestamp(3) is in milliseconds.
 	digits := fractionDigits(typmod)
 	unit := time.Microsecond
 	prefix := "time.Micro"
@@ -154,6 +161,8 @@ func (m typeMapper) temporal(name string, typmod int) codec {
 	case "interval":
 		return m.interval()
 	}
+
+	// The remaining type is timestamptz, which is an ISO string in every mode.
 	c := instantCodec(cdc.Semantic(connect.TypeString, "time.ZonedTimestamp"), func(t instant) (any, error) {
 		if t.infinite != 0 {
 			return when(t.infinite < 0, "-") + "infinity", nil
@@ -249,7 +258,7 @@ func isoTimestamp(t time.Time, digits int) string {
 
 func appendTwo(dst []byte, n int) []byte { return append(dst, byte('0'+n/10), byte('0'+n%10)) }
 
-// appendDate appends a date as Java does, with a sign before a year that has no four digits.
+// appendDate appends a date as Java does, with a sign before a year outside the range 0 to 9999.
 func appendDate(dst []byte, t time.Time) []byte {
 	year, month, day := t.Date()
 	if year >= 0 && year <= 9999 {
@@ -273,7 +282,7 @@ func appendClock(dst []byte, t time.Time, digits int) []byte {
 	return append(bytes.TrimSuffix(dst, []byte(".")), 'Z')
 }
 
-// errMonths comes with the approximate value.
+// errMonths is returned together with the approximate value, so that the caller can decide whether to use it.
 var errMonths = errors.New("an interval with months has no exact length in microseconds; set " +
 	"interval.handling.mode=string to keep its months, or numeric to count a month as 30.4375 days")
 
@@ -287,6 +296,7 @@ func parseInterval(text []byte) (v interval, err error) {
 		if s.skip('-') {
 			sign = -1
 		}
+		// The time comes last, and is the only part without a unit after it.
 		if bytes.IndexByte(s.text, ' ') < 0 {
 			v.micros = sign * s.clock()
 			s.invalid = s.invalid || len(s.text) > 0
@@ -331,6 +341,7 @@ func (m typeMapper) interval() codec {
 		decode: func(text []byte) (any, error) {
 			v, err := parseInterval(text)
 			seconds := (v.years*12+v.months)*secondsPerMonth + v.days*secondsPerDay
+			// Test the range in floating point, because the integer result would overflow.
 			if math.Abs(float64(seconds)*1e6+float64(v.micros)) >= math.MaxInt64 {
 				err = errors.New("the interval is out of range for 64 bits; set interval.handling.mode=string")
 			} else if err == nil && m.keepsMonths && v.years*12+v.months != 0 {

@@ -10,8 +10,15 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// timeline identifies a branch of a database cluster's WAL. An LSN has a meaning only on its
-// timeline: a promoted standby starts a new one, and reuses the LSNs that it had not received.
+// After a database failover, the same LSN can mean different changes. Say the offset is at 150, and a standby that had
+// received WAL only up to 100 is promoted. It writes new transactions from 100 on, and resuming at 150 would silently
+// skip them.
+//
+// So the offset records its timeline, and each start looks that timeline up in the server's history. If nothing after
+// 100 was captured, the offset moves back to 100. Otherwise the topics have changes that the database has lost, and the
+// start reports a gap.
+
+// timeline identifies a branch of a database cluster's WAL. Each promotion of a standby starts a new timeline.
 type timeline struct {
 	system string
 	id     int32
@@ -22,7 +29,7 @@ func (t timeline) is(other timeline) bool {
 	return t.system == other.system && t.id == other.id && (t.start == other.start || t.start == 0 || other.start == 0)
 }
 
-// history is a server's timeline with those that it descends from.
+// history is a server's current timeline and its ancestors.
 type history struct {
 	current   timeline
 	ancestors []timeline // the oldest first; each ends where the next one starts
@@ -40,8 +47,8 @@ func (h history) end(t timeline) (at lsn, found bool) {
 	return 0, false
 }
 
-// follow moves an offset to the server's timeline. If the records before it do not match the
-// server's past, it returns the reason instead.
+// follow moves an offset to the server's timeline. If the emitted records do not match the server's history, gap has
+// the reason.
 func (h history) follow(o offset) (_ offset, gap string) {
 	from := o.timeline
 	o.timeline = &h.current
@@ -78,11 +85,11 @@ func readHistory(ctx context.Context, conn *pgconn.PgConn) (history, error) {
 		return history{}, fmt.Errorf("cannot identify the server: %w", err)
 	}
 	current := timeline{system: system.SystemID, id: system.Timeline}
-	if current.id == 1 {
+	if current.id == 1 { // the first timeline has no history file
 		return history{current: current}, nil
 	}
 	file, err := pglogrepl.TimelineHistory(ctx, conn, current.id)
-	if sqlState(err) == undefinedFile { // a server runs without it
+	if sqlState(err) == undefinedFile { // a server can run without its history file
 		return history{current: current}, nil
 	} else if err != nil {
 		return history{}, fmt.Errorf("cannot read the history of timeline %d: %w", current.id, err)
@@ -121,8 +128,8 @@ func (t *task) history(ctx context.Context) (history, error) {
 	return readHistory(ctx, conn)
 }
 
-// checkTimeline fails if a connection is to another timeline than the task's position. The next
-// start then decides whether the position is valid there.
+// checkTimeline fails if a new connection is on a different timeline than the task's position. The task's next start
+// then decides whether the position is valid there.
 func (t *task) checkTimeline(ctx context.Context, conn *pgconn.PgConn) error {
 	h, err := readHistory(ctx, conn)
 	if err == nil && !h.current.is(*t.position.timeline) {
@@ -132,8 +139,8 @@ func (t *task) checkTimeline(ctx context.Context, conn *pgconn.PgConn) error {
 	return err
 }
 
-// noticePromotion makes sure that the timeline is right for a position that the stream has reached. An
-// offset with the former timeline would look as if it were beyond the end of that.
+// noticePromotion updates the position's timeline if the standby has been promoted. It must run before the position
+// moves to reached: an offset with the old timeline and an LSN after the promotion would look like lost changes.
 func (s *stream) noticePromotion(ctx context.Context, reached lsn) error {
 	if !s.fromStandby || reached <= s.replayed {
 		return nil
@@ -155,7 +162,8 @@ func (s *stream) followStandby(ctx context.Context) error {
 	if !s.fromStandby {
 		return nil
 	}
-	// This comes first, so that the last history that is read is from after the promotion.
+	// Query the recovery state before the history. Once fromStandby is false, the history is not read again, so this
+	// last read must be from after the promotion.
 	err := s.with(ctx, func(conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&s.fromStandby)
 	})

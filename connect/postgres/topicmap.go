@@ -23,17 +23,21 @@ const (
 	maxTopicMapBytes = 64 << 20
 )
 
-// topic map records which table feeds each topic, and with which key. The stream has no DDL, so only a
-// comparison with this record shows that a table was added, replaced or given another key.
+// topicMap records which table feeds each topic, with which key, and whether the topic needs a snapshot. It is stored
+// in every offset, as the member ottla_tables.
 //
-// A topic map is part of offsets, so it never changes once it is in use. Methods that change one are
-// called only on a fresh clone.
+// Logical replication carries no DDL. If public.t is dropped and created again, the stream just continues with changes
+// of public.t, and the topic would keep the old table's rows for ever. The map still has the old table's OID for that
+// name, which reveals the replacement. The stream updates the map when the server describes a table, and catalogSync
+// periodically compares the map with the catalog.
+//
+// Offsets share a map, so it is copy-on-write: note, assign and retire may be called only on a fresh clone.
 type topicMap struct {
 	Topics  map[string]topicState `json:"topics"`            // by the table's qualified name
 	Retired []string              `json:"retired,omitempty"` // names whose table is gone, the oldest first
 	Others  oidSet                `json:"others,omitempty"`  // tables that feed no topic under their own name
 	Roots   oidSet                `json:"roots,omitempty"`   // the publication's entries for partitioned tables
-	// Horizon is a transaction ID. The shapes of the topics include what all earlier ones did to columns.
+	// Horizon is a transaction ID. Each topic's Shape reflects the column changes of all earlier transactions.
 	Horizon uint32 `json:"horizon,omitempty"`
 
 	names map[uint32]string // the keys of Topics by the table's OID
@@ -48,16 +52,16 @@ type topicState struct {
 	Key    tableKey   `json:"key,omitzero"`
 	Member uint32     `json:"member,omitempty"` // the OID of the publication's entry that covers the table
 	Parts  oidSet     `json:"parts,omitempty"`  // the partitions whose changes are sent under its name
-	Absent bool       `json:"absent,omitempty"` // the catalog lacked it when the topic map was last synced
+	Absent bool       `json:"absent,omitempty"` // the table was missing at the last catalog sync
 	Summed bool       `json:"summed,omitempty"` // the offset has a checksum of the topic's rows
 	Shape  tableShape `json:"shape,omitzero"`
 
 	KeyDefaults []string `json:"defaults,omitempty"` // see keepKeyDefaults
 
 	Stamps       map[uint32]partStamp `json:"stamps,omitempty"`       // of the partitions, or see syncFile
-	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the last truncation of all of them
+	TruncatedXID uint32               `json:"truncatedXid,omitempty"` // the transaction that last truncated the whole table
 
-	Origin      origin     `json:"origin,omitempty"` // set until the topic map is synced
+	Origin      origin     `json:"origin,omitempty"` // set until the next catalog sync
 	Unread      unread     `json:"unread,omitempty"`
 	UnreadParts oidSet     `json:"unreadParts,omitempty"`
 	Stale       staleCause `json:"flaw,omitempty"`
@@ -68,12 +72,13 @@ func (t topicState) mayDiffer() bool {
 	return t.Origin != "" || t.Unread != "" || t.Stale != "" || len(t.UnreadParts) > 0
 }
 
-// getsOtherKey reports whether the key has changed between the catalog syncs before t and in next.
+// getsOtherKey reports whether the table's key has changed. t is the state before a catalog sync, and next the state
+// after it.
 func (t topicState) getsOtherKey(next topicState) bool {
 	return t.OID == next.OID && (t.Stale == staleRekeyed || t.Origin == originExisting || !t.Key.equal(next.Key))
 }
 
-// origin is what a table was before it began to feed a topic.
+// origin describes where a topic's new table came from, which decides whether its rows must be read.
 type origin string
 
 const (
@@ -82,7 +87,7 @@ const (
 	originExisting origin = "existing" // its rows were not captured, or had no key
 )
 
-// unread is what a topic lacks until a snapshot reads its table.
+// unread names the data that a topic lacks until a snapshot reads its table.
 type unread string
 
 const (
@@ -90,7 +95,8 @@ const (
 	unreadChanges unread = "changes" // changes made before the connector could publish it
 )
 
-// flaw is why a topic may have rows that its table lacks. A snapshot alone cannot remove them.
+// staleCause is the reason why a topic may have rows that its table lacks. A snapshot only adds records, so removing
+// such rows takes a truncate event or a repair.
 type staleCause string
 
 const (
@@ -113,7 +119,7 @@ func (f staleCause) cause() string {
 	}[f]
 }
 
-// sighting is a table as the stream or the catalog shows it.
+// observedTable is a table's name, OID and key, as seen in the stream or in the catalog.
 type observedTable struct {
 	name     string
 	oid      uint32
@@ -153,7 +159,8 @@ func (l *topicMap) key(oid uint32) *tableKey {
 	return new(l.Topics[name].Key)
 }
 
-// with returns the topic map after a sighting, which is l itself if that is no news.
+// with returns the map updated with an observed table. It returns l itself if nothing changes, so callers can compare
+// pointers.
 func (l *topicMap) with(s observedTable) *topicMap {
 	topic := l.Topics[s.name]
 	_, feeds := l.names[s.oid]
@@ -175,8 +182,9 @@ func (l *topicMap) withTopic(name string, change func(*topicState)) *topicMap {
 	return next
 }
 
-// note changes the topic map according to a sighting.
+// note updates the map in place with an observed table.
 func (l *topicMap) note(s observedTable) {
+	// Find out where the table came from, and detach it from a topic that it no longer feeds.
 	from := originCreated
 	var renamed topicState
 	if l.Others.has(s.oid) {
@@ -186,7 +194,7 @@ func (l *topicMap) note(s observedTable) {
 		from = originRenamed
 		renamed = l.Topics[name]
 		l.retire(name)
-	} else if feeds && !s.captured { // its topic misses deletes until the configuration has it again
+	} else if feeds && !s.captured { // excluded: the topic is stale if the table is captured again
 		l.retire(name)
 	}
 	if !s.captured {
@@ -199,6 +207,7 @@ func (l *topicMap) note(s observedTable) {
 		topic = l.assign(s, from)
 		topic.Member = renamed.Member
 	case topic.Key.equal(s.key):
+	// The table has got its first key. Its rows must be written again with that key.
 	case len(topic.Key.Names) == 0:
 		topic.Origin = originExisting
 	default:
@@ -209,7 +218,7 @@ func (l *topicMap) note(s observedTable) {
 	l.Topics[s.name] = topic
 }
 
-// assign makes a table the one that feeds the topic of its name, and returns the topic's state.
+// assign makes a table the source of the topic with its name, and returns the topic's new state.
 func (l *topicMap) assign(s observedTable, from origin) topicState {
 	former, occupied := l.Topics[s.name]
 	if occupied {
@@ -218,6 +227,7 @@ func (l *topicMap) assign(s observedTable, from origin) topicState {
 	}
 	l.names[s.oid] = s.name
 	topic := topicState{OID: s.oid, Origin: from, Summed: true} // a new topic is empty
+	// If the name has had a table before, the topic still holds that table's rows.
 	if i := slices.Index(l.Retired, s.name); i >= 0 {
 		l.Retired = slices.Delete(l.Retired, i, i+1)
 		topic.Stale = staleReplaced
@@ -237,7 +247,8 @@ func (l *topicMap) retire(name string) {
 	l.Retired = l.Retired[max(0, len(l.Retired)-maxRetired):]
 }
 
-// String returns the topic map as it is stored: as JSON, or as gzip in base64.
+// String returns the stored form: JSON, or gzipped JSON in base64 if the map is large. An offset must fit into one
+// record even with thousands of tables. The result is cached, because many offsets share a map.
 func (l *topicMap) String() string {
 	l.encode.Do(func() {
 		text, _ := json.Marshal(l) // strings and numbers always encode

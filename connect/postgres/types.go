@@ -15,6 +15,10 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
+// This file maps PostgreSQL types to Connect schemas and decoders. Snapshots and the stream both deliver values as
+// text, so one decoder per type serves both. The mapping follows Debezium, including its quirks, because existing
+// consumers and registered schemas depend on it.
+
 const unknownsAsTextProperty = "ottla.unknown.datatypes.as.text"
 
 // decoder converts PostgreSQL's text of a value. It does not retain the text, and its errors do not
@@ -36,7 +40,7 @@ type typeMapper struct {
 	decimals, binaries, times         string
 	hstoreMap, intervalText, unknowns bool
 	unknownsAsText                    bool
-	keepsMonths                       bool // the user has not chosen to approximate them
+	keepsMonths                       bool // approximating an interval's months is reported, unless the user chose the mode
 	moneyScale                        int
 	placeholder, placeholderUUID      string
 	function, literal, constant       *regexp.Regexp // in default expressions
@@ -75,10 +79,12 @@ func (t *dataType) resolve(typmod int) (*dataType, int) {
 	return t, typmod
 }
 
-// column maps a column.
+// column returns a column's description for the record schema, and its decoder. The schema is nil if the type is not
+// supported.
 func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.Column, column) {
 	typ, typmod := declared.resolve(a.typmod)
 	d := cdc.Column{Name: a.name, TypeName: declared.name}
+	// The serial types exist in the catalog only as integers whose default is a sequence.
 	serial := map[string]string{"int2": "smallserial", "int4": "serial", "int8": "bigserial"}[d.TypeName]
 	if serial != "" && strings.HasPrefix(a.expression, "nextval(") {
 		d.TypeName = serial
@@ -99,6 +105,7 @@ func (m typeMapper) column(a attribute, declared *dataType, streamed bool) (cdc.
 	d.ComputedDefault = !m.constant.MatchString(a.expression)
 	result := column{decode: c.decode, required: a.notNull, unavailable: c.unavailable}
 	result.lacksPlaceholder = c.unavailable == nil
+	// A required field needs a value even if the server sends none, as for the non-key columns of a deleted row.
 	if a.notNull {
 		if result.missing = d.Schema.Default; result.missing == nil {
 			result.missing = c.zero
@@ -164,6 +171,7 @@ func (m typeMapper) builtin(name string, typmod int) codec {
 		"numrange", "tsrange", "tstzrange", "daterange":
 		return m.text(plain(connect.TypeString))
 	case "uuid", "json", "jsonb", "xml", "tsvector":
+		// The names are data.Uuid, data.Json and so on. jsonb also maps to data.Json.
 		return m.text(cdc.Semantic(
 			connect.TypeString, "data."+strings.ToUpper(name[:1])+strings.TrimSuffix(name[1:], "b"),
 		))
@@ -291,6 +299,7 @@ func bits(length int) codec {
 // defaultValue returns the schema default for a column's default expression, or nil. Like Debezium,
 // it takes the first literal of an expression, and a zero value for a function call.
 func (m typeMapper) defaultValue(expression string, typ *dataType, c codec) any {
+	// These are the types that get a schema default, each with the text that replaces a function call such as now().
 	generated, ok := map[string]string{
 		"bool": "false", "int2": "0", "int4": "0", "int8": "0", "float4": "0", "float8": "0", "numeric": "0.0",
 		"bit": "00", "varbit": "0",
@@ -332,6 +341,7 @@ func size(typ *dataType, typmod int, streamed bool) (length, scale int) {
 	case ok:
 	case name == "numeric" && typmod < 0:
 		scale = -1
+		// Debezium reports different sizes for an unconstrained numeric in snapshots and in the stream.
 		if streamed {
 			length = 131089
 			scale = 0
@@ -345,7 +355,7 @@ func size(typ *dataType, typmod int, streamed bool) (length, scale int) {
 			length += 1 + max(scale, 2)
 		}
 	case typmod >= 0 && (name == "varchar" || name == "bpchar"):
-		length = typmod - 4
+		length = typmod - 4 // the modifier includes a 4-byte header
 	case typmod >= 0 && (name == "bit" || name == "varbit"):
 		length = typmod
 	default:

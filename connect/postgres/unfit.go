@@ -6,17 +6,19 @@ import (
 	"strings"
 )
 
-// This file decides why a table cannot be captured, and what the user must do about it. A remedy covers all causes
-// at once, so that the user needs only one attempt. It is pure.
+// With ottla.skip.unfit.tables, the connector skips the tables that it cannot capture correctly. This file decides
+// whether a table is unfit, and builds the reason for the status, such as "it has no primary key, and it is unlogged;
+// add one, and then run: ALTER TABLE t SET LOGGED;". The reason covers all causes at once, so that the user does not
+// fix one cause only to be shown the next. The file does no I/O.
 
-// maxNamedPartitions is how many tables of a family a remedy alters one by one. For more it has a loop, because the
-// status shortens a long remedy.
+// maxNamedPartitions is the most ALTER TABLE statements that a remedy lists for a table and its partitions. Beyond that
+// the remedy is a loop, because the status truncates long texts.
 const maxNamedPartitions = 3
 
-// defects collects what keeps one table from being captured.
+// defects collects the reasons why a table cannot be captured, and their fixes.
 type defects struct {
 	causes     []string
-	steps      []string // what no statement can do, because the user must choose
+	steps      []string // instructions in words, for fixes in which the user must choose
 	statements []string
 }
 
@@ -62,7 +64,7 @@ func (p *publication) alterFamily(t tableInfo, clause string, match func(tableIn
 	if len(statements) <= maxNamedPartitions {
 		return strings.Join(statements, " ")
 	}
-	// The OID stands for the name, which could end the quotes of the block.
+	// Refer to the table by OID, because a name that contains $$ would end the block.
 	return fmt.Sprintf("DO $$DECLARE t regclass; BEGIN FOR t IN SELECT relid FROM pg_partition_tree(%d)%s "+
 		"LOOP EXECUTE format('ALTER TABLE %%s %s', t); END LOOP; END$$;",
 		t.oid, when(!match(t), " WHERE isleaf"), clause)
@@ -110,7 +112,8 @@ func (r *review) unfitness(p *publication, t tableInfo) string {
 		r.checkIdentity(&d, p, t)
 		d.add("it is unlogged", p.alterFamily(t, "SET LOGGED", func(member tableInfo) bool { return member.unlogged }))
 	}
-	// The stream needs no rights, so a table that loses them after it was taken up goes on.
+	// Check the rights only before a table is first captured. Streaming needs no SELECT right, so a table continues if
+	// the right is revoked later.
 	if r.mirrors(t.id) && !r.isTracked(t.oid) {
 		d.add("the role may not read it", when(!t.readable || !t.allReadable, r.grantSelectSQL(t)))
 		d.add("row-level security may hide its rows", when(t.rowSecurity, "ALTER ROLE "+r.user+" BYPASSRLS;"))
@@ -157,6 +160,7 @@ func (r *review) checkIdentity(d *defects, p *publication, t tableInfo) {
 	fullBreaksWrites := func(member tableInfo) bool {
 		return r.obstacleOf(member, true, member.generated) != noObstacle
 	}
+	// Prefer REPLICA IDENTITY FULL, unless a generated column would then make PostgreSQL reject updates.
 	switch family := p.family(t); {
 	case remedies == "" && !slices.ContainsFunc(family, lacksKey):
 	case !slices.ContainsFunc(family, fullBreaksWrites) && p.fullIdentitySQL(t) != "":

@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file checks a server against a configuration, so that a user learns of a wrong wal_level or a missing grant
+// before a task fails, together with the statement that fixes it. Such a check is called a review. It changes nothing:
+// it only collects problems, and the statements that would set up the publication.
+//
+// Validation reports the problems. A task runs the same review at its start and periodically while it streams, and also
+// executes the statements.
+
 const (
 	oldestVersion = 120000
 	version15     = 150000 // the first with column lists, row filters and schemas in publications
@@ -34,8 +41,9 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	return append(problems, tlsWarnings(env.Config)...)
 }
 
-// inspect reads the server's set-up. The result has the statements that a task must run before it
-// starts, and the problems that only an operator can fix.
+// inspect reads the server's set-up and reviews it. The result has the statements that a task must run, and the
+// problems that only an operator can fix. If the server cannot be read, the result has only that problem, and its
+// settings are nil.
 func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review {
 	var srv server
 	err := c.with(ctx, func(conn *pgx.Conn) error { return srv.readNow(ctx, conn, s) })
@@ -57,21 +65,22 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 	return r
 }
 
+// connectionProblem attributes a connection error to the property that most likely caused it.
 func connectionProblem(s *settings, err error) connect.Problem {
 	user := quote(s.cfg.String("database.user"))
 	database := quote(s.cfg.String("database.dbname"))
 	property := "database.hostname"
 	fix := ""
 	switch sqlState(err) {
-	case "28P01":
+	case "28P01": // invalid_password
 		property = "database.password"
 		fix = "; correct the user and password, or create the role: CREATE ROLE " + user +
 			" LOGIN REPLICATION PASSWORD '…';"
-	case "28000":
+	case "28000": // invalid_authorization_specification
 		property = "database.user"
 		fix = "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE " + user +
 			" LOGIN; SELECT pg_reload_conf();"
-	case "3D000":
+	case "3D000": // invalid_catalog_name
 		property = "database.dbname"
 		fix = "; to list the databases, run: SELECT datname FROM pg_database;"
 	case insufficientPrivilege:
@@ -86,15 +95,15 @@ type review struct {
 	*settings
 	server   server
 	user     string
-	running  bool // the task is streaming, so it changes only what new tables need
-	setup    []string
+	running  bool        // the task is streaming, so it changes only what new tables need
+	setup    []string    // the statements that the task must run
 	affected []tableInfo // the tables whose writes setup could make fail
 	problems []connect.Problem
 
 	unlistedRoots      map[uint32]bool // the partitioned tables whose partitions are listed in their place
 	unlistedPartitions map[uint32]bool // see unlistPartitions
 	underCapturedRoot  map[uint32]bool // see findCapturedPartitions
-	wasWritable        map[uint32]bool // the catalog's, which the review extends
+	wasWritable        map[uint32]bool // shared with catalog.wasWritable, so it outlasts the review
 }
 
 func newReview(s *settings, srv server) *review {
@@ -152,6 +161,7 @@ func (r *review) perTable(warning bool, property, message string, fix func(t tab
 	}
 }
 
+// when returns statement if condition holds, and otherwise "".
 func when(condition bool, statement string) string {
 	if condition {
 		return statement
@@ -177,7 +187,7 @@ func (r *review) run() {
 		})
 	}
 	if r.snapshots() && !r.SkipsUnfit {
-		// Once the slot exists, the snapshot may be complete, and then the connector needs no such right.
+		// If the slot exists, only warn: the snapshot may be complete, and streaming needs no SELECT right.
 		r.perTable(
 			r.server.slot.exists,
 			"database.user",
@@ -198,6 +208,7 @@ func (r *review) run() {
 	if r.streams() {
 		r.replication()
 		r.findCapturedPartitions()
+		// The following checks apply to the publication as it will be after the planned statements.
 		p := r.publish()
 		r.coverage(p)
 		r.families(p)
@@ -223,6 +234,7 @@ func (r *review) signals() {
 	}
 }
 
+// replication checks the server settings, the role and the slot that logical replication needs.
 func (r *review) replication() {
 	srv := &r.server
 	slot := r.server.slot
@@ -243,6 +255,7 @@ func (r *review) replication() {
 		r.fail("database.user", "role %s lacks the REPLICATION attribute; %s",
 			r.user, srv.hosting.allowReplication(r.user))
 	}
+	// Slot names are shared by all databases of a server, but a logical slot serves one database and one plugin.
 	switch {
 	case !slot.exists && srv.slots >= srv.maxSlots:
 		r.fail("slot.name", "all %d replication slots are in use; drop one, or %s",

@@ -11,23 +11,32 @@ import (
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
+// A database changes while the task runs: a new table is missing from the publication, or an operator adds a missing
+// grant. So the stream repeats the check of the set-up (the review) periodically, and this file keeps the warnings in
+// the task's status up to date.
+//
+// There are three kinds of warnings. An event, such as an invalid signal, is shown until the task restarts. A
+// condition, such as a missing grant, is shown while it holds. A lasting warning means that a topic differs from its
+// table, and is stored in the offset by cdc.Warnings.
+
 const (
 	// maxConditions bounds the warnings about conditions in a task's status.
 	maxConditions = 40
-	// wholeSetup stands for the OID of a table in the conditions that a review finds.
+	// wholeSetup is the key in warnings.conditions for the problems that a review finds. No table has this OID.
 	wholeSetup = 0
-	// allTopics does so in the conditions of topics that differ from their tables.
+	// allTopics is the key for the conditions about topics that are waiting for a snapshot.
 	allTopics = 1
 	// reviewInterval is how often a stream reviews a set-up that had no problem.
 	reviewInterval = 30 * time.Second
-	// reviewShare is the ratio of the time between reviews to the time that one takes.
+	// reviewShare is the minimum ratio of the pause after a review to its duration. It keeps reviews to about 1% of the
+	// task's time.
 	reviewShare = 100
-	// wholeDatabaseFactor is how many times as often a task may review if it skips unfit tables. Its user expects a
-	// new table within seconds, also in a database with a thousand.
+	// wholeDatabaseFactor allows more frequent reviews with ottla.skip.unfit.tables. A user who captures a whole
+	// database expects a new table within seconds, even among a thousand tables.
 	wholeDatabaseFactor = 5
 )
 
-// warnings are what a task's status shows besides the lasting ones, which are in cdc.Warnings.
+// warnings holds the events and conditions of a task, and the schedule of its reviews.
 type warnings struct {
 	events          warnlist.Recent     // stay until the task restarts
 	conditions      map[uint32][]string // by table; each stays while it holds
@@ -93,12 +102,14 @@ func (t *task) reviewAgain(ctx context.Context) error {
 	if t.SkipsUnfit {
 		took /= wholeDatabaseFactor
 	}
+	// The subscribed publications are fixed when replication starts.
 	if r.settings != nil && r.server.sendsInserts != t.withInserts {
 		return errInsertsChanged
 	}
-	// A missing publication is not created again, because the slot could not be read with it.
+	// Do not create a dropped publication again. The slot's earlier changes could not be decoded with the new
+	// publication.
 	if r.setup != nil && r.server.publication && connect.Errors(r.problems) == nil {
-		// A table that was dropped since the inspection is no obstacle for the next review.
+		// If a table was dropped since the inspection, do not warn. The next review plans without it.
 		if err := t.setUp(ctx, r); err != nil && sqlState(err) != undefinedTable {
 			r.warn(
 				"publication.name",
@@ -120,6 +131,7 @@ func (t *task) reviewAgain(ctx context.Context) error {
 // reviewSoon makes the next review due as early as its share of the time allows.
 func (t *task) reviewSoon() { t.warnings.nextReview = t.warnings.earliestReview }
 
+// noteReview updates the conditions from a review, and schedules the next review.
 func (t *task) noteReview(r *review, took time.Duration) {
 	var messages []string
 	for _, p := range r.problems {
@@ -127,13 +139,16 @@ func (t *task) noteReview(r *review, took time.Duration) {
 	}
 	t.setConditions(wholeSetup, messages)
 	if r.settings != nil && t.streams() {
-		// An earlier one is kept, or a stream that stays behind would never reach any.
+		// Keep an older catalog that the stream has not reached yet. If each review replaced it, a lagging stream would
+		// never reach any catalog.
 		t.pendingCatalog = cmp.Or(t.pendingCatalog, &r.server)
 		if t.position.topicMap != nil {
 			obstacle := t.snapshotObstacle(&r.server)
 			t.setConditions(allTopics, t.catalogSync(&r.server).streamWarnings(t.position.topicMap, obstacle))
 		}
 	}
+
+	// Clear the conditions of tables that no longer exist.
 	for oid := range t.warnings.conditions {
 		if oid > allTopics && r.settings != nil &&
 			!slices.ContainsFunc(r.server.tables, func(table tableInfo) bool { return table.oid == oid }) {
@@ -142,7 +157,7 @@ func (t *task) noteReview(r *review, took time.Duration) {
 	}
 	interval := reviewInterval
 	if len(t.warnings.conditions) > 0 || t.findsTables || t.SkipsUnfit {
-		interval = reportInterval / 2 // so with the next report
+		interval = reportInterval / 2 // due at the next status report
 	}
 	t.warnings.earliestReview = time.Now().Add(reviewShare * took)
 	t.warnings.nextReview = time.Now().Add(max(interval, reviewShare*took))

@@ -12,9 +12,13 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file keeps the connector from making the application's writes fail. PostgreSQL accepts any
-// table into a publication, and only later rejects UPDATE and DELETE on those whose old key it
-// cannot send. A review predicts that, and the server confirms it before a change is committed.
+// This file keeps the connector from making the application's writes fail. PostgreSQL accepts a table without a replica
+// identity into a publication, and from then on rejects every UPDATE and DELETE on it, because it cannot send the old
+// key.
+//
+// There are two safeguards. The review of the set-up predicts the problem from the catalog (obstacle), and names the
+// statement that fixes it (remedy). Then setUp tests the affected tables inside the transaction that changes the
+// publication, and rolls back if the server would reject writes.
 
 // probeLockMillis is how long the test of a table waits for its lock.
 const probeLockMillis = 200
@@ -32,8 +36,8 @@ const (
 	virtualUnsent          // it has a virtual generated column, which cannot be published
 )
 
-// sendsStored reports whether the publication has, or will have, a table's stored generated columns.
-// A column list that lacks one counts as having it, because only a snapshot reads the list.
+// sendsStored reports whether the publication sends, or will send, a table's stored generated columns. Any column list
+// is assumed to include them, because a review does not read the list's contents.
 func (r *review) sendsStored(t tableInfo) bool {
 	srv := &r.server
 	return srv.version >= version18 && (!srv.publication || srv.sendsStored || srv.listed[t.oid].hasColumns)
@@ -91,6 +95,7 @@ func (r *review) remedy(t tableInfo) (statement string, complete bool) {
 	case t.usableKey:
 		return alter + "DEFAULT;", true
 	}
+	// Keep the table's name from ending the SQL comment or opening a nested comment.
 	name := strings.NewReplacer("*/", "* /", "/*", "/ *").Replace(t.id.String())
 	return "/* " + name + " has a virtual generated column, so it needs a primary key that is not deferrable */", false
 }
@@ -113,22 +118,24 @@ func (r *review) remedies(p *publication, t tableInfo) (statements string, compl
 	return strings.Join(list, " "), complete
 }
 
-// withdraw returns the tables that must leave the publication, because they or one of their partitions
-// have lost the replica identity. Like any captured table, each is added and read again once it has one.
+// withdraw returns the tables that must leave the publication to become writable again, because they or their
+// partitions have lost the replica identity. Each table is added and read again once it has an identity.
 func (r *review) withdraw() map[uint32]bool {
 	srv := &r.server
 	p := srv.published()
 	tables := map[uint32]bool{}
 	for _, t := range srv.tables {
 		entry, listed := srv.listed[t.oid]
-		// The entry could not be restored with its column list or row filter.
+		// Keep an entry with a column list or row filter, which the connector could not restore. Dropping an entry also
+		// does not help if the whole schema is published.
 		if !listed || !r.captures(t.id) || entry.hasColumns || entry.hasFilter || srv.schemas[t.id.Namespace] != 0 {
 			continue
 		}
 		if remedies, _ := r.remedies(p, t); remedies == "" {
 			r.wasWritable[t.oid] = true
 		} else if srv.sendsInserts || r.wasWritable[t.oid] {
-			// Any other may be a table that only gets inserts, which would end with its entry.
+			// Without these conditions, the table may be an insert-only table that never had an identity. Dropping it
+			// would stop the capture of its inserts.
 			tables[t.oid] = true
 		}
 	}
@@ -168,6 +175,7 @@ func (r *review) identity(p *publication) {
 		rule, changes := r.newIdentity(t)
 		added := p.covers(t) && !before.covers(t)
 		isBroken := before.covers(t) && r.obstacleOf(t, t.identified, t.identityGenerated) != noObstacle
+		// A running task alters only a table that it is about to publish, or whose failing writes the change would fix.
 		changes = changes && (added || !r.running || isBroken && r.obstacle(t) == noObstacle)
 		if changes {
 			first = append(first, "ALTER TABLE "+quoteTable(t.id)+" REPLICA IDENTITY "+rule.clause+";")
@@ -211,6 +219,7 @@ func (t *task) setUp(ctx context.Context, r *review) error {
 	t.env.Log.Info("changing the publication or replica identities", "statements", strings.Join(r.setup, " "))
 	return t.with(ctx, func(conn *pgx.Conn) error {
 		return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
+			// Test the tables first, so that writes that already fail are not blamed on these statements.
 			before, err := rejectedWrites(ctx, tx, r.affected)
 			if err != nil {
 				return err
@@ -278,7 +287,7 @@ func rejectedWrites(ctx context.Context, tx pgx.Tx, tables []tableInfo) (map[uin
 			sqlState(err) == invalidColumnReference {
 			rejected[t.oid] = err
 		}
-		// This releases the table's lock, of which a transaction can hold only so many.
+		// Rolling back also releases the table's lock. The server's lock table has a limited size.
 		if _, err := tx.Exec(ctx, "ROLLBACK TO probe; RELEASE probe"); err != nil {
 			return nil, err
 		}
