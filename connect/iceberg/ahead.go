@@ -50,7 +50,7 @@ func (t *table) checkReuse(src *source, at position) {
 	}
 }
 
-func (t *table) markAhead(tp connect.TopicPartition, from int64, passed mark) {
+func (t *table) markAhead(tp connect.TopicPartition, from int64, passed partitionOffset) {
 	t.markIncomplete(lossAhead, fmt.Sprintf("it is ahead of the topic, which has lost offsets %d to %d of %s in a "+
 		"restore or an unclean leader election", from, passed.Next-1, tp))
 }

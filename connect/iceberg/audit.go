@@ -19,16 +19,16 @@ type resumption struct {
 	connect.Resumption
 	key     string // in offsets.Partitions
 	audited bool   // the group's offset was committed with receipts, even if with none
-	ledger
+	offsetMetadata
 	resumedTally tally // as it was committed with the offset
 	read         int64 // the offset after the last record that was put
 }
 
 func (s *sink) Resume(ctx context.Context, at connect.Resumption) error {
 	p := &resumption{Resumption: at, key: partitionKey(at.TopicPartition, at.TopicID)}
-	p.ledger, p.audited = parseLedger(at.Metadata, at.Offset)
+	p.offsetMetadata, p.audited = parseOffsetMetadata(at.Metadata, at.Offset)
 	p.resumedTally = p.overflow.Tally
-	s.census = nil
+	s.allOffsets = nil
 	s.resumed[at.TopicPartition] = p
 	for _, t := range s.tables {
 		if err := s.checkResumed(ctx, t, p); err != nil {
@@ -67,11 +67,11 @@ func (s *sink) checkReceipt(ctx context.Context, t *table, p *resumption) error 
 	if err := t.load(ctx); err != nil || t.receipt().continues(p.receipts[i]) {
 		return err
 	}
-	return t.loseDropped(p)
+	return t.failOrMarkDropped(p)
 }
 
-func (t *table) loseDropped(p *resumption) error {
-	return t.lose(lossDropped, fmt.Sprintf("the table that had the records of %s before offset %d was dropped, "+
+func (t *table) failOrMarkDropped(p *resumption) error {
+	return t.failOrMark(lossDropped, fmt.Sprintf("the table that had the records of %s before offset %d was dropped, "+
 		"renamed or restored to an earlier state", p.TopicPartition, p.Offset))
 }
 
@@ -239,9 +239,9 @@ func (s *sink) storedOffset(t *table, tp connect.TopicPartition) (next int64) {
 	return next
 }
 
-// tablesInLedger returns the tables that can have a receipt for a partition, ordered by name. In a sink for a whole
+// tablesWithReceipts returns the tables that can have a receipt for a partition, ordered by name. In a sink for a whole
 // database, that is one among hundreds.
-func (s *sink) tablesInLedger(p *resumption) (tables []*table) {
+func (s *sink) tablesWithReceipts(p *resumption) (tables []*table) {
 	var names []string
 	for name, t := range s.tables {
 		_, written := t.offsets.Partitions[p.key]
@@ -259,7 +259,7 @@ func (s *sink) tablesInLedger(p *resumption) (tables []*table) {
 func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
 	p := s.resumed[tp]
 	s.advanceTally(p)
-	for _, t := range s.tablesInLedger(p) {
+	for _, t := range s.tablesWithReceipts(p) {
 		// Until a table has stored a loss, the next task must be able to find it again.
 		if len(t.losses) > 0 && t.meta == nil && !slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
 			p.put(t.receipt())

@@ -51,7 +51,7 @@ func restoreKinds(r *connect.SinkRecord) error {
 		kind, _ := member(names, rows.KeyName(e.Key)).(string)
 		restored, err := restoreKind(e.Value, kind)
 		if err != nil {
-			return misfit(fmt.Errorf("field %.200q: %w", rows.KeyName(e.Key), err))
+			return badRecord(fmt.Errorf("field %.200q: %w", rows.KeyName(e.Key), err))
 		}
 		row[i].Value = restored
 	}

@@ -57,7 +57,7 @@ func (c *commit) attempt(ctx context.Context) error {
 		c.committed = true
 		return nil
 	}
-	if !slices.ContainsFunc(c.sources, (*source).hasNews) {
+	if !slices.ContainsFunc(c.sources, (*source).hasLiveRecords) {
 		return nil
 	}
 	change, err := c.mode.prepare(ctx, c.live, !c.liveChanged)
@@ -103,11 +103,11 @@ func (t *table) nextOffsets() offsets {
 		Sequence:   t.meta.Metadata.LastSequenceNumber + 1,
 		TimeMs:     time.Now().UnixMilli(),
 		Task:       t.env.Task,
-		Partitions: map[string]mark{},
+		Partitions: map[string]partitionOffset{},
 	}
 	maps.Copy(next.Partitions, t.offsets.Partitions)
 	for _, src := range t.sources {
-		if !src.hasNews() {
+		if !src.hasLiveRecords() {
 			continue
 		}
 		advanced := src.seen

@@ -106,7 +106,7 @@ func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) 
 	defer s.report()
 	var due []*table
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
-		if t := s.tables[name]; t.buffered > 0 && !t.holds() && !t.awaitsRetry() {
+		if t := s.tables[name]; t.buffered > 0 && !t.delaysCommit() && !t.awaitsRetry() {
 			due = append(due, t)
 		}
 	}

@@ -49,7 +49,7 @@ func (d *database) nameOf(r *connect.SinkRecord, c *change) (string, error) {
 	}
 	name, err := d.format.expand(o)
 	if err != nil {
-		return "", misfit(err)
+		return "", badRecord(err)
 	}
 	if len(d.names) >= maxCachedNames {
 		clear(d.names)

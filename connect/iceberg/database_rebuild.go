@@ -113,7 +113,7 @@ func (u *upserter) hasOtherKey(c *change) bool {
 
 func (u *upserter) rebuild(ctx context.Context, r *connect.SinkRecord, key []string) error {
 	t := u.table
-	if u.holds() || t.commitErr != nil || !u.hasIDs(u.task.change.row.value, key) {
+	if u.delaysCommit() || t.commitErr != nil || !u.hasIDs(u.task.change.row.value, key) {
 		return nil
 	}
 	if t.buffered > 0 { // the staged changes have keys of the old schema
@@ -160,7 +160,7 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 	}
 	fresh, err := t.rules.NewSchema(row.schema, row.value, key)
 	if err != nil {
-		return nil, misfit(err)
+		return nil, badRecord(err)
 	}
 	return new(renumbered(fresh, t.meta.Metadata.LastColumnID)), nil
 }

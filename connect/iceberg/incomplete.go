@@ -31,7 +31,7 @@ const (
 func (t *table) writer() string { return strings.TrimPrefix(t.offsetsProperty, offsetsPrefix) }
 
 // lose is markIncomplete for a loss that fails the task unless the configuration accepts it.
-func (t *table) lose(kind, cause string) error {
+func (t *table) failOrMark(kind, cause string) error {
 	if t.env.Config.String(lostRecordsProperty) == failSetting {
 		return fmt.Errorf("table %s %s: %s; to load it again, stop the connector, drop the table and reset the "+
 			"offsets, or to accept that, set %s=continue",

@@ -169,11 +169,11 @@ func TestRowCountAfterAnotherEnginesDeletes(t *testing.T) {
 
 func TestReceiptsKeepTheirFormat(t *testing.T) {
 	const stored = "iceberg1:AAAAAQAAAAIAAAAD"
-	l, ok := parseLedger(stored, 5)
+	l, ok := parseOffsetMetadata(stored, 5)
 	if !ok || fmt.Sprint(l.receipts) != "[{1 2 3}]" || l.format() != stored {
 		t.Errorf("got %v", l.receipts)
 	}
-	if _, ok := parseLedger(new(ledger).format(), 0); !ok || shortHash("abc") != 0xba7816bf {
+	if _, ok := parseOffsetMetadata(new(offsetMetadata).format(), 0); !ok || shortHash("abc") != 0xba7816bf {
 		t.Error("no receipts, or the hash, have another format")
 	}
 	for name := range uint32(1000) {
@@ -186,7 +186,7 @@ func TestReceiptsKeepTheirFormat(t *testing.T) {
 	if !strings.HasPrefix(text, "iceberg2:AAAAAAAAAAUAAAAB") || shortHash(text) != 0x7a75811b {
 		t.Errorf("the overflow has another format: %#x, %.40s", shortHash(text), text)
 	}
-	if parsed, ok := parseLedger(text, 9); !ok || parsed.format() != text {
+	if parsed, ok := parseOffsetMetadata(text, 9); !ok || parsed.format() != text {
 		t.Error("the overflow changes when it is read")
 	}
 }

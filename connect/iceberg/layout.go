@@ -136,7 +136,7 @@ func (t *table) encodeAs(projection *iceberg.Schema, schema *connect.Schema, val
 func (t *table) encodeWith(root *rows.Column, schema *connect.Schema, value any) (datafile.Row, error) {
 	row, err := root.AppendRow(t.row[:0], schema, value)
 	if err != nil {
-		return nil, misfit(err)
+		return nil, badRecord(err)
 	}
 	t.row = row
 	return row, nil
@@ -148,7 +148,7 @@ func (t *table) create(ctx context.Context, schema *connect.Schema, value any) e
 		return err
 	}
 	if !t.autoCreate {
-		return misfit(missingTable(t.settings.name))
+		return badRecord(missingTable(t.settings.name))
 	}
 	req, err := t.createRequest(schema, value)
 	if err != nil {
@@ -178,7 +178,7 @@ func (t *table) createAs(ctx context.Context, req iceberg.CreateRequest) error {
 			t.env.Log.Info("created a table", "table", t.settings.name.String())
 		}
 		if err != nil {
-			return t.blameName(fmt.Errorf("cannot create the table: %w", err))
+			return t.classifyNameError(fmt.Errorf("cannot create the table: %w", err))
 		}
 		return t.adopt(created)
 	})
@@ -191,7 +191,7 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	}
 	tableSchema, err := t.rules.NewSchema(schema, value, identifiers)
 	if err != nil {
-		return iceberg.CreateRequest{}, misfit(err)
+		return iceberg.CreateRequest{}, badRecord(err)
 	}
 	if _, err := t.encodeWith(rows.NewRoot(&tableSchema, t.rules), schema, value); err != nil {
 		return iceberg.CreateRequest{}, err
@@ -199,7 +199,7 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	req, err := t.requestFor(tableSchema)
 	// Only a record without a schema can lack a column of the partitioning that the next record has.
 	if err != nil && schema == nil {
-		err = misfit(err)
+		err = badRecord(err)
 	}
 	return req, err
 }
@@ -246,11 +246,11 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 		current := t.layout
 		next, err := current.rules.Evolved(*current.schema, t.meta.Metadata.LastColumnID, schema, value)
 		if err != nil {
-			return misfit(err)
+			return badRecord(err)
 		}
 		if schema == nil {
 			if next, err = widening.plan(next, value); err != nil {
-				return misfit(err)
+				return badRecord(err)
 			}
 		}
 		if next.SameAs(*current.schema) {
@@ -260,7 +260,7 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 			return nil
 		}
 		if err := t.meta.Metadata.Spec().CheckNames(next); err != nil {
-			return misfit(fmt.Errorf("cannot add a column: %w; rename one of them", err))
+			return badRecord(fmt.Errorf("cannot add a column: %w; rename one of them", err))
 		}
 		if _, err := t.encodeWith(rows.NewRoot(&next, current.rules), schema, value); err != nil {
 			return err

@@ -18,15 +18,15 @@ const offsetsPrefix = "ottla.offsets."
 // a table property, which outlives the snapshot, and is also in the snapshot's summary, which follows
 // a rollback. docs/formats/iceberg-offsets.md describes it.
 type offsets struct {
-	Sequence   int64           `json:"sequence"` // of the commit's snapshot
-	TimeMs     int64           `json:"time-ms"`
-	Task       int             `json:"task"`
-	Partitions map[string]mark `json:"partitions"` // by partitionKey
+	Sequence   int64                      `json:"sequence"` // of the commit's snapshot
+	TimeMs     int64                      `json:"time-ms"`
+	Task       int                        `json:"task"`
+	Partitions map[string]partitionOffset `json:"partitions"` // by partitionKey
 }
 
 // A mark is the position in a partition up to which the table has the records. The zero value
 // precedes every record that has a leader epoch.
-type mark struct {
+type partitionOffset struct {
 	Next  int64 `json:"next"`
 	Epoch int32 `json:"epoch"` // the leader epoch of the record before Next
 	From  int64 `json:"from"`  // the first offset that the connector wrote
@@ -36,12 +36,12 @@ type mark struct {
 
 // compare orders marks by epoch first, because a log that was truncated or restored uses its offsets
 // again, for other records, in a later epoch.
-func (m mark) compare(other mark) int {
+func (m partitionOffset) compare(other partitionOffset) int {
 	return cmp.Or(cmp.Compare(m.Epoch, other.Epoch), cmp.Compare(m.Next, other.Next))
 }
 
 // covers reports whether the record at a position precedes the mark.
-func (m mark) covers(at position) bool {
+func (m partitionOffset) covers(at position) bool {
 	return at.epoch < m.Epoch || at.epoch == m.Epoch && at.offset < m.Next
 }
 
@@ -94,7 +94,7 @@ func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) 
 	for key, lost := range latest.Partitions {
 		kept, found := earlier.Partitions[key]
 		if !found {
-			kept = mark{Next: lost.From, From: lost.From}
+			kept = partitionOffset{Next: lost.From, From: lost.From}
 		}
 		if kept.compare(lost) != 0 {
 			kept.RolledBack = true

@@ -119,22 +119,22 @@ func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error
 	if _, written := t.offsets.Partitions[p.key]; written || !p.overflow.mayHave(name) {
 		return nil
 	}
-	err := s.takeCensus(ctx)
+	err := s.loadAllOffsets(ctx)
 	if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
-	doubt := "at least one of those is no longer in the catalog"
+	reason := "at least one of those is no longer in the catalog"
 	if err != nil {
-		doubt = "the catalog cannot be searched for those: " + err.Error()
+		reason = "the catalog cannot be searched for those: " + err.Error()
 	}
 
 	missing := p.resumedTally.Sum
-	for other, marks := range s.census {
+	for other, marks := range s.allOffsets {
 		if m, written := marks[p.key]; written && m.From < p.resumedTally.Before {
 			missing -= shortHash(other)
 		}
 	}
-	_, wasWritten := s.census[t.settings.name.String()][p.key]
+	_, wasWritten := s.allOffsets[t.settings.name.String()][p.key]
 	if err == nil && missing == 0 && !wasWritten && !p.overflow.Untallied {
 		return nil
 	}
@@ -147,26 +147,26 @@ func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error
 		return nil
 	}
 	if wasWritten || err == nil && missing == name {
-		return t.loseDropped(p)
+		return t.failOrMarkDropped(p)
 	}
 	// This does not fail the task, because the table may be new.
 	t.markIncomplete(lossDropped, fmt.Sprintf("it may replace one of the many tables that had the records of %s "+
-		"before offset %d, and %s", p.TopicPartition, p.Offset, doubt))
+		"before offset %d, and %s", p.TopicPartition, p.Offset, reason))
 	return nil
 }
 
-// takeCensus reads the marks of all tables of the connector, unless it has since the last assignment.
-func (s *sink) takeCensus(ctx context.Context) error {
-	if s.census != nil {
+// loadAllOffsets reads the marks of all tables of the connector, unless it has since the last assignment.
+func (s *sink) loadAllOffsets(ctx context.Context) error {
+	if s.allOffsets != nil {
 		return nil
 	}
-	census := map[string]map[string]mark{}
+	allOffsets := map[string]map[string]partitionOffset{}
 	count := func(name, stored string) error {
 		if stored == "" { // the table was created before its first row
 			return nil
 		}
 		o, err := parseOffsets(offsetsPrefix+s.env.Connector, stored)
-		census[name] = o.Partitions
+		allOffsets[name] = o.Partitions
 		return err
 	}
 	if s.router.dynamic {
@@ -178,8 +178,8 @@ func (s *sink) takeCensus(ctx context.Context) error {
 		if err := t.load(ctx); err != nil {
 			return err
 		}
-		census[t.settings.name.String()] = t.offsets.Partitions
+		allOffsets[t.settings.name.String()] = t.offsets.Partitions
 	}
-	s.census = census
+	s.allOffsets = allOffsets
 	return nil
 }

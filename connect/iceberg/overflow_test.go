@@ -34,7 +34,7 @@ func TestADropIsNoticedAmongMoreTablesThanReceipts(t *testing.T) {
 	record := func(offset int64, table any) *connect.SinkRecord {
 		return jsonRecords(t, offset, fmt.Sprintf(`{"to":"db.t%v"}`, table))[0]
 	}
-	// Two tasks fill the ledger, and a third crashes before it commits its offset.
+	// Two tasks fill the offsetMetadata, and a third crashes before it commits its offset.
 	for _, end := range []int64{200, maxReceipts + 1} {
 		s := restart()
 		for at.Offset = max(at.Offset, 0); at.Offset < end; at.Offset++ {
@@ -53,7 +53,7 @@ func TestADropIsNoticedAmongMoreTablesThanReceipts(t *testing.T) {
 
 	// Thousands of tables would fill the filter, so that it matches every new name.
 	exact := at.Metadata
-	full, _ := parseLedger(exact, at.Offset)
+	full, _ := parseOffsetMetadata(exact, at.Offset)
 	for i := range full.overflow.Filter {
 		full.overflow.Filter[i] = 0xff
 	}
@@ -64,7 +64,7 @@ func TestADropIsNoticedAmongMoreTablesThanReceipts(t *testing.T) {
 	at.Metadata = exact
 
 	running := restart()
-	must(t, running.takeCensus(t.Context()))
+	must(t, running.loadAllOffsets(t.Context()))
 	drop("db.t0")
 	wantError(t, running.send(record(at.Offset, 0)), "was dropped")
 	wantError(t, restart().send(record(at.Offset, 0)), "was dropped")

@@ -48,14 +48,14 @@ func (r receipt) continues(earlier receipt) bool {
 	return r.UUID == earlier.UUID && int32(r.Sequence-earlier.Sequence) >= 0
 }
 
-// A ledger is the metadata of a group's offset.
-type ledger struct {
+// A offsetMetadata is the metadata of a group's offset.
+type offsetMetadata struct {
 	receipts []receipt
 	overflow overflow
 }
 
 // format uses the first version while that has space, because earlier releases read it.
-func (l *ledger) format() string {
+func (l *offsetMetadata) format() string {
 	prefix := receiptsPrefix
 	var data []byte
 	if l.overflow.isUsed() {
@@ -66,9 +66,9 @@ func (l *ledger) format() string {
 	return prefix + base64.RawURLEncoding.EncodeToString(data)
 }
 
-// parseLedger returns false for the metadata of any other program.
-func parseLedger(metadata string, offset int64) (l ledger, ok bool) {
-	none := ledger{overflow: overflow{Tally: tallyOf(nil, offset)}}
+// parseOffsetMetadata returns false for the metadata of any other program.
+func parseOffsetMetadata(metadata string, offset int64) (l offsetMetadata, ok bool) {
+	none := offsetMetadata{overflow: overflow{Tally: tallyOf(nil, offset)}}
 	text, found := strings.CutPrefix(metadata, overflowPrefix)
 	hasOverflow := found
 	if !found {
@@ -94,7 +94,7 @@ func parseLedger(metadata string, offset int64) (l ledger, ok bool) {
 }
 
 // put replaces or adds the receipt of a table. At the limit, the oldest go into the overflow.
-func (l *ledger) put(r receipt) {
+func (l *offsetMetadata) put(r receipt) {
 	if i := slices.IndexFunc(l.receipts, r.hasSameName); i >= 0 {
 		l.receipts[i] = r
 		return

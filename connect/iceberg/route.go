@@ -46,7 +46,7 @@ func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, erro
 	}
 	value := fieldAt(r.Value, router.field)
 	if value == nil {
-		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
+		return nil, badRecord(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
 	return s.tablesFor(ctx, convert.ToString(value))
 }

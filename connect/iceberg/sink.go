@@ -35,8 +35,8 @@ type sink struct {
 
 	tables     map[string]*table // by name
 	discovered bool              // all tables of the connector are open
-	// census has the marks of the connector's tables, by name, or is nil. It is not older than any resumption.
-	census     map[string]map[string]mark
+	// allOffsets has the marks of the connector's tables, by name, or is nil. It is not older than any resumption.
+	allOffsets map[string]map[string]partitionOffset
 	resumed    map[connect.TopicPartition]*resumption
 	unmarked   map[string]connect.Origin // by topic, the first skipped record that markUnopened has yet to handle
 	lastCommit time.Time                 // when the last round of commits started, or the task
@@ -90,7 +90,7 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	}
 	settings, err := settingsOf(s.env.Config, name)
 	if err != nil {
-		return nil, misfit(err)
+		return nil, badRecord(err)
 	}
 	t, err := openTable(ctx, s.env, s.catalog, settings)
 	if err != nil {
@@ -111,14 +111,14 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	return t, nil
 }
 
-// A misfitError is the fault of one record, and follows errors.tolerance.
-type misfitError struct{ error }
+// A badRecordError is the fault of one record, and follows errors.tolerance.
+type badRecordError struct{ error }
 
-func (e misfitError) Unwrap() error { return e.error }
+func (e badRecordError) Unwrap() error { return e.error }
 
-func misfit(err error) error { return misfitError{err} }
+func badRecord(err error) error { return badRecordError{err} }
 
-func isMisfit(err error) bool { return errors.As(err, new(misfitError)) }
+func isBadRecord(err error) bool { return errors.As(err, new(badRecordError)) }
 
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	if s.upserts != nil {
@@ -126,7 +126,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	}
 	for i, r := range records {
 		err := s.put(ctx, r)
-		if err != nil && isMisfit(err) {
+		if err != nil && isBadRecord(err) {
 			err = s.reject(ctx, r, err)
 		} else if err != nil && s.concernsOneTable(err) {
 			err = connect.TopicError{Topic: r.Origin.Topic, Err: err}
@@ -182,7 +182,7 @@ func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 
 // addToAll adds a record to tables. One that rejects it does not keep it from the others.
 func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error {
-	var misfits rejection
+	var rejected rejection
 	for _, t := range tables {
 		err := t.add(ctx, r)
 		t.addFailed = err != nil
@@ -190,16 +190,16 @@ func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error
 			continue
 		}
 		err = fmt.Errorf("table %s: %w", t.settings.name, err)
-		if !isMisfit(err) {
+		if !isBadRecord(err) {
 			return err
 		}
-		misfits.error = errors.Join(misfits.error, err)
-		misfits.tables = append(misfits.tables, t)
+		rejected.error = errors.Join(rejected.error, err)
+		rejected.tables = append(rejected.tables, t)
 	}
-	if misfits.error == nil {
+	if rejected.error == nil {
 		return nil
 	}
-	return misfits
+	return rejected
 }
 
 func (s *sink) limitMemory() error {
@@ -288,7 +288,7 @@ func (s *sink) commitDue() bool {
 	}
 	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams || staged >= maxStagedBytes
 	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.currentInterval())
-	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).holds)
+	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).delaysCommit)
 }
 
 // currentInterval gives a task with slow commits as much time to read as the last round took, within a limit.

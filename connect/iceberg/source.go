@@ -22,11 +22,11 @@ type source struct {
 	topicID   [16]byte
 	index     int // in table.sources
 
-	stored   mark  // in the table, when that was last loaded
-	seen     mark  // after the last record that was accepted
-	first    int64 // the lowest buffered offset
-	buffered int64 // records
-	latest   int64 // in upserts, the time of the latest change
+	stored   partitionOffset // in the table, when that was last loaded
+	seen     partitionOffset // after the last record that was accepted
+	first    int64           // the lowest buffered offset
+	buffered int64           // records
+	latest   int64           // in upserts, the time of the latest change
 	revoked  bool
 	skipping bool // the last record was a duplicate
 }
@@ -72,7 +72,7 @@ func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, err
 	return src, nil
 }
 
-func (t *table) rollbackError(src *source, kept mark) error {
+func (t *table) rollbackError(src *source, kept partitionOffset) error {
 	return fmt.Errorf("the table was rolled back, and lacks the records of %s from offset %d on; to write them again, "+
 		"stop the connector and reset its offsets, or to continue without them, remove the table property %s",
 		src.partition, kept.Next, t.offsetsProperty)
@@ -104,7 +104,7 @@ func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
 	if src.buffered == 0 || at.offset < src.first {
 		src.first = at.offset
 	}
-	src.seen = mark{Next: at.offset + 1, Epoch: at.epoch}
+	src.seen = partitionOffset{Next: at.offset + 1, Epoch: at.epoch}
 	src.buffered++
 	t.buffered++
 	return nil
@@ -137,8 +137,8 @@ func (t *table) live(at position) bool {
 	return !src.revoked && !src.stored.covers(at)
 }
 
-// hasNews reports whether any record of the source is live.
-func (src *source) hasNews() bool {
+// hasLiveRecords reports whether any record of the source is live.
+func (src *source) hasLiveRecords() bool {
 	return src.buffered > 0 && !src.revoked && src.seen.compare(src.stored) > 0
 }
 

@@ -161,15 +161,15 @@ func (t *table) loadOnce(ctx context.Context) error {
 	case isMissing(err):
 		return errDropped()
 	case err != nil:
-		return t.blameName(err)
+		return t.classifyNameError(err)
 	}
 	return t.adopt(loaded)
 }
 
-// blameName makes an error of the catalog a misfit if it may be about a table name that a record has chosen.
-func (t *table) blameName(err error) error {
+// classifyNameError makes an error of the catalog a misfit if it may be about a table name that a record has chosen.
+func (t *table) classifyNameError(err error) error {
 	if t.meta == nil && errors.Is(err, iceberg.ErrInvalid) && isDynamic(t.env.Config) {
-		return misfit(err)
+		return badRecord(err)
 	}
 	return err
 }

@@ -16,7 +16,7 @@ func upgradeRow(row datafile.Row, from, to *iceberg.Schema) (datafile.Row, error
 	values := upgradeFields(datafile.Decode(from, row), from.Fields, to.Fields)
 	upgraded, err := datafile.Encode(nil, to, values)
 	if err != nil {
-		return nil, misfit(fmt.Errorf("a double would round a value of an earlier row: %w", err))
+		return nil, badRecord(fmt.Errorf("a double would round a value of an earlier row: %w", err))
 	}
 	return upgraded, nil
 }

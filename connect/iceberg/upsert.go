@@ -203,7 +203,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	}
 	next := entry{version: v, shape: u.batch.shapeOf(u.table.layout.schema), row: encoded}
 
-	from, err := u.lineageOf(r, c, key)
+	from, err := u.rowKeysOf(r, c, key)
 	if err != nil {
 		return err
 	}
@@ -221,7 +221,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		return err
 	}
 	if from.moved {
-		u.batch.arrive(from.oldKey)
+		u.batch.noteMoveCreate(from.oldKey)
 	}
 	if from.former != nil {
 		if err := u.remove(ctx, from.former, v); err != nil {
@@ -234,7 +234,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 
 func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	key, err := u.deletedKey(ctx, c)
-	if err != nil && isMisfit(err) && u.hasOtherKey(c) {
+	if err != nil && isBadRecord(err) && u.hasOtherKey(c) {
 		return nil
 	}
 	if key == nil || err != nil || u.batch.completesMove(c, key) {
@@ -247,7 +247,7 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 		if err != nil {
 			return err
 		}
-		u.batch.depart(key, previous, found)
+		u.batch.noteMoveDelete(key, previous, found)
 		u.batch.moveRepeats = c.envelope && !c.sourcePosition().isAfter(u.state.Position)
 	}
 	return u.remove(ctx, key, v)

@@ -34,12 +34,12 @@ type batch struct {
 	rereads    bool // it has a row of a snapshot, or a truncation
 
 	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the
-	// creates came first. departed has the rows of those deletes, and lastDeparted the newest key in it.
+	// creates came first. oldRow has the rows of those deletes, and lastDeparted the newest key in it.
 	// arrived has the old keys of the creates that came first.
 	openMoves    int
-	departed     map[string]entry
-	lastDeparted []byte
-	arrived      map[string]bool
+	oldKeyRows   map[string]entry
+	lastOldKey   []byte
+	earlyCreates map[string]bool
 	moveRepeats  bool // the source has written the last of those deletes before
 	// partial has the keys of MongoDB's updates without a document, which a delete must follow.
 	partial   map[string]bool
@@ -150,39 +150,39 @@ func (b *batch) shapeOf(schema *iceberg.Schema) int {
 }
 
 // depart keeps the row of a key that is changing, for the large values that its create lacks.
-func (b *batch) depart(key []byte, row entry, found bool) {
+func (b *batch) noteMoveDelete(key []byte, row entry, found bool) {
 	b.openMoves++
-	if b.departed == nil || len(b.departed) >= maxOpenChanges {
-		b.departed = map[string]entry{}
+	if b.oldKeyRows == nil || len(b.oldKeyRows) >= maxOpenChanges {
+		b.oldKeyRows = map[string]entry{}
 	}
-	b.lastDeparted = nil
+	b.lastOldKey = nil
 	// The create came first, from another partition, and no longer needs the row.
-	if b.arrived[string(key)] {
-		delete(b.arrived, string(key))
+	if b.earlyCreates[string(key)] {
+		delete(b.earlyCreates, string(key))
 		return
 	}
-	b.lastDeparted = slices.Clone(key)
+	b.lastOldKey = slices.Clone(key)
 	// A repeated delete finds no row, and must not replace the one that the first delete has kept.
 	if found {
-		b.departed[string(key)] = row
-	} else if _, repeats := b.departed[string(key)]; !repeats {
-		b.departed[string(key)] = entry{deleted: true}
+		b.oldKeyRows[string(key)] = row
+	} else if _, repeats := b.oldKeyRows[string(key)]; !repeats {
+		b.oldKeyRows[string(key)] = entry{deleted: true}
 	}
 }
 
 // arrive ends the change of a key, which is nil if it is unknown.
-func (b *batch) arrive(oldKey []byte) {
+func (b *batch) noteMoveCreate(oldKey []byte) {
 	b.openMoves--
-	_, hasDeparted := b.departed[string(oldKey)]
-	if hasDeparted || oldKey == nil {
-		delete(b.departed, string(oldKey))
-		b.lastDeparted = nil
+	_, hasDelete := b.oldKeyRows[string(oldKey)]
+	if hasDelete || oldKey == nil {
+		delete(b.oldKeyRows, string(oldKey))
+		b.lastOldKey = nil
 		return
 	}
-	if b.arrived == nil || len(b.arrived) >= maxOpenChanges {
-		b.arrived = map[string]bool{}
+	if b.earlyCreates == nil || len(b.earlyCreates) >= maxOpenChanges {
+		b.earlyCreates = map[string]bool{}
 	}
-	b.arrived[string(oldKey)] = true
+	b.earlyCreates[string(oldKey)] = true
 }
 
 func (b *batch) awaitDelete(key []byte) {
@@ -193,9 +193,9 @@ func (b *batch) awaitDelete(key []byte) {
 }
 
 // holds reports whether a commit now would separate a record from a later one that completes it.
-func (u *upserter) holds() bool {
+func (u *upserter) delaysCommit() bool {
 	b := &u.batch
-	moving := b.openMoves > 0 || len(b.departed) > 0
+	moving := b.openMoves > 0 || len(b.oldKeyRows) > 0
 	awaitsDelete := len(b.partial) > 0 && !u.state.WholeUpdates
 	if !moving && !awaitsDelete {
 		b.heldSince = time.Time{}

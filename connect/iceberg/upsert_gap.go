@@ -41,7 +41,7 @@ func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 		if cause == "" {
 			continue
 		}
-		if err := t.lose(lossDeleted, cause); err != nil {
+		if err := t.failOrMark(lossDeleted, cause); err != nil {
 			return err
 		}
 	}

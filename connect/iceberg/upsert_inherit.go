@@ -30,19 +30,19 @@ func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool
 	return entry{from: slices.Clone(key)}, found, err
 }
 
-// A lineage says where the previous version of a row is.
-type lineage struct {
+// A rowKeys says where the previous version of a row is.
+type rowKeys struct {
 	key    []byte
 	former []byte // the key before an update of the ID columns, or nil
 	moved  bool   // the record is the create of a changed record key
 	oldKey []byte // the key before that change, or nil if it is unknown
 }
 
-// lineageOf returns the lineage of the row that a change writes.
-func (u *upserter) lineageOf(r *connect.SinkRecord, c *change, key []byte) (l lineage, err error) {
+// rowKeysOf returns the rowKeys of the row that a change writes.
+func (u *upserter) rowKeysOf(r *connect.SinkRecord, c *change, key []byte) (l rowKeys, err error) {
 	l.key = key
 	if l.former, err = u.formerKey(c, key); err != nil {
-		return lineage{}, err
+		return rowKeys{}, err
 	}
 	old, moved := header(r, oldKeyHeader)
 	if !moved {
@@ -50,16 +50,16 @@ func (u *upserter) lineageOf(r *connect.SinkRecord, c *change, key []byte) (l li
 	}
 	l.moved = true
 	// The ID columns need not be in the record key, and not every key survives as a header.
-	if l.oldKey, err = u.keyOf(parseKey(old.schema, old.value)); err != nil && !isMisfit(err) {
-		return lineage{}, err
+	if l.oldKey, err = u.keyOf(parseKey(old.schema, old.value)); err != nil && !isBadRecord(err) {
+		return rowKeys{}, err
 	}
 	if l.oldKey == nil {
-		l.oldKey = u.batch.lastDeparted
+		l.oldKey = u.batch.lastOldKey
 	}
 	return l, nil
 }
 
-func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found bool, err error) {
+func (u *upserter) predecessor(ctx context.Context, l rowKeys) (_ entry, found bool, err error) {
 	if l.moved && u.batch.moveRepeats {
 		// The row has moved before, and the old key may have another one by now.
 		if e, found, err := u.current(ctx, l.key); found || err != nil {
@@ -67,8 +67,8 @@ func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found b
 		}
 	}
 	if l.moved {
-		if departed, found := u.batch.departed[string(l.oldKey)]; found && !departed.deleted {
-			return departed, true, nil
+		if oldRow, found := u.batch.oldKeyRows[string(l.oldKey)]; found && !oldRow.deleted {
+			return oldRow, true, nil
 		}
 		l.former = l.oldKey
 	}
@@ -82,7 +82,7 @@ func (u *upserter) predecessor(ctx context.Context, l lineage) (_ entry, found b
 
 // inherit replaces the placeholders of a row with the values of its previous version. Those of a committed
 // row are only noted, so that the commit reads each file once.
-func (u *upserter) inherit(ctx context.Context, next *entry, row any, from lineage) error {
+func (u *upserter) inherit(ctx context.Context, next *entry, row any, from rowKeys) error {
 	l := u.table.layout
 	var columns []int
 	for _, name := range unchangedFields(&u.task.placeholder, row) {
@@ -98,7 +98,7 @@ func (u *upserter) inherit(ctx context.Context, next *entry, row any, from linea
 		return err
 	}
 	if !found {
-		return misfit(fmt.Errorf(
+		return badRecord(fmt.Errorf(
 			"the update has a placeholder for the unchanged column %.200q, but %w; set the source "+
 				"table's REPLICA IDENTITY to FULL, and take an incremental snapshot",
 			l.schema.Fields[columns[0]].Name,

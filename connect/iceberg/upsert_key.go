@@ -216,7 +216,7 @@ func (u *upserter) namesFor(c *change) ([]string, error) {
 		names = keyColumns(c)
 	}
 	if len(names) == 0 {
-		return nil, misfit(fmt.Errorf("the record has no key to identify its row; set %s",
+		return nil, badRecord(fmt.Errorf("the record has no key to identify its row; set %s",
 			u.idColumnsProperty()))
 	}
 	return names, nil
@@ -230,7 +230,7 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 	}
 	if stored := u.state.KeyColumns; stored != nil && len(u.table.settings.idColumns) == 0 && isObject(c.key.value) {
 		if _, fits := u.keyObject(c.key, stored); !fits || countMembers(c.key.value) != len(stored) {
-			return datum{}, misfit(fmt.Errorf("the record key has the fields %q, but the table's rows are identified "+
+			return datum{}, badRecord(fmt.Errorf("the record key has the fields %q, but the table's rows are identified "+
 				"by %q; set %s, or load a new table", keyColumns(c), stored, u.idColumnsProperty()))
 		}
 	}
@@ -245,7 +245,7 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 		// A key without fields is one value, so it can stand for one ID column only.
 		ambiguous := len(names) > 1 && !isObject(c.key.value)
 		if !found || ambiguous || u.state.KeyIsNotID {
-			return datum{}, misfit(fmt.Errorf("neither the value nor the key has the ID column %.200q", name))
+			return datum{}, badRecord(fmt.Errorf("neither the value nor the key has the ID column %.200q", name))
 		}
 		row = u.withField(row, name, id)
 	}
@@ -290,7 +290,7 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 	k.row = append(k.row[:0], encoded...)
 	k.key = k.ofRow.Append(k.key[:0], k.row)
 	if name := u.lostID(k.ofRow, k.row, row.value); name != "" {
-		return nil, nil, misfit(fmt.Errorf("the table has no ID column %.200q", name))
+		return nil, nil, badRecord(fmt.Errorf("the table has no ID column %.200q", name))
 	}
 
 	// A tombstone has only the record key. Once a plain key has differed from its row's ID, none can be trusted
@@ -314,7 +314,7 @@ func (u *upserter) checkKey(c *change, key []byte) error {
 	if ofKey, _ := u.keyOf(c.key); ofKey == nil || bytes.Equal(ofKey, key) {
 		return nil
 	}
-	return misfit(fmt.Errorf("the fields %q differ between the record's key and its value; rename them in the key, "+
+	return badRecord(fmt.Errorf("the fields %q differ between the record's key and its value; rename them in the key, "+
 		"or set %s to identify rows by the value", names, u.idColumnsProperty()))
 }
 
@@ -358,7 +358,7 @@ func (u *upserter) keyOf(object datum) ([]byte, error) {
 	k := &u.keys
 	object, ok := u.keyObject(object, k.names)
 	if !ok {
-		return nil, misfit(fmt.Errorf("%w %q", errKeyLacksIDs, k.names))
+		return nil, badRecord(fmt.Errorf("%w %q", errKeyLacksIDs, k.names))
 	}
 	row, err := u.table.encodeAs(k.projection, object.schema, object.value)
 	if err != nil || u.lostID(k.ofProjected, row, object.value) != "" {
@@ -388,8 +388,8 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 
 	hasOldRow := u.hasIDs(c.before.value, names) && !c.hasOnlyKey()
 	// A key without fields fits any single ID column, whether or not it is the ID, so the old row is preferred.
-	doubtfulKey := !isObject(c.key.value) && (hasOldRow || u.state.KeyIsNotID)
-	if _, fits := u.keyObject(c.key, names); fits && !doubtfulKey {
+	ambiguousKey := !isObject(c.key.value) && (hasOldRow || u.state.KeyIsNotID)
+	if _, fits := u.keyObject(c.key, names); fits && !ambiguousKey {
 		return u.keyOf(c.key)
 	}
 	switch {
@@ -398,10 +398,10 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 	case c.tombstone && u.state.Events && u.task.partition.resumed:
 		return nil, nil // the task has stopped between a delete event and its tombstone
 	case !c.tombstone:
-		return nil, misfit(fmt.Errorf("neither the key nor the old row of the delete has the ID columns %q; "+
+		return nil, badRecord(fmt.Errorf("neither the key nor the old row of the delete has the ID columns %q; "+
 			"use the source table's primary key, or in PostgreSQL set its REPLICA IDENTITY to FULL", names))
 	}
-	return nil, misfit(fmt.Errorf("cannot delete a row: %w %q", errKeyLacksIDs, names))
+	return nil, badRecord(fmt.Errorf("cannot delete a row: %w %q", errKeyLacksIDs, names))
 }
 
 // changedKey returns the key of the row that a change writes or deletes, without applying the change. It
@@ -417,7 +417,7 @@ func (u *upserter) changedKey(ctx context.Context, c *change) (key []byte, err e
 			key, err = u.keyOf(row)
 		}
 	}
-	if err != nil && isMisfit(err) {
+	if err != nil && isBadRecord(err) {
 		return nil, nil
 	}
 	return key, err

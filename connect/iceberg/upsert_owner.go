@@ -228,7 +228,7 @@ func (u *upserter) markOverwritten(change *iceberg.Change) {
 
 // truncateSource deletes the rows of one of several sources, or rejects the event if the topics do not show them.
 func (u *upserter) truncateSource(ctx context.Context, id rowchange.TableID, v version) error {
-	rejection := misfit(rowchange.SharedTargetError{Truncated: id})
+	rejection := badRecord(rowchange.SharedTargetError{Truncated: id})
 	if _, hasForeign := u.foreignSource(id); hasForeign {
 		return rejection
 	}

@@ -185,7 +185,7 @@ func (u *upserter) checkRecalled(at int64) error {
 	}
 	for key, lostTime := range u.versions.lost {
 		if at < lostTime && key != u.task.partition.key {
-			return u.table.lose(lossOrder, fmt.Sprintf("a change in %s is older than changes that the table has "+
+			return u.table.failOrMark(lossOrder, fmt.Sprintf("a change in %s is older than changes that the table has "+
 				"from %s, and that partition no longer has the records that show whether they have the same key",
 				u.task.partition.id, partitionOfKey(key)))
 		}

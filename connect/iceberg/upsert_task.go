@@ -140,17 +140,17 @@ func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
 }
 
 // holds reports whether a table waits for a record before it can be committed.
-func (t *table) holds() bool {
+func (t *table) delaysCommit() bool {
 	u, isUpserter := t.mode.(*upserter)
-	return isUpserter && u.holds()
+	return isUpserter && u.delaysCommit()
 }
 
 // route interprets a record, and returns its tables.
 func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
 	c, err := parseChange(r, k.cdcField)
-	accompanies := k.follow(r, &c)
+	accompanies := k.setCurrent(r, &c)
 	if err != nil {
-		return nil, misfit(err)
+		return nil, badRecord(err)
 	}
 	router := &k.sink.router
 	switch {
@@ -167,7 +167,7 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	case value != nil:
 		return k.sink.tablesFor(ctx, convert.ToString(value))
 	case c.op == opUpsert:
-		return nil, misfit(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
+		return nil, badRecord(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
 	tables, err := k.sink.tablesOf(ctx, r.Origin.Topic)
 	if err != nil || !c.tombstone || len(tables) < 2 {
@@ -233,7 +233,7 @@ func (k *upsertTask) routeTombstone(tables []*table, path []string) ([]*table, e
 	case afterDelete && k.partition.resumed:
 		return nil, nil // the task has stopped between a delete event and its tombstone
 	}
-	return nil, misfit(fmt.Errorf("a tombstone without its delete event does not show which table has its row, "+
+	return nil, badRecord(fmt.Errorf("a tombstone without its delete event does not show which table has its row, "+
 		"because its key lacks the route field %q; give each source table its own topic", strings.Join(path, ".")))
 }
 
@@ -255,7 +255,7 @@ func rowPath(path []string) []string {
 
 // follow makes a change the current one. It reports whether it is a tombstone that only accompanies the
 // delete before it, and must not remove a row that another partition has created since.
-func (k *upsertTask) follow(r *connect.SinkRecord, c *change) (accompanies bool) {
+func (k *upsertTask) setCurrent(r *connect.SinkRecord, c *change) (accompanies bool) {
 	p := k.partitionOf(r.Origin.TopicPartition)
 	p.resumed = !p.started && r.Assignment.Start > 0 && r.Assignment.Start == r.Origin.Offset
 	if !p.started || p.topicID != r.Assignment.TopicID {

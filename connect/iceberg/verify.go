@@ -91,7 +91,7 @@ func (v *verification) compareAll(
 			return nil
 		}
 		err := v.add(ctx, r)
-		if err != nil && isMisfit(err) {
+		if err != nil && isBadRecord(err) {
 			v.run.Reject(r)
 			return nil
 		}
@@ -207,7 +207,7 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	case err != nil:
 		return err
 	case parsed.Key == nil && op == opUpsert && !parsed.Recent && !c.hasOtherKey(current):
-		return misfit(errKeyLacksIDs)
+		return badRecord(errKeyLacksIDs)
 	case parsed.Key == nil: // no row of the table can have it
 		return nil
 	}

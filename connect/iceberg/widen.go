@@ -47,7 +47,7 @@ func (w *widening) plan(next iceberg.Schema, value any) (iceberg.Schema, error) 
 			w.cause = fraction
 		}
 		column := replaceableField(next.Fields, fraction.FieldID)
-		if reason := w.obstacle(*column, fraction.FieldID); reason != "" {
+		if reason := w.whyNotReplaceable(*column, fraction.FieldID); reason != "" {
 			return next, fmt.Errorf("%w; the column stays a long, because %s", fraction, reason)
 		}
 		w.replaced = append(w.replaced, fraction.FieldID)
@@ -85,8 +85,8 @@ func makeDouble(f *iceberg.Field, id int) {
 	f.Type.Kind = iceberg.Double
 }
 
-// obstacle returns why a column that has a long with an ID cannot be replaced, or "".
-func (w *widening) obstacle(column iceberg.Field, id int) string {
+// whyNotReplaceable returns why a column that has a long with an ID cannot be replaced, or "".
+func (w *widening) whyNotReplaceable(column iceberg.Field, id int) string {
 	m := w.meta.Metadata
 	leaf := column
 	for leaf.Type.Kind == iceberg.List {
@@ -154,8 +154,8 @@ func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
 		conversion.Properties = w.widened.with(w.replaced...).properties(w.meta.Metadata)
 		updated, err = conversion.Commit(ctx, w.meta)
 	}
-	if isMisfit(err) || errors.Is(err, maintain.ErrForeignFile) {
-		w.layout.failedWidenings[key] = misfit(fmt.Errorf("%w; the column stays a long, because %w", w.cause, err))
+	if isBadRecord(err) || errors.Is(err, maintain.ErrForeignFile) {
+		w.layout.failedWidenings[key] = badRecord(fmt.Errorf("%w; the column stays a long, because %w", w.cause, err))
 		return w.layout.failedWidenings[key]
 	}
 	if err != nil {
@@ -214,11 +214,11 @@ func (u *upserter) checkReplacement(next *iceberg.Schema) error {
 	}
 	for _, name := range u.idColumns() {
 		if isReplaced(columnID(l.rules, l.schema.Fields, name)) {
-			return misfit(errors.New("it is an ID column"))
+			return badRecord(errors.New("it is an ID column"))
 		}
 	}
 	// Defaults, fills and unchanged large values refer to field IDs. Only captured tables have them.
-	declared := misfit(errors.New("the source table has declared its type"))
+	declared := badRecord(errors.New("the source table has declared its type"))
 	isFilled := slices.ContainsFunc(u.batch.fills, func(f fill) bool { return isReplaced(f.column.ID) })
 	if isFilled || slices.ContainsFunc(slices.Collect(maps.Keys(u.state.Defaults)), isReplaced) {
 		return declared

@@ -90,7 +90,7 @@ func (t *table) convertLateFilesOnce(ctx context.Context) error {
 	conversion := t.newConversion(*t.layout.schema, func(path string) *iceberg.Schema { return late[path] })
 	conversion.Properties = checked
 	updated, err := conversion.Commit(ctx, t.meta)
-	if isMisfit(err) || errors.Is(err, maintain.ErrForeignFile) {
+	if isBadRecord(err) || errors.Is(err, maintain.ErrForeignFile) {
 		checked[iceberg.IncompleteProperty(lossWidened, t.writer())] = lostDoubles(err.Error())
 		return t.setProperties(ctx, checked)
 	}
