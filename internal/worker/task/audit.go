@@ -15,22 +15,29 @@ import (
 // noOffset is an offset that is unknown.
 const noOffset = -1
 
-// An audit finds the records that a sink does not get because they have been deleted, and those that it got before a
-// truncation removed them. It compares positions with the start of the log, so the gaps that compaction and aborted
-// transactions leave do not count; a tombstoneWatch judges those. It is guarded by sink.mu.
+// An audit notices when a sink and its topics have silently diverged. Say a sink stops at offset 2, and retention then
+// deletes everything before offset 4. A consumer resumes at 4 without an error, and the target lacks two records. The
+// audit compares the sink's position with the log start offset before each poll is delivered, and reports offsets 2 and
+// 3 to its auditor. It also notices the opposite case: a truncation has removed records that the sink already has.
 //
-// It also commits offsets for partitions without records. Otherwise a later task could not tell records that
-// were deleted unread from those that were deleted before the connector existed.
+// The gaps that compaction and aborted transactions leave inside the log do not count here; a tombstoneWatch checks
+// them.
+//
+// The audit also commits offsets for partitions without records. Otherwise a later task could not distinguish records
+// that were deleted unread from records that were deleted before the connector existed.
+//
+// An audit is guarded by sink.mu.
 type audit struct {
-	task       *sink
-	auditor    auditor
-	losses     *losses // the auditor, or nil if the sink is its own
+	task    *sink
+	auditor auditor
+	// losses is the default auditor. It is nil if the connector is a connect.AuditingSink, and so its own auditor.
+	losses     *losses
 	partitions map[connect.TopicPartition]*auditedPartition
 	lister     lister[logStarts]
-	tombstones *tombstoneWatch // nil unless the sink can keep a table, and has losses
+	tombstones *tombstoneWatch // nil unless the sink is a connect.TableSink with the default auditor
 }
 
-// An auditor acts on what an audit finds. The methods are those of connect.AuditingSink.
+// An auditor acts on the findings of an audit. See connect.AuditingSink for the meaning of the methods.
 type auditor interface {
 	Resume(ctx context.Context, at connect.Resumption) error
 	Deleted(ctx context.Context, gap connect.Gap) error
@@ -38,10 +45,11 @@ type auditor interface {
 	OffsetMetadata(partition connect.TopicPartition) string
 }
 
+// auditedPartition is the audit's state for one assigned partition.
 type auditedPartition struct {
 	stored   kgo.EpochOffset // the group's offset; negative if it has none
-	metadata string          // of stored
-	resumed  bool
+	metadata string          // committed together with stored
+	resumed  bool            // auditor.Resume has accepted the partition
 	topicID  [16]byte        // set once it is resumed
 	start    kgo.EpochOffset // the offset to commit until records arrive; negative for none
 	next     int64           // the first offset that has not been fetched; negative if it is unknown
@@ -113,6 +121,8 @@ func (a *audit) newPartition(stored kgo.EpochOffset, metadata string) *auditedPa
 	switch logStart, isOutside := parseOutside(metadata); {
 	case isOutside && a.losses == nil: // an AuditingSink compares any offset that a tool has set with its destination
 		p.metadata = ""
+	// An operator has set the offset outside the log (see MarkOutside). Only records that were deleted since then are
+	// lost, and a first record below the offset is no sign of a truncation.
 	case isOutside:
 		p.next = max(p.next, logStart)
 		p.expected = noOffset
@@ -142,11 +152,15 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 			return err
 		}
 	}
+
+	// The consumer reports a truncation as ErrDataLoss if it has found it by comparing leader epochs.
 	for _, f := range fetches.Errors() {
 		if lost, ok := errors.AsType[*kgo.ErrDataLoss](f.Err); ok {
 			a.rewind(connect.TopicPartition{Topic: f.Topic, Partition: f.Partition}, lost.ConsumedTo, lost.ResetTo)
 		}
 	}
+
+	// Compare the records of each partition with the position at which the sink was to continue.
 	for _, fetch := range fetches {
 		for _, topic := range fetch.Topics {
 			for _, f := range topic.Partitions {
@@ -163,6 +177,7 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 				if err := a.check(ctx, tp, topic.TopicID, min(f.LogStartOffset, first)); err != nil {
 					return err
 				}
+				// The check above may just have put the topic on hold.
 				if a.tombstones != nil && !a.task.holds.isIncomplete(tp.Topic) {
 					if err := a.tombstones.check(ctx, tp, f); err != nil {
 						return err
@@ -178,8 +193,8 @@ func (a *audit) process(ctx context.Context, fetches kgo.Fetches) error {
 	return a.checkIdle(ctx, fetches.NumRecords() == 0)
 }
 
-// rewind follows the consumer back to the offset to, after a truncation has removed records before the offset from. An
-// AuditingSink finds those in its destination.
+// rewind follows the consumer back after a truncation, from the offset from to the lower offset to, and adds a warning.
+// An AuditingSink gets no warning, because it finds the truncated records in its own destination.
 func (a *audit) rewind(tp connect.TopicPartition, from, to int64) {
 	a.task.holds.discard(tp, to)
 	p := a.partitions[tp]
@@ -201,7 +216,8 @@ func (a *audit) rewind(tp connect.TopicPartition, from, to int64) {
 	}
 }
 
-// check resumes a partition if it is new, and reports the unread offsets before the start of its log.
+// check reports the unread offsets before the start of a partition's log. The first check of a partition also tells the
+// auditor where the task resumes.
 func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [16]byte, logStart int64) error {
 	p := a.partitions[tp]
 	if !p.resumed {
@@ -219,6 +235,7 @@ func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [1
 	if p.next >= logStart {
 		return nil
 	}
+	// Without a position, the connector is new to the partition, and earlier deletions are not its loss.
 	hasPosition := p.next >= 0
 	if hasPosition {
 		gap := connect.Gap{TopicPartition: tp, From: p.next, To: logStart, Deleted: true}
@@ -226,7 +243,8 @@ func (a *audit) check(ctx context.Context, tp connect.TopicPartition, topicID [1
 			return a.task.holds.holdIncomplete(err)
 		}
 	}
-	// With none, the task must fail again. With latest, a new connector must not go back to the start.
+	// Move the position past the deleted offsets, with two exceptions. With auto.offset.reset=none, the next attempt
+	// must fail again. With latest, a new connector must not go back to the start of the log.
 	reset := a.task.Consumer.Config.String("auto.offset.reset")
 	if reset == "earliest" || (reset == "latest" && hasPosition) {
 		p.next = logStart
@@ -256,10 +274,11 @@ func (a *audit) resume(ctx context.Context, tp connect.TopicPartition, topicID [
 	return nil
 }
 
-// differ reports whether two topic IDs belong to different topics. An old broker has none.
+// differ reports whether two topic IDs belong to different topics. A zero ID, from an old broker, matches any topic.
 func differ(a, b [16]byte) bool { return a != b && a != [16]byte{} && b != [16]byte{} }
 
-// forget keeps the last commit from storing the offsets of a deleted topic for the one that has its name.
+// forget drops the state of a deleted topic, so that the task's last commit does not store the old offsets for the new
+// topic of the same name.
 func (a *audit) forget(topic string) {
 	for tp := range a.partitions {
 		if tp.Topic == topic {
@@ -269,8 +288,8 @@ func (a *audit) forget(topic string) {
 	}
 }
 
-// startOf returns the offset to commit until the first record of a partition has been written. That record's
-// own offset would hide a gap before it from the next task, although the gap may be why this one fails.
+// startOf returns the offset to commit until the first record of a partition has been written. Committing the offset of
+// that record would hide a gap before it from the next task, although the current task may fail because of that gap.
 func (a *audit) startOf(tp connect.TopicPartition, first int64) int64 {
 	if p := a.partitions[tp]; p != nil && p.start.Offset >= 0 {
 		return min(p.start.Offset, first)
@@ -278,10 +297,14 @@ func (a *audit) startOf(tp connect.TopicPartition, first int64) int64 {
 	return first
 }
 
-// toCommit returns what the group should have for a partition, and whether it has something else.
+// toCommit returns the offset and the metadata that the consumer group should have for a partition, and whether they
+// differ from the committed values.
 func (a *audit) toCommit(tp connect.TopicPartition) (_ kgo.EpochOffset, metadata string, differs bool) {
 	p := a.partitions[tp]
-	// If a task fails at one partition's gap, an acceptance must also cover those that it has not checked yet.
+	// The metadata is a loss.Ledger, which has the partition's warnings and the current value of ottla.accept.loss.
+	// Store it even for a partition that has not been checked yet. If the task fails at the gap of another partition
+	// and the user then changes that value, the change must be detectable here too, so that it accepts all gaps at
+	// once.
 	needsLedger := a.losses != nil && !a.losses.isAccepting(tp)
 	if !p.resumed && !needsLedger {
 		return p.stored, p.metadata, false
@@ -300,8 +323,8 @@ func (a *audit) toCommit(tp connect.TopicPartition) (_ kgo.EpochOffset, metadata
 	return offset, metadata, offset.Offset >= 0 && (offset.Offset != p.stored.Offset || metadata != p.metadata)
 }
 
-// extend adds to a commit the partitions without records, and those whose metadata has changed. It returns the
-// context for the commit, and a function to call after its success.
+// extend adds partitions to a commit if they have had no records or if their metadata has changed. It returns the
+// context to use for the commit, and a function to call after the commit has succeeded.
 func (a *audit) extend(
 	ctx context.Context, offsets map[connect.TopicPartition]kgo.EpochOffset,
 ) (_ context.Context, committed func()) {
@@ -316,6 +339,7 @@ func (a *audit) extend(
 			offsets[tp] = offset
 		}
 	}
+	// kgo's commit call takes only offsets, so a hook in the context writes the metadata into the request.
 	ctx = kgo.PreCommitFnContext(ctx, func(req *kmsg.OffsetCommitRequest) error {
 		for _, topic := range req.Topics {
 			for i := range topic.Partitions {

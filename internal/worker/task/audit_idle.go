@@ -11,10 +11,13 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// A consumer that has fallen behind the start of a log moves there without an error, and only its next record shows
-// that. This file checks the partitions that have none.
+// This file extends the audit, which finds records that were deleted before a sink had read them, to partitions that
+// deliver no records. Say a slow sink is at offset 2 when retention deletes the whole log up to offset 4. The consumer
+// moves to 4 without an error, and only its next record would show the jump. That record may never come, so the audit
+// lists the log start offsets in the background and compares them with the sink's positions.
 
-// logStarts lacks what could not be listed, which a later listing tries again.
+// logStarts has the IDs and the log start offsets of topics. Errors only leave entries missing, and a later listing
+// tries again.
 type logStarts struct {
 	topics  kadm.TopicDetails
 	offsets kadm.ListedOffsets
@@ -34,7 +37,8 @@ func (a *audit) checkIdle(ctx context.Context, isEmpty bool) error {
 		return a.checkListed(ctx, listed, isEmpty)
 	default:
 	}
-	// A rest follows idleAfter without records, so one listing precedes it. It ends if the log passes its position.
+	// A sink enters idle mode (see idleMode) after idleAfter without records, so this interval lets one listing run
+	// first. Idle mode needs no further listings, because it ends if the log start passes the sink's position.
 	if a.lister.result != nil || time.Since(a.lister.startedAt) < idleAfter {
 		return nil
 	}
@@ -54,8 +58,8 @@ func (a *audit) checkIdle(ctx context.Context, isEmpty bool) error {
 	return nil
 }
 
-// awaitsResume reports whether a listing would resume a partition. Before checkStarts has passed its topic, an offset
-// would hide that records are missing.
+// awaitsResume reports whether a partition is ready for its first check. That check leads to a commit, so it must wait
+// until checkStarts has accepted the topic: a committed offset would hide that earlier records are missing.
 func (a *audit) awaitsResume(tp connect.TopicPartition) bool {
 	return !a.partitions[tp].resumed && a.task.unchecked[tp.Topic] == 0
 }

@@ -9,17 +9,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// An operator may set a sink's offset outside the log, such as to 0 to read all that is left. That is no loss, but it
-// looks like one to an audit, so such an offset is marked.
+// An operator may set a sink's offset outside the log, such as to 0 to read everything in a log that starts at 500. The
+// sink's audit would then warn that offsets 0 to 499 were deleted unread. To prevent that, the REST handler marks such
+// an offset in its commit metadata, and the audit reads the mark when the task starts.
 
-// outsidePrefix starts the metadata of such an offset. The log's start offset at that time follows, because the records
-// that are deleted afterwards are lost.
+// outsidePrefix starts the metadata of a marked offset. It is followed by the log start offset at the time of marking,
+// because records that are deleted later are a real loss.
 const outsidePrefix = "ottla-outside1:"
 
 // outsideTimeout limits how long a partition that is offline delays the operator's request.
 const outsideTimeout = 3 * time.Second
 
-// MarkOutside sets the metadata of the offsets that are outside their logs. It leaves out a log that it cannot list.
+// MarkOutside sets the metadata of each offset that is outside its log. If the bounds of a log cannot be listed, its
+// offset stays unmarked.
 func MarkOutside(ctx context.Context, admin *kadm.Client, offsets kadm.Offsets) {
 	ctx, cancel := context.WithTimeout(ctx, outsideTimeout)
 	defer cancel()

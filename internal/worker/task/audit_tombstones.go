@@ -14,21 +14,28 @@ import (
 )
 
 const (
-	// The ends of a compacted topic are listed this often within its delete.retention.ms, between two limits. The
-	// upper one is below maxRest, so that a listing follows each rest and the sink needs no polls for it.
+	// The end offsets of a compacted topic are listed listingsPerRetention times within its delete.retention.ms, at an
+	// interval between the two limits. maxListingInterval is below maxIdlePeriod, so that a listing is due at the end
+	// of each idle period and the sink need not wake up for it.
 	listingsPerRetention = 10
 	minListingInterval   = time.Second
 	maxListingInterval   = 5 * time.Minute
-	// firstReadTime is how long the gaps in the records that a sink has found at its first fetch count as older than
-	// that fetch. With a delete.retention.ms near 0, no sink could otherwise start without a warning.
+	// firstReadTime is a grace period after a sink's first fetch. During it, gaps below the high watermark of that
+	// fetch count as having existed before the sink started. With a delete.retention.ms near 0, no sink could otherwise
+	// start without a warning.
 	firstReadTime = 10 * time.Second
 )
 
-// A tombstoneWatch warns if compaction may have removed a tombstone whose row the sink has written.
+// A tombstoneWatch warns if a sink that keeps a table may have missed a delete. Say the sink writes the row k and is
+// stopped, and the topic gets a tombstone for k. After delete.retention.ms, compaction removes the tombstone. The sink
+// later sees only a gap in the offsets, and its target keeps k forever.
 //
-// That depends on the last time at which the sink either had all records of the partition, or none; see package
-// cleanup. The watch learns such times by listing the partitions' ends, and keeps the latest in the ledger. It is
-// guarded by sink.mu.
+// Most gaps are harmless. A gap is suspect only if more than delete.retention.ms has passed since the sink last had
+// either all records of the partition or none. To learn that time, the watch lists the end offsets periodically: once
+// the sink reaches an end that was listed at 10:00, it has all records as of 10:00. The time is committed with the
+// offset, in a loss.Ledger, so it survives a restart.
+//
+// A tombstoneWatch belongs to an audit, and is guarded by sink.mu.
 type tombstoneWatch struct {
 	audit  *audit
 	tables connect.TableSink
@@ -36,12 +43,13 @@ type tombstoneWatch struct {
 	lister lister[logEnds]
 }
 
-// completeness is what a tombstoneWatch knows of a partition.
+// completeness tracks when a sink was last up to date with a partition.
 type completeness struct {
 	at time.Time // when the sink had all records or none; zero if that is unknown
 	// origin is the offset up to which the sink has written nothing, or noOffset if it has written earlier records.
 	origin int64
-	// restarts means that at is the time of the next fetch, because nothing before that counts.
+	// restarts means that the next fetch resets the field at to the current time, because the target has nothing from
+	// the partition yet or the user has accepted all earlier losses.
 	restarts  bool
 	firstEnd  int64 // the high watermark of that fetch
 	firstRead time.Time
@@ -53,16 +61,19 @@ type listedEnd struct {
 	at     time.Time
 }
 
-// logEnds lacks what could not be listed, which a later listing tries again.
+// logEnds has the compaction settings and the end offsets of topics. Errors only leave entries missing, and a later
+// listing tries again.
 type logEnds struct {
 	topics  map[string]compaction
 	offsets kadm.ListedOffsets
 }
 
+// resume initializes the completeness of a newly assigned partition from its committed offset.
 func (w *tombstoneWatch) resume(tp connect.TopicPartition, logStart int64) {
 	p := w.audit.partitions[tp]
 	p.complete = completeness{at: w.audit.losses.completeAt(tp), origin: noOffset}
 	_, isOutside := parseOutside(p.metadata)
+	// A sink that starts at the beginning of the log has no row yet whose tombstone it could have missed.
 	if p.complete.at.IsZero() && (p.stored.Offset <= logStart || isOutside) {
 		p.complete.origin = logStart
 		p.complete.restarts = true
@@ -73,7 +84,7 @@ func (w *tombstoneWatch) resume(tp connect.TopicPartition, logStart int64) {
 	}
 }
 
-// check judges the gaps before and between the records of a fetch.
+// check warns if a gap before or between the records of a fetch may have contained a tombstone.
 func (w *tombstoneWatch) check(ctx context.Context, tp connect.TopicPartition, f kgo.FetchPartition) error {
 	p := w.audit.partitions[tp]
 	c := &p.complete
@@ -92,6 +103,7 @@ func (w *tombstoneWatch) check(ctx context.Context, tp connect.TopicPartition, f
 		}
 	}
 
+	// Most fetches have consecutive offsets. Rule them out before calling the connector or reading the topic's config.
 	next := p.next
 	if next < 0 {
 		next = first.Offset
@@ -110,10 +122,12 @@ func (w *tombstoneWatch) check(ctx context.Context, tp connect.TopicPartition, f
 			continue
 		}
 		topic := w.compactionOf(ctx, tp.Topic)
+		// Neither condition depends on the gap, so the remaining gaps need no check.
 		if !topic.MayHaveRemovedTombstones(c.at, now) || w.audit.losses.has(tp, lossCompacted) {
 			return nil
 		}
-		if topic.assumed && isAbortMarker(r) { // nothing suggests that the topic is compacted
+		// An aborted transaction explains this gap, so nothing suggests that the topic is really compacted.
+		if topic.assumed && isAbortMarker(r) {
 			continue
 		}
 		if err := w.audit.task.reportMissing(ctx, gap, w.warn); err != nil {
@@ -136,8 +150,8 @@ func (w *tombstoneWatch) warn(_ context.Context, gap connect.Gap) error {
 	return nil
 }
 
-// compactionOf falls back to the last known config, or to the assumed one, because a check that can only warn must not
-// stop the task.
+// compactionOf returns the compaction settings of a topic. If they cannot be read, it falls back to the last known
+// settings or to the defaults, because a check that can only warn must not stop the task.
 func (w *tombstoneWatch) compactionOf(ctx context.Context, topic string) compaction {
 	last, known := w.topics[topic]
 	if !last.needsRequest() {
@@ -214,6 +228,7 @@ func (w *tombstoneWatch) hasWork() bool {
 	return w.lister.result != nil || w.interval() < maxListingInterval
 }
 
+// addEnds queues the listed end offsets, for advance to compare with the sink's progress.
 func (w *tombstoneWatch) addEnds(listed logEnds) {
 	maps.Copy(w.topics, listed.topics)
 	at := w.lister.startedAt
@@ -222,7 +237,7 @@ func (w *tombstoneWatch) addEnds(listed logEnds) {
 		if !found || end.Err != nil || end.Offset < 0 {
 			continue
 		}
-		// This end supersedes an equal one, and one that the sink would reach too late.
+		// Drop an earlier entry if the new end is no higher, or if the entry is already too old to rule out a warning.
 		p.complete.ahead = slices.DeleteFunc(p.complete.ahead, func(earlier listedEnd) bool {
 			return earlier.offset >= end.Offset || at.Sub(earlier.at) > w.topics[tp.Topic].DeleteRetention
 		})
@@ -230,7 +245,8 @@ func (w *tombstoneWatch) addEnds(listed logEnds) {
 	}
 }
 
-// advance gives each ledger the time that holds for the offset which is safe to commit.
+// advance moves each partition's time of completeness to the latest listed end that the sink has written, and stores
+// the time for the next commit.
 func (w *tombstoneWatch) advance() {
 	for tp, p := range w.audit.partitions {
 		c := &p.complete

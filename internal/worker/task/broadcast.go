@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// This file implements SourceRecord.AllPartitions. A truncate event, for example, concerns every key of a table. Kafka
+// orders records only within a partition, so a single copy would not tell the consumers of the other partitions which
+// of their rows came before it. Each partition therefore gets a copy, with the number of copies in a header.
+
 // broadcast produces a record to every partition of its topic. r.Done receives the outcome of the
 // last copy. The caller holds s.mu.
 func (s *source) broadcast(ctx context.Context, o *outgoing, r *connect.SourceRecord) error {
@@ -30,12 +34,15 @@ func (s *source) broadcast(ctx context.Context, o *outgoing, r *connect.SourceRe
 	for partition := range count {
 		next := o
 		done := r.Done
+		// The original goes last, because its buffers may be reused as soon as it has been produced.
 		if partition < count-1 {
 			next = s.copyOf(o)
 			done = nil
 		}
 		next.Partition = partition
 		var rejection error
+		// A compacted topic rejects a record without a key. The first copy finds that out for all partitions, without
+		// failing the task.
 		if partition == 0 && mayNeedKey {
 			rejection, err = s.produceAlone(next, done)
 		} else {

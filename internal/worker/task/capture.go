@@ -17,7 +17,15 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file is the worker's side of package repair, except for sweeps.
+// This file lets the worker and a change capture source call each other; see package repair for the interfaces.
+//
+// Say `ottla connect verify` has to compare a table with its topic. Only the running source can read rows that are
+// consistent with its stream of changes, and only the worker has the transforms and converters that turn rows into
+// records. So the verification calls Capture.Read, which queues a function. The source collects the function with
+// Calls, runs it on its own goroutine, and passes each row to EmitRow. After the conversion, the verification sees the
+// record and decides whether it is written.
+//
+// The removal of keys whose rows no longer exist, called a sweep, is in sweep.go.
 
 // maxResponses bounds the responses of Capture.Acknowledge in a status.
 const maxResponses = 8
@@ -31,11 +39,11 @@ type Capture struct {
 	running context.Context // ends with the attempt
 
 	// These belong to the source's goroutine.
-	handled []string // the IDs of the waiting requests that were passed to OnRequest
-	reading *tableRead
+	handled []string   // the IDs of the waiting requests that were passed to OnRequest
+	reading *tableRead // the call of Read whose rows the source is emitting, or nil
 
 	mu    sync.Mutex
-	calls []func(context.Context, repair.Source)
+	calls []func(context.Context, repair.Source) // queued for the source's goroutine
 }
 
 // ReadOptions describes a reading of a whole table. The functions run on the source's goroutine.
@@ -79,8 +87,8 @@ func (c *Capture) call(ctx context.Context, f func(ctx context.Context, s repair
 	}
 }
 
-// Read reads a table in chunks that agree with the stream. It returns when the stream has passed the last one, and
-// all earlier records are committed. It calls no function of o afterwards.
+// Read reads a table in chunks that are consistent with the stream of changes. It returns when the stream has passed
+// the last chunk and all earlier records are committed. It calls no function of o afterwards.
 func (c *Capture) Read(ctx context.Context, o ReadOptions) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	v := &tableRead{Capture: c, options: o, ctx: ctx, cancel: cancel}
@@ -102,6 +110,8 @@ func (c *Capture) Read(ctx context.Context, o ReadOptions) error {
 	if err != nil || v.swept == nil {
 		return err
 	}
+
+	// All rows have been seen, so the sweep can tell which keys no longer have a row.
 	close(v.read)
 	switch swept := <-v.swept; {
 	case swept.Err != nil:
@@ -114,24 +124,26 @@ func (c *Capture) Read(ctx context.Context, o ReadOptions) error {
 	return nil
 }
 
-// visit is a call of Read.
+// tableRead is the state of one call of Read.
 type tableRead struct {
 	*Capture
 	options ReadOptions
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
-	read    chan struct{} // closed after the last row
-	swept   <-chan repair.Swept
+	read    chan struct{}       // closed after the last row
+	swept   <-chan repair.Swept // the result of the sweep; nil without RemoveGone
 
 	calling sync.Mutex // held during a function of options
 }
 
+// close cancels the read. Taking the lock waits for a callback that is still running.
 func (v *tableRead) close() {
 	v.cancel(nil)
 	v.calling.Lock()
 	defer v.calling.Unlock()
 }
 
+// start is called by the source before the first row.
 func (v *tableRead) start(ctx context.Context, plan repair.Sweep, estimatedRows int64) (err error) {
 	v.calling.Lock()
 	defer v.calling.Unlock()
@@ -145,6 +157,7 @@ func (v *tableRead) start(ctx context.Context, plan repair.Sweep, estimatedRows 
 		if plan.Mark, err = v.source.Mark(ctx, plan.Route.Topic); err != nil {
 			return err
 		}
+		// The sweep starts now, so that it notes the key of every row, but it scans the topic only after the last row.
 		v.read = make(chan struct{})
 		v.swept = v.source.startSweep(v.ctx, plan, v.read)
 	}
@@ -155,7 +168,7 @@ func (v *tableRead) start(ctx context.Context, plan repair.Sweep, estimatedRows 
 	return nil
 }
 
-// writes passes a record to Each.
+// writes passes a record to ReadOptions.Each, and reports whether to produce it.
 func (v *tableRead) writes(r *kgo.Record) bool {
 	v.calling.Lock()
 	defer v.calling.Unlock()
@@ -169,15 +182,16 @@ func (v *tableRead) writes(r *kgo.Record) bool {
 	return write && err == nil
 }
 
-// readRow is a row of a reading on its way through emit.
+// readRow carries the arguments of EmitRow through emit, and brings back the topic that the transforms have chosen.
 type readRow struct {
 	repair.Row
 	topic string
 }
 
-// inspect follows the conversion of a record while tables are read or swept, and reports whether to write it. row
-// may be nil. The caller holds s.mu.
+// inspect shows a converted record to the running sweeps and to the current call of Read, and reports whether to
+// produce the record. row is nil unless the record comes from EmitRow. The caller holds s.mu.
 func (s *source) inspect(r *kgo.Record, row *readRow) bool {
+	// A row that is read but not written still exists, so the sweeps must see its key in either case.
 	for _, w := range s.sweeps {
 		w.touch(r)
 	}
@@ -197,6 +211,9 @@ func (s *source) EmitRow(ctx context.Context, r *connect.SourceRecord, row repai
 	return read.topic, err
 }
 
+// Requests returns the waiting snapshot requests, which the source handles itself, and passes other requests to
+// OnRequest. A request stays in the config topic until its sender removes it, so the IDs of the dispatched requests are
+// remembered.
 func (s *source) Requests() (snapshots []repair.Request) {
 	c := s.capture
 	var handled []string
@@ -217,6 +234,7 @@ func (s *source) Requests() (snapshots []repair.Request) {
 	return snapshots
 }
 
+// Calls hands the queued functions to the source, which must run each of them once.
 func (s *source) Calls() []func(context.Context, repair.Source) {
 	c := s.capture
 	c.mu.Lock()
@@ -226,6 +244,8 @@ func (s *source) Calls() []func(context.Context, repair.Source) {
 	return calls
 }
 
+// Report puts the source's tables and responses into the task's status. A new response is published at once, because
+// the sender of the request is waiting for it.
 func (s *source) Report(tables []connectstatus.Table, requests []connectstatus.Request) {
 	m := s.Meter
 	m.mu.Lock()
@@ -250,8 +270,8 @@ func (s step) isOutbox() bool {
 	return is
 }
 
-// Route applies each transform that accepts the sample. One that needs a column of the table does not, and is
-// assumed to keep the record.
+// Route finds out where the deletes of a table end up, by passing a sample event through the transforms. A transform
+// that needs a column of the table fails on the sample, and is assumed to keep the record.
 func (s *source) Route(deleteEvent *connect.SourceRecord, tombstone bool) repair.Route {
 	s.mu.Lock() // for the transforms
 	defer s.mu.Unlock()
@@ -264,7 +284,8 @@ func (s *source) Route(deleteEvent *connect.SourceRecord, tombstone bool) repair
 	return route
 }
 
-// sample applies the steps that do not fail for a record, also after one that drops it.
+// sample passes a made-up record through the transforms, and ignores their errors. It continues after a transform has
+// dropped the record, so that the result always has the final topic.
 func (p *pipeline) sample(r connect.Record) (route repair.Route) {
 	kept := true
 	for _, s := range p.steps {

@@ -12,9 +12,14 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+// Users configure a task's Kafka clients with the property names of the Java client, such as
+// producer.override.linger.ms, but the clients are franz-go's (kgo). This file defines the accepted properties and
+// translates them into kgo options. Its partitioner matches Java's, so a key keeps its partition when a connector moves
+// here from Kafka Connect.
+
 const (
-	// maxResponseBytes is the most that kgo allows for a response. Properties that size a request or
-	// a fetch may be half of it, maxPropertyBytes.
+	// maxResponseBytes is the largest response that kgo allows. Properties that set the size of a request or a fetch
+	// are limited to half of that.
 	maxResponseBytes = 1 << 30
 	maxPropertyBytes = maxResponseBytes / 2
 
@@ -41,6 +46,7 @@ func ClientDef(kind string) connect.ConfigDef {
 		{Name: "sasl.*"},
 		number("metadata.max.age.ms", "", 100, 3600_000),
 	}
+	// These properties have no effect here. They are defined so that a config from Kafka Connect causes no warnings.
 	ignored := []string{
 		"request.timeout.ms", "retries", "retry.*", "reconnect.*", "connections.max.idle.ms", "*.buffer.bytes",
 		"socket.*", "metric*",
@@ -132,6 +138,7 @@ func producerOptions(cfg connect.Config, transactional bool) []kgo.Opt {
 		kgo.UnknownTopicRetries(300), // 30 s for a new topic to reach all brokers
 		kgo.RecordPartitioner(partitioner{ignoreKeys: cfg.Bool("partitioner.ignore.keys") && !transactional}),
 	}
+	// Idempotent writes need acks=all, so a weaker setting turns them off.
 	switch {
 	case transactional:
 	case cfg.String("acks") == "0":
@@ -166,6 +173,8 @@ func heartbeatInterval(c Config) time.Duration {
 	return min(c.Consumer.Config.Millis("heartbeat.interval.ms"), sessionTimeout(c)/heartbeatsPerSession)
 }
 
+// consumerOptions translates the consumer's properties and subscribes to the sink's topics. The fetch sizes come from a
+// fetchSizer.
 func consumerOptions(c Config) []kgo.Opt {
 	cfg := c.Consumer.Config
 	opts := []kgo.Opt{

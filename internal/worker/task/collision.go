@@ -15,11 +15,14 @@ import (
 
 const collisionTimeout = 10 * time.Second
 
-// errCollision ends the error of a record whose topic cannot be created beside another one.
+// errCollision is wrapped by the error for a record whose topic name collides with another topic.
 var errCollision = errors.New("topic names in Kafka must differ in more than '.' and '_'")
 
-// collisions finds the topics that Kafka would not create because of their names. The producer learns that
-// too late: its failure stops the task, and does not name the other topic. The zero value is ready for use.
+// collisions finds topic names that Kafka would refuse to create. If old.topic exists, for example, a source cannot
+// write to old_topic. The producer would find that out too late: its failure stops the whole task, and does not name
+// the other topic. source.admit therefore checks each new name first, and rejects only the records for that topic.
+//
+// The zero value is ready for use.
 type collisions struct {
 	accepted map[string]string // by model.CollisionKey
 	rejected map[string]error  // by name; a topic stays here until the task restarts
@@ -49,7 +52,8 @@ func (c *collisions) check(ctx context.Context, admin *kadm.Client, name string)
 	return c.rejected[name]
 }
 
-// collisionInCluster returns the controller's message, which names the other topic, or "".
+// collisionInCluster tries to create a missing topic in validate-only mode. It returns the controller's message, which
+// names the colliding topic, or "" if no collision is known.
 func collisionInCluster(ctx context.Context, admin *kadm.Client, name string) string {
 	const brokerDefault = -1
 	if !strings.ContainsAny(name, "._") {
@@ -57,7 +61,8 @@ func collisionInCluster(ctx context.Context, admin *kadm.Client, name string) st
 	}
 	ctx, cancel := context.WithTimeout(ctx, collisionTimeout)
 	defer cancel()
-	// A principal that may only write must not cause a denied request for each of its topics.
+	// Check first that the topic is missing. Otherwise a principal without the Create permission would cause a denied
+	// request for each of its existing topics.
 	topics, err := admin.ListTopics(ctx, name)
 	if err != nil || !errors.Is(topics[name].Err, kerr.UnknownTopicOrPartition) {
 		return ""

@@ -16,27 +16,32 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// This file commits a source's positions. Say a source has emitted lines 1 to 100 of a file, and Kafka has acknowledged
+// all except line 40. If position 100 were stored now, a crash would lose line 40. So a commit first seals the current
+// commitWindow, then waits until all records of that window are acknowledged, and only then stores its positions. An
+// exactly-once source writes the positions in the same transaction as the records.
+
 const (
 	// pollInterval is the length of a transaction with transaction.boundary=poll.
 	pollInterval = 100 * time.Millisecond
-	// maxDangling is how long a transaction waits beyond its interval for a record with a position.
+	// maxPositionWait is how long a transaction waits beyond its interval for a record with a position.
 	maxPositionWait = 5 * time.Second
 )
 
-// epoch is the records and positions of a source between two commits.
+// A commitWindow tracks the records and positions that a source emits between two commits.
 //
-// It has nothing to do with Kafka's producer or leader epochs. An epoch is open while it is
-// source.epoch, and source.mu then guards its positions. After seal, it belongs to the commit.
+// A window is open while it is source.window, and source.mu then guards its positions. After seal, only the commit uses
+// the positions.
 type commitWindow struct {
-	pending atomic.Int64  // unacknowledged records, plus one until the epoch is sealed
+	pending atomic.Int64  // unacknowledged records, plus one until the window is sealed
 	drained chan struct{} // closed when pending reaches 0
 
-	// Consecutive records mostly have one source partition, so the latest position stays out of the
-	// map until the partition changes or the epoch is sealed.
+	// Consecutive records mostly have the same source partition, so the latest position stays out of the map until the
+	// partition changes or the window is sealed.
 	latest    connect.Position
 	positions map[connect.SourcePartition]any // the last offset of each partition
 
-	began time.Time // of the transaction; zero if none is open
+	began time.Time // when the transaction began; zero if none is open
 	done  []outcome // calls that wait for the transaction; written by the producer's promises
 }
 
@@ -58,7 +63,7 @@ func (w *commitWindow) saveLatest() {
 	}
 }
 
-// release counts one acknowledged or failed record, or the sealing of the epoch.
+// release counts one acknowledged or failed record, or the sealing of the window.
 func (w *commitWindow) release() {
 	if w.pending.Add(-1) == 0 {
 		close(w.drained)
@@ -69,11 +74,13 @@ func (s *source) writing(topic string) store.Use {
 	return store.Use{Operation: "Write", Topic: topic, TransactionalID: s.TransactionalID}
 }
 
-// acknowledged is the promise of a record. The producer calls promises one at a time.
+// acknowledged is the callback ("promise" in kgo) that receives the outcome of a produced record. The producer calls
+// promises one at a time.
 func (s *source) acknowledged(o *outgoing, err error) {
 	r := &o.Record
 	w := o.window
 	done := o.done
+	// Any failure aborts the task, except the rejection for which produceAlone is prepared.
 	rejected := o.rejection != nil && errors.Is(err, kerr.InvalidRecord)
 	switch {
 	case rejected:
@@ -96,6 +103,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 			TopicPartition: connect.TopicPartition{Topic: r.Topic, Partition: r.Partition},
 			Offset:         r.Offset,
 		}
+		// The transaction can still be aborted, so the connector learns of a success only after the commit.
 		if err == nil && s.TransactionalID != "" {
 			w.done = append(w.done, outcome{at, done})
 		} else {
@@ -103,7 +111,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 		}
 	}
 
-	// A failure is stored before the epoch drains, so drain sees it and commits nothing.
+	// A failure is stored before the window drains, so drain sees it and commits nothing.
 	s.buffer.release(o.memory)
 	w.release()
 	if err == nil {
@@ -111,7 +119,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 	}
 }
 
-// seal ends the current epoch. The caller holds s.mu.
+// seal closes and returns the current window, and opens the next. The caller holds s.mu.
 func (s *source) seal() *commitWindow {
 	w := s.window
 	s.window = s.newWindow()
@@ -120,7 +128,7 @@ func (s *source) seal() *commitWindow {
 	return w
 }
 
-// drain waits for the records of a sealed epoch, and returns its offsets.
+// drain waits for the acknowledgements of a sealed window, and returns the offsets to store.
 func (s *source) drain(w *commitWindow) (offsets []store.Offset, _ error) {
 	select {
 	case <-w.drained:
@@ -195,7 +203,7 @@ func (s *source) commitPeriodically(ctx context.Context) {
 	}
 }
 
-// Commit continues in the background if ctx ends first.
+// Commit commits at the connector's request. If ctx ends first, the commit continues in the background.
 func (s *source) Commit(ctx context.Context) error {
 	result := make(chan error, 1)
 	go func() { result <- Protect(s.commit) }()
@@ -207,8 +215,8 @@ func (s *source) Commit(ctx context.Context) error {
 	}
 }
 
-// commit stores the positions emitted so far. Without transactions, Emit continues while the sealed
-// epoch drains. With them it must wait, because a producer has one transaction at a time.
+// commit stores the positions emitted so far. Without transactions, Emit continues while the sealed window drains. With
+// transactions, Emit must wait, because a producer has only one transaction at a time.
 func (s *source) commit() error {
 	if s.TransactionalID != "" {
 		s.mu.Lock()
@@ -226,7 +234,8 @@ func (s *source) commit() error {
 	if err != nil || len(offsets) == 0 {
 		return err
 	}
-	// A zombie must not overwrite the offsets of its successor.
+	// If the worker has dropped out of its group, another worker may run the task by now, and its offsets must not be
+	// overwritten.
 	if err = s.Confirm(s.graceCtx); err == nil {
 		err = s.Offsets.Write(s.graceCtx, s.Env.Connector, offsets)
 	}
@@ -269,6 +278,8 @@ func (s *source) commitTransaction() error {
 	_ = s.producer.Flush(s.graceCtx) // ends the linger; drain reports the outcome
 	offsets, err := s.drain(w)
 	if err == nil {
+		// For a connector with its own offsets topic, deletions go to the worker's topic first. Otherwise the old
+		// offset there would apply again.
 		if err = s.Offsets.DeleteInParent(s.graceCtx, s.Env.Connector, offsets); err == nil {
 			err = s.producer.ProduceSync(s.graceCtx, s.Offsets.Records(s.Env.Connector, offsets)...).FirstErr()
 		}
@@ -292,8 +303,8 @@ func (s *source) commitTransaction() error {
 	return nil
 }
 
-// notify reports the outcome of a sealed epoch's transaction. It does not wait long: the producer
-// fails its remaining records when the grace period ends.
+// notify passes the outcome of a sealed window's transaction to the Done functions of its records. The wait is bounded,
+// because the producer fails its remaining records when the grace period ends.
 func (w *commitWindow) notify(err error) {
 	<-w.drained
 	for _, o := range w.done {
@@ -315,6 +326,8 @@ func (s *source) finish(finished bool) error {
 	}
 	defer s.mu.Unlock()
 	var err error
+	// Records after the last position would be emitted again after a restart, so a transaction that ends with such
+	// records is aborted instead.
 	if finished || !s.lacksPosition {
 		if err = Protect(s.commitTransaction); err == nil {
 			return nil

@@ -9,17 +9,23 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// A connect.CommittingSink, such as the Iceberg sink, buffers records and commits them to its destination on its own
+// schedule. This file makes such a sink commit before the task stops or gives up partitions, so that the buffered work
+// is not repeated. For all sinks, it also records where reading starts in each partition, and chooses the leader epoch
+// that is committed with an offset.
+
 // committingInterval is how soon the group's offsets follow a commit of a CommittingSink.
 const committingInterval = time.Second
 
-// commitBuffered makes a CommittingSink write what it holds. The caller holds s.mu.
+// commitBuffered makes a CommittingSink write its buffered records. The caller holds s.mu.
 func (s *sink) commitBuffered() {
 	committing, ok := s.sink.(connect.CommittingSink)
 	if !ok {
 		return
 	}
 	err := Protect(func() error {
-		// The sink never receives a record again that precedes its commit, not even to reject it.
+		// Dead letters come first. After its commit, the sink never processes the earlier records again, so a dead
+		// letter that failed later would be lost.
 		if err := s.awaitDeadLetters(); err != nil {
 			return err
 		}
@@ -41,13 +47,16 @@ func (s *sink) epochToCommit(p *partition) int32 {
 	case committing && p.safeEpoch != nil:
 		// An epoch that is too old looks like a truncation. That only repeats records, which this sink recognizes.
 		return *p.safeEpoch
+	// Other sinks would write the repeated records twice, so they commit an epoch only if it is known to be that of the
+	// record before the safe offset.
 	case !committing && p.nextEpoch != nil && p.safe > p.epochSince:
 		return *p.nextEpoch
 	}
 	return noLeaderEpoch
 }
 
-// startAt settles where the consumer starts in newly assigned partitions, and remembers it.
+// startAt is the consumer's hook for the committed offsets of newly assigned partitions. It returns the offsets at
+// which to start, and remembers them.
 func (s *sink) startAt(
 	ctx context.Context, offsets map[string]map[int32]kgo.Offset,
 ) (map[string]map[int32]kgo.Offset, error) {
@@ -57,7 +66,7 @@ func (s *sink) startAt(
 	offsets, err := s.pinLatest(ctx, offsets)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.idleMode.wake() // a rest watches only the partitions that the task had before
+	s.idleMode.wake() // idle mode watches only the partitions that the task had before
 	for topic, partitions := range offsets {
 		for p, offset := range partitions {
 			s.starts[connect.TopicPartition{Topic: topic, Partition: p}] = offset.EpochOffset().Offset
@@ -67,8 +76,8 @@ func (s *sink) startAt(
 	return offsets, err
 }
 
-// describeAssignments sets the assignment of the partitions that have their first records. The caller
-// holds s.mu.
+// describeAssignments fills in the connect.Assignment of each partition at its first records. Every SinkRecord carries
+// that value, which tells the connector the topic's ID and where reading has started. The caller holds s.mu.
 func (s *sink) describeAssignments(fetches kgo.Fetches) {
 	for _, fetch := range fetches {
 		for _, topic := range fetch.Topics {

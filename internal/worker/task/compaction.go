@@ -11,12 +11,14 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
-// compaction is what a task knows or assumes about when a topic's tombstones are removed.
+// compaction has the settings that decide when a topic's tombstones are removed. A tombstoneWatch needs them to warn
+// that a lagging sink may have missed a delete. A sink need not have the DescribeConfigs permission, so a topic whose
+// config cannot be read is assumed to be compacted, with Kafka's default delete.retention.ms.
 type compaction struct {
 	cleanup.Config
 
 	assumed bool // the config could not be read
-	denied  bool // nor will it be
+	denied  bool // the request is denied or unsupported, so it is not repeated
 }
 
 func assumedCompaction() compaction {
@@ -24,7 +26,8 @@ func assumedCompaction() compaction {
 	return compaction{Config: config, assumed: true}
 }
 
-// needsRequest reports whether the config must be read again. Each denial would be in the brokers' logs.
+// needsRequest reports whether the config must be read again. A denied request is not repeated, because each denial
+// would appear in the brokers' logs.
 func (c compaction) needsRequest() bool { return !c.denied && !c.IsCurrent() }
 
 func describeCompaction(ctx context.Context, admin *kadm.Client, topic string) (compaction, error) {

@@ -13,9 +13,10 @@ import (
 // zstdWindow is the smallest window that allows blocks of the full size.
 const zstdWindow = 128 << 10
 
-// A zstdCompressor compresses the batches of a producer. Change events in JSON mostly consist of a repeated schema,
-// and with kgo's settings, compressing them takes as long as reading and converting the rows. This compressor uses
-// the fastest level, and leaves out the frame's checksum, as the Java producer does: a batch has its own.
+// A zstdCompressor compresses the batches of a source with compression.type=zstd, in place of kgo's compressor. Change
+// events in JSON mostly consist of a repeated schema, and with kgo's settings, compressing them takes as long as
+// reading and converting the rows. This compressor uses the fastest level. Like the Java producer, it leaves out the
+// checksum of the zstd frame, because a record batch has its own CRC.
 type zstdCompressor struct{ encoders sync.Pool }
 
 // Compress implements kgo.Compressor.

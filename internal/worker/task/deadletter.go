@@ -12,9 +12,16 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// With errors.tolerance=all, a sink skips a record that it cannot convert or write, such as malformed JSON. If the
+// config names a dead-letter topic, this file copies the record's original bytes there, so that the record can be
+// inspected and replayed. The copies are produced asynchronously, and the task waits for them before it advances its
+// offsets.
+
 // Reject implements connect.SinkTask.
 func (s *sink) Reject(ctx context.Context, r *connect.SinkRecord, cause error) error {
 	s.rejects.Lock()
+	// The connector has only the converted record. Most batches have no rejection, so the index that leads back to the
+	// fetched bytes is built on demand.
 	if s.index == nil {
 		s.index = make(map[connect.Origin]*kgo.Record, len(s.batch))
 		for _, in := range s.batch {
@@ -25,12 +32,14 @@ func (s *sink) Reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 	s.rejects.Unlock()
 	failure := &RecordError{Position: r.Origin.String(), Stage: "TASK_PUT", Class: s.Spec.Connector.Class, Err: cause}
 	if in == nil {
-		return failure // not of the current Put, so its bytes are no longer available for a dead letter
+		// The record is not from the current Put, so its bytes are no longer available for a dead letter.
+		return failure
 	}
 	return s.skip(ctx, in, failure)
 }
 
-// skip applies errors.tolerance to a record, and sends it to the dead-letter topic.
+// skip applies errors.tolerance to a bad record. It returns nil if the task may continue, and then sends a tolerated
+// record to the dead-letter topic, if there is one.
 func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) error {
 	failure.Position = origin(in).String()
 	failure.fetched = in
@@ -74,6 +83,7 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 		}
 	}
 
+	// Reject may run on several goroutines, and the size check is valid only together with the Produce call.
 	s.deadMu.Lock()
 	defer s.deadMu.Unlock()
 	if err := s.deadLimits.flushIfFull(ctx, s.deadProducer, s.Meter, letter); err != nil {
@@ -104,6 +114,7 @@ func (s *sink) awaitDeadLetters() error {
 	return s.deadErr
 }
 
+// openDeadLetters creates the dead-letter topic and its producer, if the config uses them.
 func (s *sink) openDeadLetters(ctx context.Context) error {
 	common := s.Spec.Common
 	name := common.String("errors.deadletterqueue.topic.name")

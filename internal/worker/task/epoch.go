@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// A sink that keeps offsets in its destination needs to know whether they still mean the same records. Say it has
+// written up to offset 100 in leader epoch 3, and an unclean election truncates the log to 90. Offsets 90 to 99 are
+// then reused. This file lets the sink ask the leader where epoch 3 ends, which reveals the truncation.
+
 // unknownEnd is the result of EndOfEpoch for a broker without leader epochs.
 const unknownEnd = -1
 
@@ -19,6 +23,7 @@ func (s *sink) EndOfEpoch(ctx context.Context, tp connect.TopicPartition, leader
 	var req kadm.OffsetForLeaderEpochRequest
 	req.Add(tp.Topic, tp.Partition, leaderEpoch)
 	ends, err := kadm.NewClient(s.client()).OffsetForLeaderEpoch(ctx, req)
+	// A broker without the request must not fail the task, so find out whether that is the cause.
 	if err != nil && s.lacksEpochs(ctx) {
 		return unknownEnd, nil
 	}

@@ -18,9 +18,10 @@ const (
 	batchHeader = 61
 )
 
-// fetchSizer limits a consumer's memory. The consumer decompresses and decodes a whole fetch at
-// once and holds one from each broker, but a fetch request can limit only the compressed bytes. The
-// sizer therefore divides fetch.max.bytes by the expansion of recent batches.
+// fetchSizer limits the memory of a sink's consumer. A fetch request can limit only the compressed bytes, but the
+// consumer decompresses and decodes a whole response at once, and holds a response from each broker. If records
+// compress by a factor of 50, a fetch of 4 MB takes 200 MB. The sizer therefore measures the expansion of each batch
+// that is read, and divides fetch.max.bytes by it.
 //
 // Limiting the number of concurrent fetches instead would make a busy broker wait for idle ones.
 type fetchSizer struct {
@@ -29,9 +30,10 @@ type fetchSizer struct {
 	partition int64 // max.partition.fetch.bytes
 	client    *kgo.Client
 
-	mu      sync.Mutex
-	ratio   float64        // the highest recent one; it halves with every fetch.max.bytes of decoded data
-	brokers map[int32]bool // those that have sent a batch
+	mu sync.Mutex
+	// ratio is the highest recent expansion. It rises at once, and halves with every fetch.max.bytes of decoded data.
+	ratio   float64
+	brokers map[int32]bool // the brokers that have sent a batch
 }
 
 func newFetchSizer(cfg connect.Config) *fetchSizer {
@@ -60,6 +62,7 @@ func (f *fetchSizer) options() []kgo.Opt {
 // sizes returns the limits of the next fetch, in compressed bytes. The caller holds f.mu, unless
 // the client does not exist yet.
 func (f *fetchSizer) sizes() (total, partition int32) {
+	// Beyond fullBrokers, the brokers share a fixed total, so that memory does not grow with the cluster.
 	shares := max(1, float64(len(f.brokers))/fullBrokers)
 	n := min(f.most, max(f.least, int64(float64(f.most)/f.ratio/shares)))
 	return int32(n), int32(min(n, f.partition))

@@ -8,21 +8,23 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A heartbeatGate suspends a consumer's own heartbeats while its task rests. kgo has no call for that, but it starts
-// the timer for a heartbeat only when it gets the previous response, and a hook can hold that back.
+// A heartbeatGate suspends a consumer's own heartbeats while its sink is idle. idleMode then sends them on a shared
+// connection, together with the heartbeats of other idle sinks. kgo has no call to suspend heartbeats. But it starts
+// the timer for the next heartbeat only when it gets the previous response, so a closed gate blocks in the hook through
+// which that response passes.
 //
-// Later responses on the same connection wait too, so every other request ends the hold. The next heartbeat is then
-// held again.
+// Later responses on the same connection would be blocked too, such as the response to an offset commit. So any other
+// request releases the held response, and the gate then holds the response to the next heartbeat.
 type heartbeatGate struct {
 	mu      sync.Mutex
 	closed  bool
-	broker  *int32        // the ID of the one that got the latest heartbeat; nil before the first
+	broker  *int32        // the broker that got the latest heartbeat; nil before the first
 	release chan struct{} // closed to pass the response to the latest heartbeat; nil if that is not held
 }
 
 // OnBrokerWrite implements kgo.HookBrokerWrite.
 func (g *heartbeatGate) OnBrokerWrite(broker kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
-	if key == kmsg.Fetch.Int16() { // has a connection of its own
+	if key == kmsg.Fetch.Int16() { // fetches use a separate connection
 		return
 	}
 	g.mu.Lock()
@@ -50,7 +52,7 @@ func (g *heartbeatGate) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.Bro
 	}
 }
 
-// close holds the responses to heartbeats from the next one on.
+// close makes the gate hold the responses to all further heartbeats.
 func (g *heartbeatGate) close() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -65,7 +67,8 @@ func (g *heartbeatGate) open() {
 	g.passLocked()
 }
 
-// coordinator returns the group's coordinator, through another client. That saves the client a lookup for each request.
+// coordinator returns the broker that got the latest heartbeat, as a handle of another client. That client then need
+// not look up the group's coordinator for each request.
 func (g *heartbeatGate) coordinator(client *kgo.Client) kmsg.Requestor {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -82,7 +85,7 @@ func (g *heartbeatGate) holds() bool {
 	return g.release != nil
 }
 
-// pass ends the current hold, if there is one.
+// pass releases the held response, if there is one. The gate stays closed.
 func (g *heartbeatGate) pass() {
 	g.mu.Lock()
 	defer g.mu.Unlock()

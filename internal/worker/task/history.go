@@ -12,8 +12,12 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// keepHistory implements SourceRecord.NeedsHistory. Until the record is written, compaction keeps the one with its
-// values, because that is the last of its key. The caller holds s.mu.
+// keepHistory implements SourceRecord.NeedsHistory by changing a compacted topic to keep all records. Say an update
+// event omits a large column that has not changed. Compaction would keep only that event, and remove the earlier event
+// that has the column's value.
+//
+// It is enough to change the topic just before the incomplete record is written: until then, the earlier record is the
+// last of its key, which compaction keeps. The caller holds s.mu.
 func (s *source) keepHistory(ctx context.Context, t *topic) (*RecordError, error) {
 	if t.hasHistory || store.TopicConfig(ctx, s.admin, t.name, "cleanup.policy") == "delete" {
 		t.hasHistory = true
@@ -36,6 +40,8 @@ func (s *source) keepHistory(ctx context.Context, t *topic) (*RecordError, error
 	}
 	err = fmt.Errorf("the record lacks values of earlier ones, which compaction would remove; run `ottla config set "+
 		"topic %s cleanup.policy=delete retention.ms=-1 retention.bytes=-1`, because the task cannot: %w", t.name, err)
+	// A denial is an error of this record, which the connector or errors.tolerance may handle. Any other error fails
+	// the task, which then tries again.
 	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.PolicyViolation) {
 		return &RecordError{Stage: "KAFKA_PRODUCE", Class: s.Spec.Connector.Class, Err: err}, nil
 	}

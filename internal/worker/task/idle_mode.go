@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// maxRest is below connectionIdleTime, so that the first record after a rest does not wait for a new connection.
+	// maxIdlePeriod limits one period of idle mode. It is below connectionIdleTime, so that the consumer's connections
+	// stay open and the first record afterwards does not wait for a new connection.
 	maxIdlePeriod = 8 * time.Minute
 	// connectionIdleTime is Kafka's default for a client's connections.max.idle.ms.
 	connectionIdleTime = 9 * time.Minute
@@ -26,14 +27,17 @@ const (
 	metadataInterval = 5 * time.Second
 )
 
-// errMetadataChanged ends a rest if the consumer's leaders or partitions are out of date.
+// errMetadataChanged ends idle mode if the consumer's leaders or partitions are out of date.
 var errMetadataChanged = errors.New("the metadata of the sink's topics has changed")
 
-// A rester lets an idle sink's consumer send no requests. Its fetches, heartbeats and metadata checks then use the
-// Shared connections, together with those of all other resting sinks.
+// idleMode reduces the cost of a sink that gets no records. A hundred idle sinks would otherwise each send their own
+// fetches, heartbeats and metadata requests, and wake the process at different times. In idle mode, the sink's consumer
+// sends nothing. The Shared connections watch the partitions of all idle sinks with one fetch for each broker, and
+// carry their heartbeats at the same instants.
 //
 // The shared requests only show whether anything has happened. A record, a rebalance, a change of the metadata or any
-// error ends the rest, and the consumer handles it as if it had never rested.
+// error ends idle mode, and the consumer then handles the event in the usual way. The poll loop calls start and wake;
+// see sink.updateIdleMode.
 type idleMode struct {
 	cfg      *Config
 	group    string
@@ -43,12 +47,12 @@ type idleMode struct {
 	running  sync.WaitGroup
 
 	mu        sync.Mutex
-	period    context.Context // ends with the period; nil once the consumer has resumed
+	period    context.Context // ends with the current idle period; nil once the consumer has resumed
 	end       context.CancelFunc
-	notBefore time.Time // the earliest start of the next period
+	notBefore time.Time // the earliest start of the next idle period
 }
 
-// positions are the next offsets to fetch in a sink's partitions. A negative one is the start of the log.
+// positions are the next offsets to fetch in a sink's partitions. A negative offset means the start of the log.
 type positions map[connect.TopicPartition]int64
 
 func (p positions) topics() []string {
@@ -73,7 +77,8 @@ func (r *idleMode) options() []kgo.Opt {
 	return []kgo.Opt{kgo.WithHooks(&r.gate), kgo.ConnIdleTimeout(connectionIdleTime)}
 }
 
-// refreshMetadata takes the place of the consumer's own timer, which could not be stopped during a rest.
+// refreshMetadata refreshes the consumer's metadata periodically. It replaces the consumer's own timer, which could not
+// be stopped in idle mode.
 func (r *idleMode) refreshMetadata(ctx context.Context) {
 	if r.cfg.Consumer.Config.String("metadata.max.age.ms") != "" {
 		return
@@ -85,7 +90,7 @@ func (r *idleMode) refreshMetadata(ctx context.Context) {
 	}
 }
 
-// awaitEnd waits for the end of the rest, and reports whether there was one.
+// awaitEnd waits until the sink leaves idle mode, and reports whether it was in idle mode.
 func (r *idleMode) awaitEnd() bool {
 	period := r.current()
 	if period != nil {
@@ -94,7 +99,7 @@ func (r *idleMode) awaitEnd() bool {
 	return period != nil
 }
 
-// current returns a context that ends with the rest, or nil if the sink does not rest.
+// current returns a context that ends with the idle period, or nil if the sink is not in idle mode.
 func (r *idleMode) current() context.Context {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -104,7 +109,8 @@ func (r *idleMode) current() context.Context {
 	return r.period
 }
 
-// untilNext returns the pause before periodic work. That of resting sinks is due together.
+// untilNext returns the pause before periodic work. In idle mode it follows a shared schedule, so that all idle sinks
+// wake up together.
 func (r *idleMode) untilNext(interval time.Duration) time.Duration {
 	if r.current() == nil {
 		return interval
@@ -112,7 +118,7 @@ func (r *idleMode) untilNext(interval time.Duration) time.Duration {
 	return r.cfg.Shared.schedule.UntilNext(interval)
 }
 
-// wake ends the rest, if there is one.
+// wake ends idle mode, if the sink is in it.
 func (r *idleMode) wake() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +127,8 @@ func (r *idleMode) wake() {
 	}
 }
 
-// start starts a rest, unless the previous one has not ended long enough ago. ctx ends with the task.
+// start enters idle mode, unless the previous idle period is still running or was interrupted recently. ctx ends with
+// the task.
 func (r *idleMode) start(ctx context.Context, load func() positions) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -140,13 +147,13 @@ func (r *idleMode) start(ctx context.Context, load func() positions) {
 		defer r.mu.Unlock()
 		r.period = nil
 		if !errors.Is(period.Err(), context.DeadlineExceeded) {
-			r.notBefore = time.Now().Add(idleAfter) // the cause may last
+			r.notBefore = time.Now().Add(idleAfter) // the cause of the interruption may persist
 		}
 	})
 }
 
-// run returns when the rest has ended and the consumer has resumed. Shared requests use ctx instead of rest, because
-// kgo closes the connection of a request that is canceled.
+// run lasts for one idle period, and returns when the consumer has resumed. Shared requests use ctx instead of period,
+// because kgo closes the connection of a canceled request, which other sinks use too.
 func (r *idleMode) run(ctx, period context.Context, end context.CancelFunc, at positions) error {
 	var watches sync.WaitGroup
 	defer watches.Wait()
@@ -162,7 +169,8 @@ func (r *idleMode) run(ctx, period context.Context, end context.CancelFunc, at p
 			end()
 		})
 	}
-	// The shared request that is waiting now lacks these partitions, so the consumer fetches until it has returned.
+	// The shared fetch that is already in flight lacks these partitions, so the consumer keeps fetching until that
+	// request has returned.
 	watchedFrom := time.Now().Add(sharedFetchWait)
 
 	topics := at.topics()
@@ -172,10 +180,12 @@ func (r *idleMode) run(ctx, period context.Context, end context.CancelFunc, at p
 	})
 	suspended := false
 	interval := r.checkInterval(alone)
-	// A group's leader follows the topics of all members. Only a group that the user has named can have other topics.
+	// A group's leader must notice changes in the topics of all members, but check sees only the sink's topics. Other
+	// members can have other topics only if the user has chosen the group.id.
 	mayHaveOtherTopics := !alone && r.cfg.Consumer.Config.String("group.id") != ""
 	refreshed := time.Now()
-	// The session must outlast the pause before a heartbeat, this timeout, and the pause before the consumer's own.
+	// The session must outlast the pause before a shared heartbeat, this timeout, and then the pause before the
+	// consumer's own heartbeat.
 	timeout := sessionTimeout(*r.cfg) / heartbeatsPerSession / 2
 	for r.cfg.Shared.sleep(period, interval) == nil {
 		if err := r.check(ctx, timeout); err != nil {
@@ -193,7 +203,8 @@ func (r *idleMode) run(ctx, period context.Context, end context.CancelFunc, at p
 	return nil
 }
 
-// suspend stops the consumer's requests, unless the rest has ended.
+// suspend stops the consumer's fetches and heartbeats, unless the idle period has ended. It checks that under the lock,
+// so that it cannot undo resume.
 func (r *idleMode) suspend(topics []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -210,8 +221,8 @@ func (r *idleMode) resume(topics []string) {
 	r.gate.open()
 }
 
-// isAlone reports whether the consumer is the only member of its group. A rebalance ends the rest, so the result holds
-// until then.
+// isAlone reports whether the consumer is the only member of its group. A rebalance ends idle mode, so the result holds
+// for the whole period.
 func (r *idleMode) isAlone(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
@@ -221,7 +232,8 @@ func (r *idleMode) isAlone(ctx context.Context) bool {
 	return err == nil && len(resp.Groups) == 1 && len(resp.Groups[0].Members) == 1
 }
 
-// checkInterval is longer for the only member of a group, because no other member can leave partitions to it.
+// checkInterval returns the time between shared heartbeats. The only member of a group can wait longer, because it
+// never has to take over the partitions of a member that leaves.
 func (r *idleMode) checkInterval(alone bool) time.Duration {
 	interval := heartbeatInterval(*r.cfg)
 	if alone {
@@ -253,12 +265,13 @@ func (r *idleMode) heartbeat(ctx context.Context) error {
 		return err
 	}
 	if resp.ErrorCode == kerr.RebalanceInProgress.Code && r.gate.holds() {
-		r.consumer.ForceRebalance() // it would learn of it only from its next heartbeat
+		r.consumer.ForceRebalance() // the consumer would notice the rebalance only at its next heartbeat
 	}
 	return kerr.ErrorForCode(resp.ErrorCode)
 }
 
-// topicIDs returns the IDs of the subscribed topics, or errMetadataChanged.
+// topicIDs returns the IDs of the subscribed topics. It returns errMetadataChanged if the cluster has a partition or a
+// leader that the consumer does not know.
 func (r *idleMode) topicIDs(ctx context.Context) (map[string][16]byte, error) {
 	pattern := r.cfg.Spec.TopicsRegex
 	req := kmsg.NewPtrMetadataRequest()
@@ -302,7 +315,8 @@ func (r *idleMode) fetchRequests(ctx context.Context, at positions) (map[int32][
 	if err != nil {
 		return nil, err
 	}
-	// The consumer moves to the start of a log without telling the task, which learns of it from the first record.
+	// A position may be below the log start, to which the consumer moves without telling the task. The shared fetch
+	// must start there too.
 	starts, err := kadm.NewClient(r.cfg.Shared.client).ListStartOffsets(ctx, at.topics()...)
 	if err != nil {
 		return nil, err

@@ -11,10 +11,13 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file implements SourceRecord.NeedsKey. Only a record shows whether a topic needs keys, because
-// the task need not be allowed to read the topic's configs.
+// This file implements SourceRecord.NeedsKey. A compacted topic rejects a record without a key, such as a truncate
+// event, and a produce error normally fails the task. The task may lack the permission to read the topic's
+// cleanup.policy, so it finds out by trying: it sends the first such record alone, passes a rejection to the connector,
+// and remembers the outcome for the topic.
 
-// keylessRetry is how long a topic that has rejected a record without a key gets no other.
+// keylessRetry is how long a rejection is remembered. After that the task tries again, in case the topic's policy has
+// changed.
 const keylessRetry = 10 * time.Second
 
 // keylessOutcome is what a topic did with the last record without a key that was sent alone.
@@ -44,11 +47,12 @@ func (s *source) produceKeyless(o *outgoing, r *connect.SourceRecord) error {
 	return nil
 }
 
-// produceAlone produces a record and waits for the outcome. If the broker rejects it as invalid, the task
-// does not fail, and done is not called. A rejection fails all records that the producer has for the
-// partition, so it must have no others. The caller holds s.mu.
+// produceAlone produces a record and waits for the outcome. If the broker rejects the record as invalid, the task does
+// not fail, and done is not called. The caller holds s.mu.
 func (s *source) produceAlone(o *outgoing, done func(connect.Origin, error)) (rejection, err error) {
 	defer s.Meter.await(waitingForAcks)()
+	// A rejection fails all records that the producer has buffered for the partition, so send the earlier records
+	// first.
 	if err := s.producer.Flush(s.graceCtx); err != nil {
 		return nil, s.abort(err)
 	}

@@ -18,13 +18,15 @@ import (
 // lagInterval is how often a sink that is not polling looks up the ends of its partitions.
 const lagInterval = 2 * time.Second
 
-// lag reports how many records a sink has yet to receive. Fetch responses keep it current, and
-// watch does while the sink is blocked, which is when it matters most.
+// lag reports how many records a sink has yet to receive. Normally the high watermarks in fetch responses keep it
+// current. But a sink that is blocked in Put, say by a database lock, does not poll, and its lag would seem constant
+// while it grows. The goroutine in watch then lists the end offsets instead.
 type lag struct {
 	meter *Meter
-	// pending includes the records that the sink has received and not yet written.
+	// pending is set if the lag also counts the records that the sink has received but not yet written.
 	pending bool
-	// holding is set while a topic is held. No fetch may show the end of such a topic.
+	// holding is set while a topic is held, which means that it waits after a failed write. The consumer may have
+	// paused that topic, so fetches do not show its end.
 	holding atomic.Bool
 
 	mu      sync.Mutex
@@ -36,7 +38,7 @@ type lag struct {
 // poll loop holds sink.mu while it is blocked in Put.
 type span struct {
 	next, end int64
-	gaps      gap.List
+	gaps      gap.List // offsets that a restore has skipped, which are not records
 }
 
 func (l *lag) update(partitions map[connect.TopicPartition]*partition, gaps gap.Topics) {
@@ -48,6 +50,7 @@ func (l *lag) update(partitions map[connect.TopicPartition]*partition, gaps gap.
 		if l.pending {
 			s.next = p.safe
 		}
+		// Keep an end that watch has listed, which may be later than the last fetch.
 		if l.holding.Load() {
 			s.end = max(s.end, l.spans[tp].end)
 		}
@@ -69,7 +72,7 @@ func (l *lag) report() {
 
 func (l *lag) watch(ctx context.Context, admin *kadm.Client, idle *idleMode) {
 	for retry.Sleep(ctx, lagInterval) == nil {
-		if idle.awaitEnd() { // no record arrives before that
+		if idle.awaitEnd() { // the lag cannot grow in idle mode, because a new record ends it
 			continue
 		}
 		topics := map[string]bool{}

@@ -26,9 +26,12 @@ const (
 	raiseLimits = "raise producer.override.max.request.size and the topic's max.message.bytes"
 )
 
-// limits are the sizes that a producer may send to one topic. The producer has one limit for both
-// records and batches, and does not split a batch that the broker rejects. It therefore gets the
-// limit for records, and flushIfFull enforces a lower one for batches.
+// limits are the sizes that a producer may send to one topic.
+//
+// Say a user raises max.request.size to 10 MB for an occasional large record, and the topic accepts batches of 1 MB
+// after compression. kgo has a single limit for both records and batches, so it would also pack small records into
+// batches of 10 MB, and it does not split a batch that the broker rejects. The producer therefore gets the limit for
+// records, and flushIfFull enforces the lower limit for batches.
 type limits struct {
 	record, batch int64
 	unflushed     int64 // an upper bound of the bytes produced since flushIfFull last flushed
@@ -44,7 +47,8 @@ func topicLimits(ctx context.Context, admin *kadm.Client, producer connect.Confi
 		return l
 	}
 	l.batch = max(minBatchLimit, min(l.record, n))
-	// The topic's limit applies after compression, which a raised max.request.size may rely on.
+	// The topic's limit applies after compression. A user who sets both compression and max.request.size may rely on
+	// larger records shrinking to fit. In all other cases, the topic's limit also applies to each record.
 	if producer.String("compression.type") == "none" || !producer.IsSet("max.request.size") {
 		l.record = l.batch
 	}

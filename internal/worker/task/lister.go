@@ -6,7 +6,9 @@ import (
 	"time"
 )
 
-// A lister sends a sink's requests in the background, because a partition that is offline would block the polls.
+// A lister runs one request at a time, such as ListOffsets, in the background of a sink's poll loop. In the loop
+// itself, a request for an offline partition would delay the records of all other partitions until it timed out. The
+// loop calls start, checks result without blocking after later polls, and sets result to nil once it has the value.
 type lister[T any] struct {
 	startedAt time.Time
 	result    chan T // nil unless a listing is under way
@@ -16,6 +18,7 @@ type lister[T any] struct {
 
 func (l *lister[T]) start(ctx context.Context, list func(context.Context) T) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	// Each listing has its own buffered channel, so a discarded listing can finish without a receiver.
 	result := make(chan T, 1)
 	l.startedAt = time.Now()
 	l.result = result
@@ -26,7 +29,8 @@ func (l *lister[T]) start(ctx context.Context, list func(context.Context) T) {
 	})
 }
 
-// reset discards the listing that is under way, which may be of a topic that has been created again since.
+// reset discards the listing that is under way, and makes the next listing due. It is called for a new assignment,
+// because the old result may describe a topic that has since been deleted and created again.
 func (l *lister[T]) reset() {
 	if l.cancel != nil {
 		l.cancel()

@@ -13,27 +13,29 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// maxQueuedBytes is the size of the waiting records from which the longest queues stop fetching.
+// maxQueuedBytes is the total size of queued records above which the partitions with the largest queues are paused.
 const maxQueuedBytes = 16 << 20
 
-// A merge delivers the records of all partitions in the order of a connect.Merger.
+// A merge delivers the records of all partitions to a sink in the order of the times that a connect.Merger gives them.
+// Say partition 0 has records with the times 1 and 3, and partition 1 has time 2. A consumer may return all of
+// partition 0 first, and if 2 and 3 change the same row, the older change would win.
 //
-// Fetched records wait in a queue for each partition. The earliest head is due if every other
-// partition has a head too, or is known to have no earlier record; merge_ends.go decides that. What
-// the sink has received is therefore always a prefix of one order, and a restart needs no other state
-// than the offsets.
+// Fetched records therefore wait in a queue for each partition. The earliest head of a queue is delivered once every
+// other partition either has a head too, or is known to have no earlier record; merge_ends.go decides that from
+// listings of the end offsets. The delivered records are thus always a prefix of the merged order, and a restart needs
+// no other state than the offsets.
 type merge struct {
 	task   *sink
 	merger connect.Merger
 
 	queues  map[connect.TopicPartition]*queue
 	records int   // in all queues
-	bytes   int64 // of those
+	bytes   int64 // in all queues
 
-	latest        *listing  // nil until the first has succeeded
-	listedAt      time.Time // of the last attempt
+	latest        *listing  // nil until a listing has succeeded
+	listedAt      time.Time // when the last listing was attempted
 	active        bool      // records have arrived since then
-	catchUpTarget *listing  // the next to report to Merger.CaughtUp
+	catchUpTarget *listing  // an older listing to report to Merger.CaughtUp once it is delivered
 }
 
 // A queue is the records of a partition that have been fetched and not delivered.
@@ -49,9 +51,10 @@ type queue struct {
 	started  bool  // position comes from a fetch
 	position int64 // the first offset that has not been queued
 
-	// The partition has no unfetched record that is earlier than the records in cleared.
+	// cleared tells which records of other partitions need not wait for this queue: the partition has no unfetched
+	// record that is earlier than the records below the ends of cleared.
 	cleared *listing
-	awaited *listing // clears its predecessor once position reaches its end
+	awaited *listing // once position reaches its end, the listing before it becomes cleared
 	// stalledSince is when the queue was first found empty and short of an end; zero after progress.
 	stalledSince time.Time
 }
@@ -92,7 +95,7 @@ func (m *merge) forget(tp connect.TopicPartition) {
 	m.catchUpTarget = nil
 }
 
-// process queues the records of a poll, and delivers those that are due.
+// process queues the records of a poll, and delivers all queued records whose order is certain.
 func (m *merge) process(ctx context.Context, fetches kgo.Fetches) (err error) {
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if err == nil && len(f.Records) > 0 {
@@ -105,11 +108,13 @@ func (m *merge) process(ctx context.Context, fetches kgo.Fetches) (err error) {
 	if err := m.followEnds(ctx); err != nil {
 		return err
 	}
+	// Before the first listing, some partitions may have no queue yet, so nothing can be delivered.
 	for more := m.latest != nil; more && m.records > 0; {
 		var b mergedBatch
 		more, err = m.take(ctx, &b)
 		if len(b.fetched) > 0 || err != nil {
-			more = more || err != nil // a hold may take the bad record
+			// If the sink only holds back the topic of the bad record (see holds), the other topics continue.
+			more = more || err != nil
 			err = m.task.holds.write(ctx, b.fetched, b.converted, err)
 		}
 		if err != nil {
@@ -119,12 +124,14 @@ func (m *merge) process(ctx context.Context, fetches kgo.Fetches) (err error) {
 	if len(m.task.holds.topics) == 0 {
 		m.reportCaughtUp()
 	}
+	// Pause only queues above their even share. An empty queue must keep fetching, because the others wait for it.
 	for _, q := range m.queues {
 		m.setPaused(q, m.bytes > maxQueuedBytes && q.bytes > maxQueuedBytes/int64(len(m.queues)))
 	}
 	return nil
 }
 
+// enqueue adds fetched records to their queue, and reports the offsets that are missing before and between them.
 func (m *merge) enqueue(ctx context.Context, f kgo.FetchTopicPartition) error {
 	q := m.queue(connect.TopicPartition{Topic: f.Topic, Partition: f.Partition})
 	if err := m.skipTo(ctx, q, min(f.LogStartOffset, f.Records[0].Offset), true); err != nil {
@@ -186,8 +193,9 @@ type mergedBatch struct {
 	bytes     int64
 }
 
-// take moves the records that are due into a batch, and reports whether it stopped only because the
-// batch is full. An error is that of the record after the batch, or of its last record if a hold can take that.
+// take moves the records that are due into a batch, and reports whether it stopped only because the batch is full. It
+// returns an error if a record cannot be converted. That record is the last of the batch if its topic can be held (see
+// holds.rejectedBy), and otherwise stays in its queue.
 func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error) {
 	var heads queueHeap
 	limit := deliveryLimit{unlimited: true}
@@ -200,8 +208,10 @@ func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error)
 		}
 		return q.head != nil, nil
 	}
+
+	// Each queue either contributes its head to the heap or, if it is empty, restricts which records may be delivered.
 	for _, q := range m.queues {
-		if m.task.holds.isFull(q.Topic) { // the other topics do not wait for it
+		if m.task.holds.isFull(q.Topic) { // a held topic that is paused must not block the others
 			continue
 		}
 		hasHead, err := advance(q)
@@ -212,6 +222,8 @@ func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error)
 			heads = append(heads, q)
 		}
 	}
+
+	// Take the earliest head until an empty queue could still get an earlier record.
 	heap.Init(&heads)
 	for len(heads) > 0 && limit.covers(heads[0].head.Origin) {
 		if b.bytes >= maxPutBytes {
@@ -233,7 +245,8 @@ func (m *merge) take(ctx context.Context, b *mergedBatch) (full bool, err error)
 	return false, nil
 }
 
-// convertHead converts the first record of a queue that the sink gets, and moves those before it into b.
+// convertHead sets the head of a queue to its first record that is meant for the sink. Control, filtered and skipped
+// records before the head move into b, so that the offsets advance past them.
 func (m *merge) convertHead(ctx context.Context, q *queue, b *mergedBatch) error {
 	for q.head == nil && len(q.records) > 0 {
 		converted, _, err := m.task.convert(ctx, q.records[:1])

@@ -15,9 +15,14 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
+// This file decides how long a merge waits for a partition whose queue is empty. The partition may be idle, or its next
+// record may be earlier than all queued records and just not fetched yet. Waiting for a record could take forever, and
+// not waiting would break the order. So the merge lists the end offsets repeatedly, and waits only until the partition
+// has been fetched up to a listed end.
+
 const (
-	// listInterval is the least time between two listings. A record that reaches its partition this
-	// much later than a later record reaches another one is still delivered first.
+	// listInterval is the least time between two listings. It is also the delay that the merge tolerates: an earlier
+	// record is still delivered first if it reaches Kafka up to this long after a later record in another partition.
 	listInterval = 400 * time.Millisecond
 	// idleListInterval applies while no records arrive.
 	idleListInterval = 10 * time.Second
@@ -26,10 +31,10 @@ const (
 	probeAfter = 2 * time.Second
 )
 
-// A listing is the offsets of all partitions of the task's topics at one time.
+// A listing has the offsets of all partitions of the task's topics at one time.
 //
-// A record below the ends of one listing was written before the next listing. So a partition that has
-// been fetched up to its end in the next listing has no earlier record.
+// Take two consecutive listings A and B. A record below the ends of A was written before B was taken. So once a
+// partition has been fetched up to its end in B, it has no unfetched record that was written before any record of A.
 type listing struct {
 	at time.Time
 	// ends are high watermarks, so that the merge also waits for the records of an open transaction.
@@ -37,12 +42,13 @@ type listing struct {
 	previous     *listing // nil for the first; has no previous itself
 }
 
-// A horizon is the records that no empty queue can precede.
+// A deliveryLimit describes the records that may be delivered, because no empty queue can still get an earlier record.
 type deliveryLimit struct {
-	unlimited bool
-	listing   *listing // nil for none
+	unlimited bool     // no queue is empty
+	listing   *listing // records below its ends may be delivered; nil allows none
 }
 
+// restrict lowers the limit for an empty queue. The oldest listing among the empty queues applies.
 func (h *deliveryLimit) restrict(cleared *listing) {
 	if h.unlimited || cleared == nil || h.listing != nil && cleared.at.Before(h.listing.at) {
 		h.listing = cleared
@@ -81,13 +87,14 @@ func (m *merge) followEnds(ctx context.Context) error {
 			q.cleared = q.awaited.previous
 			q.awaited = nil
 		}
-		// A target that moved with each listing might never be reached.
+		// Keep waiting for the same listing. On a busy partition, an end that moved with each listing might never be
+		// reached.
 		q.awaited = cmp.Or(q.awaited, m.latest)
 	}
 	return nil
 }
 
-// relist replaces the latest listing. After a failure, the records that need a new one wait.
+// relist replaces the latest listing. A failure does not fail the task: records wait until a later listing succeeds.
 func (m *merge) relist(ctx context.Context) {
 	next, err := m.list(ctx)
 	m.listedAt = time.Now()
@@ -125,7 +132,7 @@ func (m *merge) list(ctx context.Context) (*listing, error) {
 	return l, err
 }
 
-// offsetsOf leaves out the topics that have been deleted.
+// offsetsOf converts the result of a ListOffsets call into a map. A deleted topic is left out, and is no error.
 func offsetsOf(listed kadm.ListedOffsets, err error) (map[connect.TopicPartition]int64, error) {
 	offsets := map[connect.TopicPartition]int64{}
 	listed.Each(func(o kadm.ListedOffset) {
@@ -139,8 +146,8 @@ func offsetsOf(listed kadm.ListedOffsets, err error) (map[connect.TopicPartition
 	return offsets, err
 }
 
-// skipEmptyOffsets advances a queue over the last offsets of its partition if they have no records,
-// which the consumer does not show.
+// skipEmptyOffsets advances a queue over offsets at the end of its partition that have no records, for example after
+// compaction. The consumer returns nothing for such offsets, so the queue would never reach the listed end.
 func (m *merge) skipEmptyOffsets(ctx context.Context, q *queue) error {
 	end := m.latest.ends[q.TopicPartition]
 	_, assigned := m.task.starts[q.TopicPartition]
@@ -148,6 +155,7 @@ func (m *merge) skipEmptyOffsets(ctx context.Context, q *queue) error {
 	if err != nil {
 		return err
 	}
+	// Offsets that a restore has skipped are known to be empty.
 	if beyond := gaps.Skip(q.position); assigned && beyond > q.position {
 		return m.skipTo(ctx, q, beyond, false)
 	}
@@ -155,7 +163,7 @@ func (m *merge) skipEmptyOffsets(ctx context.Context, q *queue) error {
 	case !assigned || len(q.records) > 0 || q.position >= end:
 		q.stalledSince = time.Time{}
 		return nil
-	case !q.started && m.latest.starts[q.TopicPartition] >= end:
+	case !q.started && m.latest.starts[q.TopicPartition] >= end: // retention has emptied the log
 		return m.skipTo(ctx, q, end, true)
 	case q.stalledSince.IsZero():
 		q.stalledSince = time.Now()
@@ -163,6 +171,8 @@ func (m *merge) skipEmptyOffsets(ctx context.Context, q *queue) error {
 	case time.Since(q.stalledSince) < probeAfter:
 		return nil
 	}
+
+	// The queue has stalled. A direct fetch distinguishes missing records from a slow consumer.
 	result := m.probe(ctx, q)
 	q.stalledSince = time.Now()
 	switch {
@@ -182,7 +192,8 @@ func (m *merge) probe(ctx context.Context, q *queue) fetch.Result {
 	return fetch.NewTopic(fetch.Via(m.client()), q.Topic).Fetch(ctx, q.Partition, fetch.At(q.position), options)
 }
 
-// reportCaughtUp tells the merger when all records of a listing have been delivered.
+// reportCaughtUp tells the merger when all records of a listing have been delivered. Under steady traffic that never
+// holds for the latest listing, so an older listing is kept as a target.
 func (m *merge) reportCaughtUp() {
 	for _, l := range []*listing{m.latest, m.catchUpTarget} {
 		if l != nil && m.hasDelivered(l) {

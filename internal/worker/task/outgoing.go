@@ -11,14 +11,15 @@ import (
 // maxReused is the largest buffer that is reused for another record.
 const maxReused = 64 << 10
 
-// outgoing is a source's record from its conversion until Kafka acknowledges it. It is then reused,
-// because otherwise the garbage collector takes a third of a task's CPU time.
+// outgoing holds a source's record from its conversion until Kafka acknowledges it. The value and its buffers then go
+// into a pool for later records. With new buffers for each record, the garbage collector takes a third of a task's CPU
+// time.
 type outgoing struct {
 	kgo.Record
 	space   []byte             // holds the parts that an AppendingConverter has encoded
 	headers []kgo.RecordHeader // the reused array of Record.Headers
 
-	window    *commitWindow
+	window    *commitWindow // the commit that waits for this record
 	done      func(connect.Origin, error)
 	rejection chan<- error             // see produceAlone; nil for other records
 	memory    int64                    // what the record counts for in the source's buffer
@@ -37,8 +38,8 @@ func (s *source) newOutgoing() *outgoing {
 	return o
 }
 
-// reuse keeps a record that the producer no longer refers to, unless its buffer is too large for
-// records like it.
+// reuse returns a record to the pool, once the producer no longer refers to it. A record with a large or mostly unused
+// buffer is dropped, because unused capacity counts against buffer.memory; see footprint.
 func (s *source) reuse(o *outgoing) {
 	if cap(o.space) > min(maxReused, 4*len(o.space)+1024) || cap(o.headers) > 64 {
 		return
@@ -48,7 +49,8 @@ func (s *source) reuse(o *outgoing) {
 	s.unused.Put(o)
 }
 
-// encode converts a key, value or header.
+// encode converts a key, value or header. If the converter can append, the result is a part of o.space and needs no
+// allocation of its own.
 func (o *outgoing) encode(
 	ctx context.Context, c connect.Converter, target connect.Target, schema *connect.Schema, value any,
 ) ([]byte, error) {

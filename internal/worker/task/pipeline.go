@@ -20,8 +20,12 @@ const (
 	maxExcerpt = 1000
 )
 
-// pipeline has a task's converters and transforms, and applies the errors.* properties. Only
-// tolerate is safe for concurrent use.
+// pipeline turns a connector's records into Kafka's, and back. For a source, encode applies the transforms and then the
+// converters; for a sink, decode applies the converters and then the transforms.
+//
+// It also applies the errors.* properties, which separate two kinds of failure. A malformed value is the record's
+// fault, and tolerate may skip the record. An unreachable schema registry is not: the operation is retried, and then
+// the task fails. Only tolerate is safe for concurrent use.
 type pipeline struct {
 	cfg                Config
 	key, value, header connect.Converter
@@ -38,7 +42,7 @@ type step struct {
 	predicate connect.Predicate
 }
 
-// Check returns the problem that creating the converters, transforms and predicates reveals.
+// Check creates the converters, transforms and predicates of a config to validate it, and returns the first error.
 func Check(s *spec.Spec, env connect.Env) error {
 	_, err := newPipeline(Config{Spec: s, Env: env})
 	return err
@@ -60,7 +64,8 @@ func newPipeline(cfg Config) (_ *pipeline, err error) {
 	return p, err
 }
 
-// open creates a plugin, unless there is none or an earlier one has failed.
+// open creates a plugin, and stores a failure in *first. It does nothing if no plugin is configured or *first is
+// already set.
 func open[T any](i spec.Instance[T], env connect.Env, first *error) (plugin T) {
 	if i.New == nil || *first != nil {
 		return plugin
@@ -143,7 +148,8 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	return true, nil
 }
 
-// copiesInput reports whether the records of decode are sure not to refer to the bytes of its input.
+// copiesInput reports whether all converters copy the bytes that they decode, so that the caller of decode may reuse
+// its buffers.
 func (p *pipeline) copiesInput() bool {
 	for _, c := range []connect.Converter{p.key, p.value, p.header} {
 		if _, copies := c.(interface{ CopiesInput() }); !copies {
@@ -160,11 +166,13 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	if in.Timestamp.UnixMilli() >= 0 { // -1 means that the record has none
 		r.Timestamp = in.Timestamp
 	}
+
+	// Every converter gets the raw headers along with the bytes that it decodes.
 	var raw []connect.RawHeader
 	if len(in.Headers) > 0 {
 		p.rawHeaders = slices.Grow(p.rawHeaders[:0], len(in.Headers))
 		raw = p.rawHeaders[:len(in.Headers)]
-		defer clear(raw) // or else it would keep a whole fetch in memory
+		defer clear(raw) // the reused slice would otherwise keep a whole fetch in memory
 		r.Headers = make([]connect.Header, len(in.Headers))
 	}
 	for i, h := range in.Headers {

@@ -10,11 +10,14 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 )
 
-// Reread implements connect.Rereader.
+// Reread implements connect.Rereader. It lets a sink read an earlier range of a partition again, through the task's
+// converters and transforms, without moving the consumer or its offsets. The range is limited to the committed records
+// that the log still has, and the returned log start offset tells the sink whether a part of the range has been
+// deleted.
 func (s *sink) Reread(
 	ctx context.Context, tp connect.TopicPartition, from, to int64, each func(*connect.SinkRecord) error,
 ) (logStart int64, _ error) {
-	// On the consumer's connections, each fetch would wait behind one that waits for new records.
+	// Use a separate client. On the consumer's connections, each fetch would queue behind a long poll for new records.
 	client, err := s.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes))
 	if err != nil {
 		return 0, err
@@ -26,7 +29,7 @@ func (s *sink) Reread(
 		return 0, err
 	}
 	logStart, exists := starts[tp]
-	if !exists {
+	if !exists { // the topic was deleted, and with it the whole range
 		return to, nil
 	}
 	ends, err := offsetsOf(admin.ListCommittedOffsets(ctx, tp.Topic))
@@ -40,6 +43,7 @@ func (s *sink) Reread(
 		switch {
 		case failure != nil && isRetriable(failure.Err):
 			return failure.Err
+		// The record is filtered out or cannot be converted. A second reading writes no dead letter for it.
 		case out == nil:
 			return ctx.Err()
 		}

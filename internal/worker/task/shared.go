@@ -14,20 +14,25 @@ import (
 const (
 	// sharedFetchWait is how long the shared Fetch request waits for records.
 	sharedFetchWait = 3 * time.Second
-	// sharedMetadataAge lets a resting sink find a new partition within metadataInterval.
+	// sharedMetadataAge is how long metadata is cached. It lets an idle sink find a new partition within
+	// metadataInterval.
 	sharedMetadataAge = metadataInterval / 2
 )
 
-// Shared has the connections on which resting sinks wait for records, send heartbeats and check their topics. The
-// sinks must have the same cluster, principal and isolation level. It is safe for concurrent use.
+// Shared has the connections on which idle sinks wait for records, send heartbeats and check their topics, while their
+// own consumers are suspended; see idleMode. A hundred idle sinks then need one waiting fetch for each broker instead
+// of a hundred.
+//
+// A single request serves several sinks, so they must have the same cluster, principal and isolation level. Shared is
+// safe for concurrent use.
 type Shared struct {
 	client   *kgo.Client
 	watcher  *fetch.Watcher
 	metadata *fetch.RecentMetadata
-	schedule retry.Schedule
+	schedule retry.Schedule // aligns the timers of the sinks, so that they wake up together
 }
 
-// NewShared returns connections like those of a consumer. It connects when it is first used.
+// NewShared returns a Shared with the connection settings of a consumer. It connects when it is first used.
 func NewShared(consumer Client, schedule retry.Schedule) (*Shared, error) {
 	client, err := kgo.NewClient(consumer.Options...)
 	if err != nil {

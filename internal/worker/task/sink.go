@@ -33,7 +33,9 @@ const (
 	noLeaderEpoch = -1
 )
 
-// sink implements connect.SinkTask.
+// sink runs one attempt of a sink task, and implements connect.SinkTask. It polls records, converts them, passes them
+// to the connector's Put, and commits only offsets that the connector has written. If the connector has received
+// offsets 0 to 99 but still buffers 80 and later, the task commits 80, so a crash repeats records and loses none.
 //
 // One goroutine polls, calls the connector and commits. The consumer's rebalance callbacks run on
 // another, but only between polls, when consume calls AllowRebalance.
@@ -45,10 +47,10 @@ type sink struct {
 	deadProducer *kgo.Client     // nil without a dead-letter topic
 	lag          lag
 	fetch        *fetchSizer
-	idleMode     *idleMode
-	merge        *merge // nil unless the sink has a Merger; guarded by mu
-	audit        *audit
-	holds        *holds
+	idleMode     *idleMode // suspends the consumer while no records arrive
+	merge        *merge    // nil unless the sink has a Merger; guarded by mu
+	audit        *audit    // notices records that were deleted unread
+	holds        *holds    // the topics that wait after a failed write, while the others continue
 
 	// mu is held by the poll loop and by the consumer's rebalance callbacks.
 	mu         sync.Mutex
@@ -58,7 +60,7 @@ type sink struct {
 	starts     map[connect.TopicPartition]int64 // where the consumer began; negative at the start of the log
 	unchecked  map[string]startCheck            // see checkStarts
 	pending    map[connect.TopicPartition]int64 // from the last Flush: the first offset that is still buffered
-	active     time.Time                        // of the last assignment or record; zero before the group is joined
+	active     time.Time                        // the last assignment or record; zero before joining
 	// reportedIdle means that the last poll found the task idle, with no records left to merge.
 	reportedIdle bool
 
@@ -81,8 +83,8 @@ type partition struct {
 	end        int64 // the high watermark of the last fetch
 	use        topicUse
 	assignment connect.Assignment // set by the first fetch
-	// nextEpoch is the leader epoch of the record before next, and safeEpoch what it was when safe last
-	// reached next. Both are nil until then.
+	// nextEpoch is the leader epoch of the record before next. safeEpoch is the value that nextEpoch had when safe last
+	// caught up with next. Both are nil at first.
 	nextEpoch, safeEpoch *int32
 	epochSince           int64 // the records from this offset to before next have nextEpoch
 	fetched              bool
@@ -97,8 +99,8 @@ func (p *partition) advance(offset int64, leaderEpoch int32) {
 	}
 }
 
-// runSink stops in three stages: running ends the polling, work ends the connector's calls, and
-// graceCtx ends the commit and the Kafka clients.
+// runSink runs a sink until ctx ends or the sink fails. It stops in three stages, each with its own context: running
+// ends the polling, work ends the connector's calls, and graceCtx ends the commit and the Kafka clients.
 func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	running, stop := context.WithCancel(ctx)
 	defer stop()
@@ -127,6 +129,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 		return err
 	}
 
+	// These parts depend on the interfaces that the opened sink implements, and the consumer's callbacks use them.
 	s.holds = newHolds(s)
 	s.merge = newMerge(s)
 	s.audit = newAudit(s)
@@ -156,6 +159,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	background.Go(func() { s.idleMode.refreshMetadata(running) })
 
 	err = Protect(func() error { return s.consume(running, work, consumer) })
+	// An error during a requested stop is no failure of the task.
 	if ctx.Err() != nil {
 		err = nil
 	}
@@ -191,6 +195,7 @@ func (s *sink) openSink(ctx context.Context) (err error) {
 	return nil
 }
 
+// consume is the poll loop. It ends with ctx, and passes work to the connector's calls.
 func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 	most := int(s.Consumer.Config.Int("max.poll.records"))
 	budget := s.Consumer.Config.Millis("max.poll.interval.ms") / 4
@@ -206,6 +211,8 @@ func (s *sink) consume(ctx, work context.Context, consumer *kgo.Client) error {
 			return err
 		}
 		limit = nextPollLimit(limit, most, fetches.NumRecords(), time.Since(started), budget)
+		// A warning about lost records is stored with the offsets. Commit it at once, so that a crash does not erase
+		// it.
 		hasNewLoss := s.audit.losses != nil && s.audit.losses.takeRaised()
 		if hasNewLoss || !time.Now().Before(commitAt) {
 			s.mu.Lock()
@@ -230,6 +237,7 @@ func (s *sink) pollContext(ctx context.Context) (context.Context, context.Cancel
 	if len(s.holds.topics) > 0 {
 		return context.WithTimeout(ctx, max(shortest, s.holds.untilRetry(time.Second)))
 	}
+	// In idle mode, a task without timed work sleeps until that mode ends.
 	if period := s.idleMode.current(); period != nil && !s.hasTimedWork() {
 		return context.WithCancel(period)
 	}
@@ -247,12 +255,12 @@ func (s *sink) hasTimedWork() bool {
 	return buffered || s.merge != nil || s.audit.hasWork()
 }
 
-// restIfIdle starts or ends a rest after a poll.
+// updateIdleMode enters or leaves idle mode after a poll.
 func (s *sink) updateIdleMode(ctx context.Context, fetches kgo.Fetches) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	failed := slices.ContainsFunc(fetches.Errors(), func(f kgo.FetchError) bool { return !isEndOfPoll(f.Err) })
-	// A rest may have no polls, so the task must have been reported as healthy before it.
+	// There may be no polls in idle mode, so an earlier poll must have reported the task as healthy (reportedIdle).
 	isHolding := len(s.holds.topics)+len(s.holds.inherited) > 0
 	if failed || isHolding || !s.reportedIdle || !s.isIdle(time.Now()) {
 		s.idleMode.wake()
@@ -274,7 +282,8 @@ func (s *sink) isIdle(now time.Time) bool {
 
 // client returns the consumer, for a request of the task's own.
 func (s *sink) client() *kgo.Client {
-	// When a SASL session expires, kgo sends nothing until it has all responses, so no request would pass the gate.
+	// Release a heartbeat response that idle mode is holding. When a SASL session expires, kgo sends nothing until it
+	// has all outstanding responses, so the new request could not release the response itself.
 	s.idleMode.gate.pass()
 	return s.fetch.client
 }
@@ -298,6 +307,8 @@ func nextPollLimit(limit, most, n int, elapsed, budget time.Duration) int {
 func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// Check for missing records first, before any offset can advance past them.
 	if err := s.checkStarts(ctx, fetches); err != nil {
 		return err
 	}
@@ -305,6 +316,8 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		return err
 	}
 	s.holds.dropIncomplete(fetches)
+
+	// Start tracking the partitions that have their first records, and note the high watermarks for the lag.
 	now := time.Now()
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if len(f.Records) == 0 {
@@ -328,6 +341,8 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 		s.updateLag(ctx)
 	}
 
+	// Deliver the records: through the merge if the sink needs an order across partitions, and otherwise directly, in
+	// batches of about maxPutBytes.
 	if s.merge != nil {
 		if err := s.merge.process(ctx, fetches); err != nil {
 			return err
@@ -337,6 +352,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	records := fetches.Records()
 	if len(records) == 0 || s.merge != nil {
 		records = nil
+		// A sink that buffers records needs calls of Flush even if no Put follows.
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
@@ -359,6 +375,7 @@ func (s *sink) process(ctx context.Context, fetches kgo.Fetches) error {
 	if err := s.holds.follow(ctx); err != nil {
 		return err
 	}
+	// Errors come last, so that the records of the other partitions in this poll are still written.
 	return s.fetchError(fetches)
 }
 

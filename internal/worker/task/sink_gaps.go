@@ -8,10 +8,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
-// gapsOf returns the offsets that restores have skipped in a partition that has reached the offset end. The caller
-// holds s.mu.
+// After a restore or a failover, a partition continues far beyond its old end, so that no offset is used twice (package
+// gap). A sink that subtracted offsets across such a gap would show an enormous lag, and report the skipped offsets as
+// lost records. This file looks up the gaps of each topic once, and leaves them out of both figures.
+
+// gapsOf returns the ranges of offsets that restores have skipped in a partition. end is an offset that the partition
+// has reached. The caller holds s.mu.
 func (s *sink) gapsOf(ctx context.Context, tp connect.TopicPartition, end int64) (gap.List, error) {
-	if gaps, known := s.gaps[tp.Topic]; known || end < gap.MinSize-1 { // a log can start at a gap's last offset
+	// A partition whose offsets are below the smallest size of a gap has no gap, which saves most sinks the request.
+	// The limit is one less than that size, because a log can start at a gap's last offset.
+	if gaps, known := s.gaps[tp.Topic]; known || end < gap.MinSize-1 {
 		return gaps[tp.Partition], nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
@@ -37,7 +43,8 @@ func (s *sink) updateLag(ctx context.Context) {
 	s.lag.update(s.partitions, s.gaps)
 }
 
-// reportMissing passes offsets without records to report, except those at either end that a restore has skipped.
+// reportMissing passes a range of offsets without records to report. It first trims the offsets that a restore has
+// skipped from both ends, and reports nothing if no other offsets remain.
 func (s *sink) reportMissing(
 	ctx context.Context, missing connect.Gap, report func(context.Context, connect.Gap) error,
 ) error {

@@ -17,11 +17,12 @@ import (
 const (
 	firstHoldRetry = 100 * time.Millisecond
 	lastHoldRetry  = 4 * time.Second
-	// After a retry that has written nothing, the other topics get this many times as long before the next retry.
+	// After a retry that has written nothing, all retries pause for holdRetryPause times its duration. Slow failures
+	// thus leave most of the time to the other topics.
 	holdRetryPause = 4
 	// maxRetryTime is how long retries may go on between two polls.
 	maxRetryTime = time.Second
-	// The consumer pauses a held topic once so much of it waits.
+	// The consumer pauses a held topic once this many of its records or bytes are waiting.
 	maxHeldRecords = 1000
 	maxHeldBytes   = 256 << 10
 )
@@ -30,12 +31,12 @@ const (
 // customer is still in another topic. That record and the later records of its topic then wait in memory, and their
 // offsets do not advance. The other topics continue, so a retry finds the customer. No record is fetched twice.
 //
-// It is guarded by sink.mu. For any other sink it stays empty.
+// The holds are guarded by sink.mu. Every sink's records pass through this type, but only an IsolatingSink gets holds.
 type holds struct {
 	task      *sink
 	enabled   bool
 	topics    map[string]*hold
-	notBefore time.Time // of the next retry of any topic
+	notBefore time.Time // the earliest time for the next retry of any topic
 	skips     skips
 
 	// inherited are the held topics of the task's previous attempt. They stay in the status until this attempt has
@@ -44,21 +45,21 @@ type holds struct {
 	inheritedUntil time.Time
 }
 
-// A hold is a topic that waits.
+// A hold is the state of one topic whose records wait for a retry.
 type hold struct {
 	cause    error
-	rejected *kgo.Record   // nil if the cause is no single record
+	rejected *kgo.Record   // the bad record; nil if the failure concerns the whole topic
 	records  []*kgo.Record // in the order in which they are to be written
 	bytes    int64
 	// recheck is set for an incomplete topic, which keeps no records; see holdIncomplete.
 	recheck func(context.Context) error
 
-	since    time.Time // of the last progress
+	since    time.Time // when the hold started or last made progress
 	retryAt  time.Time
 	backoff  retry.Backoff
 	retrying bool // the sink has the records, and has not failed again
 	paused   bool
-	shown    bool // in the status
+	shown    bool // the hold appears in the task's status
 }
 
 // A putError is an error of Put, as opposed to an error of the Flush after it.
@@ -68,6 +69,7 @@ func (e putError) Unwrap() error { return e.error }
 
 func newHolds(s *sink) *holds {
 	isolating, canIsolate := s.sink.(connect.IsolatingSink)
+	// errors.tolerance=none is the default, but a user who sets it explicitly wants a bad record to fail the task.
 	mustFail := s.Spec.Common.IsSet("errors.tolerance") && !s.pipeline.tolerant
 	return &holds{
 		task:           s,
@@ -88,7 +90,9 @@ func (h *holds) isFull(topic string) bool {
 	return t != nil && (t.recheck != nil || len(t.records) >= maxHeldRecords || t.bytes >= maxHeldBytes)
 }
 
-// rejectedBy returns the record whose own fault an error is, or nil. An outage of a registry is not.
+// rejectedBy returns the bad record that has caused an error, if its topic should be held at that record. It returns
+// nil if the record is not at fault, as during an outage of a schema registry, or if errors.tolerance=all handles bad
+// records.
 func (h *holds) rejectedBy(err error) *kgo.Record {
 	failure, ok := errors.AsType[*RecordError](err)
 	if !h.enabled || !ok || isRetriable(err) || h.task.pipeline.tolerant || h.task.workCtx.Err() != nil {
@@ -102,6 +106,7 @@ func (h *holds) rejectedBy(err error) *kgo.Record {
 func (h *holds) deliver(ctx context.Context, batch []*kgo.Record) error {
 	for batch = h.divert(batch); len(batch) > 0; batch = h.divert(batch) {
 		records, n, bad := h.task.convert(ctx, batch) // n includes control, filtered and skipped records
+		// Include the bad record, so that write can start the hold with it.
 		if h.rejectedBy(bad) != nil {
 			n++
 		}
@@ -130,8 +135,9 @@ func (h *holds) divert(batch []*kgo.Record) (others []*kgo.Record) {
 	return others
 }
 
-// write is sink.write, which it repeats without each topic that fails. If bad has a record for rejectedBy, the batch
-// ends with that record.
+// write calls sink.write. If Put fails because of one topic, write holds that topic and tries again with the remaining
+// records. bad is the conversion error that has ended the batch, or nil. If rejectedBy finds a record for bad, that
+// record is the last of the batch.
 func (h *holds) write(ctx context.Context, batch []*kgo.Record, records []*connect.SinkRecord, bad error) error {
 	batch = h.divert(batch)
 	if rejected := h.rejectedBy(bad); rejected != nil {
@@ -146,6 +152,7 @@ func (h *holds) write(ctx context.Context, batch []*kgo.Record, records []*conne
 		if err == nil {
 			h.noteWritten(batch)
 		}
+		// Only a failure of Put can start a hold. When Flush fails, the positions have already moved past the batch.
 		if !h.enabled || !errors.As(err, new(putError)) || ctx.Err() != nil {
 			return err
 		}
@@ -159,7 +166,7 @@ func (h *holds) write(ctx context.Context, batch []*kgo.Record, records []*conne
 	return bad
 }
 
-// within returns the converted records that a batch still has.
+// within removes the converted records whose originals have moved from the batch into a hold.
 func (h *holds) within(batch []*kgo.Record, records []*connect.SinkRecord) []*connect.SinkRecord {
 	if len(h.topics) == 0 {
 		return records
@@ -177,7 +184,8 @@ func (h *holds) within(batch []*kgo.Record, records []*connect.SinkRecord) []*co
 func (h *holds) unwritten(records []*connect.SinkRecord, err error) []*connect.SinkRecord {
 	partial, _ := errors.AsType[connect.PartialError](err)
 	n := max(0, min(partial.Written, len(records)))
-	if _, buffered := h.task.sink.(connect.BufferedSink); buffered && n > 0 { // sink.write has counted for the others
+	// For a sink without a buffer, sink.write has already counted the written records.
+	if _, buffered := h.task.sink.(connect.BufferedSink); buffered && n > 0 {
 		h.task.countWritten(n, totalSize(records[:n]), h.task.Meter.skipped.Load())
 	}
 	return records[n:]
@@ -277,9 +285,9 @@ func (h *holds) retry(ctx context.Context, topic string) (err error) {
 	switch {
 	case err != nil:
 		return err
-	case t.retrying:
+	case t.retrying: // no record has failed again
 		h.release(topic)
-	case len(t.records) < len(waiting):
+	case len(t.records) < len(waiting): // some records were written before the next failure
 		t.since = time.Now()
 		t.backoff.Reset()
 	default:
@@ -289,7 +297,8 @@ func (h *holds) retry(ctx context.Context, topic string) (err error) {
 	return nil
 }
 
-// pauseFull bounds the memory of the holds. It repeats each pause, because the end of a rest resumes all topics.
+// pauseFull stops fetching the topics whose holds are full, which bounds their memory. It pauses them again on each
+// call, because the end of idle mode resumes all topics.
 func (h *holds) pauseFull() {
 	var full []string
 	for topic, t := range h.topics {

@@ -10,11 +10,16 @@ import (
 	"ottla.dev/ottla/internal/data/changetopic"
 )
 
-// This file holds a topic that lacks rows of its table. The task neither writes nor audits such a topic, so that its
-// offsets stay where the next task finds the same problem.
+// Say a sink copies ten tables, and retention has deleted rows from the topic of one table before the sink has read
+// them. Writing the rest of that topic would give a partial table, and failing the task would stop the other nine. So
+// the task holds only the incomplete topic: it drops the fetched records, and checks periodically whether a new
+// snapshot has made the topic complete.
+//
+// The task neither writes nor audits such a topic, so its offsets do not move, and the next task finds the same
+// problem.
 
-// errReopen ends an attempt that is to be repeated at once. Only a new consumer fetches the dropped records of an
-// incomplete topic again.
+// errReopen makes Run start the sink again at once, without counting a failure. Only a new consumer fetches the dropped
+// records of an incomplete topic again.
 var errReopen = errors.New("a topic is complete again")
 
 // holdIncomplete holds the topic that an error of sink.checkStart names. It returns any other error.

@@ -12,10 +12,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file reports held topics.
+// A sink holds a topic that it cannot write, and continues with its other topics; see holds. The task stays RUNNING, so
+// a stuck table could go unnoticed. This file lists each held topic in the status, with the cause and the remedy, and
+// fails the task if no topic can be written at all.
 
 const (
-	// showHoldAfter keeps the moment for which a child row waits for its parent out of the status and the alerts.
+	// showHoldAfter keeps short holds out of the status and the alerts. It is normal for a child row to wait a moment
+	// for its parent row from another topic.
 	showHoldAfter = 3 * time.Second
 	// The causes of all holds share maxCausesLength, so that the status fits into a record.
 	maxCauseLength  = 600
@@ -73,31 +76,33 @@ func (h *holds) remedy(topic string) string {
 		retries, human.ShellWord(h.task.Env.Connector), human.ShellWord(topic))
 }
 
-// failIfAllHeld returns an error if the task holds every topic of the connector. Among several topics, a new hold does
-// not count, because the retry of another topic may end it.
+// failIfAllHeld returns an error if the task holds every topic of the connector.
 func (h *holds) failIfAllHeld() error {
 	if len(h.topics) == 0 {
 		return nil
 	}
 	for _, topic := range h.task.fetch.client.GetConsumeTopics() {
 		t := h.topics[topic]
+		// If several topics are held, a recent hold does not count, because the retry of another topic may resolve it.
 		isStuck := t != nil && (t.shown || len(h.topics) == 1)
 		if !isStuck && h.task.Spec.Selects(topic) {
 			return nil
 		}
 	}
 	first := slices.Sorted(maps.Keys(h.topics))[0]
+	// `ottla connect skip` finds the record in the status, also after the task has failed.
 	h.topics[first].shown = true
 	return fmt.Errorf("%w. %s", h.topics[first].cause, h.remedy(first))
 }
 
-// dropInherited reports whether the previous attempt has held a topic, and forgets that.
+// dropInherited removes a topic from the holds of the task's previous attempt, and reports whether it was among them.
 func (h *holds) dropInherited(topic string) bool {
 	before := len(h.inherited)
 	h.inherited = slices.DeleteFunc(h.inherited, func(t connectstatus.Table) bool { return t.Table == topic })
 	return len(h.inherited) < before
 }
 
+// noteWritten ends the inherited holds of the topics that this attempt has written.
 func (h *holds) noteWritten(batch []*kgo.Record) {
 	for i := 0; i < len(batch) && len(h.inherited) > 0; i++ {
 		h.dropInherited(batch[i].Topic)

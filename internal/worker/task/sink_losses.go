@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
-// The kinds of the worker's own lasting warnings.
+// The kinds of loss that the worker detects itself. Connectors add their own kinds with ReportLoss.
 const (
 	lossDeleted   = "deleted"
 	lossTruncated = "truncated"
@@ -29,8 +29,12 @@ const (
 // maxLossWarnings limits the lasting warnings in a task's status. The log has all of them.
 const maxLossWarnings = 10
 
-// losses is the auditor of a sink that is no connect.AuditingSink. It keeps the lasting warnings of each partition as
-// the metadata of the group's offset.
+// losses keeps the warnings that a sink's target differs from its topics. Say retention has deleted offsets 2 and 3
+// before the sink read them. Once the sink has committed offset 4, no later task could detect that, but the target
+// still lacks the records. So each partition's warnings are committed as the metadata of its offset, in a loss.Ledger.
+// They last through restarts and rebalances, until the user accepts them by setting ottla.accept.loss to a new number.
+//
+// losses is the auditor of every sink that is not a connect.AuditingSink.
 type losses struct {
 	task   *sink
 	number int64 // the value of loss.AcceptProperty
@@ -43,9 +47,9 @@ type losses struct {
 
 type partitionLosses struct {
 	loss.Ledger
-	inherited loss.Ledger // what earlier tasks have stored
-	// accepting is set from a start with a new number until the partition has been checked. The gap at which the last
-	// task has failed is found only then.
+	inherited loss.Ledger // the warnings that earlier tasks have stored
+	// accepting is set if the task has started with a new value of ottla.accept.loss, until the partition's first
+	// check. That check finds the gap at which the previous task has failed, which the user has accepted too.
 	accepting bool
 }
 
@@ -57,13 +61,13 @@ func newLosses(s *sink) *losses {
 	}
 }
 
-// preview shows the warnings of the whole connector until the task has joined its group. After a crash, that takes a
-// session timeout.
+// preview shows the stored warnings of the whole connector until the task has joined its group. After a crash, joining
+// takes a session timeout, during which the status would otherwise have no warnings.
 func (l *losses) preview(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	committed, err := l.task.groupOffsets(ctx)
-	if err != nil { // the consumer reports it
+	if err != nil { // the consumer reports the same error
 		return
 	}
 	var messages []string
@@ -78,13 +82,14 @@ func (l *losses) preview(ctx context.Context) {
 	}
 }
 
-// assign opens the ledgers of new partitions, of which there may be none.
+// assign loads the warnings of newly assigned partitions from their offset metadata. The map may be empty.
 func (l *losses) assign(metadata map[connect.TopicPartition]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for tp, stored := range metadata {
 		p := new(partitionLosses)
 		p.Ledger, p.accepting = loss.Open(stored, l.number)
+		// An offset without a ledger is "adopted": another program, such as Kafka Connect, may have committed it.
 		p.Adopted = p.Adopted || !loss.IsLedger(stored)
 		p.inherited.Warnings = slices.Clone(p.Warnings)
 		l.partitions[tp] = p
@@ -152,8 +157,8 @@ func (l *losses) endFirstCheck(tp connect.TopicPartition) {
 	l.partitions[tp].Adopted = false
 }
 
-// Resume warns if a topic that a table is copied from has been created again. The group's offsets are deleted with a
-// topic, so only a task that has seen both can tell.
+// Resume warns if the topic of a copied table has been deleted and created again. The group's offsets are deleted with
+// a topic, so only a task that has seen both topic IDs can detect that.
 func (l *losses) Resume(ctx context.Context, at connect.Resumption) error {
 	tables, keepsTables := l.task.sink.(connect.TableSink)
 	if !keepsTables || !l.task.Meter.isRecreated(at.Topic, at.TopicID) {
@@ -167,8 +172,9 @@ func (l *losses) Resume(ctx context.Context, at connect.Resumption) error {
 	return err
 }
 
-// Deleted adds a warning. It also fails a sink that copies a table, until the topic has all rows of that again: its
-// target would mix old rows with new ones. Other sinks go on, because retention would only delete more meanwhile.
+// Deleted adds a warning about records that were deleted unread. For a sink that copies a table, it also returns an
+// error until the topic has all rows again, because the target would mix outdated and current rows. Other sinks
+// continue, because retention would only delete more while they waited.
 func (l *losses) Deleted(ctx context.Context, gap connect.Gap) error {
 	cause := fmt.Sprintf("offsets %d to %d of %v were deleted before the sink had read them",
 		gap.From, gap.To-1, gap.TopicPartition)
@@ -199,7 +205,7 @@ func (l *losses) Deleted(ctx context.Context, gap connect.Gap) error {
 	return nil
 }
 
-// checkTable fails if the sink needs all rows of a topic that lacks some.
+// checkTable returns an error if the sink needs all rows of a topic's table and the topic is incomplete.
 func (l *losses) checkTable(ctx context.Context, topic string) error {
 	if !l.task.needsWholeTables() {
 		return nil
@@ -207,7 +213,8 @@ func (l *losses) checkTable(ctx context.Context, topic string) error {
 	return l.task.checkStart(ctx, topic, changetopic.Reader{Accept: loss.HowToAccept(l.number)})
 }
 
-// checkUndecided repeats the check of Deleted for the topics that had no value then, and have records in a poll.
+// checkUndecided repeats the check of Deleted once records arrive in a topic that had no value left. Only a value shows
+// whether the topic has change events.
 func (l *losses) checkUndecided(ctx context.Context, fetches kgo.Fetches) error {
 	for topic, partitions := range l.undecided() {
 		hasRecords := false
@@ -287,6 +294,8 @@ func (l *losses) takeRaised() bool {
 	return raised
 }
 
+// retract removes a warning that this task has raised. A warning of the same kind from an earlier task stays, because
+// it may concern other records than the sink has repaired.
 func (l *losses) retract(tp connect.TopicPartition, kind string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

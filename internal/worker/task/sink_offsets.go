@@ -14,7 +14,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file decides and commits a sink's offsets, also when its partitions change.
+// This file decides which offsets a sink may commit, and commits them. A successful Put is not always enough: if a
+// BufferedSink has received offsets 0 to 99 and still has 80 to 99 in memory, committing 100 would lose 20 records in a
+// crash. The safe offset is therefore the first that Flush reports as unwritten. The consumer's rebalance callbacks,
+// which commit before a partition moves to another task, are here too.
 
 // flush determines the offsets that are safe to commit.
 func (s *sink) flush(ctx context.Context) error {
@@ -38,8 +41,9 @@ func (s *sink) flush(ctx context.Context) error {
 	return nil
 }
 
-// commit stores the safe offsets. A failure only causes duplicates later, so it does not fail the
-// task. The coordinator rejects the commit of a zombie. The caller holds s.mu.
+// commit stores the safe offsets. A failure only causes duplicates later, so it does not fail the task. No check of
+// ownership is needed, because the coordinator rejects the commit of a consumer that has left the group. The caller
+// holds s.mu.
 func (s *sink) commit() error {
 	changed := map[connect.TopicPartition]kgo.EpochOffset{}
 	for tp, p := range s.partitions {
@@ -47,6 +51,7 @@ func (s *sink) commit() error {
 			changed[tp] = kgo.EpochOffset{Epoch: s.epochToCommit(p), Offset: p.safe}
 		}
 	}
+	// The audit adds the partitions without records, and the warnings that are stored as offset metadata.
 	ctx, committed := s.audit.extend(s.graceCtx, changed)
 	if len(changed) == 0 {
 		return nil
@@ -140,11 +145,12 @@ func (s *sink) assigned(_ context.Context, _ *kgo.Client, topics map[string][]in
 	s.idleMode.wake()
 }
 
+// revoked writes and commits as much as possible before partitions move to another task.
 func (s *sink) revoked(ctx context.Context, consumer *kgo.Client, topics map[string][]int32) {
 	s.mu.Lock()
 	if s.sink != nil && len(topics) > 0 {
 		s.commitBuffered()
-		_ = s.commit() // the next owner repeats the records
+		_ = s.commit() // after a failure, the next owner repeats the records
 	}
 	s.mu.Unlock()
 	s.lost(ctx, consumer, topics)
@@ -172,6 +178,7 @@ func (s *sink) lost(_ context.Context, _ *kgo.Client, topics map[string][]int32)
 	assigned := positions(s.starts).topics()
 	maps.DeleteFunc(s.unchecked, func(topic string, _ startCheck) bool { return !slices.Contains(assigned, topic) })
 	s.audit.revoke(all)
+	// The next owner reads the buffered records again, so the connector must drop them.
 	if buffered, ok := s.sink.(connect.BufferedSink); ok && len(all) > 0 {
 		if err := Protect(func() error {
 			buffered.Revoke(all)

@@ -15,10 +15,14 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file is the task's side of `ottla connect skip`. A request names the positions of held records, so a task that
-// gets it twice, or after a rebalance, skips no other record.
+// This file is the task's side of `ottla connect skip`. Say the target will never accept offset 7 of the topic orders,
+// so the sink holds that topic and retries forever (see holds). The command sends a request through the config topic.
+// The task then retries the topic, drops the record if it fails again, and stores a warning that the target lacks it.
+//
+// A request names the positions of the held records, so a task that gets it twice, or after a rebalance, skips no other
+// record.
 
-// lossSkipped is the kind of the lasting warning about such a record.
+// lossSkipped is the kind of the stored warning about a skipped record.
 const lossSkipped = "skip-command"
 
 // skips has the records that the task may skip, and has skipped.
@@ -26,7 +30,8 @@ type skips struct {
 	allowed map[connect.TopicPartition]span
 
 	mu sync.Mutex // a sink may call Reject from several goroutines
-	// done keeps a Put that is repeated for a hold from counting a record or writing its dead letter again.
+	// done has the records that were already skipped. A retry of a held topic passes them to Put again, and must not
+	// count them or write their dead letters a second time.
 	done map[connect.Origin]bool
 }
 
@@ -44,6 +49,7 @@ func (k *skips) isRepeated(at connect.Origin) bool {
 	return repeated
 }
 
+// forgetPassed removes the entries of done that no retry can reach any more.
 func (k *skips) forgetPassed(partitions map[connect.TopicPartition]*partition) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -53,8 +59,8 @@ func (k *skips) forgetPassed(partitions map[connect.TopicPartition]*partition) {
 	})
 }
 
-// excuses reports whether the task goes on after a bad record without applying errors.tolerance: a user has skipped the
-// record, or the task has already applied errors.tolerance to it.
+// bypassesTolerance reports whether the task continues after a bad record without applying errors.tolerance: either a
+// user has skipped the record, or an earlier try has already tolerated it.
 func (h *holds) bypassesTolerance(ctx context.Context, at connect.Origin, failure *RecordError) bool {
 	s := h.task
 	switch {
@@ -75,7 +81,7 @@ func (h *holds) bypassesTolerance(ctx context.Context, at connect.Origin, failur
 	return true
 }
 
-// skipRequested gets past the held records that the waiting requests name.
+// skipRequested skips the held records that the waiting requests name.
 func (h *holds) skipRequested(ctx context.Context) error {
 	hasSkipped := false
 	for _, request := range h.task.Requests() {
@@ -85,6 +91,7 @@ func (h *holds) skipRequested(ctx context.Context) error {
 		}
 		for _, record := range skip.Records {
 			t := h.topics[record.Topic]
+			// The record belongs to another task, or the topic has already moved past it.
 			if t == nil || t.record() != record {
 				continue
 			}
@@ -104,7 +111,8 @@ func (h *holds) skipRequested(ctx context.Context) error {
 	return nil
 }
 
-// allow lets the task skip a record, or all bad records that its topic has now.
+// allow lets the task skip a record. With all, it covers every bad record up to the current end of the topic, but no
+// record that is written later.
 func (h *holds) allow(ctx context.Context, at connect.Origin, all bool) error {
 	if !all {
 		h.skips.allowed[at.TopicPartition] = span{next: at.Offset, end: at.Offset + 1}

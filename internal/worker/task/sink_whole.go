@@ -14,7 +14,12 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
-// startCheck is how far a connect.TableSink has got with checking a topic that it reads from the start.
+// This file keeps a new sink from building a partial table. Say a topic of change events began with a snapshot, which
+// retention has since deleted. A sink that starts now would copy only the rows that have changed recently, and look
+// healthy. So a connect.TableSink checks each topic in which it has no offset yet, and does not write an incomplete
+// topic unless ottla.allow.partial.table is set.
+
+// startCheck is the state of the check of one topic. The zero value means that no check is pending.
 type startCheck uint8
 
 const (
@@ -39,8 +44,9 @@ func (s *sink) noteStart(topic string, offset int64) {
 	s.unchecked[topic] = checkDue
 }
 
-// checkStarts fails if the sink is about to build a table from a topic that lacks rows. It must precede the first
-// commit for the topic, after which the connector counts as having read the deleted records. The caller holds s.mu.
+// checkStarts runs the pending checks. It holds an incomplete topic if the sink can continue without it, and otherwise
+// returns an error. It must precede the first commit for the topic, because a topic with offsets is not checked again.
+// The caller holds s.mu.
 func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
 	if len(s.unchecked) == 0 {
 		return nil
@@ -72,7 +78,8 @@ func (s *sink) checkStarts(ctx context.Context, fetches kgo.Fetches) error {
 	return nil
 }
 
-// checkStart fails if the sink needs all rows of a topic that lacks some. It sets how reader gets the records.
+// checkStart returns an error if the sink needs all rows of a topic's table and the topic is incomplete. It completes
+// reader with a client and the task's converters.
 func (s *sink) checkStart(ctx context.Context, topic string, reader changetopic.Reader) error {
 	client, err := s.Consumer.Open(kgo.BrokerMaxReadBytes(maxResponseBytes))
 	if err != nil {
@@ -94,7 +101,8 @@ func (s *sink) checkStart(ctx context.Context, topic string, reader changetopic.
 	return problem
 }
 
-// recognize is changetopic.Reader.Recognize. Only the converters know the connector's schema registry.
+// recognize implements changetopic.Reader.Recognize: it reports whether a record is a change event. It uses the task's
+// converters, because only they know the connector's schema registry.
 func (p *pipeline) recognize(ctx context.Context, r *kgo.Record) (code change.Code, isEvent bool) {
 	var headers []connect.RawHeader
 	for _, h := range r.Headers {
@@ -110,6 +118,8 @@ func (p *pipeline) recognize(ctx context.Context, r *kgo.Record) (code change.Co
 		op, _ := row.Get("op").(string)
 		return change.Code(op), true
 	}
+	// A transform may have flattened the event into a plain row, which the schema names or the field for deletes
+	// reveal.
 	key, _, err := p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: r.Topic, Headers: headers}, r.Key)
 	hasRowSchemas := err == nil && key != nil && change.IsRowSchema(key.Name, schema.Name)
 	return "", hasRowSchemas || has(change.DeletedField)

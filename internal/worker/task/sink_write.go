@@ -11,7 +11,11 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file converts the records of a poll and passes them to the connector.
+// This file converts the records of a poll, passes them to the connector's Put, and advances the sink's positions. A
+// failure keeps the progress before it: if the third of five records is malformed, the first two are still written and
+// can be committed, so each restart begins at the bad record and does not write duplicates.
+//
+// Throughout, batch has the records as fetched, and records has the converted subset that the connector gets.
 
 func origin(r *kgo.Record) connect.Origin {
 	return connect.Origin{
@@ -20,8 +24,8 @@ func origin(r *kgo.Record) connect.Origin {
 	}
 }
 
-// convert returns the records for the sink. If one fails, it returns those before it, and how many
-// records of the batch they account for.
+// convert returns the records for the sink, and the number n of fetched records that it has processed. If a record
+// fails and may not be skipped, n is its index, and the records before it are still returned.
 func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*connect.SinkRecord, n int, _ error) {
 	records = make([]*connect.SinkRecord, 0, len(batch))
 	var assignment connect.Assignment
@@ -71,6 +75,7 @@ func (s *sink) decode(
 // error of the record that follows it, or nil.
 func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connect.SinkRecord, bad error) error {
 	if len(records) > 0 {
+		// During Put, Reject looks up the original bytes of a record in s.batch.
 		s.batch = batch
 		s.index = nil
 
@@ -89,6 +94,7 @@ func (s *sink) write(ctx context.Context, batch []*kgo.Record, records []*connec
 				first = records[written].Origin
 			}
 		}
+		// A RecordError already names its record. Any other error gets the position of the unwritten records.
 		if failure := (*RecordError)(nil); errors.As(err, &failure) {
 			return putError{err}
 		} else if err != nil {
@@ -123,8 +129,8 @@ func totalSize(records []*connect.SinkRecord) (bytes int) {
 	return bytes
 }
 
-// countWritten adds the records of a Put to the meter, except those that the sink rejected during
-// it. skipped is the meter's count of skipped records before the Put.
+// countWritten adds the records of a Put to the meter, less the records that the sink has rejected during the call.
+// skipped is the meter's count of skipped records before the Put.
 func (s *sink) countWritten(records, bytes int, skipped int64) {
 	s.Meter.records.Add(max(0, int64(records)-(s.Meter.skipped.Load()-skipped)))
 	s.Meter.bytes.Add(int64(bytes))

@@ -33,11 +33,12 @@ var (
 	errStopTimeout = errors.New("timeout waiting for Kafka to acknowledge records and offsets while stopping")
 )
 
-// source implements connect.SourceTask.
+// source runs one attempt of a source task, and implements connect.SourceTask. The connector calls Emit with a record
+// and its position, such as a line and its offset in a file. The task converts and produces the record, and stores the
+// position only after Kafka has acknowledged all records up to it, so that a restart skips nothing.
 //
-// Records are not tracked one by one. Those between two commits form an epoch, which counts its
-// unacknowledged records and keeps the last position of each source partition. A commit starts a
-// new epoch, waits for the old one to drain, and only then encodes and stores its positions.
+// Records are not tracked one by one. The records between two commits form a commitWindow, which counts how many are
+// unacknowledged and keeps the last position of each source partition; see commit.go.
 //
 // Three kinds of goroutines use it: the connector's, which call Emit; commitPeriodically; and the
 // producer's, which calls acknowledged. A commit may wait for acknowledgements while it holds mu,
@@ -71,13 +72,14 @@ type source struct {
 	topics        map[string]*topic
 	collisions    collisions
 	sweeps        []*sweep
-	last          *topic // of the latest record; saves a map lookup
+	last          *topic // the topic of the latest record; saves a map lookup
 	closed        bool   // finish has started, so Emit fails
 	positioned    bool   // some record has had a position
-	lacksPosition bool   // the latest record has none, so a restart would repeat it
-	commitDue     bool   // a commit was postponed until the source is no longer dangling
+	lacksPosition bool   // the latest record has no position, so a restart would repeat it
+	commitDue     bool   // a commit was postponed until the next record with a position
 }
 
+// topic is the state of a topic to which the source has written.
 type topic struct {
 	name string
 	limits
@@ -86,6 +88,7 @@ type topic struct {
 	hasHistory bool // see keepHistory
 }
 
+// runSource runs a source until ctx ends, the source fails, or it reaches the end of its data.
 func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	running, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
@@ -97,6 +100,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	s.capture = &Capture{Config: cfg, source: s, running: running}
 	cfg.Meter.buffer.Store(s.buffer)
 
+	// The clients outlive running by the grace period, so that a stopping task can still commit.
 	admin, err := cfg.Admin.Open(kgo.WithContext(graceCtx))
 	if err != nil {
 		return err
@@ -123,6 +127,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	if ctx.Err() != nil {
 		err = nil // the source was told to stop
 	}
+	// Make the last commit. A source that has finished by itself may take as long as it needs for that.
 	if !finished {
 		fail(nil) // starts the grace period
 	}
@@ -141,7 +146,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	return err
 }
 
-// Connected is what connect.Connected calls.
+// Connected reports that the source has reached its system. Connectors call it through connect.Connected.
 func (s *source) Connected() {
 	if !s.connected.Swap(true) {
 		s.Started()
@@ -238,7 +243,7 @@ func (s *source) Offset(ctx context.Context, partition connect.SourcePartition, 
 
 func (s *source) Emit(ctx context.Context, r *connect.SourceRecord) error { return s.emit(ctx, r, nil) }
 
-// emit is Emit and EmitRow. row is nil for the first.
+// emit implements Emit and EmitRow. row is nil for Emit.
 func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow) (err error) {
 	// Back-pressure. The wait is outside s.mu, so that commits continue.
 	if s.buffer.full() {
@@ -266,6 +271,8 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 			return s.pipeline.encode(ctx, &r.Record, out)
 		})
 	}
+
+	// Check that the record can be produced. Here, failure concerns only this record, while err fails the call.
 	keep = keep && s.inspect(&out.Record, row)
 	if keep {
 		if failure, err = s.admit(ctx, &out.Record); err != nil {
@@ -278,6 +285,7 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 		}
 	}
 
+	// The connector's callbacks get a bad record first. Without a callback that applies, errors.tolerance decides.
 	if failure != nil {
 		if r.NeedsTopic != nil && errors.Is(failure.Err, errCollision) {
 			r.NeedsTopic(failure.Err)
@@ -301,7 +309,8 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 	return s.send(ctx, r, out, keep && failure == nil)
 }
 
-// send ends emit. The caller holds s.mu.
+// send is the last step of emit. It produces the record if produced is set, and notes its position. The caller holds
+// s.mu.
 func (s *source) send(ctx context.Context, r *connect.SourceRecord, out *outgoing, produced bool) (err error) {
 	// A filtered or skipped record is not produced, but its position counts all the same.
 	switch {
@@ -387,7 +396,7 @@ func validTopic(name string) bool {
 	return name != "" && name != "." && name != ".." && len(name) <= 249
 }
 
-// prepareTopic creates a topic if the config says how, and limits batches to what it accepts.
+// prepareTopic creates a topic if the config has topic.creation.* properties, and looks up the topic's size limits.
 func (s *source) prepareTopic(ctx context.Context, name string) (*topic, error) {
 	t, ok := s.Spec.NewTopic(name)
 	if ok && s.CreateTopics {
@@ -401,7 +410,7 @@ func (s *source) prepareTopic(ctx context.Context, name string) (*topic, error) 
 	return &topic{name: name, limits: l}, nil
 }
 
-// produce adds a record to the current epoch and sends it. The caller holds s.mu.
+// produce adds a record to the current commit window and sends it. The caller holds s.mu.
 func (s *source) produce(o *outgoing, done func(connect.Origin, error)) error {
 	if err := s.begin(); err != nil {
 		return err
@@ -423,10 +432,10 @@ func (s *source) Advance(p connect.Position) {
 	}
 }
 
-// advance notes the position of the latest record. A source that never gives positions is not
-// dangling, or each of its transactions would wait for one. The caller holds s.mu.
+// advance notes the position of the latest record. The caller holds s.mu.
 func (s *source) advance(p connect.Position) {
 	if p.Partition == "" {
+		// Some sources never give positions, and their transactions must not wait for a position.
 		s.lacksPosition = s.positioned
 		return
 	}

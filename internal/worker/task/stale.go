@@ -11,17 +11,24 @@ import (
 	"ottla.dev/ottla/internal/metadata/stale"
 )
 
+// When change capture suspends a table, the table's topic just stops growing, and a SQL query would keep returning the
+// old rows. This file lets the source mark such a topic as stale in the cluster's metadata, so that readers can reject
+// it; see package stale. The requests use the task's producer, which has the cluster and the principal that write the
+// topics.
+
 // staleTimeout limits a request about marks, during which the source does not stream.
 const staleTimeout = 5 * time.Second
 
 var _ repair.Readers = (*source)(nil)
 
+// StaleTopics returns the marks that the cluster has.
 func (s *source) StaleTopics(ctx context.Context) (stale.Marks, error) {
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()
 	return operation.Call[stale.Marks](ctx, s.producer, stale.ListOperation, struct{}{})
 }
 
+// MarkStale sends changes of the marks to the cluster.
 func (s *source) MarkStale(ctx context.Context, changes stale.Marks) error {
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()
@@ -29,6 +36,7 @@ func (s *source) MarkStale(ctx context.Context, changes stale.Marks) error {
 	return err
 }
 
+// WritableTopics returns the topics on which the connector's principal has the Write permission.
 func (s *source) WritableTopics(ctx context.Context) (names []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()

@@ -21,7 +21,13 @@ import (
 	"ottla.dev/ottla/internal/sys/tempstore"
 )
 
-// This file finds the keys of a topic that have no record after a mark. See package repair.
+// This file removes the keys of rows that no longer exist from a change capture topic. Say row 7 was deleted while the
+// connector was missing changes. Reading the table again writes every existing row, but nothing for row 7, so consumers
+// would keep it forever.
+//
+// A repair therefore uses mark and sweep (package repair). The mark is the topic's end offsets before the table is
+// read. Afterwards, each existing row has a record after the mark, and its key is called fresh. The sweep finds the
+// other keys, which are obsolete, and writes deletes for them (sweep_delete.go).
 
 const (
 	// markTimeout limits the attempts to list a topic's offsets.
@@ -32,37 +38,40 @@ const (
 
 // A sweep runs on a goroutine of its own, while the source goes on.
 //
-// It reads the topic twice. The first time it notes the keys, on disk. The second time it takes only the last
-// records of those that are gone, from which it makes their deletes. The source's later records are not read
-// back: emit passes their keys to touch, and a delete is produced under the same lock.
+// It reads the topic twice. The first scan collects the keys in temporary files. The second scan picks out the last
+// record of each obsolete key, from which the delete is made. The source may insert such a key again in the meantime.
+// So emit passes every new key to touch, and a delete is checked and produced under the same lock.
 type sweep struct {
 	repair.Sweep
 	source *source
 
 	// These are guarded by source.mu.
-	touched    map[string]struct{}
-	touchedKey []byte // the first
+	touched    map[string]struct{} // the keys that the source has emitted since the last spill
+	touchedKey []byte              // the first key that the source has emitted
 
 	ends     repair.Mark // where the scan ends
-	pipeline *pipeline   // for its converters, because those of the source are busy
+	pipeline *pipeline   // separate converters, because the source is using its own
 	topic    *fetch.Topic
 	spilled  time.Time
 	fresh    *tempstore.Map // the keys that have a record after the mark
-	last     *tempstore.Map // by partition and key, the offset of the last record before the mark, if it has a value
-	obsolete *tempstore.Map // those of these partitions and offsets whose keys are not fresh
+	// last maps a partition and a key to the offset of the key's last record before the mark, unless that is a
+	// tombstone.
+	last     *tempstore.Map
+	obsolete *tempstore.Map // the partitions and offsets in last whose keys are not fresh
 
 	partitions []partitionScan
-	currentKey []byte // of a row after the mark
+	currentKey []byte // the key of some row after the mark; see isReshaped
 	result     repair.Swept
 }
 
 // partitionScan is what a sweep has found in one partition.
 type partitionScan struct {
-	truncated int64 // the offset of the table's last truncate event, or 0
-	keyless   int64 // how many rows without a key are between that and the mark
-	obsolete  fetch.Range
+	truncated int64       // the offset of the table's last truncate event, or 0
+	keyless   int64       // the rows without a key between the truncate event and the mark
+	obsolete  fetch.Range // the offsets that the second scan must read
 }
 
+// Mark returns the end offsets of a topic. It flushes the producer first, so that all earlier records are below them.
 func (s *source) Mark(ctx context.Context, topic string) (mark repair.Mark, err error) {
 	s.mu.Lock()
 	err = s.producer.Flush(ctx)
@@ -106,6 +115,7 @@ func listEnds(ctx context.Context, cluster fetch.Cluster, name string) (repair.M
 	return mark, nil
 }
 
+// Sweep starts a sweep for a table that the source has already read.
 func (s *source) Sweep(ctx context.Context, plan repair.Sweep) <-chan repair.Swept {
 	read := make(chan struct{})
 	close(read)
@@ -116,11 +126,12 @@ func (s *source) Sweep(ctx context.Context, plan repair.Sweep) <-chan repair.Swe
 func (s *source) startSweep(ctx context.Context, plan repair.Sweep, read <-chan struct{}) <-chan repair.Swept {
 	w := &sweep{Sweep: plan, source: s, touched: map[string]struct{}{}}
 	w.result.Shared = plan.Shared
+	// Register before listing the ends, so that every record is either below the ends or passed to touch.
 	s.mu.Lock()
 	s.sweeps = append(s.sweeps, w)
 	s.mu.Unlock()
 
-	// The commit follows the listing, so that no transaction of this task is open before the ends.
+	// Commit after the listing, so that no open transaction of this task keeps the scan from reaching the ends.
 	var err error
 	if w.ends, err = s.Mark(ctx, plan.Mark.Topic); err == nil {
 		err = s.Commit(ctx)
@@ -191,13 +202,14 @@ func (w *sweep) run(ctx context.Context, read <-chan struct{}) (err error) {
 		return nil // the topic had no records
 	case !w.continues():
 		return fetch.ErrTopicDeleted
+	// A row that the scan does not see would be taken for obsolete, and deleted.
 	case s.TransactionalID == "" && (acks == "0" || acks == "1"):
 		return errUnacknowledged
 	}
 	if w.pipeline, err = newPipeline(s.Config); err != nil {
 		return err
 	}
-	// The producer's options, because only they are sure to name the topic's cluster.
+	// Read with the producer's options, because overrides may point the consumer at another cluster.
 	client, err := s.Producer.Open(kgo.WithContext(ctx), kgo.BrokerMaxReadBytes(maxResponseBytes))
 	if err != nil {
 		return err
@@ -219,7 +231,7 @@ func (w *sweep) run(ctx context.Context, read <-chan struct{}) (err error) {
 	return w.removeObsolete(ctx)
 }
 
-// continues reports whether the topic is still the one of the mark.
+// continues reports whether the mark is still valid: the topic has the same ID, and no partition has become shorter.
 func (w *sweep) continues() bool {
 	if w.ends.TopicID != w.Mark.TopicID || len(w.ends.Ends) < len(w.Mark.Ends) {
 		return false
@@ -232,6 +244,7 @@ func (w *sweep) continues() bool {
 	return true
 }
 
+// await waits until the table has been read. Meanwhile it moves the emitted keys to disk, which bounds their memory.
 func (w *sweep) await(ctx context.Context, read <-chan struct{}) error {
 	for {
 		select {
@@ -247,6 +260,7 @@ func (w *sweep) await(ctx context.Context, read <-chan struct{}) error {
 	}
 }
 
+// removeObsolete collects the keys, selects the obsolete keys, and deletes them in a second scan.
 func (w *sweep) removeObsolete(ctx context.Context) error {
 	for partition, end := range w.ends.Ends {
 		whole := fetch.Range{From: fetch.At(fetch.Earliest), To: end}
@@ -278,8 +292,9 @@ func (w *sweep) scan(
 	})
 }
 
-// note takes a record of the first scan.
+// note adds a record of the first scan to fresh or last.
 func (w *sweep) note(ctx context.Context, r *kgo.Record) error {
+	// A partition that was added after the mark has only fresh records.
 	isFresh := int(r.Partition) >= len(w.Mark.Ends) || r.Offset >= w.Mark.Ends[r.Partition]
 	switch {
 	case r.Key == nil:
@@ -300,6 +315,7 @@ func (w *sweep) note(ctx context.Context, r *kgo.Record) error {
 	return w.fresh.Set(r.Key, nil)
 }
 
+// noteKeyless counts the old rows without a key. No delete can remove them, but a truncate event resets the count.
 func (w *sweep) noteKeyless(ctx context.Context, r *kgo.Record, isFresh bool) error {
 	if r.Value == nil {
 		return nil
@@ -315,7 +331,8 @@ func (w *sweep) noteKeyless(ctx context.Context, r *kgo.Record, isFresh bool) er
 	return err
 }
 
-// selectGone takes an entry of last.
+// selectObsolete adds an entry of last to obsolete unless its key is fresh, and extends the range of the second scan to
+// include it. place is the partition followed by the key.
 func (w *sweep) selectObsolete(ctx context.Context, place, offset []byte) error {
 	partition := int32(binary.BigEndian.Uint32(place))
 	_, isFresh, err := w.fresh.Get(place[partitionBytes:])

@@ -15,15 +15,18 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// This file makes the deletes of a sweep from the last records of the keys.
+// This file writes the deletes of a sweep, which has found keys in a topic whose rows are no longer in the table; see
+// sweep.go. The database cannot supply a delete event for such a row any more, so the event is made from the key's last
+// record: it has the same key bytes and partition, and its value is rewritten as a delete.
 
-// judged is a decoded value. It is nil if the converter cannot read the record.
+// decodedRow is the decoded value of a record, and its meaning. value is nil if the converter cannot read the record.
 type decodedRow struct {
 	schema *connect.Schema
 	value  any
 	kind   repair.Verdict
 }
 
+// classify decodes a record, and asks the source whether it is a row of the table, a truncate event, or something else.
 func (w *sweep) classify(ctx context.Context, r *kgo.Record) (row decodedRow, err error) {
 	row.schema, row.value, err = w.pipeline.value.Decode(ctx, connect.Target{Topic: r.Topic}, r.Value)
 	if err != nil {
@@ -42,7 +45,7 @@ func (w *sweep) classify(ctx context.Context, r *kgo.Record) (row decodedRow, er
 	return row, nil
 }
 
-// removeIfGone takes a record of the second scan.
+// removeIfObsolete gets each record of the second scan, and deletes its key if the record was selected as obsolete.
 func (w *sweep) removeIfObsolete(ctx context.Context, r *kgo.Record) error {
 	if _, isObsolete, err := w.obsolete.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !isObsolete {
 		return err
@@ -58,17 +61,20 @@ func (w *sweep) removeIfObsolete(ctx context.Context, r *kgo.Record) error {
 	if err != nil || row.kind != repair.Upsert {
 		return err
 	}
+
+	// A key may look obsolete only because its form has changed, say from INT32 7 to INT64 7. A consumer that compares
+	// values would take the delete of the old key for a delete of the current row.
 	reshaped, err := w.isReshaped(ctx, r.Key)
 	switch {
 	case err != nil:
 		return err
 	case !reshaped:
-	case r.Offset < w.partitions[r.Partition].truncated:
+	case r.Offset < w.partitions[r.Partition].truncated: // a truncate event has already removed the row
 		return nil
-	case len(w.partitions) > 1:
+	case len(w.partitions) > 1: // no order across partitions puts the delete before the new record
 		w.result.Unremovable++
 		return nil
-	case !w.Reshaped:
+	case !w.Reshaped: // the source must first agree to read the table again after the delete
 		w.result.Reshaped++
 		return nil
 	}
@@ -79,7 +85,7 @@ func (w *sweep) removeIfObsolete(ctx context.Context, r *kgo.Record) error {
 	return w.produce(ctx, deletes)
 }
 
-// isReshaped reports whether a key has another form than those of the table's current rows.
+// isReshaped reports whether a key has another schema or structure than the keys of the table's current rows.
 func (w *sweep) isReshaped(ctx context.Context, key []byte) (bool, error) {
 	if w.currentKey == nil {
 		w.source.mu.Lock()
@@ -110,8 +116,8 @@ func sameShape(a, b any) bool {
 	})
 }
 
-// deletesOf returns the records that the source would have written for the delete of a row, as far as they can be
-// made from its last one.
+// deletesOf returns the delete event and the tombstone that the source would have written for a row, as far as they can
+// be made from the row's last record.
 func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row decodedRow) (deletes []*outgoing, _ error) {
 	add := func(value []byte) {
 		o := w.source.newOutgoing()
@@ -130,6 +136,7 @@ func (w *sweep) deletesOf(ctx context.Context, last *kgo.Record, row decodedRow)
 		}
 		add(slices.Clone(value))
 	}
+	// If no delete event can be made, only a tombstone can remove the key.
 	if w.Route.Tombstone || deletes == nil {
 		add(nil)
 	}
@@ -149,6 +156,8 @@ func (w *sweep) rewrite(ctx context.Context, last *kgo.Record, row decodedRow) (
 	return w.pipeline.value.Encode(ctx, target, row.schema, row.value)
 }
 
+// headersOfDelete copies the headers of a row for its delete, without the headers that describe only the original
+// event.
 func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
 	for _, h := range ofRow {
 		value := slices.Clone(h.Value)
@@ -156,7 +165,9 @@ func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
 		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader,
 			change.AutoRepairHeader:
 			continue
-		case "__op", "__debezium-operation": // of ExtractNewRecordState; the code ends the text, or precedes a quote
+		// ExtractNewRecordState puts the operation (c, r or u) into these headers. The letter is the last of the text,
+		// apart from a closing quote.
+		case "__op", "__debezium-operation":
 			if i := bytes.LastIndexAny(value, "cru"); i >= 0 {
 				value[i] = 'd'
 			}

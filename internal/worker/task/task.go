@@ -1,5 +1,10 @@
-// Package task runs one attempt of a source or sink task: the connector, its transforms and
-// converters, and its Kafka clients. The caller restarts a task that fails.
+// Package task runs one attempt of a source or sink task: the connector, its transforms and converters, and its Kafka
+// clients. An attempt is one call of Run. If it fails, say because a database is down, the caller waits and calls Run
+// again. The new attempt starts from the committed offsets, and only the Meter, which has the figures for the task's
+// status, carries over.
+//
+// Start reading at source.go and commit.go for sources, at sink.go for sinks, and at pipeline.go for the conversion of
+// records.
 package task
 
 import (
@@ -28,7 +33,7 @@ const settleTime = 10 * time.Second
 // Client describes a Kafka client.
 type Client struct {
 	Options []kgo.Opt      // how to connect
-	Config  connect.Config // by ClientDef
+	Config  connect.Config // the client's properties, parsed with ClientDef
 }
 
 // Config is what a task needs from its worker.
@@ -54,10 +59,10 @@ type Config struct {
 	// Fenced is called once an exactly-once source has fenced its predecessor. It returns nil if
 	// the task's config is still current.
 	Fenced func(ctx context.Context) error
-	// Started reports that a sink has opened its target, or that a source has read its offsets and, if it
-	// reports that, has reached its system.
+	// Started is called when a sink has opened its target, or when a source has read its offsets. For a source with
+	// Connector.Connects, the call waits until the source has reached its system.
 	Started func()
-	// Healthy reports that the task has done work.
+	// Healthy is called when the task has done work, or has been idle without errors. It ends the state FAILED.
 	Healthy func()
 
 	// Requests returns the requests that wait for the task, and Responded reports that the status has
@@ -78,6 +83,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if !cfg.Spec.IsSink() {
 		return runSource(ctx, cfg, p)
 	}
+	// A sink that needs a new consumer returns errReopen. That is no failure, so it restarts without a back-off.
 	for {
 		if err := runSink(ctx, cfg, p); !errors.Is(err, errReopen) {
 			return err
@@ -85,7 +91,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-// Linger returns a context that ends d after ctx does.
+// Linger returns a context that ends d after ctx does. It gives a stopping task time for its last writes.
 func Linger(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	late, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	go func() {
@@ -138,8 +144,8 @@ type RecordError struct {
 	Class    string
 	Err      error
 
-	key, value any         // of a source's record, for the log if the connector passes the error on to Reject
-	fetched    *kgo.Record // of a sink
+	key, value any         // a source's data, for the log if the connector passes the error to Reject
+	fetched    *kgo.Record // a sink's record as it was fetched
 }
 
 func (e *RecordError) Error() string {
@@ -167,12 +173,12 @@ type Meter struct {
 	lastError string
 	topics    map[string]bool // used since the last TakeTopics
 
-	losses   []string            // the lasting warnings of a sink
-	topicIDs map[string][16]byte // of the topics that a sink has read
+	losses   []string            // a sink's warnings about lost records
+	topicIDs map[string][16]byte // the IDs of the topics that a sink has read
 
 	tables    []connectstatus.Table
-	requests  []connectstatus.Request // that the source has responded to
-	responses []connectstatus.Request // of Capture.Acknowledge
+	requests  []connectstatus.Request // the source's own responses to requests
+	responses []connectstatus.Request // the responses from Capture.Acknowledge
 }
 
 type wait struct {

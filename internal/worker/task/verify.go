@@ -16,12 +16,15 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file is the worker's side of connect.Connector.Verify.
+// `ottla connect verify` checks that a table and its topic have the same rows. The connector does the comparison, in
+// Connector.Verify, because it knows the database. This file gives it the Kafka side, as the functions of a
+// connect.Verification: listing partitions, reading records through the connector's converters and transforms, and
+// waiting for a sink to catch up, so that records in transit do not look like missing rows.
 
 const (
 	commitPoll = 200 * time.Millisecond
-	// A sink makes no progress if its offsets have not moved for some of its commit intervals, and the time that it may
-	// take to join its group.
+	// A sink counts as stalled if its offsets have not moved for stalledIntervals commit intervals plus stalledMargin,
+	// which allows for joining its group.
 	stalledIntervals = 3
 	stalledMargin    = 10 * time.Second
 	// verifyReadTimeout is longer than a transaction at the end of a topic usually stays open.
@@ -35,13 +38,14 @@ type VerifyOptions struct {
 	Capture *Capture
 	// IsRunning reports whether the tasks of a sink may still commit.
 	IsRunning func() bool
-	// Held returns the topics that the tasks of a sink hold.
+	// Held returns the topics that the tasks of a sink have put on hold because they cannot write them.
 	Held func() []connectstatus.Table
-	// OtherWriters is that of connect.Verification, for a sink.
+	// OtherWriters implements connect.Verification.OtherWriters for a sink.
 	OtherWriters func(context.Context, []connect.TableRef) (map[connect.TableRef][]string, error)
 }
 
-// A verifier has the converters and the client of a verification, apart from those of the connector's tasks.
+// A verifier has the converters and the Kafka client of a verification. It shares neither with the connector's tasks,
+// which keep running.
 type verifier struct {
 	Config
 	options  VerifyOptions
@@ -105,9 +109,10 @@ func withVerification(
 	return Protect(func() error { return call(v, hooks) })
 }
 
-// partitions ends each range at the high watermark, because a sink may have written the records of an open transaction.
+// partitions returns the range of offsets in each partition of the topics. A range ends at the high watermark, because
+// a sink may have written the records of an open transaction.
 func (v *verifier) partitions(ctx context.Context, topics ...string) (ranges []connect.PartitionRange, _ error) {
-	if len(topics) == 0 { // which kadm takes for all
+	if len(topics) == 0 { // kadm would list all topics
 		return nil, nil
 	}
 	starts, err := offsetsOf(v.admin.ListStartOffsets(ctx, topics...))
@@ -136,6 +141,7 @@ func (v *verifier) partitions(ctx context.Context, topics ...string) (ranges []c
 	return ranges, nil
 }
 
+// read passes the converted records of a range to each, and returns how many records could not be converted.
 func (v *verifier) read(
 	ctx context.Context, offsets connect.PartitionRange, each func(*connect.SinkRecord) error,
 ) (rejected int64, _ error) {
@@ -143,6 +149,7 @@ func (v *verifier) read(
 	bounds := fetch.Range{From: fetch.At(offsets.Start), To: offsets.End}
 	cfg := fetch.Config{Timeout: verifyReadTimeout}
 	readRange := fetch.ReadRange
+	// ScanRange reuses its buffers, which is safe only if no decoded value refers to them.
 	if v.pipeline.copiesInput() {
 		readRange = fetch.ScanRange
 	}
@@ -184,12 +191,13 @@ func (v *verifier) routeTopic(topic string) string {
 	return v.pipeline.sample(connect.Record{Topic: topic}).Topic
 }
 
+// routedTopics returns the topic names that the sink's records have after the transforms.
 func (v *verifier) routedTopics(ctx context.Context, topics []string) ([]string, error) {
 	if len(v.pipeline.steps) == 0 {
 		return topics, nil
 	}
 	routed := map[string]bool{}
-	// A topic may have lost all records that the sink has written, so an empty record stands for those.
+	// Retention may have deleted all records that the sink has written, so also route an empty record for each topic.
 	for _, topic := range topics {
 		routed[v.routeTopic(topic)] = true
 	}
@@ -210,6 +218,8 @@ func (v *verifier) routedTopics(ctx context.Context, topics []string) ([]string,
 	return slices.Sorted(maps.Keys(routed)), nil
 }
 
+// awaitCommit waits until the sink has committed the records that its topics have at the time of the call. If the sink
+// stops or stalls first, behind is the number of offsets that remain.
 func (v *verifier) awaitCommit(
 	ctx context.Context, topics []string,
 ) (committed map[connect.TopicPartition]int64, behind int64, _ error) {
@@ -260,7 +270,7 @@ func (v *verifier) committed(
 		stored, _ := offsets.Lookup(r.Topic, r.Partition)
 		committed[r.TopicPartition] = max(stored.At, 0)
 	}
-	for _, r := range v.withoutHeld(ranges) { // waiting for a held topic would be in vain
+	for _, r := range v.withoutHeld(ranges) { // a held topic does not advance, so do not wait for it
 		gaps, err := fetch.PartitionGaps(ctx, v.client, r.Topic, r.Partition, r.End)
 		if err != nil {
 			return nil, 0, err

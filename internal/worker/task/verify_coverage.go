@@ -11,8 +11,10 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// A connector compares only the tables that it finds. This file adds the others that the user has asked for, so that a
-// verification never reports an equal copy by leaving a table out.
+// A connector's Verify function compares only the tables that it finds. If a source skips one of ten tables, or a sink
+// has never created the table for a topic, the other nine would match and the copy would be reported as equal. This
+// file adds a result for each such table or topic. Its Limits, the reasons why a comparison is incomplete, keep the
+// verification from reporting equality.
 
 // listTables returns the tables that a source can read, and the reason for each other table that it should capture.
 func (c *Capture) listTables(ctx context.Context) ([]repair.Table, map[string]string, error) {
@@ -27,6 +29,8 @@ func (c *Capture) listTables(ctx context.Context) ([]repair.Table, map[string]st
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// The task's status has more precise reasons, and shows the tables that exist but are skipped.
 	for _, t := range c.Meter.Details().Tables {
 		hasName := func(table repair.Table) bool { return table.String() == t.Table }
 		if t.State == connectstatus.TableSkipped {
@@ -69,6 +73,7 @@ func (v *verifier) withAllTopics(
 	}
 	for _, topic := range others {
 		result := connect.Comparison{Topics: []string{topic}}
+		// A topic that has never had a record needs no table.
 		if slices.ContainsFunc(ranges, func(r connect.PartitionRange) bool { return r.Topic == topic && r.End > 0 }) {
 			result.Limits = []string{"no table of the sink has the records of topic " + topic}
 		}

@@ -12,9 +12,14 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
+// To verify a source, the connector compares the rows of a table with the records in its topic. The two are not
+// directly comparable, because a transform may have renamed a column and a converter may have changed its type. So each
+// row goes through the running task's transforms and converters as if it were to be produced, and is then decoded in
+// the same way as the topic's records.
+
 // describeSource lets a verification read tables through the source's task.
 func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verification) error {
-	v.pipeline.steps = nil // the records of a source have had its transforms
+	v.pipeline.steps = nil // the task has already applied the transforms
 	tables, absent, err := v.options.Capture.listTables(ctx)
 	if err != nil {
 		return err
@@ -28,7 +33,7 @@ func (v *verifier) describeSource(ctx context.Context, hooks *connect.Verificati
 	hooks.ReadTable = func(ctx context.Context, read connect.TableRead) error {
 		return v.readTable(ctx, byName[read.Table], read)
 	}
-	// All reads wait together, because an idle source takes up to a second to notice each new one.
+	// Queue all reads at once, because an idle source takes up to a second to notice each new read.
 	hooks.ReadTables = func(ctx context.Context, reads []connect.TableRead) []error {
 		errs := make([]error, len(reads))
 		var waiting sync.WaitGroup
@@ -48,7 +53,7 @@ func (v *verifier) readTable(ctx context.Context, table repair.Table, read conne
 	return v.options.Capture.Read(ctx, ReadOptions{
 		Table:      table,
 		RemoveGone: read.RemoveGone,
-		// Both run on the source's goroutine, whose task must outlast a panic of the verification.
+		// Both callbacks run on the source's goroutine, so they recover from panics, which would fail the task.
 		Start: func(topic string, rows int64) {
 			if err := Protect(func() error { return read.Start(topic, rows) }); err != nil {
 				cancel(err)
