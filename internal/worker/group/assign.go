@@ -8,20 +8,26 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// Claim is what a member sends when it joins.
+// This file computes which worker runs which unit, that is, which connector or task. The group's leader calls Assign in
+// each rebalance. Say worker A runs tasks 0 and 1, and worker B joins. If B got task 1 at once, both would run it until
+// A had stopped it. So a move takes two rebalances: the first leaves task 1 without an owner and tells A to stop it,
+// and the second, which A requests afterwards, gives it to B. Task 0 runs throughout.
+
+// Claim is the metadata that a member sends in its JoinGroup request.
 type Claim struct {
 	WorkerID string       `json:"worker_id"`
-	Units    []store.Unit `json:"units"` // assigned to it, or still stopping
-	// Topics has the group's topics by kind: config, offset and status. Commands recognize them by it.
+	Units    []store.Unit `json:"units"` // assigned to the member, or still stopping there
+	// Topics has the names of the group's config, offset and status topics, by kind. Commands use it to recognize these
+	// topics.
 	Topics map[string]string `json:"topics,omitempty"`
-	// StatusError is why the worker cannot publish statuses. Those in the status topic may then be outdated.
+	// StatusError is why the worker cannot publish statuses. Its records in the status topic may then be outdated.
 	StatusError string `json:"status_error,omitempty"`
 }
 
 // Plan is the result of a rebalance. Every member receives all of it.
 type Plan struct {
-	Revision int64 `json:"revision"` // of the config topic
-	// Owners has the member ID for each unit. It is empty while the previous owner stops the unit.
+	Revision int64 `json:"revision"` // how far the leader had read the config topic
+	// Owners has the member ID for each unit. The ID is empty while the previous owner stops the unit.
 	Owners map[store.Unit]string `json:"owners"`
 	// Draining has the units that each member must stop. It then joins again.
 	Draining map[string][]store.Unit `json:"draining"`
@@ -70,9 +76,10 @@ func Assign(units []store.Unit, claims map[string]Claim) Plan {
 	return plan
 }
 
-// spread sets the owner of each unit. Every member gets quota units, and extra of them one more. A
-// member keeps the units that only it claims, up to that share.
+// spread sets the owner of each unit, so that the members' shares differ by at most one.
 func spread(units []store.Unit, members []string, claimants map[store.Unit][]string, owners map[store.Unit]string) {
+	// Every member gets quota units, and extra members get one more. First, each member keeps the units that no other
+	// member claims, up to that share.
 	quota := len(units) / len(members)
 	extra := len(units) % len(members)
 	load := map[string]int{}
@@ -90,7 +97,8 @@ func spread(units []store.Unit, members []string, claimants map[store.Unit][]str
 		}
 	}
 
-	// The rest go to the least loaded member, connector by connector, which spreads each one's tasks.
+	// Each remaining unit goes to the least loaded member. Sorting by connector spreads a connector's tasks over the
+	// members.
 	slices.SortStableFunc(free, func(a, b store.Unit) int { return cmp.Compare(a.Connector, b.Connector) })
 	for _, u := range free {
 		m := slices.MinFunc(members, func(a, b string) int { return cmp.Compare(load[a], load[b]) })

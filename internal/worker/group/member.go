@@ -1,9 +1,12 @@
 // Package group shares connectors and tasks between workers through Kafka's group protocol.
 //
-// Rebalancing is cooperative: units keep running during a rebalance, and one that moves is
-// assigned only after its previous owner has stopped it. Membership is a lease. A member that has
-// had no heartbeat confirmed for a session timeout gives up its units, because the coordinator may
-// have given them to another.
+// Rebalancing is cooperative: connectors and tasks, together called units, keep running during a rebalance, and a unit
+// that moves is assigned only after its previous owner has stopped it.
+//
+// Membership is a lease. Say a worker loses its network. After the session timeout, the coordinator removes it and
+// another worker starts its tasks. The first worker, now a zombie, cannot be told. So a member stops its units by
+// itself when no heartbeat has succeeded for a session timeout, and confirms its membership before it stores offsets or
+// task configs.
 package group
 
 import (
@@ -40,7 +43,7 @@ type Config struct {
 	Session, Heartbeat, Rebalance time.Duration
 	Log                           *slog.Logger
 
-	// Claim returns what the worker holds now.
+	// Claim returns the units that the worker has now, for its JoinGroup request.
 	Claim func() Claim
 	// Units returns all units and the revision of the config topic. Only the leader calls it.
 	Units func(ctx context.Context) ([]store.Unit, int64, error)
@@ -54,8 +57,8 @@ type Config struct {
 
 // Member is a worker's membership.
 //
-// Run has two goroutines, one that joins and one that sends heartbeats, so heartbeats continue
-// during a rebalance. Tasks call Confirm from their own.
+// Run joins and sends heartbeats on separate goroutines, so heartbeats continue during a rebalance. Tasks call Confirm
+// concurrently.
 type Member struct {
 	cfg    Config
 	rejoin chan struct{}
@@ -71,7 +74,7 @@ type Member struct {
 // New returns a member that has not joined yet.
 func New(cfg Config) *Member { return &Member{cfg: cfg, rejoin: make(chan struct{}, 1)} }
 
-// Rejoin requests a rebalance, unless there has been one since that generation.
+// Rejoin requests a rebalance, unless the member has already left the given generation.
 func (m *Member) Rejoin(generation int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -116,10 +119,10 @@ func (m *Member) waiting(err error) {
 	}
 }
 
-// AwaitCoordinator waits while a broker reports that the group has no coordinator. Join would learn
-// that only after the client's retries, which take most of a minute. All other errors are left to it.
+// AwaitCoordinator waits, and logs the cause, while a broker reports that the group has no coordinator. Join would see
+// that error only after the client's retries, which take most of a minute. All other errors are left to Join.
 func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
-	warn := time.Now().Add(3 * time.Second) // a new cluster first creates the topic
+	warn := time.Now().Add(3 * time.Second) // a new cluster needs a moment to create __consumer_offsets
 	backoff := retry.Backoff{First: 20 * time.Millisecond, Max: time.Second}
 	for {
 		req := kmsg.NewPtrFindCoordinatorRequest()
@@ -170,6 +173,7 @@ func (m *Member) Join(ctx context.Context) error {
 		case errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.InvalidGroupID),
 			errors.Is(err, kerr.GroupMaxSizeReached):
 			return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, err)
+		// The session has expired, so other workers may have the units. Stop them, and join as a new member.
 		case errors.Is(err, kerr.UnknownMemberID):
 			m.mu.Lock()
 			m.lose("the coordinator removed the worker")
@@ -255,7 +259,7 @@ func (m *Member) sync(ctx context.Context, joined *kmsg.JoinGroupResponse) (err 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	select {
-	case <-m.rejoin: // requested for the previous generation
+	case <-m.rejoin: // this rebalance satisfies a request from the previous generation
 	default:
 	}
 	m.generation = joined.Generation
@@ -326,6 +330,7 @@ func (m *Member) Confirm(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
+	// The membership has ended while the request was in flight.
 	case !m.joined || m.id != req.MemberID:
 		return ErrNotMember
 	case err == nil, errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
@@ -338,6 +343,7 @@ func (m *Member) Confirm(ctx context.Context) error {
 		return nil
 	case errors.Is(err, kerr.UnknownMemberID):
 		m.lose("the coordinator removed the worker")
+	// Other errors, such as network failures, end the membership only once the lease has expired.
 	case ctx.Err() == nil && time.Since(m.confirmed) >= m.cfg.Session:
 		m.lose("no heartbeat succeeded within session.timeout.ms")
 	}

@@ -1,10 +1,13 @@
-// Package move moves a connector from one runtime to another, with its offsets.
+// Package move moves a connector with its offsets between two runtimes: Ottla's workers and a Kafka Connect cluster.
+// Simply creating a source on the other side would start it without its offsets, and running both copies would write
+// every record twice.
 //
-// A move has two phases. Until the commit, the origin owns the connector: it is stopped there, and a
-// stopped copy at the destination receives its offsets. After the commit, the destination owns it: the
-// origin's is deleted, and only then the copy starts. At no point do both run, and the origin's offsets
-// are never changed. Every step can be repeated, so an interrupted move is finished by running it again,
-// and one that is not committed can be canceled. The caller stores the phase, and excludes other changes.
+// A move has two phases. Until the commit, the origin owns the connector: it is stopped there, and a stopped copy at
+// the destination receives its offsets. After the commit, the destination owns it: the original is deleted, and only
+// then does the copy start. At no point do both run, and the origin's offsets are never changed.
+//
+// Every step can be repeated, so an interrupted move is finished by running it again. A move can be canceled until it
+// is committed. The caller commits by storing the phase, and prevents other changes to the connector meanwhile.
 package move
 
 import (
@@ -15,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// Runtime is one of the two places of the connector.
+// Runtime manages the connector at the origin or at the destination.
 type Runtime interface {
 	// Stop stops the connector, and waits until its tasks have committed their offsets and ended.
 	Stop(context.Context) error
@@ -26,7 +29,7 @@ type Runtime interface {
 	// SetTarget sets the target state.
 	SetTarget(ctx context.Context, target string) error
 	Offsets(context.Context) ([]store.Offset, error)
-	// Alter sets offsets, and deletes those that are nil.
+	// Alter sets the offsets of partitions. A nil offset deletes the partition's position.
 	Alter(context.Context, []store.Offset) error
 }
 
@@ -49,7 +52,8 @@ func (m Move) Prepare(ctx context.Context, config map[string]string) error {
 		return fmt.Errorf("cannot create the connector: %w", err)
 	}
 
-	// Writing only differences leaves alone what both runtimes share, such as the consumer group of a sink.
+	// Write only the differences. Both runtimes may share the offsets, as with the consumer group of a sink, and then
+	// nothing is written.
 	changes, err := m.differences(ctx)
 	if err != nil || len(changes) == 0 {
 		return err
@@ -57,14 +61,15 @@ func (m Move) Prepare(ctx context.Context, config map[string]string) error {
 	if err := m.To.Alter(ctx, changes); err != nil {
 		return fmt.Errorf("cannot copy the offsets: %w", err)
 	}
+	// Read the offsets back, because the original is deleted after the commit.
 	if changes, err = m.differences(ctx); err == nil && len(changes) > 0 {
 		return errors.New("the offsets differ after they were copied; check that nothing else runs the connector")
 	}
 	return err
 }
 
-// differences returns the changes that give the destination exactly the origin's offsets. That includes
-// deleting those of an earlier connector with the same name, which could make this one skip records.
+// differences returns the changes that give the destination exactly the origin's offsets. They include deleting the
+// offsets of an earlier connector with the same name, which could make the moved connector skip records.
 func (m Move) differences(ctx context.Context) ([]store.Offset, error) {
 	want, err := m.From.Offsets(ctx)
 	if err != nil {

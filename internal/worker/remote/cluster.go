@@ -24,8 +24,8 @@ import (
 // it, so a URL that leads back to Ottla causes an error and not a loop.
 const ForwardedHeader = "Ottla-Forwarded"
 
-// idleTimeout is shorter than that of a Java worker, 30 seconds, so that no request is sent on a
-// connection that the other side is closing.
+// idleTimeout is shorter than a Java worker's idle timeout of 30 seconds, so that no request is sent on a connection
+// that the other side is closing.
 const idleTimeout = 20 * time.Second
 
 // Config describes the Java cluster.
@@ -33,7 +33,7 @@ type Config struct {
 	URLs           []string // without a trailing slash or credentials
 	User, Password string
 	TLS            *cert.Store   // nil for the system's roots
-	Timeout        time.Duration // of Read, for each URL
+	Timeout        time.Duration // how long Read may take for each URL
 }
 
 // Cluster is a client of the Java cluster.
@@ -43,7 +43,7 @@ type Cluster struct {
 
 	mu        sync.Mutex
 	preferred int         // the index of the URL that worked last
-	outage    Unavailable // of the last Read; zero if it succeeded
+	outage    Unavailable // the error of the last Read; zero if it reached a worker
 }
 
 // Unavailable is the error for a cluster that gives no usable response.
@@ -68,8 +68,8 @@ func IsNotFound(err error) bool {
 	return errors.As(err, &rejection) && rejection.Code == http.StatusNotFound
 }
 
-// HadNoEffect reports whether a request that has failed is known to have changed nothing. A server error
-// leaves that open, except for the one with which Kafka Connect 3 reports an unknown connector class.
+// HadNoEffect reports whether a failed request is known to have changed nothing. After a 5xx response that is unknown,
+// with one exception: Kafka Connect 3 reports an unknown connector class as a server error.
 func HadNoEffect(err error) bool {
 	var rejection Rejection
 	if !errors.As(err, &rejection) {
@@ -101,8 +101,8 @@ func (c *Cluster) Outage() (_ Unavailable, down bool) {
 	return c.outage, c.outage != Unavailable{}
 }
 
-// Read calls read with a healthy worker, within the timeout. If that worker is unavailable, it tries
-// the next one, so read must change nothing.
+// Read calls read with a healthy Java worker, within the timeout. If that worker turns out to be unavailable, Read
+// calls read again with the next URL, so read must change nothing.
 func (c *Cluster) Read(ctx context.Context, read func(context.Context, *Session) error) error {
 	c.mu.Lock()
 	first := c.preferred
@@ -110,6 +110,7 @@ func (c *Cluster) Read(ctx context.Context, read func(context.Context, *Session)
 
 	var outage Unavailable
 	var causes []string
+	// Start with the URL that worked last, so that a dead worker does not delay every request.
 	for i := range c.cfg.URLs {
 		index := (first + i) % len(c.cfg.URLs)
 		err := c.readAt(ctx, c.cfg.URLs[index], read)
@@ -140,8 +141,8 @@ func (c *Cluster) readAt(ctx context.Context, url string, read func(context.Cont
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timeout)
 	defer cancel()
 
-	// A worker that is starting, or has lost Kafka, still serves lists and statuses, but empty or stale
-	// ones. Workers before Kafka 3.9 have no health check.
+	// A Java worker that is starting, or has lost its connection to Kafka, still serves lists and statuses, but they
+	// are empty or stale. A 404 is accepted, because workers before Kafka 3.9 have no health check.
 	s := &Session{cluster: c, url: url}
 	err := s.Get(ctx, "/health", nil)
 	var rejection Rejection
@@ -153,7 +154,7 @@ func (c *Cluster) readAt(ctx context.Context, url string, read func(context.Cont
 
 	err = read(ctx, s)
 	if errors.As(err, &rejection) && rejection.Code != http.StatusNotFound {
-		// The message may quote a config, and an outage is shown to users who may not read those.
+		// Leave out the message. It may quote a config, and an outage is shown to users who may not read configs.
 		return s.unavailable("it responded with HTTP %d; see its log", rejection.Code)
 	}
 	return err

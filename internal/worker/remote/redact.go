@@ -11,10 +11,15 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+// An error or a stack trace from a Java worker can quote a secret, as in "Invalid value hunter2 for configuration
+// db.password". Ottla passes such texts on in statuses and responses, so this file removes the secrets first. The
+// plugins are not built in, so it asks the Java cluster which of their properties are passwords. If that cluster does
+// not respond, the whole text is withheld.
+
 // withheld replaces a text in which the secrets cannot be identified.
 const withheld = "the message is withheld, because the Java cluster did not report which properties are secret"
 
-// Redact removes the secrets of a config from a message of the cluster. known are further secrets.
+// Redact removes the secrets of a config, and the further secrets in known, from a message of the Java cluster.
 func (s *Session) Redact(ctx context.Context, config map[string]string, text string, known ...string) string {
 	if text == "" {
 		return ""
@@ -30,8 +35,9 @@ func (s *Session) Redact(ctx context.Context, config map[string]string, text str
 		}
 	}
 
-	// The Java cluster resolves references, so their values are unknown here. They are hidden where the
-	// text marks them: as the invalid value of such a property, or as the password in a URL.
+	// The Java cluster resolves references such as ${file:...} itself, so their values are unknown here. They can be
+	// hidden only where the wording reveals them: as the invalid value of such a property or, below, as the password in
+	// a URL.
 	for name, value := range config {
 		if hasReference(value) {
 			invalid := regexp.MustCompile(`(?s)(Invalid value ).*?( for configuration ` + regexp.QuoteMeta(name) + `)`)

@@ -20,23 +20,26 @@ import (
 const (
 	maxResponse = 64 << 20
 	noRoute     = "it is starting, or is not the REST interface of Kafka Connect"
-	// A request that a rebalance has caused to be rejected is repeated this often, for this long.
+	// A Java worker rejects some requests with a 409 during a rebalance. Do repeats them every rebalanceRetry, for up
+	// to rebalanceWait.
 	rebalanceRetry = 200 * time.Millisecond
 	rebalanceWait  = 30 * time.Second
 )
 
-// Session is a series of requests to one Java worker.
+// Session sends a series of REST requests to one Java worker, which Cluster has found healthy. It separates two kinds
+// of failure. An error in Kafka Connect's JSON format is a Rejection of the request. Anything else, such as a proxy's
+// HTML page with status 404, makes the worker Unavailable, and so is never mistaken for "the connector does not exist".
 type Session struct {
 	cluster     *Cluster
 	url         string
-	definitions map[string]connect.ConfigDef // by class
+	definitions map[string]connect.ConfigDef // a cache for Redact, by plugin class
 }
 
 // ConnectorPath returns the path of a connector's resource, such as "/status".
 func ConnectorPath(name, resource string) string { return "/connectors/" + segment(name) + resource }
 
-// Addressable reports whether a connector with this name can be named in a path. A Java worker creates
-// others too, but then rejects every request for them.
+// Addressable reports whether a connector's name can be used in a URL path. A Java worker creates connectors with other
+// names too, but then rejects every request for them.
 func Addressable(name string) bool {
 	return strings.Trim(name, ".") != "" && !strings.ContainsAny(name, `/\%`)
 }
@@ -46,7 +49,8 @@ func PluginPath(class, resource string) string {
 	return "/connector-plugins/" + segment(class) + resource
 }
 
-// segment escapes a name. A name of dots alone would select another resource, so they are escaped too.
+// segment escapes a name as a path segment. A name such as ".." would select another resource, so its dots are escaped
+// too.
 func segment(name string) string {
 	if strings.Trim(name, ".") == "" {
 		return strings.Repeat("%2E", len(name))
@@ -60,8 +64,8 @@ func (s *Session) Get(ctx context.Context, path string, result any) error {
 	return err
 }
 
-// Do sends a request with a JSON body, unless that is nil, and returns the status code. It decodes the
-// body of the response into result, if there are both.
+// Do sends a request, with body as JSON unless it is nil, and returns the status code. If result is not nil and the
+// response has a body, Do decodes the body into result.
 func (s *Session) Do(ctx context.Context, method, path string, body, result any) (int, error) {
 	var sent []byte
 	if body != nil {
@@ -83,7 +87,8 @@ func (s *Session) Do(ctx context.Context, method, path string, body, result any)
 	}
 }
 
-// isRebalance tells the conflicts that pass by themselves from that of a name which is taken.
+// isRebalance reports whether an error is a temporary conflict. A name that is already taken also causes a 409, but
+// retrying would not help.
 func isRebalance(err error) bool {
 	var rejection Rejection
 	return errors.As(err, &rejection) && rejection.Code == http.StatusConflict &&
@@ -112,7 +117,7 @@ func (s *Session) send(ctx context.Context, method, path string, body []byte) (i
 	return resp.StatusCode, text, err
 }
 
-// failure describes a request without a response.
+// failure returns the error for a request that got no response.
 func (s *Session) failure(ctx context.Context, method string, err error) Unavailable {
 	failure := s.unavailable("%v", err)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -125,6 +130,7 @@ func (s *Session) failure(ctx context.Context, method string, err error) Unavail
 	return failure
 }
 
+// decode parses a successful response into result, and turns any other into a Rejection or an Unavailable.
 func (s *Session) decode(code int, text []byte, result any) error {
 	const notConnect = "; is it the REST interface of Kafka Connect?"
 	var failure struct {
@@ -216,8 +222,8 @@ func (s *Session) Status(ctx context.Context, info Info) (status connectstatus.S
 	return s.Present(ctx, info, status), nil
 }
 
-// Present returns a status of the Java cluster as Ottla shows it, without secrets. status is zero for a
-// connector that has not started yet, of which Java reports none.
+// Present converts a status of the Java cluster to the form that Ottla shows, without secrets. status is the zero value
+// for a connector that has not started yet, because Java reports no status for it.
 func (s *Session) Present(ctx context.Context, info Info, status connectstatus.Status) connectstatus.Status {
 	status.Name = info.Name
 	status.Type = info.Type

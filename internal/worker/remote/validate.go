@@ -30,14 +30,16 @@ type validatedValue struct {
 	Visible     bool     `json:"visible"`
 }
 
-// Validate has the cluster check a config. Java responds with the values that its config providers have
-// read; the result has them as they were sent.
+// Validate has the Java cluster check a config, and removes secrets from the result. Java resolves references before it
+// validates, so for "${file:/etc/secrets:token}" its response can contain the token itself. Validate puts the reference
+// back, and removes the resolved value from all error messages.
 func (s *Session) Validate(ctx context.Context, class string, config map[string]string) (Validation, error) {
 	v := Validation{Runtime: connectstatus.Java}
 	if _, err := s.Do(ctx, http.MethodPut, PluginPath(class, "/config/validate"), config, &v); err != nil {
 		return v, s.RedactError(ctx, config, err)
 	}
 
+	// Collect all resolved values first, because the error of one property may quote the value of another.
 	var resolved []string
 	for _, c := range v.Configs {
 		if c.Value == nil || c.Value.Value == nil || *c.Value.Value == spec.Hidden {

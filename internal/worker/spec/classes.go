@@ -8,11 +8,15 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// This file decides whether Ottla can run a connector itself or must hand it to a Kafka Connect cluster. The
+// connector's class is not enough for that: a built-in source with a custom Java transform needs Java too. So every
+// plugin that the config names is checked.
+
 // Class is a plugin that a connector's config names.
 type Class struct {
 	Name     string
 	Property string // the property that names it
-	Prefix   string // of the plugin's own properties
+	Prefix   string // starts the plugin's own properties, such as "transforms.route."
 }
 
 // Classes returns the connector, converters, predicates and transforms that a config names. It needs
@@ -36,11 +40,11 @@ func Classes(props map[string]string) (all []Class) {
 	return all
 }
 
-// Is reports whether the class is the one with this full name.
+// Is reports whether c refers to the class with the given full name.
 func (c Class) Is(full string) bool { return c.Name == full || isSimpleName(c.Name, full) }
 
-// NeedsJava returns why a config cannot run with these plugins, or "" if all its classes are among
-// them. An ambiguous name counts as built in, so that its error lists the candidates.
+// NeedsJava returns why a config cannot run with the built-in plugins, or "" if they include all its classes. An
+// ambiguous name counts as built in, so that Ottla's validation reports it with the candidates.
 func NeedsJava(plugins connect.Plugins, props map[string]string) string {
 	for _, class := range Classes(props) {
 		var err error

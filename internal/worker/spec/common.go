@@ -11,16 +11,20 @@ import (
 	"ottla.dev/ottla/internal/data/loss"
 )
 
+// This file defines the properties that every connector has, such as tasks.max and errors.tolerance. The worker
+// implements them, not the plugin. They have Kafka Connect's names, and properties that have no effect here are defined
+// as Ignored, so that an existing config is accepted unchanged. Ottla's additions start with "ottla.".
+
 // MaxTasks limits tasks.max, because each task has its own Kafka clients and buffers.
 const MaxTasks = 1024
 
-// PartialProperty lets a connect.TableSink start on a topic that lacks rows.
+// PartialProperty lets a connect.TableSink start on a topic of change events that no longer has all rows of its table.
 const PartialProperty = "ottla.allow.partial.table"
 
 // ExcludeProperty lists the topics that a sink's topics.regex does not select.
 const ExcludeProperty = "ottla.topics.exclude"
 
-// CopyOfProperty names the source connector whose tables a sink copies. Only commands read it.
+// CopyOfProperty names the source connector whose tables a sink copies. The worker itself does not use it.
 const CopyOfProperty = "ottla.copy.of"
 
 // Common returns the properties that the worker defines for every source or sink.

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
+// This file finds a built-in plugin by the Java class name in a config. As in Kafka Connect,
+// "org.apache.kafka.connect.json.JsonConverter", "JsonConverter" and "Json" all name the same plugin. An unknown name
+// is either a typo or a plugin that only Java has, so the error suggests a remedy for both.
+
 // NotFoundError is the error for a class that is not built in.
 type NotFoundError struct {
 	class     string
@@ -43,7 +47,8 @@ func Find[T any](all []connect.Plugin[T], class string) (connect.Plugin[T], erro
 	return find(all, class, func(p connect.Plugin[T]) (string, []string) { return p.Class, p.Aliases })
 }
 
-// find prefers a full name or alias. A simple name must match exactly one plugin.
+// find returns the plugin that class names. A full name or an alias wins at once. A simple name must match exactly one
+// plugin.
 func find[T any](all []T, class string, names func(T) (string, []string)) (found T, _ error) {
 	class = strings.TrimSpace(class)
 	var available, spellings, matches []string
@@ -71,22 +76,24 @@ func find[T any](all []T, class string, names func(T) (string, []string)) (found
 	return found, fmt.Errorf("class %q is ambiguous; use one of: %s", class, strings.Join(matches, ", "))
 }
 
-// nearest returns the class of which name is probably a misspelling, or "". It compares simple
-// names, without the suffix that most of them share unless that is where the mistake is.
+// nearest returns the class of which name is probably a misspelling, or "".
 func nearest(name string, classes []string) string {
 	simple := func(class string) string { return strings.ToLower(class[strings.LastIndexByte(class, '.')+1:]) }
 	stem := func(class string) string {
 		return strings.TrimSuffix(strings.TrimSuffix(simple(class), "connector"), "converter")
 	}
+	// Compare without the suffix first, because the shared suffix makes unrelated names look similar.
 	for _, form := range []func(string) string{stem, simple} {
 		known := make([]string, len(classes))
 		for i, class := range classes {
 			known[i] = form(class)
 		}
-		// NearMiss ignores case, but finds nothing for an identical name.
+		// NearMiss ignores case, but finds nothing for an identical string. Upper case lets it also find a class whose
+		// simple name is right and whose package is wrong.
 		if near := config.NearMiss(strings.ToUpper(form(name)), known); near != "" {
 			return classes[slices.Index(known, near)]
 		}
+		// The second round is only for a name whose suffix may be misspelled.
 		if stem(name) != simple(name) {
 			break
 		}
@@ -94,7 +101,7 @@ func nearest(name string, classes []string) string {
 	return ""
 }
 
-// isSimpleName reports whether name is full without its package. As in Kafka Connect, the suffix
+// isSimpleName reports whether name is the class name full without its package. As in Kafka Connect, the suffix
 // Connector or Converter may be left out too.
 func isSimpleName(name, full string) bool {
 	simple := full[strings.LastIndexByte(full, '.')+1:]

@@ -18,9 +18,9 @@ type Creation struct {
 	InitialState string            `json:"initial_state,omitempty"`
 }
 
-// ParseJSON parses a connector as users have it: the body of POST /connectors, the response of
-// GET /connectors/NAME, or the config alone. Numbers and booleans become strings, as in Kafka Connect.
-// Its errors quote no values other than names, because they may be secret.
+// ParseJSON parses a connector's JSON file. It accepts the three forms in which users keep connectors: the body of POST
+// /connectors, a saved response of GET /connectors/NAME, and the config alone. Numbers and booleans become strings, as
+// in Kafka Connect. Errors quote names but no other values, which may be secret.
 func ParseJSON(text []byte) (Creation, error) {
 	if err := textfile.CheckJSON(text); err != nil {
 		return Creation{}, err
@@ -34,12 +34,12 @@ func ParseJSON(text []byte) (Creation, error) {
 	for _, name := range slices.Sorted(maps.Keys(properties)) {
 		value := string(properties[name])
 		switch value[0] {
-		case '{', '[', 'n':
+		case '{', '[', 'n': // an object, an array or null
 			return c, fmt.Errorf(
 				"the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name,
 			)
 		case '"':
-			_ = json.Unmarshal(properties[name], &value) // it has been parsed once
+			_ = json.Unmarshal(properties[name], &value) // cannot fail, because the text is valid JSON
 		}
 		c.Config[name] = value
 	}
@@ -49,7 +49,7 @@ func ParseJSON(text []byte) (Creation, error) {
 	return c, nil
 }
 
-// unwrap returns the properties of a connector, and what its JSON has around them.
+// unwrap returns the properties of a connector, and the name and initial state if the JSON has them beside "config".
 func unwrap(text []byte) (c Creation, properties map[string]json.RawMessage, err error) {
 	var members map[string]json.RawMessage
 	if json.Unmarshal(text, &members) != nil {
@@ -61,6 +61,7 @@ func unwrap(text []byte) (c Creation, properties map[string]json.RawMessage, err
 	}
 
 	allowed := []string{"name", "config", "initial_state", "tasks", "type"} // the last two are in responses
+	// A misplaced property would otherwise be dropped silently.
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		if !slices.Contains(allowed, name) {
 			return c, nil, fmt.Errorf(`property %q is outside "config"; move it inside`, name)

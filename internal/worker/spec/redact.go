@@ -12,15 +12,19 @@ import (
 	"ottla.dev/ottla/internal/text/secret"
 )
 
+// A database driver may put its whole URL, such as postgres://app:hunter2@db/shop, into an error, which then reaches
+// the log and the connector's status. This file finds the secret values of a config, and builds a function that
+// replaces them in any text.
+
 // Hidden replaces a secret, as in Kafka.
 const Hidden = "[hidden]"
 
-// minSecret is the length below which a value is not replaced in text. It would match parts of
-// ordinary words and numbers, and the pattern of matches would reveal it.
+// minSecret is the length below which a secret is not replaced. A shorter value would match parts of ordinary words and
+// numbers, and the pattern of replacements would reveal it.
 const minSecret = 4
 
-// Secrets returns the secret values in props: those of passwords, of properties named like one,
-// and the passwords within URLs and JAAS configs.
+// Secrets returns the secret values in props: the values of properties whose type or name marks a password, and the
+// passwords within URLs and JAAS configs.
 func Secrets(def connect.ConfigDef, props map[string]string) []string {
 	return findSecrets(def, props, secret.Strict)
 }
@@ -39,6 +43,7 @@ func findSecrets(def connect.ConfigDef, props map[string]string, isSecretName fu
 	)
 	for name, value := range props {
 		p, _ := def.Lookup(name)
+		// A boolean is no secret whatever its name, and hiding it would remove every "true" from the text.
 		if p.Type == connect.PropertyPassword || isSecretName(name) && p.Type != connect.PropertyBoolean {
 			secrets = append(secrets, value)
 		}

@@ -1,5 +1,10 @@
-// Package spec turns a connector's properties into a checked description of what to run: the
-// connector, its converters, transforms and predicates, and the rules for new topics.
+// Package spec turns a connector's properties into a checked description of what to run: the connector, its converters,
+// transforms and predicates, and the rules for new topics.
+//
+// A config is one flat map for several plugins. With transforms=route, for example, transforms.route.type names a
+// class, and only that class defines transforms.route.regex. Parse therefore finds the plugins one by one, and gives
+// each the properties under its prefix. It collects all problems instead of stopping at the first, because a validation
+// reports them for each property.
 package spec
 
 import (
@@ -18,8 +23,8 @@ import (
 // Spec is a parsed connector config.
 type Spec struct {
 	Connector connect.Connector
-	Config    connect.Config // by the connector's definition
-	Common    connect.Config // by the worker's
+	Config    connect.Config // the properties that the connector defines
+	Common    connect.Config // the properties that the worker defines; see Common
 
 	Key, Value, Header Instance[connect.Converter]
 	Steps              []Step
@@ -74,7 +79,8 @@ func (s *Spec) Warn(property, message string) {
 	s.Problems = append(s.Problems, connect.Problem{Property: property, Message: message, Warning: true})
 }
 
-// Parse checks the properties of a connector of this class. worker has the default converters.
+// Parse checks the properties of a connector of the given class. worker has the worker's properties, which supply the
+// default converters.
 func Parse(plugins connect.Plugins, class connect.Connector, props, worker map[string]string) *Spec {
 	s := &Spec{Connector: class}
 	s.Common = s.parse("", Common(s.IsSink()), props)
@@ -94,6 +100,7 @@ func Parse(plugins connect.Plugins, class connect.Connector, props, worker map[s
 		_, known := s.Def.Lookup(name)
 		kind, rest, _ := strings.Cut(name, ".")
 		switch {
+		// The worker checks the client overrides itself.
 		case known,
 			slices.Contains([]string{"producer", "consumer", "admin"}, kind) && strings.HasPrefix(rest, "override."):
 		case strings.HasPrefix(rest, "converter.") && !s.Common.IsSet(kind+".converter"):
@@ -123,8 +130,8 @@ func (s *Spec) parse(prefix string, def connect.ConfigDef, props map[string]stri
 	return cfg
 }
 
-// instance finds a plugin and checks its properties. An empty class adds no problem, because the
-// required property that should name it has one already.
+// instance finds a plugin and checks its properties. An empty class adds no problem, because the missing required
+// property has already been reported.
 func instance[T any](
 	s *Spec, plugins []connect.Plugin[T], property, class, prefix string, props map[string]string,
 ) Instance[T] {
@@ -135,6 +142,7 @@ func instance[T any](
 		}
 		return Instance[T]{}
 	}
+	// A connector may change the defaults of the plugins that it is used with.
 	def := slices.Clone(plugin.Config)
 	for i, p := range def {
 		if value, ok := s.Connector.PluginDefaults[p.Name]; ok {
@@ -154,11 +162,13 @@ func (s *Spec) converter(
 	if class != "" {
 		return instance(s, plugins.Converters, property, class, property+".", props)
 	}
-	def := s.Def // the worker's converter does not read the connector's properties
+	// The worker's converter does not read the connector's properties, so its definitions must not stay in s.Def.
+	def := s.Def
 	defer func() { s.Def = def }()
 	return instance(s, plugins.Converters, property, worker[property], property+".", WithPrefix(worker, property+"."))
 }
 
+// parseSteps parses the predicates, and then the transforms, which refer to them by alias.
 func (s *Spec) parseSteps(plugins connect.Plugins) {
 	class := connect.Property{
 		Name:     "type",
@@ -197,7 +207,8 @@ func (s *Spec) parseSteps(plugins connect.Plugins) {
 	}
 }
 
-// maxAliases limits the transforms, the predicates and the groups of topics. Each adds the properties of a plugin.
+// maxAliases limits the number of transforms, of predicates and of topic creation groups, because each alias adds a set
+// of definitions to Spec.Def.
 const maxAliases = 500
 
 func (s *Spec) aliases(property string) (unique []string) {
@@ -216,6 +227,8 @@ func (s *Spec) aliases(property string) (unique []string) {
 	return unique
 }
 
+// parseTopics checks a sink's subscription. It must not include the dead-letter topic, or each bad record would be
+// consumed and rejected again without end.
 func (s *Spec) parseTopics() {
 	topics := s.Common.List("topics")
 	expr := s.Common.String("topics.regex")
@@ -256,6 +269,7 @@ func (s *Spec) parseCreation() {
 	if len(s.Common.WithPrefix("topic.creation.default.")) == 0 && len(s.Common.List("topic.creation.groups")) == 0 {
 		return
 	}
+	// The group "default" matches every topic, so it must come last, wherever the user has listed it.
 	aliases := slices.DeleteFunc(s.aliases("topic.creation.groups"), func(alias string) bool {
 		return alias == "default"
 	})
@@ -287,7 +301,7 @@ func (s *Spec) parseCreation() {
 			{Name: "*", Doc: "A topic config."},
 		}, props)
 
-		// What remains in props are topic configs.
+		// The remaining properties are topic configs.
 		for _, name := range []string{"replication.factor", "partitions", "include", "exclude"} {
 			delete(props, name)
 		}

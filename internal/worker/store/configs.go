@@ -23,16 +23,17 @@ const (
 	Stopped = connecttopic.Stopped
 )
 
-// ownerHeader holds a signature. It is not a member of the value, because a backup removes the secrets only from values
-// that have exactly Connect's form.
+// ownerHeader is the record header with the signature that names a connector's owner, the user as whom it runs. The
+// signature is not in the record's value, because a backup removes secrets only from values that have exactly Kafka
+// Connect's form.
 const ownerHeader = "ottla_owner"
 
 // writeTransactionTimeout is how long the open transaction of a crashed writer can block the
 // readers of the config topic.
 const writeTransactionTimeout = 10 * time.Second
 
-// Connector is what the config topic holds about a connector. Its maps and slices are immutable.
-// A revision is the offset of the record that set a value, plus one.
+// Connector is the state of a connector in the config topic. Its maps and slices are immutable. A revision is the
+// offset of the record that set a value, plus one, so comparing revisions shows which value was written later.
 type Connector struct {
 	Name     string
 	Config   map[string]string
@@ -44,8 +45,8 @@ type Connector struct {
 	Tasks         []map[string]string
 	TasksRevision int64
 
-	// Signature and TasksSignature name the owner of Config and of Tasks. They are empty unless the worker that
-	// stored those runs connectors as their owners, and this package does not verify them.
+	// Signature and TasksSignature name the owner of Config and of Tasks. They are empty unless the worker that wrote
+	// the records runs connectors as their owners. This package does not verify them.
 	Signature      string
 	TasksSignature string
 
@@ -74,7 +75,12 @@ func (c Connector) TasksCurrent() bool {
 	return c.TasksRevision > c.Revision && (len(c.Tasks) == 0 || c.Tasks[0]["task.class"] == "")
 }
 
-// Configs is the config topic.
+// Configs reads and writes the config topic, which defines the connectors and tasks that a group of workers should run.
+// Every worker replays the topic into memory.
+//
+// Any worker may write, without forwarding to a leader. Say two workers create a connector with the same name at once.
+// All workers use the same transactional ID, so the second writer fences the first. A fenced writer reads the topic
+// again and repeats its decision, so only one of the two finds the name free; see Update.
 type Configs struct {
 	log
 	writer  *statetopic.Writer
@@ -104,7 +110,8 @@ func OpenConfigs(
 		return nil, err
 	}
 	c.writer = c.follower.NewWriter(statetopic.WriterConfig{
-		TransactionalID: "connect-cluster-" + group, // that of a Java worker, which is thereby fenced too
+		// Java workers use the same ID, so they are fenced too.
+		TransactionalID: "connect-cluster-" + group,
 		Timeout:         writeTransactionTimeout,
 		Options:         []kgo.Opt{kgo.ProducerBatchCompression(kgo.NoCompression())},
 		AllowUnfenced:   true,
@@ -152,7 +159,7 @@ type configValue struct {
 	signature string // from ownerHeader
 }
 
-// apply runs with c.mu held.
+// apply updates the state with the next record of the topic. It runs with c.mu held.
 func (c *Configs) apply(r *kgo.Record) {
 	c.revision = r.Offset + 1
 	c.usedBy.apply(r)
@@ -185,6 +192,7 @@ func (c *Configs) apply(r *kgo.Record) {
 	next.Name = name
 	next.Target = cmp.Or(next.Target, Started)
 	c.connectors[name] = next
+	// Forget a deleted connector once its entry has nothing that a successor with the same name needs.
 	if r.Value == nil && next.Config == nil && next.FencedTasks == 0 && next.Target == Started {
 		delete(c.connectors, name)
 	}
@@ -201,7 +209,7 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 		c.TargetRevision = revision
 	case kind == connecttopic.KeyRequests:
 		c.Requests = v.Requests
-	case deleted:
+	case deleted: // other tombstones only let compaction remove their keys
 	case kind == connecttopic.KeyConnector:
 		c.Config = v.Properties
 		c.Signature = v.signature
@@ -214,7 +222,9 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 		c.TasksRevision = revision
 		c.TasksSignature = v.signature
 		for i := range v.Tasks {
-			if c.staged[i] == nil { // compaction removed it; the connector's owner writes a new set
+			// Compaction has removed this task's config. With revision 0, the worker that runs the connector writes a
+			// new set.
+			if c.staged[i] == nil {
 				c.Tasks = nil
 				c.TasksRevision = 0
 				break
@@ -312,9 +322,9 @@ func (b *Batch) Delete(c Connector) {
 	}
 }
 
-// Update is an atomic read-modify-write that any worker may call. It reads the topic to its end, and
-// commits what decide adds to the batch. If another worker has written in between, it starts again, so
-// decide may run several times. The result is visible to Get when Update returns.
+// Update is an atomic read-modify-write that any worker may call. It reads the topic to its end, and commits the
+// records that decide adds to the batch. If another worker has written in between, Update starts again, so decide may
+// run several times. The result is visible to Get when Update returns.
 func (c *Configs) Update(ctx context.Context, decide func(*Batch) error) error {
 	return c.readError(c.writer.Update(ctx, func() ([]*kgo.Record, error) {
 		var batch Batch

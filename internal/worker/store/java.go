@@ -9,8 +9,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// JavaName records that a connector of the Java cluster has a name. With it, all workers keep the
-// name taken and list the connector, also while that cluster is down. It holds no secret.
+// A worker hands connectors with Java plugins to a Kafka Connect cluster, the Java cluster, and shows the connectors of
+// both runtimes under one set of names. If that cluster were down and nothing recorded its connector "orders", a user
+// could create a second "orders" in Ottla. This file defines the records of the config topic that prevent that, and
+// that track a connector's move between the runtimes.
+
+// JavaName records that a name belongs to a connector of the Java cluster. All workers then treat the name as taken and
+// list the connector, even while that cluster is down. The record holds no secret.
 type JavaName struct {
 	Type string `json:"type"` // "source", "sink" or "unknown"
 	// ReservedUntil is set while a request to create the connector may still take effect. Until then,
@@ -26,7 +31,7 @@ func (n JavaName) Moving() bool { return n.Move.To != "" }
 type Move struct {
 	To    string `json:"to"`    // the destination runtime
 	State string `json:"state"` // the target state from before the move
-	// NewConfig means that a request has given the destination another config. That is not stored here,
+	// NewConfig means that the request has given the destination another config. The config itself is not stored here,
 	// because it may hold secrets.
 	NewConfig bool `json:"new_config,omitempty"`
 	// Committed means that the destination has the config and the offsets, and is now their owner.
@@ -61,7 +66,7 @@ func (c *Configs) JavaName(name string) (JavaName, bool) {
 	return found, ok
 }
 
-// JavaNames returns all such records.
+// JavaNames returns the records of all connectors of the Java cluster.
 func (c *Configs) JavaNames() map[string]JavaName {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,5 +76,5 @@ func (c *Configs) JavaNames() map[string]JavaName {
 // PutJavaName records a connector of the Java cluster.
 func (b *Batch) PutJavaName(name string, value JavaName) { b.add(connecttopic.KeyJava+name, value) }
 
-// DeleteJavaName removes that record.
+// DeleteJavaName removes the record of a connector of the Java cluster, which frees its name.
 func (b *Batch) DeleteJavaName(name string) { b.add(connecttopic.KeyJava+name, nil) }

@@ -11,9 +11,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// JavaStatus is what a worker has last seen of a connector of the Java cluster.
+// The brokers report the health of connectors from the status topic. They cannot reach the Java cluster, the Kafka
+// Connect cluster that runs the plugins which are not built in, so a failure there would go unreported. Workers
+// therefore poll that cluster and copy its statuses into the topic, as the records that this file defines.
+
+// JavaStatus is the status of a connector of the Java cluster, as a worker has last seen it.
 type JavaStatus struct {
-	// Member is the member ID of that worker. The status is current only while the group has that member.
+	// Member is the member ID of that worker. The status counts only while the member is in the group, because a dead
+	// worker's last record would show RUNNING forever.
 	Member string               `json:"member"`
 	Status connectstatus.Status `json:"status"`
 }
@@ -36,7 +41,7 @@ func (s *Statuses) Java() map[string]JavaStatus {
 	return maps.Clone(s.java)
 }
 
-// PutJava stores such statuses; nil deletes one.
+// PutJava stores statuses by connector name. A nil status deletes the record.
 func (s *Statuses) PutJava(ctx context.Context, statuses map[string]*JavaStatus) error {
 	var batch Batch
 	for name, status := range statuses {

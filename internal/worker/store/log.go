@@ -24,7 +24,13 @@ const closeTimeout = 5 * time.Second
 // idleFetchWait is how long a fetch waits for records. Shorter waits would cost most of an idle worker's CPU time.
 const idleFetchWait = 2 * time.Second
 
-// log follows the committed records of a compacted topic.
+// log is the common part of Configs, Offsets and Statuses. It creates a compacted topic, passes each committed record
+// to its owner's apply function, and writes records. A write reaches the state in memory only when it is read back, so
+// a caller that must see earlier writes calls Sync first.
+//
+// If the topic is deleted or truncated, reading stops, and a record that marks the loss is written to the topic.
+// Without it, the next worker would take an empty offsets topic for a new installation, and sources would silently
+// start over.
 type log struct {
 	topic    string
 	spec     statetopic.Spec
@@ -32,7 +38,7 @@ type log struct {
 	follower *statetopic.Follower
 
 	clientMu sync.Mutex
-	client   *kgo.Client // is not replaced once the follower has stopped
+	client   *kgo.Client // for writes; not replaced once the follower has stopped
 
 	mu      sync.Mutex // also guards the state that apply builds
 	changed chan struct{}
@@ -63,7 +69,7 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 		l.client.Close()
 		return err
 	}
-	// This waits for the leaders of a new topic.
+	// The ends are not needed, but listing them waits until the partitions of a new topic have leaders.
 	if _, err := l.follower.Ends(ctx, fetch.ReadUncommitted); err != nil {
 		l.Close()
 		return l.readError(err)
@@ -71,7 +77,8 @@ func (l *log) open(ctx context.Context, opts []kgo.Opt, spec statetopic.Spec, ap
 	return nil
 }
 
-// prepare creates the topic if it is missing, and marks the loss if it was deleted while no worker ran.
+// prepare creates the topic if it is missing. If a related topic, spec.Witness, already has records, the missing topic
+// must have been deleted while no worker ran, and prepare marks the loss.
 func (l *log) prepare(ctx context.Context) error {
 	info, err := statetopic.Prepare(ctx, l.client, l.spec)
 	if err != nil || !info.Replaced {
@@ -111,10 +118,12 @@ func (l *log) currentClient() *kgo.Client {
 	return l.client
 }
 
-// replaceClient is for a client that has been denied a producer ID. It would not request one again.
+// replaceClient replaces a client that has been denied a producer ID. That client would never request an ID again, even
+// after the ACLs have been corrected.
 func (l *log) replaceClient(denied *kgo.Client) {
 	l.clientMu.Lock()
 	defer l.clientMu.Unlock()
+	// A concurrent write may have replaced the client already. After Close, nothing would close a new client.
 	if l.client != denied || l.follower.Err() != nil {
 		return
 	}
@@ -150,8 +159,8 @@ func (l *log) Sync(ctx context.Context) error {
 	return l.readError(l.follower.Sync(ctx, fetch.ReadUncommitted))
 }
 
-// Done returns a channel that is closed when reading has stopped: after Close, or because the topic
-// was truncated or deleted. The values in memory are then no longer those of the topic, and Sync fails.
+// Done returns a channel that is closed when reading has stopped: after Close, or because the topic was truncated or
+// deleted. The values in memory then no longer match the topic, and Sync fails.
 func (l *log) Done() <-chan struct{} { return l.follower.Done() }
 
 // Err returns why reading has stopped, or nil.
@@ -160,7 +169,7 @@ func (l *log) Err() error { return l.readError(l.follower.Err()) }
 // Problem returns why the topic cannot be read or written, or nil. It does no I/O.
 func (l *log) Problem() error { return l.follower.Problem() }
 
-// readError adds the remedy to a loss.
+// readError adds the remedy to an error that reports lost records.
 func (l *log) readError(err error) error {
 	if statetopic.IsLost(err) {
 		return fmt.Errorf("%w; a restart continues with what the topic has now, "+
@@ -169,8 +178,8 @@ func (l *log) readError(err error) error {
 	return err
 }
 
-// withUndeleteSteps adds to the error of a deleted topic how to bring it back. Close, and any worker that starts, takes
-// its name for a new topic.
+// withUndeleteSteps adds to the error for a deleted topic how to bring the topic back. The steps include removing a new
+// topic of the same name, because Close and any starting worker create one.
 func (l *log) withUndeleteSteps(err error) error {
 	if !errors.Is(err, fetch.ErrTopicDeleted) {
 		return err
@@ -189,7 +198,8 @@ func (l *log) write(ctx context.Context, records ...*kgo.Record) error {
 	return err
 }
 
-// Close stops reading. It records a loss in the topic, because the next worker could not tell it from what is left.
+// Close stops reading. If the topic has lost records, Close marks that in the topic, because the next worker could not
+// detect the loss from the remaining records.
 func (l *log) Close() {
 	l.follower.Close()
 	client := l.currentClient()
@@ -200,10 +210,12 @@ func (l *log) Close() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	// The topic may have to be created again. Skip the usual checks of its settings, because the mark is still needed
+	// after a wrong setting has been corrected.
 	spec := l.spec
 	spec.Ordered = false
 	spec.Witness = ""
-	spec.AnyPolicy = true // the mark is also needed once such a topic has been repaired
+	spec.AnyPolicy = true
 	_, err := statetopic.Prepare(ctx, client, spec)
 	if err == nil {
 		marked := statetopic.LostError{Topic: l.topic, Err: l.withUndeleteSteps(lost.Err)}

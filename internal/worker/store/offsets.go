@@ -25,11 +25,16 @@ type Offset struct {
 	Offset    json.RawMessage `json:"offset"`
 }
 
-// Offsets is an offsets topic.
+// Offsets reads and writes a topic with the positions of source connectors. A record has a key such as
+// ["files",{"filename":"a.txt"}] and a value such as {"position":120}.
+//
+// The same source partition can be spelled in several ways, such as {"a":1,"b":2} and {"b":2,"a":1}. Lookups use a
+// canonical form, so a connector finds the offsets that a Java worker has written. Writes reuse the stored spelling, so
+// that they replace the old record.
 type Offsets struct {
 	log
-	// parent is the worker's topic if this one belongs to a connector. It supplies the offsets
-	// that this one lacks, and receives a copy of all writes.
+	// parent is the worker's offsets topic if this is a connector's own topic, and otherwise nil. The parent supplies
+	// the offsets that the connector's topic lacks, and receives a copy of all writes.
 	parent     *Offsets
 	connectors map[string]map[string]storedOffset // by connector and canonical partition
 }
@@ -43,8 +48,8 @@ type storedOffset struct {
 	offset    int64
 }
 
-// OpenOffsets starts to read an offsets topic. parent is nil for the worker's own. It does not call
-// Sync, which would wait for the open transaction of a crashed task until its successor fences it.
+// OpenOffsets starts to read an offsets topic. parent is nil for the worker's topic. OpenOffsets does not call Sync,
+// which would wait for the open transaction of a crashed task until that task's successor fences it.
 func OpenOffsets(ctx context.Context, opts []kgo.Opt, t Topic, parent *Offsets) (*Offsets, error) {
 	o := &Offsets{parent: parent, connectors: map[string]map[string]storedOffset{}}
 	if err := o.open(ctx, opts, t.spec(), o.apply); err != nil {
@@ -53,7 +58,7 @@ func OpenOffsets(ctx context.Context, opts []kgo.Opt, t Topic, parent *Offsets) 
 	return o, nil
 }
 
-// apply runs with o.mu held. It skips records that have no offset's key.
+// apply runs with o.mu held. It skips records whose keys do not name a connector and a source partition.
 func (o *Offsets) apply(r *kgo.Record) {
 	name, spelled, ok := connecttopic.ParseOffsetKey(r.Key)
 	if !ok {
@@ -106,6 +111,7 @@ func OffsetChanges(have, want []Offset) (changes []Offset) {
 	}
 	old := index(have)
 	next := index(want)
+	// Set the offsets that are new or differ, and then delete the partitions that only have lists.
 	for _, o := range want {
 		if partition := canonical(o.Partition); next[partition] != "" && next[partition] != old[partition] {
 			changes = append(changes, o)
@@ -141,7 +147,8 @@ func (o *Offsets) Get(connector string, partition []byte) []byte {
 }
 
 // Rewound reports whether a failover or a restore has happened since the result of Get was stored, so that later
-// offsets may have been lost. Each leaves a gap in the topic, unless it reuses offsets.
+// positions may have been lost. It looks for the range of offsets that both leave unused in the topic (package gap),
+// and so misses a failover or restore that reuses offsets.
 func (o *Offsets) Rewound(ctx context.Context, connector string, partition []byte) (bool, error) {
 	o.mu.Lock()
 	stored, found := o.connectors[connector][canonical(partition)]
@@ -231,14 +238,14 @@ func (o *Offsets) Write(ctx context.Context, connector string, offsets []Offset)
 	return o.WriteParent(ctx, connector, offsets)
 }
 
-// DeleteInParent copies the tombstones among offsets to the worker's topic, if this is a
-// connector's. It must succeed before they are written here, because Get would otherwise fall back
-// to the parent's old value (KAFKA-15018).
+// DeleteInParent copies the tombstones among offsets to the worker's topic, if o is a connector's own topic. It must
+// succeed before the tombstones are written to o, because Get would otherwise fall back to the parent's old value
+// (KAFKA-15018).
 func (o *Offsets) DeleteInParent(ctx context.Context, connector string, offsets []Offset) error {
 	return o.copyToParent(ctx, connector, offsets, true)
 }
 
-// WriteParent copies the other offsets to the worker's topic, if this is a connector's.
+// WriteParent copies the offsets that are not tombstones to the worker's topic, if o is a connector's own topic.
 func (o *Offsets) WriteParent(ctx context.Context, connector string, offsets []Offset) error {
 	return o.copyToParent(ctx, connector, offsets, false)
 }

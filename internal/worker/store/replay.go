@@ -9,8 +9,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// Replay holds what the records of a config topic and a status topic amount to. It is for an observer that fetches
-// them itself, and neither creates nor writes a topic. It is not safe for concurrent use.
+// Replay builds the state of a Connect cluster from records of its config and status topics. It is for an observer,
+// such as a health check that must report connectors even when no worker runs. OpenConfigs would create missing topics
+// and prepare a writer. With a Replay, the observer fetches the records itself and changes nothing, but interprets them
+// with the workers' own code. It is not safe for concurrent use.
 type Replay struct {
 	configs  Configs
 	statuses *Statuses
@@ -28,9 +30,9 @@ func NewReplay() *Replay {
 	}
 }
 
-// IsConfigKey reports whether a record with this key belongs into a config topic.
+// IsConfigKey reports whether a record with this key belongs in a config topic.
 func IsConfigKey(key []byte) bool {
-	if statetopic.IsMark(&kgo.Record{Key: key}) { // the first record of a topic that was lost
+	if statetopic.IsMark(&kgo.Record{Key: key}) { // a topic that was lost starts with a record that marks the loss
 		return true
 	}
 	return connecttopic.IsConfigKey(string(key))
@@ -48,7 +50,7 @@ func (p *Replay) Connectors() []Connector {
 	return all
 }
 
-// Status returns the status of a unit, or the zero value.
+// Status returns the status of a connector or task, or the zero value.
 func (p *Replay) Status(u Unit) Status { return p.statuses.Get(u) }
 
 // JavaNames returns the records of the Java cluster's connectors.
@@ -60,8 +62,10 @@ func (p *Replay) JavaStatuses() map[string]JavaStatus { return p.statuses.Java()
 // TakenOverBy returns the group whose workers last took the topic over from Kafka Connect, or "".
 func (p *Replay) TakenOverBy() string { return p.configs.usedBy.takeover.Group }
 
-// SetUsedByJava records whose workers were seen to use the topic. A later record that shows its writer overrules it.
+// SetUsedByJava records whether the observer has seen Kafka Connect's workers or Ottla's use the config topic. A later
+// record that reveals its writer overrides the value.
 func (p *Replay) SetUsedByJava(byJava bool) { p.configs.usedBy.java = byJava }
 
-// LastUsedByJava reports whether the last sign of the topic's workers is from those of Kafka Connect.
+// LastUsedByJava reports whether Kafka Connect's workers, and not Ottla's, were the last known users of the config
+// topic.
 func (p *Replay) LastUsedByJava() bool { return p.configs.LastUsedByJava() }

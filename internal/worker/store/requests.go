@@ -6,10 +6,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
+// A REST request such as "read this table again" may reach a worker that does not run the connector's task, and workers
+// never call each other. The request therefore travels through the config topic, which every worker reads. One record
+// has all waiting requests of a connector, and becomes a tombstone when none is left.
+
 // SnapshotRequest is the kind of a request to read tables again.
 const SnapshotRequest = "snapshot"
 
-// SkipRequest is the kind of a request to the tasks of a sink, whose options are a connectstatus.Skip.
+// SkipRequest is the kind of a request that a sink skip bad records. Its options are a connectstatus.Skip.
 const SkipRequest = "skip"
 
 // TaskRequest is a request to the tasks of a connector. It is in the config topic until its sender has seen the

@@ -15,8 +15,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// Unit is what the group assigns to a worker: a task, or the connector itself, which divides the
-// work into tasks.
+// Unit is the unit of work that the group assigns to a worker: a task, or the connector itself, whose job is to divide
+// the work into tasks.
 type Unit struct {
 	Connector string
 	Task      int // NoTask for the connector
@@ -72,20 +72,22 @@ type Status struct {
 	State
 	Generation int32 `json:"generation"`
 
-	// Revision is that of the config topic when the owner last found the unit up to date. It is 0 in
-	// a record of a Java worker.
+	// Revision is how far the unit's worker had read the config topic when it last found the unit up to date. With it,
+	// a reader can tell that a RUNNING status is from before a config change. It is 0 in a record of a Java worker.
 	Revision int64 `json:"ottla_revision,omitempty"`
 }
 
-// Statuses is the status topic.
+// Statuses reads and writes the status topic. Each worker publishes the state of its own connectors and tasks there, so
+// that any worker can respond to a status request for all of them. The topic also has other kinds of records, which the
+// prefixes of their keys tell apart.
 type Statuses struct {
 	log
 	units  map[Unit]Status
-	topics map[string]map[string]bool // by connector
+	topics map[string]map[string]bool // the topics that each connector has used (KIP-558)
 	java   map[string]JavaStatus
 
 	verifications map[string]Verifications // by connector
-	witnesses     map[string][]byte        // by key
+	witnesses     map[string][]byte        // by record key; see witness.go
 }
 
 func newStatuses() *Statuses {
@@ -164,7 +166,7 @@ func (s *Statuses) Get(u Unit) Status {
 	return s.units[u]
 }
 
-// Put stores statuses; nil deletes one.
+// Put stores statuses. A nil status deletes the unit's record.
 func (s *Statuses) Put(ctx context.Context, statuses map[Unit]*Status) error {
 	var batch Batch
 	for unit, status := range statuses {
@@ -181,6 +183,7 @@ func (s *Statuses) Put(ctx context.Context, statuses map[Unit]*Status) error {
 func (s *Statuses) Topics(connector string) []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	// The result is never nil, because clients expect [] in JSON and not null.
 	return append([]string{}, slices.Sorted(maps.Keys(s.topics[connector]))...)
 }
 
@@ -201,6 +204,7 @@ func (s *Statuses) Track(ctx context.Context, u Unit, topic string) error {
 
 // ResetTopics forgets the topics that a connector has used.
 func (s *Statuses) ResetTopics(ctx context.Context, connector string) error {
+	// Each topic needs its own tombstone, so first read the records that other workers have written.
 	if err := s.Sync(ctx); err != nil {
 		return err
 	}

@@ -8,12 +8,17 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
+// This file tracks whether a config topic is in use by Kafka Connect's workers or by Ottla's. The health check needs to
+// know: connectors without a running Ottla worker are an outage only in the second case. Two kinds of records reveal a
+// Java writer: session keys, and task configs with task.class. They stay in the topic after a migration, so Ottla's
+// workers add a takeover record, and the latest evidence counts.
+
 // A takeover records that Ottla's workers have replaced those of Kafka Connect on a config topic.
 type takeover struct {
 	Group string `json:"group"`
 }
 
-// usage is what the records of a config topic show of its workers.
+// usage is the evidence in a config topic of which kind of workers use it.
 type usage struct {
 	java                bool // the last record that shows its writer is from Kafka Connect
 	javaWithoutTakeover bool // the same, if the takeover is not counted
@@ -27,7 +32,9 @@ func (u *usage) apply(r *kgo.Record) {
 	case key == connecttopic.KeySession:
 		u.java = true
 		u.javaWithoutTakeover = true
-	case key == connecttopic.KeyTakeover && r.Value == nil: // the result must be the same after compaction
+	// A tombstone withdraws the takeover. Compaction later removes both records, so the result must be as if neither
+	// had been written.
+	case key == connecttopic.KeyTakeover && r.Value == nil:
 		u.takeover = takeover{}
 		u.java = u.javaWithoutTakeover
 	case key == connecttopic.KeyTakeover && json.Unmarshal(r.Value, &u.takeover) == nil:
@@ -38,7 +45,7 @@ func (u *usage) apply(r *kgo.Record) {
 	}
 }
 
-// LastUsedByJava reports whether the last sign of the topic's workers is from those of Kafka Connect.
+// LastUsedByJava reports whether Kafka Connect's workers, and not Ottla's, were the last known users of the topic.
 func (c *Configs) LastUsedByJava() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,6 +16,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file has helpers that the worker and its tasks share, to create a topic, read its config and initialize a
+// transactional producer. They retry temporary errors, and work for a principal that may only use topics which an
+// administrator has created.
+
 const retryPause = 100 * time.Millisecond
 
 // Use describes what a Kafka client was doing, to explain its errors.
@@ -28,7 +32,7 @@ type Topic struct {
 	ReplicationFactor int16 // -1 for the broker's default
 	Configs           map[string]string
 
-	// These apply only to an internal topic, as in statetopic.Spec. So does a ReplicationFactor of 0.
+	// These fields apply only to Connect's internal topics, as does a ReplicationFactor of 0; see statetopic.Spec.
 	Transactional bool
 	Witness       string
 	Log           *slog.Logger
@@ -45,6 +49,7 @@ func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
 	for errclass.Retriable(err) && retry.Sleep(ctx, retryPause) == nil { // such as while a controller is elected
 		resp, err = admin.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, configs, t.Name)
 	}
+	// A principal without the Create permission is denied even if the topic exists, which is then no error.
 	if errclass.Denied(err) {
 		if topics, _ := admin.ListTopics(ctx, t.Name); topics.Has(t.Name) && topics[t.Name].Err == nil {
 			return nil
@@ -61,7 +66,7 @@ func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
 	return nil
 }
 
-// TopicConfig returns a config of a topic, or "" if the principal may not read it.
+// TopicConfig returns the value of a topic's config, or "" if it cannot be read, for example for lack of permission.
 func TopicConfig(ctx context.Context, admin *kadm.Client, topic, name string) string {
 	resources, _ := admin.DescribeTopicConfigs(ctx, topic) // optional: Connect does not require this permission
 	for _, r := range resources {

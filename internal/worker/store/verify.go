@@ -11,16 +11,23 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// VerifyRun is the verification of a connector that was started last.
+// A verification (`ottla connect verify`) compares a table with its topic. It runs on one worker, but any worker must
+// be able to show or cancel it, so its state is in the status topic. A connector has three keys there: the latest run,
+// the latest result, and a request to cancel. Because the keys are separate, a run that fails does not erase the
+// previous result, and a progress update cannot overwrite a cancellation.
+
+// VerifyRun is the state of a connector's most recently started verification.
 type VerifyRun struct {
 	connectstatus.Verification
-	// Member is the member ID of its worker. It is running only while the group has that member.
+	// Member is the member ID of the worker that runs the verification. The run counts as running only while that
+	// member is in the group.
 	Member string `json:"member"`
-	// Taken is set once it runs, and does not only wait for a source's task.
+	// Taken is set once the work has begun. It keeps a source's task from starting the same run again after a restart.
 	Taken bool `json:"taken,omitempty"`
 }
 
-// Verifications is what the status topic has about the verifications of a connector. Callers must not change it.
+// Verifications has the records about a connector's verifications. Callers must not change the values that it points
+// to.
 type Verifications struct {
 	Run      *VerifyRun
 	Result   *connectstatus.Verification
@@ -68,7 +75,7 @@ func (s *Statuses) applyVerify(r *kgo.Record) bool {
 	return false
 }
 
-// Verifications returns those of a connector.
+// Verifications returns the stored state of a connector's verifications.
 func (s *Statuses) Verifications(connector string) Verifications {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +85,7 @@ func (s *Statuses) Verifications(connector string) Verifications {
 // PutVerifyRun stores the state of a verification.
 func (s *Statuses) PutVerifyRun(ctx context.Context, connector string, run VerifyRun) error {
 	var batch Batch
-	run.Tables = nil
+	run.Tables = nil // only the result record has the tables, which can be large
 	batch.add(connecttopic.KeyVerifyRun+connector, run)
 	return s.write(ctx, batch.records...)
 }
@@ -97,7 +104,8 @@ func (s *Statuses) CancelVerifyRun(ctx context.Context, connector, id string) er
 	return s.write(ctx, batch.records...)
 }
 
-// DeleteVerifications forgets those of a connector, as far as this worker has read them.
+// DeleteVerifications deletes the records about a connector's verifications. It writes nothing if this worker has read
+// no such record.
 func (s *Statuses) DeleteVerifications(ctx context.Context, connector string) error {
 	if s.Verifications(connector) == (Verifications{}) {
 		return nil

@@ -9,20 +9,25 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 )
 
-// ownerSeparator follows the topic in the key of a witness if the topic is a connector's own. No topic has a colon in
-// its name.
+// Say the offsets topic is deleted and created again while no worker runs. The next worker finds a valid, empty topic,
+// and its sources would start over without a warning. To detect that, workers keep a witness: the position of the last
+// record in each partition, stored outside the topic itself. Package statetopic writes and checks witnesses, and this
+// file stores them in the status topic. See docs/formats/state.md.
+
+// ownerSeparator separates the topic from the connector in the key of a witness for a connector's own offsets topic.
+// The key is unambiguous, because a topic name cannot contain a colon.
 const ownerSeparator = ":connector-"
 
-// KeepWitness reports the records that the topic has lost while no worker ran, for which it keeps a witness in the
-// status topic. stop must be called before that is closed.
+// KeepWitness checks the topic against its stored witness, reports a loss, and then keeps the witness up to date. stop
+// must be called before the status topic is closed.
 func (l *log) KeepWitness(in *Statuses) (stop func()) {
 	return l.follower.KeepWitness(witnessStore{statuses: in, key: connecttopic.KeyWitness + l.topic})
 }
 
-// CheckAndKeepWitness is KeepWitness for the time in which a source runs, which may be short. A connector's own topic
-// has a witness for each connector, because equal names may mean topics of different clusters.
+// CheckAndKeepWitness is like KeepWitness, but checks before it returns, because a source may run only briefly.
 func (o *Offsets) CheckAndKeepWitness(ctx context.Context, in *Statuses, connector string) (stop func()) {
 	key := connecttopic.KeyWitness + o.topic
+	// Two connectors may use the same name for topics in different clusters, so each gets its own witness.
 	if o.parent != nil {
 		key += ownerSeparator + connector
 	}
