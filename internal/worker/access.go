@@ -23,14 +23,14 @@ const maxLinks = 40
 // connector's properties, through config providers, and as keystores in client overrides. The zero
 // value allows none. It does not apply to the worker's own properties.
 //
-// Whoever may create a connector could otherwise read the worker's secrets and the node's data, for
-// example by copying a file to a topic.
+// A user who may create a connector could otherwise read the worker's secrets and the node's data, for example by
+// copying a file to a topic. A denial wins over Paths and Unrestricted.
 type Access struct {
 	Unrestricted bool     // everything that is not denied is allowed
 	Paths        []string // allowed files, and directories with all that they contain
 	Denied       []string // paths that are never allowed, such as log.dirs
-	// Truststores are denied too, because a connector could add a certificate to them. Only its
-	// Kafka clients, which never write, may use those that Paths allows.
+	// Truststores are denied too, because a connector could add a certificate to them. A connector's Kafka clients only
+	// read files, so they may use a truststore that Paths allows.
 	Truststores []string
 	Env         []string // allowed variables; * matches any text
 	// Store returns the directory of the cluster's object store, or "". It can change while the worker runs. Its
@@ -45,9 +45,9 @@ func (a Access) Path(name string) (string, error) {
 		return "", errors.New("the path is empty")
 	}
 
-	// Links are resolved first, so that one in an allowed directory cannot lead out of it. Under
-	// restricted access, a path that cannot be resolved is denied with the usual message, which
-	// reveals nothing about the file system.
+	// Resolve symbolic links first, so that a link in an allowed directory cannot lead out of it. Under restricted
+	// access, a path that cannot be resolved is denied with the usual message, which reveals nothing about the file
+	// system.
 	resolved, err := resolvePath(name, 0)
 	contains := func(dir string) bool { return within(resolved, dir) }
 	switch {
@@ -69,8 +69,8 @@ func (a Access) Path(name string) (string, error) {
 	return resolved, err
 }
 
-// isInStore reports whether a resolved path is in a cluster's directory of a store. That includes the cluster from which
-// this one was restored.
+// isInStore reports whether a resolved path is below STORE/CLUSTER_ID in the object store. Any cluster ID counts,
+// because the store may also have the backups from which this cluster was restored.
 func (a Access) isInStore(name string) bool {
 	store, ownID := a.Store()
 	if store == "" {
@@ -107,8 +107,8 @@ func within(name, dir string) bool {
 	return true
 }
 
-// resolvePath is filepath.EvalSymlinks for a path whose end may be missing. It follows a dangling
-// link, because creating the file would. links counts those that have been followed so far.
+// resolvePath is filepath.EvalSymlinks for a path whose last elements may not exist. It follows a dangling link,
+// because creating the file would follow it too. links counts the links that have been followed so far.
 func resolvePath(name string, links int) (string, error) {
 	name, err := filepath.Abs(name)
 	if err != nil {
@@ -126,7 +126,7 @@ func resolvePath(name string, links int) (string, error) {
 	name = filepath.Join(dir, filepath.Base(name))
 	target, err := os.Readlink(name)
 	switch {
-	case err != nil:
+	case err != nil: // not a link
 		return name, nil
 	case links >= maxLinks:
 		return "", fmt.Errorf("%s: too many symbolic links", name)

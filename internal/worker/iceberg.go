@@ -11,7 +11,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/catalog"
 )
 
-// Catalog is the cluster's Iceberg catalog, as *catalog.Catalog has it.
+// A cluster can have its own Iceberg catalog, so that a sink needs no external catalog. This file gives sinks access to
+// it, and serves /iceberg/topics, which tells clients which tables have the records of a topic.
+
+// Catalog is the cluster's Iceberg catalog. *catalog.Catalog implements it.
 type Catalog interface {
 	Local(ctx context.Context) (iceberg.Catalog, error)
 	Report(ctx context.Context, topic string) (catalog.Report, error)
@@ -24,7 +27,9 @@ func (h host) IcebergCatalog(ctx context.Context) (iceberg.Catalog, error) {
 	if h.rt.cfg.Iceberg == nil {
 		return nil, catalog.ErrNoCatalog
 	}
-	if h.rt.cfg.Owners != nil { // no ACLs apply to the local catalog
+	// The catalog is called within the process, where no ACLs apply. If connectors run with the rights of their owners,
+	// the users who stored their configs, check the owner's permission here.
+	if h.rt.cfg.Owners != nil {
 		need := httpauth.Permission{Level: httpauth.AlterCluster}
 		switch isAllowed, err := h.allowed(ctx, need); {
 		case err != nil:
@@ -55,7 +60,7 @@ func (w *Worker) listTableTopics(r request) (int, any, error) {
 	return http.StatusOK, topics, rejectCatalog(err)
 }
 
-// rejectCatalog gives an error of the catalog, which may be nil, its status code.
+// rejectCatalog adds the HTTP status code to an error of the catalog. It returns nil for nil.
 func rejectCatalog(err error) error {
 	switch {
 	case err == nil:

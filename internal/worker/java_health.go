@@ -1,7 +1,9 @@
 package worker
 
-// This file writes what the brokers need to check the connectors that involve Kafka Connect. They read the workers'
-// topics, and cannot reach a Java worker.
+// The brokers check the health of connectors by reading the workers' topics. They cannot reach the Java cluster, the
+// Kafka Connect cluster that runs the plugins which are not built in, so a task that failed there would raise no alert.
+// This file copies that cluster's statuses into the status topic. It also records when Ottla's workers have taken over
+// a config topic from Kafka Connect.
 
 import (
 	"context"
@@ -16,11 +18,12 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// maxJavaCause is the most characters of a published cause. One record has those of all tasks of a connector.
+// maxJavaCause limits the characters of a published failure cause, because the causes of all tasks of a connector must
+// fit into one record.
 const maxJavaCause = 1000
 
-// publishJava brings the status topic in line with a list of the Java cluster's connectors. A failure is only logged,
-// because the next survey repeats the attempt.
+// publishJava updates the status topic from a list of the Java cluster's connectors. A failure is only logged, because
+// watchJava calls it again after its next listing.
 func (w *Worker) publishJava(ctx context.Context, connectors map[string]remote.Connector) {
 	changes := w.javaStatusChanges(connectors)
 	if len(changes) == 0 {
@@ -38,10 +41,12 @@ func (w *Worker) javaStatusChanges(connectors map[string]remote.Connector) map[s
 	w.mu.Lock()
 	plan := w.plan
 	w.mu.Unlock()
+	// Readers ignore a status whose writer is not in the group.
 	if plan.Member == "" {
 		return nil
 	}
 
+	// Start by deleting every stored status and writing every listed status, and then drop the needless changes.
 	stored := w.statuses.Java()
 	changes := map[string]*store.JavaStatus{}
 	for name := range stored {
@@ -51,11 +56,12 @@ func (w *Worker) javaStatusChanges(connectors map[string]remote.Connector) map[s
 		changes[name] = &store.JavaStatus{Member: plan.Member, Status: withoutStackTraces(c.Status)}
 	}
 	maps.DeleteFunc(changes, func(name string, status *store.JavaStatus) bool {
-		// A status stays with its writer, or workers that see different things would overwrite each other forever.
+		// Every worker polls the Java cluster, but only the writer of a status updates it while that writer is in the
+		// group. Workers that see different states would otherwise overwrite each other forever.
 		old := stored[name]
 		_, hasWriter := plan.Workers[old.Member]
 		ofAnother := hasWriter && old.Member != plan.Member
-		// The exception goes one way only: the Java cluster is reachable if any worker reaches it.
+		// As an exception, a real status replaces "unreachable". The reverse never happens, so this cannot loop.
 		knowsMore := status != nil && !isUnreachable(*status) && isUnreachable(old)
 		return ofAnother && !knowsMore || reflect.DeepEqual(status, &old)
 	})
@@ -74,8 +80,8 @@ func withoutStackTraces(s Status) Status {
 	return s
 }
 
-// recordTakeover marks a config topic of Kafka Connect as Ottla's. The brokers then report its connectors when no
-// worker runs, even if they have never seen one.
+// recordTakeover marks a config topic of Kafka Connect as Ottla's. The brokers then report its connectors whenever no
+// worker runs, even if they have never seen a worker of the group.
 func (w *Worker) recordTakeover(ctx context.Context) {
 	backoff := retry.Backoff{First: javaRetryInterval, Max: requestTimeout}
 	for {

@@ -1,8 +1,12 @@
 package worker
 
-// This file keeps the names of both runtimes apart. The config topic has a store.JavaName for each
-// connector of the Java cluster. It is written before a connector is created there, in a transaction that
-// also checks Ottla's connectors, and for those that were created directly, when a worker finds them.
+// Connectors run in one of two runtimes: on Ottla's workers, or on the Java cluster, a Kafka Connect cluster for the
+// plugins that are not built in. This file keeps their names unique across both. Two sinks named "orders", for example,
+// would share a consumer group, and each would get only a part of the records.
+//
+// The config topic has a store.JavaName for each connector of the Java cluster. A worker writes that record before it
+// creates the connector, in a transaction that also checks Ottla's connectors. Users can also change the Java cluster
+// directly, so workers list its connectors periodically and correct the records.
 
 import (
 	"context"
@@ -20,12 +24,13 @@ const (
 	// How often a worker lists the connectors of the Java cluster, and how often while it is down.
 	javaPollInterval  = 5 * time.Second
 	javaRetryInterval = time.Second
-	// reservation outlasts a request to the Java cluster, and the time that Java allows for it.
+	// reservation is how long a name stays taken for a connector whose creation has an unknown outcome. It covers the
+	// worker's request plus the time that Java allows for processing it.
 	reservation = 2 * requestTimeout
 	unknownType = "unknown"
 )
 
-// javaSide is what a worker has of the Java cluster.
+// javaSide is a worker's client of the Java cluster, with the name conflicts that it has found.
 type javaSide struct {
 	cluster *remote.Cluster // nil without ottla.connect.java.url
 
@@ -65,21 +70,21 @@ func (j *javaSide) isDuplicate(name string) bool {
 	return j.duplicates[name]
 }
 
-// survey is the result of listing the connectors of the Java cluster.
+// javaListing is the result of listing the connectors of the Java cluster.
 type javaListing struct {
 	before     map[string]store.JavaName // the records from before the list was requested
 	withStatus bool
 	connectors map[string]remote.Connector
 }
 
-// take lists the connectors.
+// fetch lists the connectors.
 func (v *javaListing) fetch(ctx context.Context, s *remote.Session) (err error) {
 	if v.connectors, err = s.Infos(ctx); err != nil {
 		return err
 	}
 
-	// A list comes from what the Java worker has read so far. A request for one connector waits until
-	// it is up to date, so only that proves a deletion.
+	// A Java worker serves the list from memory, so it may lack a new connector. A request for a single connector waits
+	// until that worker is up to date, so only its 404 proves a deletion.
 	for name := range v.before {
 		if _, listed := v.connectors[name]; listed || !remote.Addressable(name) {
 			continue
@@ -96,11 +101,12 @@ func (v *javaListing) fetch(ctx context.Context, s *remote.Session) (err error) 
 	return nil
 }
 
-// corrections returns the records that differ from a survey; nil stands for a deletion. It leaves those
-// that have changed since the survey started.
+// corrections returns the changes that make the records match a listing; nil stands for a deletion. A record that has
+// changed since the listing started is left alone, because it may be newer than the listing.
 func (w *Worker) corrections(v javaListing) map[string]*store.JavaName {
 	changes := map[string]*store.JavaName{}
 	records := w.configs.JavaNames()
+	// Add the connectors that were created directly on the Java cluster.
 	for name, c := range v.connectors {
 		_, local := w.configs.Get(name)
 		_, recorded := records[name]
@@ -108,6 +114,9 @@ func (w *Worker) corrections(v javaListing) map[string]*store.JavaName {
 			changes[name] = &store.JavaName{Type: c.Info.Type}
 		}
 	}
+
+	// End the reservation of a connector that exists, and free the name of a missing connector once its reservation has
+	// expired. A move manages its own record.
 	for name, record := range records {
 		if before, known := v.before[name]; !known || before != record || record.Moving() {
 			continue
@@ -122,13 +131,14 @@ func (w *Worker) corrections(v javaListing) map[string]*store.JavaName {
 	return changes
 }
 
-// record brings the config topic in line with a survey. A failure is only logged, because the next
-// survey repeats the attempt.
+// recordJavaNames updates the config topic from a listing, and notes the names that both runtimes have. A failure is
+// only logged, because the next listing repeats the attempt.
 func (w *Worker) recordJavaNames(ctx context.Context, v javaListing) {
 	duplicates := map[string]bool{}
 	for name := range v.connectors {
 		_, local := w.configs.Get(name)
 		record, _ := w.configs.JavaName(name)
+		// During a move, both runtimes are meant to have the connector.
 		if local && !record.Moving() && !v.before[name].Moving() {
 			duplicates[name] = true
 		}
@@ -141,8 +151,8 @@ func (w *Worker) recordJavaNames(ctx context.Context, v javaListing) {
 		return
 	}
 
-	// Lists must stay available while Kafka is not. A client that disconnects must not interrupt the
-	// transaction, which would block the readers of the topic.
+	// The timeout is short, because listing connectors must work while Kafka is down. A client that disconnects must
+	// not interrupt the transaction, which would block the readers of the topic.
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), readTimeout)
 	defer cancel()
 	err := w.configs.Update(limited, func(b *store.Batch) error {
@@ -160,7 +170,7 @@ func (w *Worker) recordJavaNames(ctx context.Context, v javaListing) {
 	}
 }
 
-// surveyJava lists the connectors of the Java cluster, and records their names.
+// listJava lists the connectors of the Java cluster, and records their names.
 func (w *Worker) listJava(ctx context.Context, withStatus bool) (map[string]remote.Connector, error) {
 	v := javaListing{before: w.configs.JavaNames(), withStatus: withStatus}
 	if err := w.java.read(ctx, v.fetch); err != nil {
@@ -175,6 +185,7 @@ func (w *Worker) listJava(ctx context.Context, withStatus bool) (map[string]remo
 func (w *Worker) watchJava(ctx context.Context) {
 	for down := false; ; {
 		v := javaListing{before: w.configs.JavaNames(), withStatus: true}
+		// This bypasses javaSide.ready, because it is the call that detects the end of an outage.
 		err := w.java.cluster.Read(ctx, v.fetch)
 		interval := javaRetryInterval
 		switch {
@@ -217,8 +228,8 @@ func (w *Worker) owner(name string) string {
 	return ""
 }
 
-// locate is owner, but first asks the Java cluster about a name that is not Ottla's. While that cluster
-// is down, the records decide, so that Ottla's own connectors can still be created.
+// locate is like owner, but first asks the Java cluster about a name that is not Ottla's. While that cluster is down,
+// the records decide, so that Ottla's own connectors can still be created.
 func (w *Worker) locate(ctx context.Context, name string) string {
 	if w.java.cluster != nil && w.owner(name) != connectstatus.Ottla {
 		all, _ := w.listJava(ctx, false)
@@ -243,8 +254,8 @@ func nameTaken(name, runtime string) error {
 	return reject(http.StatusConflict, "Connector %s already exists", name)
 }
 
-// checkOttlaMayWrite returns an error unless Ottla may store a config under a name. It is decisive in a
-// transaction on the config topic.
+// checkOttlaMayWrite returns an error unless Ottla may store a config under a name. The result is free of races only
+// inside a transaction on the config topic.
 func (w *Worker) checkOttlaMayWrite(name string) error {
 	if err := w.checkNotMoving(name); err != nil {
 		return err
@@ -255,8 +266,7 @@ func (w *Worker) checkOttlaMayWrite(name string) error {
 	return nil
 }
 
-// withJavaName reserves a name and calls create, which returns the type of the connector that it has
-// created on the Java cluster. If the outcome is unknown, the name stays reserved until a survey tells.
+// withJavaName reserves a name and calls create, which creates the connector on the Java cluster and returns its type.
 func (w *Worker) withJavaName(ctx context.Context, name string, create func() (string, error)) error {
 	mine := store.JavaName{Type: unknownType, ReservedUntil: time.Now().Add(reservation).UnixMilli()}
 	var before store.JavaName
@@ -274,12 +284,15 @@ func (w *Worker) withJavaName(ctx context.Context, name string, create func() (s
 	}
 
 	kind, err := create()
+	// After a timeout, the connector may still appear. Keep the reservation, for a later listing to resolve.
 	if err != nil && !remote.HadNoEffect(err) {
 		return err
 	}
+
+	// The outcome is known, so confirm the reservation or undo it, even if the client has disconnected.
 	settled := w.update(context.WithoutCancel(ctx), func(_ context.Context, b *store.Batch) error {
 		switch now, _ := w.configs.JavaName(name); {
-		case now != mine: // another request or a survey has replaced the record
+		case now != mine: // another request or a listing has replaced the record
 		case err == nil:
 			b.PutJavaName(name, store.JavaName{Type: kind})
 		case recorded:

@@ -16,6 +16,9 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+// Ottla cannot load Java plugins, but a worker can hand their connectors to a Kafka Connect cluster, called the Java
+// cluster. This file defines and checks the worker properties that name that cluster, and builds its client.
+
 // JavaPrefix starts the names of the properties that describe the Java cluster.
 const JavaPrefix = "ottla.connect.java."
 
@@ -67,6 +70,7 @@ func checkJavaURL(address string) error {
 	switch {
 	case err != nil, u.Hostname() == "", u.Scheme != "http" && u.Scheme != "https", strings.ContainsAny(address, "?#"):
 		return errors.New("expected http://host:port or https://host:port, separated by commas")
+	// The URLs appear in errors, in the log and in the response to GET /.
 	case u.User != nil:
 		return errors.New("must not contain credentials; use " + JavaPrefix + "user and " + JavaPrefix + "password")
 	}

@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// This file wraps the worker's slog handler for two purposes. It applies the levels set through Kafka Connect's
+// /admin/loggers, so that an operator can turn on DEBUG for a single connector without a restart. And it removes each
+// connector's secrets from everything that the connector logs.
+
 // The Log4j levels that slog lacks, in slog's steps of four.
 const (
 	levelTrace = slog.LevelDebug - 4
@@ -45,8 +49,8 @@ func parseLevel(name string) (slog.Level, bool) {
 	return level, ok
 }
 
-// put ignores an unknown level, because it also receives the records of the config topic, which are
-// not validated.
+// put sets the level of a logger. It ignores an unknown level, because levels also arrive in records of the config
+// topic, which are not validated.
 func (l *levels) put(logger, level string) {
 	if _, ok := parseLevel(level); !ok {
 		return
@@ -65,7 +69,8 @@ func (l *levels) all() map[string]loggerLevel {
 	return maps.Clone(l.set)
 }
 
-// find returns the level of the first name that has one, itself or through a prefix, or else root's.
+// find returns the level that is set for the first of the names, or for a prefix of it. It then tries the other names,
+// and finally "root".
 func (l *levels) find(names []string) (loggerLevel, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -30,7 +30,9 @@ func TaskRecords(metrics prometheus.Gatherer) func() []*dto.Metric {
 	}
 }
 
-// collector reports the connectors and tasks that run on this worker.
+// collector exports Prometheus metrics for the connectors and tasks that run on this worker. It keeps no counters, but
+// reads the runners' statuses at each scrape. The metrics thus agree with the REST status, and a task that moves to
+// another worker leaves no stale series behind.
 type collector struct {
 	runners                func() []*runner
 	connector, task, gauge *prometheus.Desc
@@ -46,7 +48,7 @@ type taskMetric struct {
 	value func(Details) (v float64, known bool) // an unknown value is not exported
 }
 
-// register adds the metrics to Config.Metrics, and a function that removes them to closers.
+// register adds the metrics to Config.Metrics. It returns closers with an added function that unregisters them.
 func (rt *runtime) register(closers []func(), runners func() []*runner) ([]func(), error) {
 	if rt.cfg.Metrics == nil {
 		return closers, nil
@@ -134,7 +136,9 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	send := func(desc *prometheus.Desc, kind prometheus.ValueType, v float64, labels ...string) {
-		if m, err := prometheus.NewConstMetric(desc, kind, v, labels...); err == nil { // a label may not be UTF-8
+		// Labels come from users and connectors. A series with invalid UTF-8 is dropped, so that the scrape still
+		// succeeds.
+		if m, err := prometheus.NewConstMetric(desc, kind, v, labels...); err == nil {
 			ch <- m
 		}
 	}

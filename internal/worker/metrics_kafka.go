@@ -8,8 +8,9 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// kafkaMetrics are the metrics of Strimzi's alerts for Kafka Connect, as its rules for the JMX exporter name them.
-// They are not in the node's table of Kafka's names, because a worker also runs without a node.
+// kafkaMetrics exports the state of connectors under the names that Strimzi's and Confluent's rules for the JMX
+// exporter give it, so that existing alerts for Kafka Connect keep working. A node translates its other metrics to
+// Kafka's names in a table, but these are defined here, because a worker can also run without a node.
 type kafkaMetrics struct {
 	status, failedTasks *prometheus.Desc
 	// confluentFailedTasks is failedTasks as Confluent's rules name it.
@@ -40,6 +41,7 @@ func (k kafkaMetrics) collect(runners []*runner, send sendMetric) {
 		if state == store.Failed {
 			failed = 1
 		}
+		// Adding 0 gives a connector without failed tasks a series too.
 		failedTasks[name] += failed
 	}
 	for name, count := range failedTasks {

@@ -19,10 +19,15 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// `ottla connect move` moves a connector between Ottla's workers and the Java cluster, a Kafka Connect cluster. Package
+// move has the order of the steps, and this file implements each step for both sides: ottlaRuntime writes to the config
+// topic, and javaRuntime sends REST requests. Before either changes the connector, it checks that no other request has
+// taken over the move.
+
 // javaStopInterval is how often a move checks whether a connector on the Java cluster has stopped.
 const javaStopInterval = 200 * time.Millisecond
 
-// endOfMove is a runtime as the origin or the destination of a move.
+// moveRuntime is the origin or the destination of a move.
 type moveRuntime interface {
 	move.Runtime
 	describe(context.Context) (origin, error)
@@ -34,10 +39,10 @@ type moveRuntime interface {
 type origin struct {
 	config map[string]string
 	kind   string
-	target string // empty if it is unknown
+	target string // the target state; empty if it is unknown
 }
 
-// ottlaEnd is this group of workers.
+// ottlaRuntime is this group of workers.
 type ottlaRuntime struct{ *mover }
 
 func (e ottlaRuntime) describe(context.Context) (origin, error) {
@@ -49,7 +54,8 @@ func (e ottlaRuntime) admit(ctx context.Context, config map[string]string) error
 		return reject(http.StatusBadRequest, "%s; use --config to move the connector with a config that Ottla can run",
 			reason)
 	}
-	_, err := e.accept(ctx, e.name, config) // a worker with a Java cluster has no owners
+	// The signature is not needed, because a worker with a Java cluster does not run connectors as their owners.
+	_, err := e.accept(ctx, e.name, config)
 	return err
 }
 
@@ -62,7 +68,8 @@ func (e ottlaRuntime) Stop(ctx context.Context) error {
 
 func (e ottlaRuntime) Create(ctx context.Context, config map[string]string) error {
 	return e.write(ctx, func(b *store.Batch) error {
-		b.PutTarget(e.name, store.Stopped) // first, so that no worker sees the config without it
+		// The target state comes first, so that no worker sees the config alone and starts the connector.
+		b.PutTarget(e.name, store.Stopped)
 		b.PutConfig(e.name, config, "")
 		return nil
 	})
@@ -91,6 +98,7 @@ func (e ottlaRuntime) SetTarget(ctx context.Context, target string) error {
 func (e ottlaRuntime) withOffsets(f func(store.Connector, *prepared) error) error {
 	c, _ := e.configs.Get(e.name)
 	class, err := spec.FindConnector(e.cfg.Plugins.Connectors, c.Config["connector.class"])
+	// A placeholder makes the unknown class count as a sink, whose offsets are in a consumer group.
 	if err != nil && connecttopic.IsSink(c.Config) {
 		class.Sink = func(context.Context, connect.Env, connect.SinkTask) (connect.Sink, error) { return nil, err }
 	}
@@ -110,7 +118,7 @@ func (e ottlaRuntime) Alter(ctx context.Context, changes []store.Offset) error {
 	return e.withOffsets(func(c store.Connector, p *prepared) error { return e.alter(ctx, c, p, changes) })
 }
 
-// javaEnd is the Java cluster.
+// javaRuntime is the Java cluster.
 type javaRuntime struct{ *mover }
 
 // do sends a request for a resource of the connector.
@@ -119,6 +127,7 @@ func (e javaRuntime) do(ctx context.Context, method, resource string, body, resu
 	if err != nil {
 		return err
 	}
+	// The config is needed to remove its secrets from an error.
 	info, err := s.Info(ctx, e.name)
 	if err == nil && method != http.MethodGet {
 		err = e.confirm(ctx)
@@ -129,7 +138,8 @@ func (e javaRuntime) do(ctx context.Context, method, resource string, body, resu
 	return s.RedactError(ctx, info.Config, err)
 }
 
-// session waits for a slow cluster: the move itself causes rebalances, which delay a worker's health check.
+// session opens a session with a Java worker. It retries after a timeout, because the move itself causes rebalances,
+// which delay a worker's health check.
 func (e javaRuntime) session(ctx context.Context) (*remote.Session, error) {
 	if e.java.cluster == nil {
 		return nil, e.java.ready()
@@ -212,6 +222,7 @@ func (e javaRuntime) admit(ctx context.Context, config map[string]string) error 
 	if err != nil {
 		return err
 	}
+	// If an interrupted move is being repeated, an existing connector is that move's copy.
 	if _, err := s.Info(ctx, e.name); err == nil && !e.record.Moving() {
 		return reject(http.StatusConflict, "the Java cluster has another connector named %s; delete it there first",
 			e.name)
@@ -225,8 +236,8 @@ func (e javaRuntime) admit(ctx context.Context, config map[string]string) error 
 	return err
 }
 
-// Stop waits until the statuses of the tasks are deleted, which the leader does after the rebalance in
-// which their workers have stopped them. A connector that has failed keeps that state.
+// Stop stops the connector and waits until the statuses of its tasks are deleted. The Java leader deletes them after
+// the rebalance in which the tasks have stopped.
 func (e javaRuntime) Stop(ctx context.Context) error {
 	if err := e.SetTarget(ctx, store.Stopped); err != nil {
 		return err
@@ -234,6 +245,7 @@ func (e javaRuntime) Stop(ctx context.Context) error {
 	for {
 		c, err := e.observe(ctx)
 		state := c.Status.Connector.State
+		// A failed connector keeps the state FAILED when it is stopped.
 		idle := state == store.Stopped || state == connectstatus.Failed
 		if err != nil || idle && len(c.Info.Tasks) == 0 && len(c.Status.Tasks) == 0 {
 			return err
@@ -256,7 +268,8 @@ func (e javaRuntime) Create(ctx context.Context, config map[string]string) error
 	return s.RedactError(ctx, config, err)
 }
 
-// Delete does nothing without a Java cluster, so that a move can be ended after that has been retired.
+// Delete deletes the connector if it exists. It does nothing if no Java cluster is configured, so that a move can still
+// be ended after that cluster has been retired.
 func (e javaRuntime) Delete(ctx context.Context) error {
 	if e.java.cluster == nil {
 		return nil

@@ -18,9 +18,12 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// Owners lets a worker run each connector as its owner, who is the sender of the request that stored its config; see
-// httpauth.ActorOf. The owner is stored in a signature of the config, because Write on the config topic must not be
-// enough to act as another principal.
+// Owners lets a worker run each connector with the rights of its owner, the user whose request stored the config; see
+// httpauth.ActorOf. If connectors had the rights of a worker inside a node, a user who may not read the topic payroll
+// could create a sink that copies it elsewhere.
+//
+// The owner is stored in a signature over the config. A plain name would let any principal with Write on the config
+// topic act as another principal.
 type Owners interface {
 	// Sign returns a text that names the owner of content.
 	Sign(ctx context.Context, owner httpauth.Actor, content []byte) (string, error)
@@ -36,7 +39,8 @@ var errAnonymous = errors.New("bootstrap.servers names the worker's own cluster,
 	"User:ANONYMOUS instead of the connector's owner; remove that property, or name a listener with authentication " +
 	"and give the client credentials")
 
-// signedContent includes the group, so that a signature is not valid in another Connect cluster.
+// signedContent returns the bytes that a signature covers. They include the group, so that a signature is not valid in
+// another Connect cluster.
 func (rt *runtime) signedContent(kind, connector string, values ...any) []byte {
 	return encodeSigned(kind, rt.settings.String("group.id"), connector, values)
 }
@@ -64,8 +68,8 @@ func (rt *runtime) configOwner(c store.Connector) (httpauth.Actor, error) {
 	return rt.verify(c.Name, c.Signature, rt.signedContent("config", c.Name, c.Config))
 }
 
-// signTasks passes the owner of a config on to the task configs that were derived from it. Tasks run only from those,
-// so they need a signature of their own.
+// signTasks passes the owner of a config on to the task configs that were derived from it. Tasks run from the task
+// configs alone, so these need their own signature.
 func (rt *runtime) signTasks(ctx context.Context, c store.Connector, tasks []map[string]string) (string, error) {
 	if rt.cfg.Owners == nil || len(tasks) == 0 {
 		return "", nil
@@ -74,6 +78,7 @@ func (rt *runtime) signTasks(ctx context.Context, c store.Connector, tasks []map
 	if err != nil {
 		return "", err
 	}
+	// Covering the config's signature ties the task configs to this version of the config.
 	return rt.cfg.Owners.Sign(ctx, owner, rt.signedContent("tasks", c.Name, c.Signature, tasks))
 }
 
@@ -111,7 +116,8 @@ func (rt *runtime) isSendersOwn(ctx context.Context, c store.Connector) bool {
 	return err == nil && owner == httpauth.ActorOf(ctx) // the address counts too, because ACLs can name it
 }
 
-// ownerOptions returns the options of a connector's client that names no brokers.
+// ownerOptions returns the options that give a client the rights of the connector's owner. It is for a client without
+// its own bootstrap.servers.
 func (rt *runtime) ownerOptions(owner httpauth.Actor, overrides map[string]string) ([]kgo.Opt, error) {
 	if slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), isSecurity) {
 		return nil, errors.New("a client with security properties of its own also needs bootstrap.servers; " +
@@ -123,8 +129,9 @@ func (rt *runtime) ownerOptions(owner httpauth.Actor, overrides map[string]strin
 	return rt.cfg.Owners.ClientOptions(owner), nil
 }
 
-// anonymousGuard returns the options that keep a connector's client with its own bootstrap.servers from being
-// User:ANONYMOUS in the worker's cluster. At the worker's address, that principal may have more rights than the owner.
+// anonymousGuard returns the options for a connector's client that has its own bootstrap.servers. These could name an
+// unauthenticated listener of the worker's cluster, and User:ANONYMOUS at the worker's address may have more rights
+// than the owner. So the dialer identifies the cluster behind each connection, and rejects that case.
 func (rt *runtime) anonymousGuard(p *prepared, props map[string]string, files vfs.FS) ([]kgo.Opt, error) {
 	protocol := strings.ToUpper(props["security.protocol"])
 	if rt.cfg.IsAnonymous == nil || strings.HasPrefix(protocol, "SASL_") {

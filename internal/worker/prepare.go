@@ -18,6 +18,12 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// This file turns a stored config into something that can run. A stored config has references such as
+// ${file:/etc/db.properties:password}, so that the secret stays out of the config topic. prepare resolves them, parses
+// the result, and remembers the values in order to remove them from logs and errors. It runs before every start of a
+// connector or task. validate adds the slower checks for a config that a user submits, and divide derives the task
+// configs.
+
 // validateTimeout limits a connector's own validation, which may contact its system.
 const validateTimeout = time.Minute
 
@@ -26,12 +32,14 @@ type prepared struct {
 	*spec.Spec
 	name   string
 	redact func(string) string // removes the secrets of the connector and of the worker
-	owner  httpauth.Actor      // whose rights its clients have; with Config.Owners, the zero value gets no client
-	abort  func(cause error)   // ends the attempt of a task; nil outside one
+	// owner is the user whose rights the connector's Kafka clients have. With Config.Owners, a client for the worker's
+	// cluster cannot be created while it is the zero value.
+	owner httpauth.Actor
+	abort func(cause error) // ends the task's attempt; set by failIfAnonymous
 }
 
-// prepare resolves and parses a config. It returns an error only if the class is unknown; all else
-// is in Problems.
+// prepare resolves and parses a config. It returns an error only if the connector's class is missing or unknown. All
+// other errors are in the result's Problems.
 func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 	if strings.TrimSpace(raw["connector.class"]) == "" {
 		return nil, errors.New("the connector config has no connector.class")
@@ -55,7 +63,7 @@ func (rt *runtime) prepareAs(class connect.Connector, raw map[string]string) *pr
 	})
 	p.Problems = append(problems, p.Problems...)
 
-	// An unresolved reference is no secret, and redacting it would hide which one has failed.
+	// An unresolved reference is no secret, and redacting it would hide which reference has failed.
 	passwords := slices.DeleteFunc(spec.Secrets(p.Def, props), func(value string) bool {
 		value = strings.TrimSpace(value)
 		return strings.HasPrefix(value, "${") &&
@@ -70,11 +78,13 @@ func (rt *runtime) prepareAs(class connect.Connector, raw map[string]string) *pr
 	return p
 }
 
-// checkSecretReferences reports each secret that refers to a config provider which the worker does not have. The text
-// of the reference would be the secret. Unlike in the worker's own properties, no provider is implied: whoever writes
-// a connector must not get one that the operator has left out.
+// checkSecretReferences reports each secret that refers to a config provider which the worker does not have. The
+// connector would otherwise use the literal text "${...}" as its password. Unlike in the worker's own properties, no
+// provider is implied: the author of a connector must not get a provider that the operator has left out.
 func (rt *runtime) checkSecretReferences(def connect.ConfigDef, raw map[string]string) (problems []connect.Problem) {
-	const marker = "unresolved-reference" // a path in a reference would hide the password of a URL
+	// To see whether a reference is part of a secret, replace it with a plain word. The slashes of a path in the
+	// reference would keep it from being recognized as the password of a URL.
+	const marker = "unresolved-reference"
 	hasMarker := func(secret string) bool { return strings.Contains(secret, marker) }
 	for _, name := range slices.Sorted(maps.Keys(raw)) {
 		for _, ref := range config.IntendedReferences(raw[name]) {
@@ -92,8 +102,8 @@ func (rt *runtime) checkSecretReferences(def connect.ConfigDef, raw map[string]s
 	return problems
 }
 
-// resolve replaces references with the worker's config providers, within Access. All that a
-// provider returns counts as secret.
+// resolve replaces references with values from the worker's config providers, as far as Access allows. Every value from
+// a provider counts as secret.
 func (rt *runtime) resolve(raw map[string]string) (
 	props map[string]string, secrets []string, problems []connect.Problem,
 ) {
@@ -203,8 +213,8 @@ func (rt *runtime) env(p *prepared, taskID int, meter *task.Meter) connect.Env {
 	}
 }
 
-// validate adds the problems that only files, plugin instances and the other system reveal, and
-// removes secrets from all of them. It acts for the sender of the request.
+// validate adds the problems that parsing cannot find: it checks paths, creates the plugins, and lets the connector
+// contact its system. It acts with the rights of the request's sender, and removes secrets from all problems.
 func (rt *runtime) validate(ctx context.Context, p *prepared) {
 	p.owner = httpauth.ActorOf(ctx)
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)

@@ -13,6 +13,15 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// This file makes a worker run what it should. The config topic defines the units, which are connectors and tasks, and
+// the group's plan assigns some of them to this worker. Whenever either changes, reconcile compares both with the local
+// runners. REST handlers only write to the config topic.
+//
+// Say a user changes a config. The record gives the connector a new revision, which is its position in the config
+// topic, so all workers stop their runners for it. The connector's new runner writes new task configs, and the tasks
+// start from these. The tasks of a source first wait until their predecessors have stopped or are fenced, because a
+// source partition may have moved to another task.
+
 // stopCheckInterval is how often a worker checks whether the tasks that it waits for have stopped.
 const stopCheckInterval = 20 * time.Millisecond
 
@@ -20,17 +29,17 @@ const stopCheckInterval = 20 * time.Millisecond
 type assigned struct {
 	*runner
 	goal     goal
-	revision int64 // of the config topic when the runner was last found to be up to date
+	revision int64 // the config topic's revision when the runner was last found up to date
 	stopping bool  // the runner has been told to stop, and stays in Worker.local until it has
 }
 
-// goal is what a unit should do. A runner is replaced when its goal changes, so each field is a
-// reason for a restart.
+// goal describes how a unit should run. A runner is replaced when its goal changes, so each field is a reason for a
+// restart.
 type goal struct {
-	revision int64  // of its config
+	revision int64  // the revision of the unit's config
 	target   int64  // the revision of its target state
 	state    string // Running, Paused, Stopped, or Unassigned for a task that may not start yet
-	lease    int64  // of the plan that assigned it
+	lease    int64  // changes when the worker has lost its group membership
 }
 
 func unitsOf(connectors []store.Connector) (units []store.Unit) {
@@ -43,8 +52,8 @@ func unitsOf(connectors []store.Connector) (units []store.Unit) {
 	return units
 }
 
-// taskCount is 0 for a stopped connector at once, before its owner has stored the empty set of
-// tasks.
+// taskCount returns how many tasks a connector should have. For a stopped connector it is 0 at once, even before the
+// empty set of task configs is stored.
 func taskCount(c store.Connector) int {
 	if c.Target == store.Stopped {
 		return 0
@@ -78,7 +87,7 @@ func (w *Worker) goalOf(c store.Connector, u store.Unit) goal {
 	switch {
 	case c.Target == store.Paused, c.Target == store.Stopped:
 		g.state = c.Target
-	case w.rehearsal.Load():
+	case w.rehearsal.Load(): // a test of a restore must not touch the real systems
 		g.state = store.Paused
 	case u.IsTask() && (!c.TasksCurrent() || w.needsFencing(c)):
 		g.state = store.Unassigned // until the connector's runner has prepared the tasks
@@ -86,16 +95,16 @@ func (w *Worker) goalOf(c store.Connector, u store.Unit) goal {
 	return g
 }
 
-// restartRequested reports whether a request after revision applies to a unit. Requests stay in the
-// config topic, so only the revision keeps a runner from obeying the same one again.
+// restartRequested reports whether a restart request after revision applies to a unit. Requests stay in the config
+// topic, so only the revision keeps a request from restarting the unit again and again.
 func restartRequested(c store.Connector, u store.Unit, revision int64, failed bool) bool {
 	r := c.Restart
 	selected := (!u.IsTask() || r.IncludeTasks) && (failed || !r.OnlyFailed)
 	return r.Revision > revision && selected || c.TaskRestarts[u.Task] > revision
 }
 
-// claim returns the units that no other worker may start: those that run or are stopping here, and
-// those that the plan has assigned here but reconcile has not started yet.
+// claim returns the worker's metadata for a rebalance. It lists the units that no other worker may start: the units
+// that run or are stopping here, and the units that are assigned here but not started yet.
 func (w *Worker) claim() group.Claim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -153,10 +162,9 @@ func (w *Worker) reconcileLoop(ctx context.Context) {
 	}
 }
 
-// reconcile starts and stops runners, without waiting for them, and reports whether the plan of
-// that generation needs a rebalance. A replacement takes two passes: the first stops the old
-// runner, whose end wakes the loop, and the second starts the new one. A unit thus never has two
-// runners.
+// reconcile starts and stops runners, without waiting for them. It returns the generation of the current plan, and
+// whether that plan needs a rebalance. Replacing a runner takes two passes: the first stops the old runner, whose end
+// wakes the loop, and the second starts its successor. A unit thus never has two runners.
 func (w *Worker) reconcile() (generation int32, rebalance bool) {
 	connectors, revision := w.configs.All()
 	units := unitsOf(connectors)
@@ -171,7 +179,7 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 		return 0, false
 	}
 
-	// Stop the runners that are no longer wanted as they are.
+	// Stop each runner whose unit was deleted, has moved, has a new goal, or is to be restarted.
 	for u, a := range w.local {
 		c, exists := byName[u.Connector]
 		switch {
@@ -213,7 +221,7 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 	return w.plan.Generation, w.plan.Member != "" && (drained || outdated && caughtUp)
 }
 
-// attempt returns the work of a runner.
+// attempt returns the function that a unit's runner calls, and calls again after each failure.
 func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.Context, *runner) error {
 	confirm := func(ctx context.Context) error { return w.member.ConfirmLease(ctx, g.lease) }
 	return func(ctx context.Context, r *runner) error {
@@ -369,7 +377,8 @@ func (w *Worker) putTasks(
 			return nil
 		}
 		b.PutTasks(c.Name, tasks, signature)
-		return confirm(ctx) // an error discards the batch, so a zombie stores nothing
+		// An error discards the batch, so a worker that has dropped out of its group stores nothing.
+		return confirm(ctx)
 	})
 }
 
@@ -386,7 +395,7 @@ func (w *Worker) fenceEarlierTasks(ctx context.Context, p *prepared) error {
 		}
 	}
 
-	// If the task configs were replaced during the fencing, the new ones need a round of their own.
+	// If the task configs were replaced during the fencing, the new configs need their own round.
 	return w.update(ctx, func(_ context.Context, b *store.Batch) error {
 		if now, _ := w.configs.Get(c.Name); now.TasksRevision == c.TasksRevision {
 			b.PutFenced(c.Name, len(c.Tasks))

@@ -7,6 +7,10 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 )
 
+// A node can run both a Connect worker and a schema registry. If the registry requires a login, an Avro converter would
+// need a password just to call its own process. This file lets the node route such requests directly to the registry.
+// The route gets a PermissionCheck, so that the connector can still do only what its Kafka principal is allowed to.
+
 // A PermissionCheck reports whether the brokers give a connector's principal a permission.
 type PermissionCheck func(context.Context, httpauth.Permission) (bool, error)
 

@@ -11,8 +11,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// The connectors of a cluster that was restored with --rehearsal name the systems of the real one. Its workers keep
-// them paused, without changing their stored target states.
+// A rehearsal is a cluster that was restored with --rehearsal, to test recovery while the real cluster keeps running.
+// Its connectors still name the production databases, so a restored sink would write old records into a live table.
+// Workers therefore keep all connectors paused until the rehearsal ends. They leave the stored target states unchanged,
+// so each connector then returns to the state that it had.
 
 // rehearsalInterval is how often a worker checks whether the rehearsal has ended.
 const rehearsalInterval = time.Second
@@ -38,7 +40,8 @@ func (w *Worker) awaitRehearsalEnd(ctx context.Context) {
 	}
 }
 
-// checkNoRehearsal is for Run, which has no paused state.
+// checkNoRehearsal returns an error in a rehearsal. Run uses it, because a connector in the foreground cannot be
+// paused.
 func (rt *runtime) checkNoRehearsal(ctx context.Context) error {
 	cl, err := kgo.NewClient(rt.options...)
 	if err != nil {

@@ -18,18 +18,22 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// This file has the routes of the REST interface, and the code that all endpoints share. Tools written for Kafka
+// Connect must work unchanged, so paths, status codes and the JSON of errors follow Java's. An endpoint only returns a
+// status code, a body and an error, and serve writes the response. Routes that are wrapped in either or orForward also
+// serve the connectors that run on a Kafka Connect cluster; see rest_java.go.
+
 const (
 	// requestTimeout limits a REST request, as in Kafka Connect.
 	requestTimeout = 90 * time.Second
 	// maxBody keeps a config within the size of a Kafka record.
 	maxBody = 512 << 10
-	// bodyMemory is what a request of any size may take.
+	// bodyMemory is the memory that handling a request's body may take, however small the body is.
 	bodyMemory = intake.Ratio * maxBody
 )
 
-// restError is the body of an error response.
-//
-// An endpoint returns one to choose the status code; see asRestError for other errors.
+// restError is the body of an error response. An endpoint returns a restError to choose the status code; see
+// asRestError for other errors.
 type restError struct {
 	Code    int    `json:"error_code"`
 	Message string `json:"message"`
@@ -60,8 +64,8 @@ func reject(code int, format string, args ...any) error {
 type request struct {
 	*http.Request
 	response http.Header
-	ticket   *intake.Ticket
-	caughtUp bool // catchUp has run
+	ticket   *intake.Ticket // the request's reservation of memory
+	caughtUp bool           // catchUp has run
 }
 
 // notice sets NoticeHeader.
@@ -155,8 +159,8 @@ func (w *Worker) Handler() http.Handler {
 	return mux
 }
 
-// serve returns the handler of one path. It selects the method itself, because ServeMux would
-// respond to a wrong one in plain text, and clients expect a restError.
+// serve returns the handler of one path. It dispatches on the method itself, because ServeMux would reject a wrong
+// method in plain text, and clients expect a restError.
 func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 	return func(rw http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
@@ -167,6 +171,7 @@ func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 		code := 0
 		body := any(nil)
 		err := reject(http.StatusNotFound, "HTTP 404 Not Found")
+		// An Ottla worker has forwarded this request, so its ottla.connect.java.url points here by mistake.
 		if r.Header.Get(remote.ForwardedHeader) != "" {
 			err = reject(http.StatusLoopDetected, "an Ottla worker cannot be the Java cluster of another")
 		} else if e := methods[strings.Replace(r.Method, "HEAD", "GET", 1)]; e != nil {
@@ -205,17 +210,19 @@ func (r request) readBody() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The values of a config have parts too: the items of lists, and references to config providers.
+	// Config values are parsed further, into list items and references to config providers. So the estimate also counts
+	// the separators inside strings.
 	shape.Elements = int64(bytes.Count(text, []byte(",")) + bytes.Count(text, []byte("[")))
 	shape.Objects = int64(bytes.Count(text, []byte("{")))
-	// A validation has an entry for each property.
+	// Members weigh the most, because the response to a validation has an entry for each property.
 	weights := intake.Weights{Bytes: 12, Objects: 600, Elements: 100, Members: 1800}
 	return text, r.ticket.Admit(r.Context(), weights.Memory(shape))
 }
 
 // decode reads a JSON body. Its errors do not quote the body, which may hold secrets.
 func (r request) decode(v any) error {
-	// A page of another site can make a browser send a form or plain text, but not the type JSON.
+	// This prevents cross-site request forgery: a page of another site can make a browser send a form or plain text,
+	// but not application/json.
 	if header := r.Header.Get("Content-Type"); header != "" {
 		if kind, _, _ := mime.ParseMediaType(header); kind != "application/json" {
 			return reject(

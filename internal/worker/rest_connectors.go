@@ -20,11 +20,16 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// NoticeHeader has a message for the user.
+// This file has the endpoints that create, show, change and delete connectors. They start and stop nothing themselves:
+// a change is a record in the config topic, on which every worker then acts (reconcile.go). Any worker can serve any
+// request. So if a client creates a connector through worker A and then asks worker B for it, B first reads the topic
+// to its end. A write checks its conditions inside a transaction on the topic, after the slow validation.
+
+// NoticeHeader is the response header with a message for the user, such as what a deleted connector has left behind.
 const NoticeHeader = restclient.NoticeHeader
 
-// readTimeout is how long a read waits for the latest writes of other workers before it responds
-// with what this worker has. The status must stay available while Kafka is not.
+// readTimeout is how long a read waits for the latest writes of other workers before it responds from this worker's
+// memory. The status must stay available while Kafka is down.
 const readTimeout = 5 * time.Second
 
 type taskID struct {
@@ -174,7 +179,7 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 				http.StatusBadRequest, "the value of property %s must be a string, a number or a boolean", name,
 			)
 		case value[0] == '"':
-			_ = json.Unmarshal(value, &text) // it has been parsed once
+			_ = json.Unmarshal(value, &text) // cannot fail, because the text is valid JSON
 		}
 		config[name] = text
 	}
@@ -199,7 +204,8 @@ func (w *Worker) accept(ctx context.Context, name string, config map[string]stri
 	if err := setName(name, config); err != nil {
 		return "", err
 	}
-	if reason := w.needsJava(config); reason != "" { // a new connector would have gone to the Java cluster
+	// This must be an update, because a new connector would have been sent to the Java cluster.
+	if reason := w.needsJava(config); reason != "" {
 		return "", changesRuntime(name, connectstatus.Java, reason)
 	}
 
@@ -249,8 +255,8 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 		return 0, nil, err
 	}
 
-	// The name is checked twice: before the slow validation, and in the transaction, where it is decisive.
-	// The Java cluster checks its own names, so a request may be repeated while its name is reserved.
+	// The name is checked twice: here, to fail before the slow validation, and in the transaction, which excludes
+	// races. The Java cluster checks its own names, so a request for it may be repeated while the name is reserved.
 	w.catchUp(r)
 	if w.needsJava(config) != "" {
 		return w.createOnJava(r, name, config, body.InitialState)
@@ -279,6 +285,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 	return w.created(r, name, config)
 }
 
+// putConfig creates a connector or replaces its config.
 func (w *Worker) putConfig(r request) (int, any, error) {
 	var body rawConfig
 	if err := r.decode(&body); err != nil {
@@ -295,6 +302,8 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 	if err := w.checkNotMoving(name); err != nil {
 		return 0, nil, err
 	}
+	// An existing connector stays in its runtime. A name that is only reserved may have no connector on the Java
+	// cluster, so it counts as new.
 	owner := w.locate(r.Context(), name)
 	if record, _ := w.configs.JavaName(name); owner == connectstatus.Java && record.ReservedUntil == 0 {
 		return w.updateOnJava(r, body)
@@ -308,7 +317,8 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 	var existed bool
 	if err == nil {
 		err = w.update(r.Context(), func(_ context.Context, b *store.Batch) error {
-			// Storing the same config again would give it a new revision and restart the tasks.
+			// Storing the same config again would give it a new revision and restart the tasks. That is needed only if
+			// the sender becomes the connector's new owner.
 			c, existed = w.configs.Get(name)
 			if !maps.Equal(c.Config, config) || !w.isSendersOwn(r.Context(), c) {
 				b.PutConfig(name, config, signature)
@@ -340,7 +350,9 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		if err != nil {
 			return 0, nil, err
 		}
-		if _, err := w.configOwner(c); err != nil { // the sender would sign properties that anyone may have written
+		// Without a valid signature, any writer of the topic may have set the stored properties. A patch would make the
+		// sender sign them unseen.
+		if _, err := w.configOwner(c); err != nil {
 			return 0, nil, reject(http.StatusConflict, "%v", err)
 		}
 		if c.Config, err = body.over(c.Config, true); err != nil {
@@ -382,6 +394,7 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 		w.log.Warn("cannot delete the verifications of a deleted connector", "connector", deleted.Name, "error", err)
 	}
 	w.forgetWitnesses(r.Context(), deleted.Name)
+	// Tell the user what remains in the other system, such as a replication slot.
 	if p, err := w.prepare(deleted.Config); err == nil && p.Connector.Leftovers != nil {
 		var notice string
 		_ = task.Protect(func() error {

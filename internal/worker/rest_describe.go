@@ -11,18 +11,22 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// CapturedTable is a connect.CapturedTable in a Validation.
+// Before a change capture source exists, commands need to know which tables its filters select, with their topics and
+// columns, for example to create the tables of a target. This file gets that list from Connector.Describe, for a
+// validation with ?tables=true and for GET /connectors/NAME/tables.
+
+// CapturedTable is the JSON form of a connect.CapturedTable.
 type CapturedTable = restclient.CapturedTable
 
-// describeTables returns the tables that a validated config captures. It returns nil if the config has errors, to which
-// it may add one, or if its class is not one of change capture.
+// describeTables returns the tables that a validated config captures. It returns nil if the connector does not capture
+// tables or the config has errors. A failure is added to p.Problems.
 func (w *Worker) describeTables(ctx context.Context, p *prepared) []CapturedTable {
 	if p.Connector.Describe == nil || connect.Errors(p.Problems) != nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
-	all := []CapturedTable{}
+	all := []CapturedTable{} // not nil, so that "no tables" appears in the response
 	err := task.Protect(func() error {
 		env := w.env(p, store.NoTask, nil)
 		if _, exists := w.configs.Get(p.name); exists {
@@ -43,7 +47,8 @@ func (w *Worker) describeTables(ctx context.Context, p *prepared) []CapturedTabl
 	return all
 }
 
-// describingHost lets an existing source read its offsets, which have the topics that it has chosen for its tables.
+// describingHost lets an existing source read its offsets during Describe. A source whose tables have colliding topic
+// names stores its choice of topics there, and the description must match that choice.
 type describingHost struct {
 	connect.Host
 	worker *Worker

@@ -13,7 +13,12 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// either returns an endpoint that calls that of the runtime which has the connector in the path.
+// A worker can hand connectors whose plugins are not built in to a Kafka Connect cluster, the Java cluster. Users still
+// need only one REST interface: for PUT /connectors/orders/pause, the worker looks up which of the two runtimes has
+// "orders", and forwards the request if it is Java. While the Java cluster is down, its connectors stay in lists and
+// statuses, marked as unreachable, so that they do not appear to be deleted.
+
+// either returns an endpoint that calls ottla or java, depending on which runtime has the connector in the path.
 func (w *Worker) either(ottla, java endpoint) endpoint {
 	return func(r request) (int, any, error) {
 		w.catchUp(r)
@@ -25,6 +30,7 @@ func (w *Worker) either(ottla, java endpoint) endpoint {
 		if err := w.checkNotMoving(name); err != nil && !reads && !retired {
 			return 0, nil, err
 		}
+		// The connector may have been created directly on the Java cluster since the last listing.
 		if owner == "" {
 			owner = w.locate(r.Context(), name)
 		}
@@ -38,7 +44,7 @@ func (w *Worker) either(ottla, java endpoint) endpoint {
 	}
 }
 
-// orForward is either for a resource that the Java cluster serves without Ottla's help.
+// orForward is like either, for a request that can be forwarded to the Java cluster unchanged.
 func (w *Worker) orForward(ottla endpoint, resource string) endpoint {
 	return w.either(ottla, func(r request) (int, any, error) { return w.forward(r, resource) })
 }
@@ -152,13 +158,15 @@ func (w *Worker) deleteJavaConnector(r request) (int, any, error) {
 	name := r.PathValue("name")
 	before, _ := w.configs.JavaName(name)
 	forget := func(_ context.Context, b *store.Batch) error {
+		// If the record has changed, another request is using the name again.
 		if now, recorded := w.configs.JavaName(name); recorded && now == before {
 			b.DeleteJavaName(name)
 		}
 		return nil
 	}
 
-	// This is how the names of a Java cluster that has been retired become free.
+	// The Java cluster has been removed from the worker's properties. Deleting its connectors then only frees their
+	// names.
 	if w.java.cluster == nil {
 		r.response.Set(NoticeHeader, "only the name was released, because this worker has no "+JavaPrefix+"url")
 		return http.StatusNoContent, nil, w.update(r.Context(), forget)
@@ -167,14 +175,14 @@ func (w *Worker) deleteJavaConnector(r request) (int, any, error) {
 	if _, _, err := w.forward(r, ""); err != nil {
 		return 0, nil, err
 	}
-	if err := w.update(r.Context(), forget); err != nil { // the next survey repeats it
+	if err := w.update(r.Context(), forget); err != nil { // the next listing removes the record
 		w.log.Warn("cannot record the connectors of the Java cluster", "error", err)
 	}
 	return http.StatusNoContent, nil, nil
 }
 
-// unreachable describes a connector of a Java cluster that is down. Its state is one that Kafka Connect
-// has, because some clients reject a whole list if it has another.
+// unreachable describes a connector of a Java cluster that is down. It uses the state UNASSIGNED, because some clients
+// reject a whole list if it has a state that Kafka Connect does not define.
 func unreachable(name string, record store.JavaName, cause error) remote.Connector {
 	return remote.Connector{
 		Info: remote.Info{
@@ -206,8 +214,8 @@ func (w *Worker) unreachableConnectors(cause error) map[string]remote.Connector 
 	return all
 }
 
-// javaConnectors returns the connectors of the Java cluster for a list. If it is down, they are those in
-// the config topic, and the response has a notice.
+// javaConnectors returns the connectors of the Java cluster for a list. If that cluster is down, they come from the
+// config topic, and the response gets a notice.
 func (w *Worker) javaConnectors(r request, withStatus bool) map[string]remote.Connector {
 	all, err := w.listJava(r.Context(), withStatus)
 	if err == nil {
@@ -220,8 +228,8 @@ func (w *Worker) javaConnectors(r request, withStatus bool) map[string]remote.Co
 	return all
 }
 
-// ownRuntime returns the runtime of Ottla's connectors and plugins in a response. It is left out unless
-// there is another one.
+// ownRuntime returns the value of "runtime" for Ottla's connectors and plugins. It is empty without a Java cluster, so
+// that responses omit the member.
 func (w *Worker) ownRuntime() string {
 	if w.java.cluster == nil {
 		return ""
@@ -229,7 +237,7 @@ func (w *Worker) ownRuntime() string {
 	return connectstatus.Ottla
 }
 
-// withWarnings adds what concerns both runtimes to a status.
+// withWarnings adds a warning to a status if the connector is being moved, or if both runtimes have its name.
 func (w *Worker) withWarnings(s Status) Status {
 	var warning string
 	if record, _ := w.configs.JavaName(s.Name); record.Moving() {

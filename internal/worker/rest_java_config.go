@@ -17,6 +17,11 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+// This file creates, updates and validates connectors on the Java cluster, the Kafka Connect cluster that runs plugins
+// which are not built in. A new connector goes there if any of its classes is missing in Ottla. An update never changes
+// where a connector runs: if adding a Java transform moved a source, it would start without its offsets. Such an update
+// is rejected with the `ottla connect move` command to use instead.
+
 // needsJava returns why a config belongs on the Java cluster, or "". Without such a cluster, Ottla's
 // own validation reports the missing class.
 func (w *Worker) needsJava(config map[string]string) string {
@@ -27,8 +32,8 @@ func (w *Worker) needsJava(config map[string]string) string {
 		return ""
 	}
 
-	// A reference may supply a built-in class. The reason is taken from the raw config all the same,
-	// because what a provider returns is secret.
+	// A reference such as ${env:CLASS} may resolve to a built-in class. The reason still quotes the raw config, because
+	// values from a config provider are secret.
 	if resolved, _, _ := w.resolve(config); spec.NeedsJava(w.cfg.Plugins, resolved) == "" {
 		return ""
 	}
@@ -45,8 +50,8 @@ func changesRuntime(name, to, reason string) error {
 	)
 }
 
-// handedOver adds to an error of the Java cluster why the request went there, which reveals a misspelled
-// built-in class.
+// handedOver adds to an error of the Java cluster why the request was sent there. That helps a user who has only
+// misspelled a built-in class.
 func handedOver(reason string, err error) error {
 	var rejection remote.Rejection
 	switch {
@@ -60,7 +65,8 @@ func handedOver(reason string, err error) error {
 	return err
 }
 
-// checkJavaName applies Ottla's rules for names, and those that a path on the Java cluster needs.
+// checkJavaName checks a connector's name against Ottla's rules, and checks that it can be used in a URL of the Java
+// cluster.
 func checkJavaName(name string, config map[string]string) error {
 	if err := setName(name, config); err != nil {
 		return err
@@ -81,7 +87,8 @@ func badJavaName() error {
 		"starts or ends with a space, or consists of dots")
 }
 
-// creation returns the body of POST /connectors. Workers before Kafka 3.7 reject any initial state.
+// creation returns the body of POST /connectors. It omits the default initial state, because workers before Kafka 3.7
+// reject that member.
 func creation(name string, config map[string]string, initialState string) map[string]any {
 	body := map[string]any{"name": name, "config": config}
 	if initialState != "" && !strings.EqualFold(initialState, "RUNNING") {
@@ -141,6 +148,7 @@ func (w *Worker) updateOnJava(r request, body rawConfig) (code int, _ any, _ err
 			sent = body
 		}
 		code, err = s.Do(ctx, r.Method, remote.ConnectorPath(info.Name, "/config"), sent, &updated)
+		// If the new config needs a class that only Ottla has, the remedy is a move.
 		if errors.As(err, new(remote.Rejection)) && w.needsJava(config) == "" {
 			if class, lacking := missingOnJava(ctx, s, config); lacking {
 				reason := fmt.Sprintf("the Java cluster lacks %s %.200q, which is built in", class.Property, class.Name)

@@ -17,7 +17,16 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// The time limits of the phases of a move, and that of its lease, which outlasts both.
+// This file serves POST /connectors/NAME/move, which moves a connector between two runtimes: Ottla's workers, and the
+// Java cluster, a Kafka Connect cluster. Package move has the steps.
+//
+// Say the worker crashes after it has copied the offsets. Both runtimes then have a stopped connector, and resuming
+// both would duplicate its records. So the move has a record in the config topic, which names the destination, shows
+// whether the move is committed, and blocks other changes. Repeating the request on any worker finishes the move, and
+// before the commit, a request for the origin cancels it. A lease in the record keeps two requests from working on the
+// move at once.
+
+// The time limits of the two phases of a move. The lease outlasts both together.
 const (
 	prepareMoveTimeout = 60 * time.Second
 	endMoveTimeout     = 25 * time.Second
@@ -27,8 +36,8 @@ const (
 // moveRequest is the body of POST /connectors/NAME/move.
 type moveRequest struct {
 	To     string    `json:"to"`
-	Config rawConfig `json:"config"` // replaces the connector's, unless it is nil
-	// SameConverters is the caller's word that both runtimes have the same default converters.
+	Config rawConfig `json:"config"` // replaces the connector's config, unless it is nil
+	// SameConverters is the caller's assurance that both runtimes have the same default converters.
 	SameConverters bool `json:"same_converters"`
 }
 
@@ -46,6 +55,7 @@ func (w *Worker) leased(m store.Move) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	_, member := w.plan.Workers[m.Lease.Member]
+	// A worker that is outside the group does not know the members, so it goes by the time alone.
 	return (member || w.plan.Member == "") && time.Now().UnixMilli() < m.Lease.Until
 }
 
@@ -101,15 +111,17 @@ func (w *Worker) moveConnector(r request) (int, any, error) {
 	switch pending := m.record.Move; {
 	case owner == "":
 		err = reject(http.StatusNotFound, "Connector %s not found", m.name)
+	// Another request is at work, or it is too late to cancel.
 	case w.leased(pending), pending.Committed && pending.To != body.To:
 		err = w.rejectChange(m.name, pending)
 	case pending.Committed:
 		err = m.finish(ctx)
-	case pending.NewConfig && pending.To == body.To && body.Config == nil: // it would get its old config
+	// The interrupted move had a new config, which is not stored. Continuing would silently use the old config.
+	case pending.NewConfig && pending.To == body.To && body.Config == nil:
 		err = w.rejectChange(m.name, pending)
 	case owner != body.To:
 		err = m.run(ctx, body)
-	case m.record.Moving():
+	case m.record.Moving(): // the request names the origin of an uncommitted move
 		message = "canceled the move of " + m.name + " to " + pending.To
 		err = m.conclude(ctx, move.Move.Cancel)
 	case body.Config != nil:
@@ -153,8 +165,8 @@ func (m *mover) checkRecord() error {
 	return nil
 }
 
-// confirm precedes each change to the Java cluster. If this worker has dropped out of its group, another
-// request may have taken over the move, and resuming or deleting the connector would then corrupt that.
+// confirm precedes each change to the Java cluster. If this worker has dropped out of its group, another request may
+// have taken over the move, and resuming or deleting the connector would then interfere with that request.
 func (m *mover) confirm(ctx context.Context) error {
 	if err := m.configs.Sync(ctx); err != nil {
 		return err
@@ -172,9 +184,11 @@ func (m *mover) write(ctx context.Context, decide func(*store.Batch) error) erro
 	})
 }
 
+// save replaces the record of the move.
 func (m *mover) save(ctx context.Context, next store.JavaName) error {
 	err := m.write(ctx, func(b *store.Batch) error {
-		// Before a move starts, the connector can still change, and the move would undo that.
+		// Until the first record is stored, other requests can still change the connector. The move would undo such a
+		// change, because it has already read the config and the target state.
 		now, _ := m.configs.Get(m.name)
 		if !m.record.Moving() && (now.Revision != m.local.Revision || now.TargetRevision != m.local.TargetRevision) {
 			return reject(http.StatusConflict, "another request has changed connector %s", m.name)
@@ -220,7 +234,7 @@ func (m *mover) run(ctx context.Context, body moveRequest) error {
 		return fmt.Errorf("%w\nThe move is canceled, and the connector is as it was", err)
 	}
 
-	// A commit that reports an error may still be stored, so it is not safe to cancel after one.
+	// A commit that reports an error may still have been stored, so it is not safe to cancel afterwards.
 	next = m.record
 	next.Move.Committed = true
 	if err := m.save(ctx, next); err != nil {
@@ -244,7 +258,8 @@ func (m *mover) check(ctx context.Context, body moveRequest) (map[string]string,
 			"would drop its replication slot and lose changes. Removing the property stops it too: remove it and "+
 			"set snapshot.mode=when_needed, and move the connector after its new snapshot", m.name)
 	}
-	if !next.Moving() { // an interrupted move has stopped the connector, and knows its earlier state
+	// A repeated move keeps its record, which has the target state from before the connector was stopped.
+	if !next.Moving() {
 		if from.target == "" {
 			return nil, next, reject(http.StatusConflict, "Connector %s is starting or restarting; try again", m.name)
 		}
@@ -275,8 +290,8 @@ func dropsSlotOnStop(config map[string]string) bool {
 	return strings.EqualFold(strings.TrimSpace(config["slot.drop.on.stop"]), "true")
 }
 
-// checkConverters prevents a move from changing the format of records: the default converters of a Java
-// worker cannot be read, and need not be those of Ottla's.
+// checkConverters prevents a move from changing the format of records. The default converters of a Java worker cannot
+// be read, and may differ from Ottla's, so the config must name its converters.
 func checkConverters(config map[string]string) error {
 	for _, property := range []string{"key.converter", "value.converter"} {
 		if strings.TrimSpace(config[property]) == "" {
@@ -328,7 +343,8 @@ func (m *mover) conclude(ctx context.Context, phase func(move.Move, context.Cont
 	return m.end(context.WithoutCancel(ctx), phase)
 }
 
-// end runs the last phase of a move, and removes its record.
+// end finishes or cancels a move, and then removes the move from the config topic. If the connector ends up on the Java
+// cluster, the record of its name stays.
 func (m *mover) end(ctx context.Context, phase func(move.Move, context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, endMoveTimeout)
 	defer cancel()

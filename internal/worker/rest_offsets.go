@@ -19,6 +19,13 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// This file serves /connectors/NAME/offsets (KIP-875), with which users read, change or reset a connector's position. A
+// source's offsets are in an offsets topic, and a sink's in its consumer group.
+//
+// A request to stop a connector returns before its tasks have ended. If a user reset the offsets right afterwards, a
+// task's last commit could restore them. So these endpoints first wait until no worker has a task of the stopped
+// connector.
+
 // offsetsBody is the body of GET and PATCH /connectors/NAME/offsets (KIP-875).
 type offsetsBody struct {
 	Offsets []store.Offset `json:"offsets"`
@@ -34,7 +41,9 @@ func (w *Worker) withConnector(r request, f func(store.Connector, *prepared) err
 	if err != nil {
 		return err
 	}
-	if _, err := w.configOwner(c); err != nil { // the config chooses the group or topic that the sender changes
+	// The request acts with its sender's rights on the group or topic that the config names, so the config must have a
+	// valid signature.
+	if _, err := w.configOwner(c); err != nil {
 		return reject(http.StatusConflict, "%v", err)
 	}
 	p, err := w.prepare(c.Config)
@@ -109,7 +118,7 @@ func (rt *runtime) readOffsets(ctx context.Context, p *prepared) ([]store.Offset
 	return all, err
 }
 
-// ignoreMissingGroup treats the group of a sink that has never run as one without offsets.
+// ignoreMissingGroup drops the error for a missing consumer group. A sink that has never run simply has no offsets.
 func ignoreMissingGroup(err error) error {
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return nil
@@ -193,6 +202,7 @@ func (w *Worker) awaitLastCommits(ctx context.Context, name string) (stopped boo
 // it first fences the producers of the tasks 0 to tasks-1, so that a zombie cannot commit over the
 // result.
 func (rt *runtime) alterSource(ctx context.Context, p *prepared, tasks int, changes []store.Offset) error {
+	// Check all changes before writing any.
 	for _, o := range changes {
 		if err := store.CheckFlat(o.Partition); err != nil {
 			return reject(http.StatusBadRequest, "invalid partition: %v", err)
@@ -223,6 +233,7 @@ func (rt *runtime) alterSource(ctx context.Context, p *prepared, tasks int, chan
 	if err := offsets.Sync(ctx); err != nil {
 		return err
 	}
+	// A reset writes a tombstone for every stored partition.
 	if len(changes) == 0 {
 		for _, o := range offsets.All(p.name) {
 			changes = append(changes, store.Offset{Partition: o.Partition})
@@ -266,6 +277,7 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		_, err = admin.DeleteGroup(ctx, group)
 	}
 	if len(set) > 0 {
+		// Without the mark, the sink would report an offset below the log start as lost records.
 		task.MarkOutside(ctx, admin, set)
 		if err = admin.CommitAllOffsets(ctx, group, set); err != nil {
 			use.Operation = "Read"

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
+// This file serves /connector-plugins, which lists the plugins, describes their properties, and validates a config
+// without storing it. User interfaces for Kafka Connect build their forms from these responses, so they have all of
+// Java's members, with fixed or derived values where Ottla has no equivalent. If the worker has a Java cluster, a Kafka
+// Connect cluster for the plugins that are not built in, requests for such plugins go there.
+
 type pluginInfo struct {
 	Class   string `json:"class"`
 	Type    string `json:"type"`
@@ -88,8 +93,8 @@ func nonEmpty(text string) *string {
 	return &text
 }
 
-// definitions describes the properties of def, except families, whose names contain *. Of two
-// properties with one name, the first counts.
+// definitions describes the properties of def. It leaves out families, which are patterns such as "ssl.*". Of two
+// properties with the same name, the first counts.
 func definitions(def connect.ConfigDef) []definition {
 	all := []definition{}
 	order := map[string]int{}
@@ -178,6 +183,7 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 	if err := r.decode(&body); err != nil {
 		return 0, nil, err
 	}
+	// A class that is unknown here is an error only if the Java cluster does not take the config.
 	class, unknown := spec.FindConnector(w.cfg.Plugins.Connectors, r.PathValue("class"))
 	config, err := body.over(map[string]string{"connector.class": cmp.Or(class.Class, r.PathValue("class"))}, false)
 	if err != nil {
@@ -205,12 +211,12 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 	return http.StatusOK, v, nil
 }
 
-// validation shows values as they were sent, so that it reveals nothing that a provider has read.
+// validation builds the response for a validated config. It shows values as they were sent, so that it reveals nothing
+// that a config provider has read.
 func validation(p *prepared, raw map[string]string) Validation {
 	def := slices.Clone(p.Def)
-	// A problem can be reported only under a definition, so add one for each property that has a
-	// problem. This matters for members of families and unknown properties; definitions drops the
-	// duplicates.
+	// The response can report a problem only under a definition, which unknown properties and members of families lack.
+	// So add a definition for every problem; the function definitions drops the duplicates.
 	for _, problem := range p.Problems {
 		member, _ := def.Lookup(problem.Property)
 		member.Name = problem.Property

@@ -13,8 +13,11 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file serves POST /connectors/NAME/skip. The tasks get the request as they get a request for a snapshot, and the
-// offsets of their group show that they have passed the records.
+// This file serves POST /connectors/NAME/skip. When a target rejects a record, some sinks hold its topic: they retry
+// the record, and write nothing after it. This request lets a user give up on that record.
+//
+// The handler takes the record's exact position from the status, and sends it to the tasks through the config topic,
+// because they may run on other workers. It responds once the consumer group's offset has passed the record.
 
 const skipPoll = 200 * time.Millisecond
 
@@ -51,7 +54,8 @@ func (w *Worker) postSkip(r request) (int, any, error) {
 		if skip.Records, err = recordsToSkip(w.status(c), body.Topic); err != nil {
 			return err
 		}
-		// A sender that may not read the offsets must fail before any record is skipped.
+		// The wait below reads the group's offsets. A sender without that permission must fail before any record is
+		// skipped.
 		if _, err := w.readOffsets(r.Context(), p); err != nil {
 			return err
 		}
@@ -69,8 +73,8 @@ func (w *Worker) postSkip(r request) (int, any, error) {
 	return http.StatusOK, skip, err
 }
 
-// recordsToSkip returns the records at which the tasks hold a topic. Without a name, it must be the only held topic:
-// the records of another may only be waiting for their parents.
+// recordsToSkip returns the records at which the tasks hold a topic. The topic may be omitted only if no other topic is
+// held. Skipping in all held topics could drop valid rows that only wait for their parent rows.
 func recordsToSkip(status Status, topic string) (records []connectstatus.Record, _ error) {
 	held := status.Held()
 	var topics []string
@@ -92,6 +96,7 @@ func recordsToSkip(status Status, topic string) (records []connectstatus.Record,
 	for _, t := range held {
 		switch {
 		case t.Table != topic:
+		// The cause concerns the whole topic, such as a missing permission on its table.
 		case t.Record == connectstatus.Record{}:
 			return nil, reject(http.StatusConflict, "skipping a record would not help; %v", t)
 		default:

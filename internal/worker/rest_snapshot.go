@@ -14,22 +14,26 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file sends requests to the task of a connector that captures tables. They go through the config topic, so
-// any worker can take them, and the task responds in its status.
+// This file serves POST /connectors/NAME/snapshot, which makes a change capture source read tables again, and has the
+// code that sends any request to a task. The HTTP request may reach worker A while the task runs on worker B, and
+// workers never call each other. So A writes the request with a random ID to the config topic, waits for the ID to
+// appear in the task's status, and then removes the request.
 
 const (
 	// responseTimeout is how long a task may take to respond. It leaves time within requestTimeout to report that.
 	responseTimeout = time.Minute
 	responsePoll    = 25 * time.Millisecond
-	// requestLifetime allows for clocks that differ.
+	// requestLifetime ends a request whose sender has crashed. It is well above responseTimeout, because the workers'
+	// clocks may differ.
 	requestLifetime = 5 * time.Minute
-	// maxWaitingRequests is less than the responses that a task keeps.
+	// maxWaitingRequests is below the number of responses that a task keeps in its status, so that each sender finds
+	// its response.
 	maxWaitingRequests = 4
 )
 
 // SnapshotRequest is the body of POST /connectors/NAME/snapshot, which is optional.
 type SnapshotRequest struct {
-	Tables []string `json:"tables"` // none stands for all
+	Tables []string `json:"tables"` // empty for all tables
 }
 
 func (w *Worker) postSnapshot(r request) (int, any, error) {
@@ -63,8 +67,8 @@ func (w *Worker) sendRequest(r request, sent store.TaskRequest) (connectstatus.R
 	return response, err
 }
 
-// storeRequest writes a request to the config topic, unless check fails. The caller must withdraw it: a task must not
-// act on it after its offsets have been reset, or after its sender has seen an error.
+// storeRequest writes a request to the config topic, unless check fails. The caller must call withdraw afterwards. A
+// task could otherwise act on the request again after a reset of its offsets, or after the sender has seen an error.
 func (w *Worker) storeRequest(
 	r request, sent store.TaskRequest, check func(store.Connector) error,
 ) (id string, withdraw func(), _ error) {
@@ -95,14 +99,15 @@ func (w *Worker) storeRequest(
 	return sent.ID, withdraw, err
 }
 
-// waitingRequests returns a copy of a connector's requests, without those that have expired.
+// waitingRequests returns a copy of a connector's unexpired requests.
 func waitingRequests(c store.Connector) []store.TaskRequest {
 	return slices.DeleteFunc(slices.Clone(c.Requests), func(r store.TaskRequest) bool {
 		return r.Expires < time.Now().UnixMilli()
 	})
 }
 
-// checkTakesRequests fails if waiting for a connector's task would be in vain.
+// checkTakesRequests returns an error if the connector has no task that could respond, so that the sender need not wait
+// for the timeout.
 func (w *Worker) checkTakesRequests(c store.Connector) error {
 	class, err := spec.FindConnector(w.cfg.Plugins.Connectors, c.Config["connector.class"])
 	if err != nil {
@@ -126,6 +131,7 @@ func (w *Worker) checkTakesRequests(c store.Connector) error {
 	return nil
 }
 
+// awaitResponse polls the status of task 0, the only task of a change capture source, for the response to a request.
 func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, error) {
 	deadline := time.Now().Add(responseTimeout)
 	for {
@@ -139,6 +145,7 @@ func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, err
 				return response, nil
 			}
 		}
+		// The connector may have failed or been paused since the request was stored.
 		if err := w.checkTakesRequests(c); err != nil {
 			return connectstatus.Request{}, err
 		}

@@ -12,8 +12,10 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// This file has the endpoints of /connectors/NAME/tables. GET lists the tables of a source, and POST gives such a list
-// to a sink, which creates the tables in its own system.
+// A sink creates a table when it gets the table's first record, so an empty table would be missing from the copy of a
+// database. The endpoints of /connectors/NAME/tables close that gap. GET lists the tables of a source with their
+// schemas, and POST gives such a list to a sink, which creates the empty tables in its own system and checks the
+// existing tables.
 
 func (w *Worker) tableEndpoints() map[string]endpoint {
 	rejectJava := func(r request) (int, any, error) {
@@ -84,6 +86,7 @@ func (w *Worker) postTables(r request) (int, any, error) {
 		}
 	}
 
+	// A problem with one table becomes a warning or an error in its result, and does not fail the request.
 	results := make([]restclient.CreatedTable, len(tables))
 	err = task.Protect(func() error {
 		outcomes, err := p.Connector.CreateTables(r.Context(), w.env(p, store.NoTask, nil), tables)

@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// This file handles two effects of restoring a cluster from a backup. A backup can have placeholders instead of the
+// passwords in connector configs, and such a connector must not start. And if the topics go back to 10:00 while a sink
+// had written until 10:30, its target has rows that the topics no longer have, so the sink gets a warning.
+
 // leftOutPrefix begins the text that a backup puts in the place of a secret; see docs/formats/backup.md.
 const leftOutPrefix = "left-out-of-backup-"
 
@@ -33,7 +37,8 @@ func checkLeftOutSecrets(raw map[string]string) (problems []connect.Problem) {
 	return problems
 }
 
-// detectRestore finds the cluster's last restore by the gap that it has left in the config topic.
+// detectRestore finds the cluster's last restore. A restored partition skips a range of offsets (package gap), so every
+// record below the last gap in the config topic is from before the restore.
 func (w *Worker) detectRestore(ctx context.Context, configTopic string) error {
 	gaps, err := fetch.Gaps(ctx, w.kafka, configTopic)
 	if err != nil {
@@ -46,7 +51,7 @@ func (w *Worker) detectRestore(ctx context.Context, configTopic string) error {
 }
 
 // warnOfRestore adds a warning to a sink that has not been changed or restarted since a restore. Most targets do not
-// show which records they have, so only a user can tell whether one is right.
+// show which records they have, so only a user can decide whether the target is correct.
 func (w *Worker) warnOfRestore(c store.Connector, s *State) {
 	isUntouched := max(c.Revision, c.Restart.Revision) <= w.restoredRevision
 	if w.restoredRevision == 0 || !isUntouched || w.kind(c.Config) != "sink" {

@@ -25,15 +25,15 @@ const (
 	resumingTimeoutExactlyOnce = 2 * time.Second
 )
 
-// Run runs one connector, whose config must have a name, without a group or a REST interface. A
-// source's offsets are in the worker's offsets topic and a sink's in its consumer group, so a later
-// Run or a Worker continues from them. The config is stored nowhere.
+// Run runs one connector in the foreground, without a group or a REST interface, as `ottla connect run` does. The
+// config must have a name, and is stored nowhere. A source's offsets are in the worker's offsets topic and a sink's in
+// its consumer group, so a later Run or a Worker continues from them.
 //
-// Run returns an error if the config is invalid or the cluster is unreachable at the start, and
-// when the offsets topic loses records. Tasks that fail restart with back-off.
-// Run returns nil, after committing offsets, when ctx ends
-// or when all tasks of a source have finished, and an error if that commit fails. It calls
-// onStatus, unless that is nil, after each change of state, every second, and before it returns.
+// Tasks that fail restart with back-off. When ctx ends or all tasks of a source have finished, Run commits the offsets
+// and returns the error of that commit, if any. It also returns an error if the config is invalid, if the cluster is
+// unreachable at the start, or if the offsets topic loses records.
+//
+// Run calls onStatus, unless it is nil, after each change of state, every second, and before it returns.
 func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onStatus func(Status)) error {
 	rt, err := openRuntime(ctx, cfg, false)
 	if err != nil {
@@ -44,6 +44,8 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		return err
 	}
 
+	// Validate first, so that a mistake in the config does not cost the user the offsets that Config.ResetOffsets
+	// deletes.
 	p, err := rt.prepare(connectorConfig)
 	if err != nil {
 		return err
@@ -52,6 +54,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 	if err := connect.Errors(p.Problems); err != nil {
 		return fmt.Errorf("invalid connector config: %w", err)
 	}
+	// Warn if the offsets topic has lost records since the previous run.
 	if !p.IsSink() {
 		defer rt.keepWitnessWithoutGroup(ctx, p)()
 	}
@@ -71,6 +74,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		rt.log.Warn("connector property "+warning, "connector", p.name)
 	}
 
+	// The connector's runner starts the tasks. This goroutine only reports their status until it is time to stop.
 	connector := rt.start(store.Unit{Connector: p.name, Task: store.NoTask}, store.Running, f.notify, f.runConnector)
 	report := func() (finished bool) {
 		status := Status{
@@ -99,9 +103,9 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		}
 	}
 
-	// Stop the connector before its tasks, so that it cannot start new ones.
+	// Stop the connector before its tasks, so that it cannot start new tasks.
 	defer report()
-	ctx = context.WithoutCancel(ctx) // a runner limits its own stop
+	ctx = context.WithoutCancel(ctx) // each runner has its own timeout for stopping
 	if err := stopAll(ctx, []*runner{connector}); err != nil {
 		return err
 	}
@@ -152,7 +156,7 @@ type foreground struct {
 	*runtime
 	raw     map[string]string
 	changed chan struct{}
-	configs []map[string]string // of the tasks; used only by the connector's runner
+	configs []map[string]string // the current task configs; used only by the connector's runner
 
 	mu    sync.Mutex
 	tasks []*runner
@@ -186,8 +190,7 @@ func (f *foreground) runConnector(ctx context.Context, r *runner) error {
 	}
 }
 
-// replaceTasks stops all tasks before it starts the new ones, because source partitions may move
-// between them.
+// replaceTasks stops all old tasks before it starts any new task, because source partitions may move between tasks.
 func (f *foreground) replaceTasks(ctx context.Context, p *prepared, configs []map[string]string) error {
 	if err := stopAll(ctx, f.runners()); err != nil {
 		return err

@@ -21,12 +21,15 @@ const (
 	// that has given up at the end of that period return its own error.
 	abandonDelay = time.Second
 
-	// The most characters of a text in a status, which must fit into a record of the status topic.
+	// These limit the characters of a text in a status, which must fit into a record of the status topic.
 	maxTrace  = 8000
 	maxDetail = 1000
 )
 
-// runner keeps one unit running with one config: it restarts a failed attempt with back-off.
+// runner keeps one unit, a connector or a task, running with one config. Say a sink's database is down for a minute. In
+// Kafka Connect, the task would stay FAILED until a user restarted it. A runner starts a new attempt after a growing
+// back-off. It shows FAILED until an attempt has proved healthy, so the status does not flip to RUNNING at each
+// restart.
 //
 // Its goroutine lasts until stop is called, even if there is nothing to do, so that the unit keeps
 // a status. Each attempt has a goroutine of its own; see try.
@@ -41,9 +44,10 @@ type runner struct {
 	stopErr error
 	// requests returns the waiting requests. Only the attempts of the task and backOff use it.
 	requests func() []store.TaskRequest
-	// lastSkip is the expiry of the latest request that has ended a back-off, so that none ends a second.
+	// lastSkip is the expiry time of the latest skip request that has ended a back-off. It keeps the same request from
+	// ending the next back-off too.
 	lastSkip int64
-	// onRequest handles those that the source does not. It is nil outside a group.
+	// onRequest handles the requests that the source does not handle itself. It is nil outside a group.
 	onRequest func(context.Context, *prepared, *task.Capture, store.TaskRequest)
 
 	mu           sync.Mutex
@@ -52,7 +56,7 @@ type runner struct {
 	trace        string
 	details      store.Details // only the members about failures and finishing
 	warnings     []string
-	redact       func(string) string // of the latest attempt; changes nothing before the first
+	redact       func(string) string // removes the secrets of the latest attempt's config
 }
 
 // start runs attempt until the runner is stopped. After attempt returns nil, the runner stays idle.
@@ -140,7 +144,8 @@ func (r *runner) loop(ctx context.Context, attempt func(context.Context, *runner
 	}
 }
 
-// try abandons an attempt that ignores the end of its context. Its Kafka clients have stopped by then.
+// try runs one attempt. If the connector ignores the end of its context, try abandons the goroutine after the grace
+// period, so that it cannot block the worker. The attempt's Kafka clients have stopped by then.
 func (r *runner) try(ctx context.Context, attempt func(context.Context, *runner) error) error {
 	result := make(chan error, 1) // buffered, so that an abandoned attempt can still end
 	go func() { result <- task.Protect(func() error { return attempt(ctx, r) }) }()
@@ -172,8 +177,8 @@ func (r *runner) fail(err error, restart time.Time) {
 	r.meter.SetError(r.trace)
 }
 
-// started makes a new task RUNNING. As in Kafka Connect, it is UNASSIGNED until then. A task that has failed needs more
-// proof; see healthy.
+// started makes a new task RUNNING. As in Kafka Connect, it is UNASSIGNED until then. A task that has failed stays
+// FAILED until it calls healthy.
 func (r *runner) started() {
 	defer r.notify()
 	r.mu.Lock()
@@ -218,6 +223,7 @@ func (r *runner) status() store.State {
 	for i := range d.Tables {
 		d.Tables[i].Detail = fmt.Sprintf("%.*s", maxDetail, r.redact(d.Tables[i].Detail))
 	}
+	// Warn about each topic that a sink cannot write, unless the trace already describes the only such topic.
 	if isInTrace := r.state == store.Failed && len(d.Tables) == 1; !isInTrace {
 		d.Warnings = append(heldWarnings(d.Tables), d.Warnings...)
 	}
@@ -249,7 +255,7 @@ func (r *runner) prepare(owner httpauth.Actor, raw map[string]string) (*prepared
 	return p, nil
 }
 
-// runTask is one attempt of a task. confirm and fenced are those of task.Config.
+// runTask is one attempt of a task. See task.Config for confirm and fenced.
 func (r *runner) runTask(
 	ctx context.Context, owner httpauth.Actor, raw map[string]string, confirm, fenced func(context.Context) error,
 ) error {
@@ -257,12 +263,14 @@ func (r *runner) runTask(
 	if err != nil {
 		return err
 	}
+	// The worker may have lost its group membership during a back-off, and another worker may run the task.
 	if err := confirm(ctx); err != nil {
 		return err
 	}
 	return p.failIfAnonymous(ctx, func(ctx context.Context) error { return r.runPrepared(ctx, p, confirm, fenced) })
 }
 
+// runPrepared builds the task.Config of an attempt, and runs the task.
 func (r *runner) runPrepared(
 	ctx context.Context, p *prepared, confirm, fenced func(context.Context) error,
 ) (err error) {
@@ -297,6 +305,8 @@ func (r *runner) runPrepared(
 			return err
 		}
 	}
+
+	// A sink needs the connections that it shares while it is idle, and a source needs its offsets topic.
 	var release func()
 	if p.IsSink() {
 		cfg.Shared, release, err = rt.shared(p, cfg.Consumer)

@@ -10,12 +10,15 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file has what a runner does for a sink that holds topics.
+// A sink holds a topic when it cannot write the topic's next record. If all its topics are held, the task fails, and
+// its runner waits before each restart, by default for up to a minute. A user's `ottla connect skip` could time out
+// during that wait, because only a running task can skip the record. So this file ends the wait when such a request
+// arrives. It also turns held topics into warnings for the status.
 
 // maxHeldWarnings limits the warnings about held topics. Details.Tables has all of them.
 const maxHeldWarnings = 20
 
-// backOff waits before the next attempt. A request to skip a record ends the wait, because only an attempt can do that.
+// backOff waits before the next attempt. If the task holds a topic, a new request to skip a record ends the wait.
 func (r *runner) backOff(ctx context.Context, wait time.Duration) error {
 	if len(heldWarnings(r.meter.Details().Tables)) == 0 {
 		return retry.Sleep(ctx, wait)
@@ -25,6 +28,8 @@ func (r *runner) backOff(ctx context.Context, wait time.Duration) error {
 			return err
 		}
 		for _, request := range r.requests() {
+			// A request stays in the config topic for a while. Its expiry time identifies it, so that it causes only
+			// one restart.
 			if request.Kind == store.SkipRequest && request.Expires > r.lastSkip {
 				r.lastSkip = request.Expires
 				return nil

@@ -22,16 +22,21 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// runtime is what a Worker and Run both need to run connectors.
+// runtime has the parts that a Worker and the foreground Run both need to run connectors: the worker's settings, its
+// offsets topic, and the rules by which each Kafka client gets its brokers and credentials.
+//
+// These rules protect the worker's login. If a connector sets producer.override.bootstrap.servers to its author's own
+// server, for example, its producer must not send the worker's password there; see connection.
 type runtime struct {
 	cfg       Config
 	settings  *settings
 	log       *slog.Logger
 	levels    *levels
-	options   []kgo.Opt // of the worker's own clients
+	options   []kgo.Opt // for the worker's own clients
 	offsets   *store.Offsets
 	idleSinks sharedPool
-	// witnesses is the status topic of a Worker, or what Run has in its place. It may be nil.
+	// witnesses is the topic with the last known ends of the offsets topics; see witness.go. A Worker uses its status
+	// topic, and Run a separate topic. It may be nil.
 	witnesses *store.Statuses
 }
 
@@ -62,7 +67,9 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 func (rt *runtime) ownTopic(kind string, inGroup bool) store.Topic {
 	t := rt.settings.topic(kind)
 	t.Transactional = inGroup
-	if inGroup && kind != "status" { // a worker writes statuses only when it has opened its other topics
+	// A worker writes statuses only after it has opened its other topics. So if the status topic has records and this
+	// topic is missing, it has been deleted.
+	if inGroup && kind != "status" {
 		t.Witness = rt.settings.topic("status").Name
 	}
 	t.Log = rt.log
@@ -76,11 +83,11 @@ func isSecurity(name string) bool {
 	return name == "security.protocol" || strings.HasPrefix(name, "ssl.") || strings.HasPrefix(name, "sasl.")
 }
 
-// connection returns the options with which a client connects: the worker's properties, then those
-// with the prefix of its kind, then a connector's overrides.
+// connection returns the options with which a client connects. In rising precedence, they come from the worker's
+// properties, the worker's properties with the prefix of the client's kind, and a connector's overrides.
 //
-// The worker's credentials go only where the worker's properties send them. A client for another
-// cluster inherits none, and one that overrides a sasl.* property inherits only the mechanism.
+// The worker's credentials go only where the worker's properties send them. A client for another cluster inherits no
+// properties, and a client that overrides any sasl.* property inherits no other except the mechanism.
 //
 // kind is "producer", "consumer" or "admin", or "" for the worker's own clients, for which p is nil.
 func (rt *runtime) connection(
@@ -88,10 +95,9 @@ func (rt *runtime) connection(
 ) ([]kgo.Opt, error) {
 	props := rt.connectionProperties(kind)
 
-	// Remove what the client must not inherit. Otherwise a connector could point bootstrap.servers or
-	// a token endpoint at its author's server and receive the worker's password.
 	servers := client.Servers(overrides["bootstrap.servers"])
-	// An owner's dialer logs in as the node at any address, so no client that names an address may have it.
+	// The dialer for a connector's owner (see Owners) logs in with the node's credentials at any address. So with
+	// owners, a client that names any brokers counts as a client of another cluster.
 	actsAsOwner := rt.cfg.Owners != nil && kind != ""
 	sameServers := slices.Equal(servers, client.Servers(props["bootstrap.servers"]))
 	otherCluster := len(servers) > 0 && (actsAsOwner || !sameServers)
@@ -102,6 +108,9 @@ func (rt *runtime) connection(
 			return nil, err
 		}
 	}
+
+	// Remove the properties that the client must not inherit. Otherwise a connector could point bootstrap.servers or a
+	// token endpoint at its author's server and receive the worker's password.
 	ownSASL := len(spec.WithPrefix(overrides, "sasl.")) > 0
 	maps.DeleteFunc(props, func(name, _ string) bool {
 		_, overridden := overrides[name]
@@ -161,7 +170,7 @@ func (rt *runtime) client(p *prepared, kind string, taskID int) (c task.Client, 
 	}
 	maps.Copy(props, rt.settings.WithPrefix(kind+"."))
 	maps.Copy(props, overrides)
-	c.Config, _ = task.ClientDef(kind).Parse(props) // both parts have been checked
+	c.Config, _ = task.ClientDef(kind).Parse(props) // the worker's properties and the overrides were checked earlier
 	id := fmt.Sprintf("connector-%s-%s-%d", strings.Replace(kind, "admin", "adminclient", 1), p.name, max(taskID, 0))
 	if c.Options, err = rt.connection(p, kind, overrides, id); err != nil {
 		return c, connect.Problem{Property: kind + ".override.security.protocol", Message: err.Error()}
@@ -199,7 +208,7 @@ func (rt *runtime) sourceOffsets(ctx context.Context, p *prepared) (_ *store.Off
 	return offsets, offsets.Close, nil
 }
 
-// transactionalID is the same as Java's, so that a task fences its predecessor on a Java worker.
+// transactionalID returns the same ID as Kafka Connect uses, so that a task fences its predecessor on a Java worker.
 func (rt *runtime) transactionalID(connector string, taskID int) string {
 	return fmt.Sprintf("%s-%s-%d", rt.settings.String("group.id"), connector, taskID)
 }
@@ -249,7 +258,8 @@ func (h host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
 // TLSStore loads the files of ssl.* properties, for a server other than Kafka. It may read the same files as the
 // connector's Kafka clients; see Access.Truststores.
 func (h host) TLSStore(ssl map[string]string) (*cert.Store, error) {
-	// Released workers with this one address pass on their own ssl.* properties, and configs may rely on that.
+	// For compatibility, a worker whose only broker is localhost:9092 passes on its own ssl.* properties. Released
+	// versions do so, and configs may rely on it.
 	props := h.rt.connectionProperties("producer")
 	isLocal := slices.Equal(client.Servers(props["bootstrap.servers"]), []string{"localhost:9092"})
 	inherits := isLocal && h.rt.cfg.Owners == nil

@@ -19,10 +19,14 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// This file defines and checks a worker's own properties. They have Kafka Connect's names, so that an existing
+// connect-distributed.properties works. A property that only Java needs is ignored, and an unknown property causes a
+// warning. But rest.extension.classes is an error, because ignoring it could silently turn off authentication.
+
 const defaultGroup = "connect-cluster"
 
-// Properties defines the properties of a worker. Those of the REST listener (listeners, rest.*,
-// ottla.connect.* other than JavaPrefix) belong to the caller.
+// Properties defines the properties of a worker. The caller implements the properties of the REST listener: listeners,
+// rest.*, and ottla.connect.* other than JavaPrefix.
 func Properties() connect.ConfigDef {
 	millis := func(name, value, doc string) connect.Property {
 		return connect.Property{
@@ -146,7 +150,7 @@ type settings struct {
 	connect.Config
 	props   map[string]string // with references resolved, and with the default converters and providers
 	secrets []string
-	policy  string // of overrides, in lower case
+	policy  string // the client override policy, in lower case
 }
 
 func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
@@ -190,6 +194,7 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 	return s, nil
 }
 
+// check returns the problems that the definitions of single properties cannot find. It also sets s.policy.
 func (s *settings) check(plugins connect.Plugins) (problems []connect.Problem) {
 	fail := func(property, message string) {
 		problems = append(problems, connect.Problem{Property: property, Message: message})
@@ -244,6 +249,7 @@ func checkClient(kind string, props map[string]string) []connect.Problem {
 	def := task.ClientDef(kind)
 	_, problems := def.Parse(props)
 	for _, name := range slices.Sorted(maps.Keys(props)) {
+		// admin.listeners is a property of Java's REST server, which only shares the prefix of the admin client.
 		if _, known := def.Lookup(name); !known && name != "listeners" {
 			problems = append(problems, connect.Problem{
 				Property: name,
@@ -280,8 +286,8 @@ func (s *settings) topic(kind string) store.Topic {
 	name := prefix + map[string]string{"config": "-configs", "offset": "-offsets", "status": "-status"}[kind]
 	t := store.Topic{Name: cmp.Or(strings.TrimSpace(props["topic"]), name), Partitions: 1, Configs: props}
 
-	// Properties defines *.storage.replication.factor as a family, which has checked the value
-	// already. Without the property, package statetopic chooses at least the broker's default.
+	// The value has already been checked against the pattern *.storage.replication.factor in Properties. If it is not
+	// set, 0 lets package statetopic choose at least the broker's default.
 	replicas, _ := connect.ConfigDef{
 		{Name: "replication.factor", Type: connect.PropertyInt, Default: "0"},
 	}.Parse(props)

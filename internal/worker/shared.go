@@ -11,7 +11,10 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// sharedPool has the connections of resting sinks, for as long as a task uses them.
+// sharedPool decides which sinks share connections while they are idle. An idle sink suspends its own consumer and
+// waits on a task.Shared, so that a hundred idle sinks need one fetch for each broker instead of a hundred. A shared
+// request has a single principal and isolation level, so the pool has an entry for each combination. An entry is closed
+// when its last task ends.
 type sharedPool struct {
 	schedule retry.Schedule
 
@@ -19,7 +22,7 @@ type sharedPool struct {
 	entries map[sharedKey]*sharedEntry
 }
 
-// sharedKey is what tasks must have in common to share connections.
+// sharedKey has the settings on which tasks must agree to share connections.
 type sharedKey struct {
 	owner     httpauth.Actor
 	isolation fetch.Isolation
@@ -30,14 +33,14 @@ type sharedEntry struct {
 	users int
 }
 
-// shared returns the connections on which a sink task rests, and a function that releases them.
+// shared returns the connections that a sink task uses while it is idle, and a function that releases them.
 func (rt *runtime) shared(p *prepared, consumer task.Client) (_ *task.Shared, release func(), err error) {
 	pool := &rt.idleSinks
 	identifies := func(name string) bool {
 		return isSecurity(name) || name == "bootstrap.servers" || name == "client.id"
 	}
 	if slices.ContainsFunc(slices.Collect(maps.Keys(p.Common.WithPrefix("consumer.override."))), identifies) {
-		// Its credentials and quotas must serve no other connector.
+		// The sink has its own cluster, credentials or client ID. They and their quotas must serve no other connector.
 		own, err := task.NewShared(consumer, pool.schedule)
 		if err != nil {
 			return nil, nil, err
@@ -50,6 +53,7 @@ func (rt *runtime) shared(p *prepared, consumer task.Client) (_ *task.Shared, re
 	defer pool.mu.Unlock()
 	entry := pool.entries[key]
 	if entry == nil {
+		// The client outlives the task that creates it, so it must not have that task's client ID.
 		id := "connect-" + rt.settings.String("group.id") + "-idle-sinks"
 		if consumer.Options, err = rt.connection(p, "consumer", nil, id); err != nil {
 			return nil, nil, err
@@ -73,6 +77,7 @@ func (p *sharedPool) release(key sharedKey) {
 		delete(p.entries, key)
 	}
 	p.mu.Unlock()
+	// Close waits for goroutines, so it runs outside the lock.
 	if unused {
 		entry.Close()
 	}

@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
+// This file publishes the status of a worker's units, which are connectors and tasks, to the status topic, and
+// assembles a connector's status from the records of all workers. A record can be outdated: if a worker crashes, its
+// tasks stay RUNNING in the topic. Readers therefore compare each record with the group's current plan and with the
+// revision of the config, its position in the config topic, and show UNASSIGNED if it does not match.
+
 // statusInterval is how often a worker publishes changed counters. A change of state is published
 // at once.
 const statusInterval = 5 * time.Second
@@ -61,9 +66,8 @@ func (w *Worker) liveTasks(connector string) (tasks []int, known bool) {
 	return slices.Compact(tasks), w.plan.Member != ""
 }
 
-// state returns the status of a unit: the runner's if it is on this worker, and otherwise the one
-// in the status topic. The topic keeps the last record of a dead worker or a replaced config, so a
-// status counts only if it is from the current owner and not older than the config.
+// state returns the status of a unit: from its runner if it is on this worker, and otherwise from the status topic. A
+// status counts only if it is from the worker that has the unit now, and is not older than the config.
 func (w *Worker) state(c store.Connector, task int) State {
 	u := store.Unit{Connector: c.Name, Task: task}
 	status := w.statuses.Get(u)
@@ -96,7 +100,7 @@ func (w *Worker) localState(c store.Connector, r *runner) State {
 	return state
 }
 
-// statusLoop publishes apart from the reconcile loop, so that a slow status topic delays no task.
+// statusLoop publishes statuses. It is separate from the reconcile loop, so that a slow status topic delays no task.
 func (w *Worker) statusLoop(ctx context.Context) {
 	tick := time.NewTicker(statusInterval)
 	defer tick.Stop()
@@ -118,14 +122,16 @@ func (w *Worker) statusLoop(ctx context.Context) {
 		if err != nil {
 			w.log.Warn("cannot publish the status of tasks", "error", err)
 		}
-		if periodic { // the other calls leave some differences unwritten, so their success proves nothing
+		// Only a periodic call writes every difference. Another call may succeed without having written anything.
+		if periodic {
 			w.notePublication(err)
 		}
 	}
 }
 
-// notePublication joins the group again when an outage of the status topic starts or ends. The claim is then the only
-// way for the brokers to learn that the stored statuses are outdated. The tasks keep running.
+// notePublication joins the group again when an outage of the status topic starts or ends. The brokers report health
+// from that topic, and the worker's JoinGroup metadata (see claim) is the only other way to tell them that its statuses
+// are outdated. The tasks keep running.
 func (w *Worker) notePublication(err error) {
 	w.publishing.Note(err)
 	inOutage := w.publishing.Err() != nil
@@ -138,8 +144,9 @@ func (w *Worker) notePublication(err error) {
 	}
 }
 
-// publishStatuses writes the statuses that differ from those in the topic, which also repairs what
-// a zombie has overwritten, and deletes those of units that no longer exist.
+// publishStatuses writes each local status that differs from its record in the topic. Comparing with the topic also
+// repairs a record that the unit's previous worker has overwritten late. Changed counters are written, and the records
+// of deleted units removed, only if periodic is set.
 func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 	stored := w.statuses.All()
 	changes := map[store.Unit]*store.Status{}
@@ -163,8 +170,8 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 	}
 	w.mu.Unlock()
 
-	// What remains in stored has no unit, or has one that this worker has not read yet. Only after a
-	// Sync of the config topic is it safe to delete.
+	// A status without a unit is either left over, or belongs to a new connector that this worker has not read yet.
+	// Deleting it is safe only after a Sync of the config topic.
 	for _, u := range unitsOf(connectors) {
 		delete(stored, u)
 	}
@@ -189,8 +196,8 @@ func (w *Worker) publishStatuses(ctx context.Context, periodic bool) error {
 	return w.publishTopics(ctx, w.runners())
 }
 
-// publishTopics records the topics that the runners have used since the last call (KIP-558). It
-// skips a deleted connector, whose record has just been reset.
+// publishTopics records the topics that the runners have used since the last call (KIP-558). It skips a deleted
+// connector, whose list of topics has just been reset.
 func (w *Worker) publishTopics(ctx context.Context, runners []*runner) error {
 	for _, r := range runners {
 		topics := r.meter.TakeTopics()
@@ -206,7 +213,8 @@ func (w *Worker) publishTopics(ctx context.Context, runners []*runner) error {
 	return nil
 }
 
-// publishUnassigned is the last write of a worker that shuts down.
+// publishUnassigned marks the units of a worker that shuts down as UNASSIGNED, and deletes the status of any unit that
+// no longer exists.
 func (w *Worker) publishUnassigned(ctx context.Context, runners []*runner) {
 	connectors, _ := w.configs.All()
 	units := unitsOf(connectors)

@@ -17,13 +17,19 @@ import (
 const (
 	// verifyInterval is how often a verification publishes its progress, and checks whether it should stop.
 	verifyInterval = 500 * time.Millisecond
-	// verifyStoreTimeout limits the write of its outcome, for which a worker that shuts down waits.
+	// verifyStoreTimeout limits the write of a verification's outcome, because a worker that shuts down waits for it.
 	verifyStoreTimeout = 10 * time.Second
 )
 
 var errVerifyCanceled = errors.New("the verification was canceled")
 
-// A verifyJob is one run of `ottla connect verify`.
+// A verifyJob is one run of `ottla connect verify`, which compares a connector's tables with its topics and can repair
+// them. That can take far longer than a REST request, so the job runs in the background. It publishes its progress and
+// result in the status topic, where it also finds a request to cancel.
+//
+// A sink's job starts in runSink, and needs no task. A source's job starts in onTaskRequest, because it reads the
+// tables through the running task. After a repair the job compares again, so the result shows what the repair has
+// really achieved.
 type verifyJob struct {
 	w         *Worker
 	connector string
@@ -39,21 +45,25 @@ func (w *Worker) onTaskRequest(ctx context.Context, p *prepared, capture *task.C
 		capture.Acknowledge(request.ID, nil, fmt.Errorf("the task does not support the request %.50q", request.Kind))
 		return
 	}
+	// The worker that got the REST request has stored the run, and this worker may not have read it yet.
 	err := w.statuses.Sync(ctx)
 	stored := w.statuses.Verifications(p.name).Run
 	if err == nil && (stored == nil || stored.ID != options.ID) {
 		err = errors.New("another verification has replaced this one")
 	}
 	capture.Acknowledge(request.ID, nil, err)
-	// A task that has restarted gets the request again.
+	// A task that has restarted gets the request again, and must not repeat a run that has begun.
 	if err != nil || stored.Taken || stored.State != connectstatus.VerifyRunning {
 		return
 	}
 	job := &verifyJob{w: w, connector: p.name, run: *stored}
-	job.run.Repair = options.Repair // more principals may write to the status topic than to the config topic
+	// Whether to repair is taken from the request, because more principals may write to the status topic than to the
+	// config topic.
+	job.run.Repair = options.Repair
 	job.execute(ctx, p, task.VerifyOptions{Capture: capture}, func() error { return nil })
 }
 
+// runSink verifies a sink with the rights of its owner. The job stops if the sink's config changes.
 func (j *verifyJob) runSink(ctx context.Context, c store.Connector) {
 	w := j.w
 	p, err := w.prepare(c.Config)
@@ -104,12 +114,14 @@ func (j *verifyJob) execute(lifetime context.Context, p *prepared, options task.
 
 	var tables []connectstatus.VerifiedTable
 	options.Repair = j.run.Repair
-	// The source's own attempt has the original, and ends if a client of either is anonymous.
+	// failIfAnonymous stores its cancel function in the prepared config. Use a copy, because a source's running task
+	// has its own function in the original.
 	own := *p
 	err := own.failIfAnonymous(ctx, func(ctx context.Context) (err error) {
 		tables, err = j.compare(ctx, &own, options)
 		return err
 	})
+	// Replace a bare "context canceled" with the reason.
 	switch {
 	case err != nil && lifetime.Err() != nil:
 		err = errors.New("the connector's task or its worker has stopped")
@@ -134,7 +146,7 @@ func (j *verifyJob) compare(
 	if cfg.Consumer, err = j.w.client(p, "consumer", store.NoTask); err != nil {
 		return nil, err
 	}
-	if !p.IsSink() { // only its producer is known to reach its topics
+	if !p.IsSink() { // only a source's producer settings are known to reach its topics
 		cfg.Consumer = options.Capture.Producer
 	}
 	first, err := task.Verify(ctx, cfg, options)
@@ -162,6 +174,7 @@ func compareRepaired(
 		if err != nil || !options.Repair || !hasRepaired(after) {
 			return after, err
 		}
+		// Once the repair makes no progress, one last round only compares.
 		options.Repair = differences(after) < differences(before) && round < maxRounds
 		before = after
 	}
@@ -184,7 +197,8 @@ func (j *verifyJob) watch(ctx context.Context, check func() error) error {
 		j.run.Done = d.Done
 		j.run.Total = d.Total
 		j.run.Unit = d.Unit
-		// After a failed write, the next tick tries again.
+		// Publish also when the worker has a new member ID, because a run with the old ID counts as failed. After a
+		// failed write, the next tick tries again.
 		if (j.run.Progress() != published || j.w.memberID() != member) && j.publish(ctx) == nil {
 			published = j.run.Progress()
 			member = j.run.Member
@@ -219,6 +233,7 @@ func (j *verifyJob) publish(ctx context.Context) error {
 func (j *verifyJob) finish(ctx context.Context, tables []connectstatus.VerifiedTable, failure error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), verifyStoreTimeout)
 	defer cancel()
+	// Do not overwrite a later run, or leave records behind for a deleted connector.
 	if j.isReplaced() {
 		return
 	}

@@ -12,9 +12,12 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// This file has the endpoints of /connectors/NAME/verify. A verification is described in the status topic, so any
-// worker can show or cancel it. That of a sink runs on the worker that gets the request, and that of a source with its
-// task.
+// This file serves /connectors/NAME/verify. A verification compares a connector's tables with its topics, which can
+// take long, so POST only starts it, GET shows its progress and result, and DELETE cancels it. Its state is in the
+// status topic, so the three requests may reach different workers.
+//
+// A sink is verified on the worker that gets the POST. A source is verified where its task runs, because only the task
+// can read rows that are consistent with its stream of changes.
 
 // verifyKind is the kind of the store.TaskRequest that starts the verification of a source.
 const verifyKind = "verify"
@@ -42,7 +45,7 @@ func (w *Worker) verifyEndpoints() map[string]endpoint {
 	}
 }
 
-// verifications returns those of the connector that the path names.
+// verifications returns the connector that the path names, with its latest run and result.
 func (w *Worker) verifications(r request) (c store.Connector, v connectstatus.Verifications, err error) {
 	if c, err = w.connector(r); err != nil {
 		return c, v, err
@@ -58,6 +61,8 @@ func (w *Worker) verifications(r request) (c store.Connector, v connectstatus.Ve
 	v.Latest = new(stored.Run.Verification)
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	// A worker that crashes leaves its run as "running", which would block all later runs. Only a worker that is in the
+	// group itself knows the members.
 	_, isMember := w.plan.Workers[stored.Run.Member]
 	if v.Latest.State == connectstatus.VerifyRunning && !isMember && w.plan.Member != "" {
 		v.Latest.State = connectstatus.VerifyFailed
@@ -94,7 +99,7 @@ func (w *Worker) postVerify(r request) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	// A run that was canceled may take a moment to stop, and does not delay the next one.
+	// A canceled run may take a moment to stop, but does not block a new run.
 	if latest := earlier.Latest; latest != nil && latest.State == connectstatus.VerifyRunning &&
 		latest.ID != w.statuses.Verifications(c.Name).Canceled {
 		return 0, nil, reject(http.StatusConflict, "connector %s is being verified (%s); wait for that, or stop it "+
@@ -110,7 +115,7 @@ func (w *Worker) postVerify(r request) (int, any, error) {
 	}
 	started := job.run.Verification
 	if err = job.publish(r.Context()); err == nil {
-		err = w.statuses.Sync(r.Context()) // the job stops unless it finds itself there
+		err = w.statuses.Sync(r.Context()) // a job that does not find its own record stops
 	}
 	switch {
 	case err != nil:
@@ -120,6 +125,7 @@ func (w *Worker) postVerify(r request) (int, any, error) {
 		options, _ := json.Marshal(verifyOptions{started.ID, body}) // strings and booleans always encode
 		_, err = w.sendRequest(r, store.TaskRequest{Kind: verifyKind, Options: options})
 	}
+	// The run may be stored already, and must not stay "running".
 	if err != nil {
 		job.finish(r.Context(), nil, err)
 	}

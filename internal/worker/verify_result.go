@@ -10,7 +10,13 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 )
 
-// This file turns a connector's comparisons into the result of a verification.
+// This file turns a connector's comparisons of tables with topics into the result of `ottla connect verify`. A table is
+// equal, different, or limited, which means that no difference was found but the comparison was incomplete. After a
+// repair there are two comparisons: if 5 keys differed before and 1 differs afterwards, the table is different, with 4
+// keys repaired.
+//
+// The result is stored in a single record, so it is shortened to fit. The worst tables come first, and the totals
+// always cover all tables.
 
 // The result must fit into a record of the status topic, whose default limit is 1 MB.
 const (
@@ -40,8 +46,8 @@ func countsOf(c connect.Comparison) connectstatus.KeyCounts {
 	}
 }
 
-// verifiedTables describes the last comparisons. The first ones precede a repair, or else are the same. stalled is set
-// for a sink that is not going to write its pending records.
+// verifiedTables returns the result for each table. first and last are the comparisons before and after a repair, and
+// are the same without a repair. stalled is set for a sink that is not going to write its pending records.
 func verifiedTables(first, last []connect.Comparison, stalled bool) (tables []connectstatus.VerifiedTable) {
 	for _, c := range last {
 		t := connectstatus.VerifiedTable{
@@ -60,6 +66,7 @@ func verifiedTables(first, last []connect.Comparison, stalled bool) (tables []co
 		} else if i := slices.IndexFunc(first, func(e connect.Comparison) bool { return e.Table == c.Table }); i >= 0 {
 			addAdvice(&t, first[i].Advice)
 		}
+		// Pending and changing rows are no differences, but in these two cases the table cannot be called equal either.
 		if stalled && c.Pending > 0 {
 			t.Limits = append(t.Limits, "the sink is not running, and has records to write")
 		}
@@ -80,14 +87,15 @@ func addAdvice(t *connectstatus.VerifiedTable, advice []string) {
 	}
 }
 
-// addRepair adds to a table what differed before its repair.
+// addRepair adds the count and the keys of the repaired rows to a table, from the comparison before the repair.
 func addRepair(t *connectstatus.VerifiedTable, before connect.Comparison) {
 	addAdvice(t, before.Advice)
 	if t.Equal+t.Differences() == 0 && len(t.Limits) > 0 { // the table could not be compared again
 		return
 	}
 	t.Repaired = max(0, countsOf(before).Differences()-t.Differences())
-	if int64(len(t.Keys)) < t.Differences() { // the others may still differ too
+	// If the list of remaining differences is truncated, a key that it lacks may still differ.
+	if int64(len(t.Keys)) < t.Differences() {
 		return
 	}
 	for _, k := range before.Keys {
@@ -112,8 +120,8 @@ func stateOf(t connectstatus.VerifiedTable) string {
 	return connectstatus.VerifyEqual
 }
 
-// maxTextLength shares half of a result among its limits and its advice, so that a result with many still lists all
-// of its tables.
+// maxTextLength returns the length to which each text in Limits and Advice is shortened. Together they get half of the
+// record, so that long texts do not crowd out tables.
 func maxTextLength(tables []connectstatus.VerifiedTable) int {
 	const shortest = 100
 	texts := 1

@@ -10,8 +10,12 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
-// otherWriters implements connect.Verification.OtherWriters. It fails if it cannot tell for some connector, because a
-// repair cannot be undone.
+// The repair of a sink deletes the rows of a table that are not in the sink's topics. If the sinks orders-eu and
+// orders-us write to the same table, repairing either would delete all rows of the other. Before a repair, this file
+// therefore asks every other connector whether it writes the same tables.
+
+// otherWriters implements connect.Verification.OtherWriters: it returns the names of the other connectors that write
+// each table. It fails if any connector cannot be checked, because a repair cannot be undone.
 func (j *verifyJob) otherWriters(
 	ctx context.Context, tables []connect.TableRef,
 ) (map[connect.TableRef][]string, error) {
@@ -26,7 +30,7 @@ func (j *verifyJob) otherWriters(
 		j.meter.Report(connect.Progress{Activity: "finding the tables of connector " + other.Name})
 		written, err := j.w.tablesWritten(ctx, other, p, tables)
 		if err != nil {
-			// The job redacts only the secrets of its own connector.
+			// Remove the other connector's secrets here, because the job knows only the secrets of its own connector.
 			return nil, fmt.Errorf("nothing was repaired, because it is unknown whether connector %s writes the same "+
 				"tables; correct or delete it: %s", other.Name, p.redact(err.Error()))
 		}

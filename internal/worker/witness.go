@@ -7,10 +7,13 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// A witness shows that an offsets topic has lost records while no source ran; see docs/formats/state.md.
+// If an offsets topic is deleted and created again while no source runs, it looks like a new topic, and sources would
+// start over without a warning. A witness reveals that: it is a record in another topic with the last known position of
+// each partition (docs/formats/state.md). Worker.open keeps the witnesses of a group's own topics. This file covers the
+// other two cases: the foreground Run, and a connector with its own offsets topic.
 
 const (
-	// witnessTopicSuffix makes the name of the topic for the witnesses of Run from that of the offsets topic.
+	// witnessTopicSuffix is appended to the name of the offsets topic to name the topic in which Run keeps witnesses.
 	witnessTopicSuffix = "-witness"
 	// witnessTopicTimeout limits how long Run tries to open that topic.
 	witnessTopicTimeout = 10 * time.Second
@@ -18,8 +21,9 @@ const (
 	forgetTimeout = 2 * time.Second
 )
 
-// keepWitnessWithoutGroup keeps the witness of the offsets topic for Run. That cannot use the status topic, whose
-// records tell a worker that the config topic has existed. A check that can only warn does not stop the connector.
+// keepWitnessWithoutGroup checks and maintains the witness of the offsets topic for Run. Run cannot use the status
+// topic for that: it creates no config topic, and a later worker that found status records would conclude that the
+// config topic had been deleted.
 func (rt *runtime) keepWitnessWithoutGroup(ctx context.Context, p *prepared) (stop func()) {
 	topic := rt.ownTopic("offset", false)
 	topic.Name += witnessTopicSuffix
@@ -27,6 +31,7 @@ func (rt *runtime) keepWitnessWithoutGroup(ctx context.Context, p *prepared) (st
 	limited, cancel := context.WithTimeout(ctx, witnessTopicTimeout)
 	defer cancel()
 	witnesses, err := store.OpenStatuses(limited, rt.options, topic)
+	// The check can only warn, so its failure must not stop the connector.
 	if err != nil {
 		if ctx.Err() == nil {
 			rt.log.Warn("cannot check whether the offsets topic has lost records while no connector ran", "error", err)
@@ -41,7 +46,8 @@ func (rt *runtime) keepWitnessWithoutGroup(ctx context.Context, p *prepared) (st
 	}
 }
 
-// witnessedOffsets is sourceOffsets for a task, which keeps the witness of its connector's own topic.
+// witnessedOffsets is like sourceOffsets. If the connector has its own offsets topic, it also checks and maintains that
+// topic's witness until release is called.
 func (rt *runtime) witnessedOffsets(ctx context.Context, p *prepared) (_ *store.Offsets, release func(), _ error) {
 	offsets, closeOffsets, err := rt.sourceOffsets(ctx, p)
 	if err != nil || offsets == rt.offsets || rt.witnesses == nil {
@@ -54,8 +60,9 @@ func (rt *runtime) witnessedOffsets(ctx context.Context, p *prepared) (_ *store.
 	}, nil
 }
 
-// forgetWitnesses deletes those of a connector that does not exist, whose own offsets topic may be deleted with it. It
-// is called after a deletion, and again before a creation, because the old tasks may write a witness when they stop.
+// forgetWitnesses deletes the witnesses of a connector, unless the connector exists. A user may delete a connector
+// together with its offsets topic, and a new connector of the same name must not report that as a loss. It is called
+// after a deletion, and again before a creation, because the old tasks may write a witness when they stop.
 func (w *Worker) forgetWitnesses(ctx context.Context, connector string) {
 	if _, exists := w.configs.Get(connector); exists {
 		return

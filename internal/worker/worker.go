@@ -7,9 +7,9 @@
 // connector's runner divides the work and writes the task configs; a task's runner moves records
 // (package task). Workers never call each other.
 //
-// A worker may have a Java cluster, to which its REST interface hands the connectors whose plugins are
-// not built in (rest_java.go, package remote). The config topic records their names (java_names.go) and
-// the progress of a connector's move between the two runtimes (rest_move.go, package move).
+// A worker may have a Java cluster: a Kafka Connect cluster to which its REST interface hands the connectors whose
+// plugins are not built in (rest_java.go, package remote). The config topic records their names (java_names.go) and the
+// progress of a connector's move between the two runtimes (rest_move.go, package move).
 package worker
 
 import (
@@ -41,22 +41,23 @@ type Config struct {
 	Log      *slog.Logger // nil discards
 	Version  string
 	WorkerID string // host:port of the REST interface
-	// ClientOptions are added last to every client of the worker's own cluster, such as seed
-	// brokers, a dialer or SASL. Clients that a connector points at another cluster do not get them;
-	// that is any other value of bootstrap.servers than the one in Properties.
+	// ClientOptions, such as seed brokers, a dialer or SASL, are added last to every client of the worker's own
+	// cluster. A connector's client does not get them if its bootstrap.servers differs from the value in Properties.
 	ClientOptions []kgo.Opt
-	// Owners, unless it is nil, gives each connector the rights of its owner. Only the worker's own clients then get
-	// ClientOptions, and a client of a connector that names any bootstrap.servers gets nothing from the worker.
+	// Owners, unless it is nil, gives each connector the rights of the user who stored its config. Only the worker's
+	// own clients then get ClientOptions, and a connector's client that sets bootstrap.servers inherits nothing from
+	// the worker.
 	Owners Owners
-	// IsAnonymous, unless it is nil, reports whether such a client without SASL, which has received this response, is
-	// User:ANONYMOUS in the worker's own cluster. Its connection is then rejected.
+	// IsAnonymous, unless it is nil, checks each connection of a connector's client that has its own bootstrap.servers
+	// and no SASL. From the broker's metadata, it reports whether the client is User:ANONYMOUS in the worker's own
+	// cluster. The connection is then rejected.
 	IsAnonymous func(cluster *kmsg.MetadataResponse, hasCertificate bool) bool
 
 	Access  Access
 	Metrics prometheus.Registerer // optional
 	// Registry is how converters reach a schema registry in the same process. It may be nil.
 	Registry RegistryRoute
-	// Iceberg is the catalog of the Iceberg sinks that name none. It may be nil.
+	// Iceberg is the catalog for Iceberg sinks that configure no catalog. It may be nil.
 	Iceberg Catalog
 	// Waiting, unless it is nil, receives each error after which a Worker retries to create its topics or to
 	// join its group.
@@ -81,25 +82,25 @@ type Worker struct {
 	member    *group.Member
 	java      javaSide
 
-	closers    []func() // of what open has opened; release calls them
+	closers    []func() // called in order by release
 	background sync.WaitGroup
 	cancel     context.CancelFunc // ends the goroutines in background
 	closeOnce  sync.Once
 	failed     chan error
-	wake       chan struct{}              // of the reconcile loop
-	publish    chan struct{}              // of the status loop
+	wake       chan struct{}              // wakes the reconcile loop
+	publish    chan struct{}              // wakes the status loop
 	verifyJobs chan func(context.Context) // see verifyLoop
 	publishing statetopic.Outage
 	rehearsal  atomic.Bool // see rehearsal.go
-	// restoredRevision is the last revision from before the cluster was restored, or 0.
+	// restoredRevision is the config topic's last revision from before the cluster was restored, or 0.
 	restoredRevision int64
 
-	// mu is taken after the group member's lock, and before those of runners and stores.
+	// mu is taken after the group member's lock, and before the locks of runners and stores.
 	mu      sync.Mutex
 	plan    group.Plan // the zero Plan while the worker is not a member
 	local   map[store.Unit]*assigned
 	closing bool // Close has started, so reconcile must not start runners
-	// claimedOutage means that the last claim had a StatusError.
+	// claimedOutage means that the worker's last JoinGroup request reported that it cannot publish statuses.
 	claimedOutage bool
 }
 
@@ -125,6 +126,7 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 		return nil, err
 	}
 
+	// The loops run until Close, so they must not inherit ctx.
 	lifetime, cancel := context.WithCancel(context.Background())
 	w.cancel = cancel
 	if w.configs.LastUsedByJava() {
@@ -167,6 +169,7 @@ func (w *Worker) participate(ctx context.Context) {
 	}
 }
 
+// open connects, reads the config and status topics, and joins the group. After an error, the caller calls release.
 func (w *Worker) open(ctx context.Context) (err error) {
 	s := w.settings
 	if w.java.cluster, err = s.javaCluster(w.log); err != nil {
@@ -200,6 +203,8 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		return err
 	}
 	w.closers = append(w.closers, w.statuses.Close)
+	// Keep the ends of the other two topics in the status topic, to detect lost records at the next start. These
+	// closers go first, because they write once more and need the topics open.
 	w.witnesses = w.statuses
 	w.closers = slices.Insert(w.closers, 0, w.configs.KeepWitness(w.statuses), w.offsets.KeepWitness(w.statuses))
 	if w.closers, err = w.register(w.closers, w.runners); err != nil {
@@ -218,8 +223,9 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		Apply:     w.applyPlan,
 		Waiting:   w.cfg.Waiting,
 		Units: func(ctx context.Context) ([]store.Unit, int64, error) {
-			// The open transaction of a crashed writer blocks Sync for longer than the leader's
-			// session lasts. A plan that turns out to be outdated causes another rebalance.
+			// The open transaction of a crashed writer can block Sync for longer than the leader's session lasts. So
+			// after a short wait, plan with the configs that are known. A plan that turns out to be outdated causes
+			// another rebalance.
 			limited, cancel := context.WithTimeout(ctx, session/3)
 			defer cancel()
 			err := w.configs.Sync(limited)

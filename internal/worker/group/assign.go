@@ -78,8 +78,8 @@ func Assign(units []store.Unit, claims map[string]Claim) Plan {
 
 // spread sets the owner of each unit, so that the members' shares differ by at most one.
 func spread(units []store.Unit, members []string, claimants map[store.Unit][]string, owners map[store.Unit]string) {
-	// Every member gets quota units, and extra members get one more. First, each member keeps the units that no other
-	// member claims, up to that share.
+	// Every member gets quota units, and extra is the number of members that get one more. First, each member keeps the
+	// units that no other member claims, up to that share.
 	quota := len(units) / len(members)
 	extra := len(units) % len(members)
 	load := map[string]int{}

@@ -111,7 +111,7 @@ func OffsetChanges(have, want []Offset) (changes []Offset) {
 	}
 	old := index(have)
 	next := index(want)
-	// Set the offsets that are new or differ, and then delete the partitions that only have lists.
+	// Set the offsets that are new or differ, and then delete the offsets of unwanted partitions.
 	for _, o := range want {
 		if partition := canonical(o.Partition); next[partition] != "" && next[partition] != old[partition] {
 			changes = append(changes, o)

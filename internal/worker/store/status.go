@@ -140,6 +140,7 @@ func (s *Statuses) apply(r *kgo.Record) {
 		return
 	}
 
+	// Any other key should name a unit, as in status-task-orders-0.
 	key := strings.TrimPrefix(string(r.Key), connecttopic.KeyStatus)
 	var unit Unit
 	var status Status

@@ -13,7 +13,7 @@ import (
 // Java writer: session keys, and task configs with task.class. They stay in the topic after a migration, so Ottla's
 // workers add a takeover record, and the latest evidence counts.
 
-// A takeover records that Ottla's workers have replaced those of Kafka Connect on a config topic.
+// A takeover records that Ottla's workers have replaced Kafka Connect's workers on a config topic.
 type takeover struct {
 	Group string `json:"group"`
 }

@@ -47,8 +47,8 @@ func (s *sink) epochToCommit(p *partition) int32 {
 	case committing && p.safeEpoch != nil:
 		// An epoch that is too old looks like a truncation. That only repeats records, which this sink recognizes.
 		return *p.safeEpoch
-	// Other sinks would write the repeated records twice, so they commit an epoch only if it is known to be that of the
-	// record before the safe offset.
+	// Other sinks would write the repeated records twice, so they commit an epoch only if the record before the safe
+	// offset is known to have it.
 	case !committing && p.nextEpoch != nil && p.safe > p.epochSince:
 		return *p.nextEpoch
 	}

@@ -95,7 +95,7 @@ func (m *merge) forget(tp connect.TopicPartition) {
 	m.catchUpTarget = nil
 }
 
-// process queues the records of a poll, and delivers all queued records whose order is certain.
+// process queues the records of a poll, and delivers the queued records that need not wait for another partition.
 func (m *merge) process(ctx context.Context, fetches kgo.Fetches) (err error) {
 	fetches.EachPartition(func(f kgo.FetchTopicPartition) {
 		if err == nil && len(f.Records) > 0 {

@@ -351,6 +351,7 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 	reject := func(err error) (*RecordError, error) {
 		return &RecordError{Stage: "KAFKA_PRODUCE", Class: s.Spec.Connector.Class, Err: err}, nil
 	}
+	// Only the first record of a topic pays for the checks of its name and the requests to the cluster.
 	if s.last == nil || s.last.name != r.Topic {
 		if s.last = s.topics[r.Topic]; s.last == nil {
 			if !validTopic(r.Topic) {
