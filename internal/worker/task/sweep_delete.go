@@ -47,7 +47,7 @@ func (w *sweep) classify(ctx context.Context, r *kgo.Record) (row decodedRow, er
 
 // removeIfObsolete gets each record of the second scan, and deletes its key if the record was selected as obsolete.
 func (w *sweep) removeIfObsolete(ctx context.Context, r *kgo.Record) error {
-	if _, isObsolete, err := w.obsolete.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !isObsolete {
+	if _, selected, err := w.obsolete.Get(inPartition(r.Partition, encodeOffset(r.Offset))); err != nil || !selected {
 		return err
 	}
 	// The source may have written the key since it was selected.
