@@ -38,9 +38,14 @@ type Connector struct {
 	// Describe, if set, lists the tables that a source of change events would capture. It is called
 	// only for a valid configuration, and must not change the other system.
 	Describe func(ctx context.Context, env Env) ([]CapturedTable, error)
-	// CreateTables, if set, creates the tables that a sink would create at the first change event of each
-	// captured table, so that a table without rows is copied too. It leaves existing tables as they are. The result
-	// is parallel to tables: why the sink could not keep that table equal to its source, with the remedy, or nil.
+	// CreateTables, if set, prepares a sink's target for the captured tables. A sink normally creates a table at its
+	// first change event, which an empty table does not have. CreateTables therefore creates the missing tables that
+	// are [CapturedTable.Empty]. It only checks the others: a table with rows is left to its first event, which may
+	// have older columns, and an existing table is not changed.
+	//
+	// The first result is parallel to tables. An element is nil, a [Problem] with Warning set, such as for a target
+	// that already has rows, or any other error: why the sink could not keep that table equal to its source, with the
+	// remedy. The second result is a failure of the whole call, such as an unreachable target.
 	CreateTables func(ctx context.Context, env Env, tables []CapturedTable) ([]error, error)
 
 	// Tasks, if set, divides the work. It returns at most maxTasks maps, one per task, with the
