@@ -87,7 +87,7 @@ func isSecurity(name string) bool {
 // properties, the worker's properties with the prefix of the client's kind, and a connector's overrides.
 //
 // The worker's credentials go only where the worker's properties send them. A client for another cluster inherits no
-// properties, and a client that overrides any sasl.* property inherits no other except the mechanism.
+// properties. A client that overrides any sasl.* property inherits only sasl.mechanism from the SASL settings.
 //
 // kind is "producer", "consumer" or "admin", or "" for the worker's own clients, for which p is nil.
 func (rt *runtime) connection(

@@ -194,7 +194,8 @@ func (w *tombstoneWatch) follow(ctx context.Context) {
 	w.lister.start(ctx, func(ctx context.Context) logEnds { return listLogEnds(ctx, admin, topics) })
 }
 
-// listLogEnds lists the last stable offsets, beyond which nothing is compacted. It also reads the configs of topics again.
+// listLogEnds lists the last stable offsets, beyond which nothing is compacted. It also refreshes outdated topic
+// configs.
 func listLogEnds(ctx context.Context, admin *kadm.Client, topics map[string]compaction) logEnds {
 	listed := logEnds{topics: map[string]compaction{}}
 	listed.offsets, _ = admin.ListCommittedOffsets(ctx, slices.Collect(maps.Keys(topics))...)
