@@ -32,12 +32,12 @@ var errOutdated = errors.New("the table has other columns than its known definit
 
 // awaitedDefinition is a definition that the stream has not reached.
 type awaitedDefinition struct {
-	create    ddl.Statement
-	failure   error  // in place of create
-	until     offset // the end of the log after it was read
-	cause     string // why it was needed
-	skipped   bool   // the topic lacks changes
-	discarded *ddl.Table
+	create   ddl.Statement
+	failure  error  // in place of create
+	until    offset // the end of the log after it was read
+	cause    string // why it was needed
+	skipped  bool   // the topic lacks changes
+	previous *ddl.Table
 }
 
 func (a *awaitedDefinition) warning(id cdc.TableID) cdc.Warning {
@@ -85,7 +85,7 @@ func (s *stream) requestDefinition(ctx context.Context, id cdc.TableID, cause st
 	if a := s.awaited[id]; a != nil {
 		return a, nil
 	}
-	a := &awaitedDefinition{cause: cause, discarded: s.catalog.Table(id)}
+	a := &awaitedDefinition{cause: cause, previous: s.catalog.Table(id)}
 	s.catalog.Remove(id)
 	delete(s.mappings, id)
 	s.chunks.invalidateTable(id)
@@ -187,7 +187,7 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 	}
 	definition := changes[0].Table
 	s.resolveLabels(definition)
-	if a.discarded != nil && a.discarded == s.adopted[id] && reflect.DeepEqual(a.discarded.Columns, definition.Columns) {
+	if a.previous != nil && a.previous == s.adopted[id] && reflect.DeepEqual(a.previous.Columns, definition.Columns) {
 		return cdc.TableError{Err: fmt.Errorf("the server's definition of %s does not fit its rows: %s", id, a.cause)}
 	}
 	s.adopted[id] = definition
