@@ -10,8 +10,16 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// filtersKey starts the key of a history record that has the filters from there on, as JSON. The record has no
-// value, so other readers skip it.
+// This file detects tables that the user has added to the filters between two runs. Say table.include.list grows from
+// shop.orders to shop.orders,shop.users. The task resumes from its offset without a snapshot, so the topic of users
+// would get only future changes. If users was captured in the past, its topic could also still hold rows that have been
+// deleted since.
+//
+// The task therefore stores its filters in the schema history topic, and task.restore compares them with the
+// configuration at each start. Every added table gets a warning, which cdc.Repairs clears by reading the table again.
+
+// filtersKey is the key prefix of a history record that stores the filters. The rest of the key is a storedFilters in
+// JSON, which applies from that record on. The record has no value, so other readers, such as Debezium, skip it.
 const filtersKey = "ottla-filters "
 
 // storedFilters are the properties that select the captured tables.
@@ -36,7 +44,7 @@ func (s *settings) filters() storedFilters {
 // selector returns a function that reports whether the filters select a table.
 func (f storedFilters) selector() func(cdc.TableID) bool {
 	var databases, tables cdc.Filter
-	// The definitions of the properties have checked the patterns.
+	// The errors are ignored, because the patterns were validated when their configuration was parsed.
 	databases.Include, _ = cdc.ParsePatterns(f.Databases)
 	databases.Exclude, _ = cdc.ParsePatterns(f.ExcludedDatabases)
 	tables.Include, _ = cdc.ParsePatterns(f.Tables)
@@ -46,8 +54,9 @@ func (f storedFilters) selector() func(cdc.TableID) bool {
 	return func(id cdc.TableID) bool { return databases.Match(id.Namespace) && tables.Match(id.String()) }
 }
 
-// noteAddedTables reports the tables that the filters in the history did not select, and stores the current ones.
-// Without such a record, any table counts as selected.
+// noteAddedTables adds a warning for each table that is captured now but was not selected by the earlier filters, and
+// then stores the current filters. If the history has no record of filters, earlier is the zero value, which selects
+// every table, so no table counts as added.
 func (t *task) noteAddedTables(ctx context.Context, earlier storedFilters) error {
 	if earlier == t.filters() {
 		return nil
@@ -61,7 +70,9 @@ func (t *task) noteAddedTables(ctx context.Context, earlier storedFilters) error
 			added = true
 		}
 	}
-	if added { // a restart that finds the new filters must find the warnings too
+	// The warnings are stored in the offset. Commit it first: once the new filters are in the history, a restarted task
+	// would not detect the added tables again.
+	if added {
 		t.advance(t.position)
 		if err := t.worker.Commit(ctx); err != nil {
 			return err

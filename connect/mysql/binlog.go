@@ -16,7 +16,14 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// The types of events.
+// This file speaks the replica's side of the replication protocol: it requests the binary log, and splits the bytes
+// that arrive into events. stream.go interprets the events.
+//
+// MySQL can log a whole transaction as one compressed payload event, which may expand to gigabytes. To keep memory
+// bounded, binlog decompresses straight from the connection, and returns the inner events one at a time, in a buffer
+// that it reuses.
+
+// The event type codes of MySQL's binary log. MariaDB's additional codes are in mariadbevents.go.
 const (
 	eventQuery         = 2
 	eventRotate        = 4
@@ -50,7 +57,8 @@ const (
 	firstEvent = 4
 	// maxEventBytes is the largest value of max_allowed_packet, with room for the event's header.
 	maxEventBytes = 1<<30 + 1<<10
-	// keptBufferBytes is the largest buffer that is used for the next event again.
+	// keptBufferBytes is the size of the largest buffer that is reused for the next event. A larger buffer is released,
+	// so that a single huge row does not keep its memory allocated.
 	keptBufferBytes = 1 << 20
 	// maxWindowBytes is the window of zstd's highest level.
 	maxWindowBytes = 128 << 20
@@ -61,11 +69,14 @@ var (
 	errEndOfLog  = errors.New("the server ended the binary log stream")
 )
 
-// event is an event of the binary log. Its body is valid until the next one is read.
+// event is an event of the binary log. Its body is valid only until the next event is read.
+//
+// start and end are its byte positions in the log file. An event inside a compressed transaction has the positions of
+// the whole payload event. end is 0 for an event that the server generated for this connection, and that is in no file.
 type event struct {
 	kind              byte
 	seconds, serverID int64
-	start, end        int64 // in the file; in a compressed transaction, those of the whole; end is 0 if it is not in a file
+	start, end        int64
 	compressed        bool
 	body              []byte
 }
@@ -86,6 +97,8 @@ func (m *message) Read(b []byte) (int, error) {
 		if err != nil {
 			return 0, closed(err)
 		}
+		// A packet header is a 3-byte length and a sequence number. A packet of the maximum length is continued by the
+		// next packet.
 		m.left = int(binary.LittleEndian.Uint32(header)) & mysql.MaxPayloadLen
 		m.more = m.left == mysql.MaxPayloadLen
 		_, _ = m.in.Discard(4) // Peek has buffered them
@@ -95,6 +108,7 @@ func (m *message) Read(b []byte) (int, error) {
 	return n, closed(err)
 }
 
+// closed replaces the connection's io.EOF, which callers would mistake for the regular end of a message.
 func closed(err error) error {
 	if errors.Is(err, io.EOF) {
 		return errors.New("the server closed the connection")
@@ -107,26 +121,27 @@ type binlog struct {
 	message  message
 	checksum bool
 	buffer   []byte
-	end      int64 // of the last event of the current file
+	end      int64 // the end position of the last event in the current file
 	mariaDB  bool
 
 	payload  event     // the compressed transaction that is being read
-	inner    io.Reader // its events; nil outside of one
+	inner    io.Reader // the payload's decompressed events; nil outside a compressed transaction
 	unpacker *zstd.Decoder
 }
 
-// subscription is what a replica asks of the server.
+// subscription holds the parameters of a replica's request for the binary log.
 type subscription struct {
 	mariaDB   bool
 	serverID  uint32
-	after     *gtidSet // nil to start at from
+	after     *gtidSet // the transactions to skip; if nil, the stream starts at the file and position of from
 	from      offset
 	heartbeat time.Duration
 }
 
 // startBinlog turns a session into a stream of events.
 func startBinlog(c *conn, s subscription) (*binlog, error) {
-	// With the checksum NONE, the first event, which precedes the format description, has none.
+	// The first event arrives before the format description, which specifies whether events have checksums. Declaring
+	// NONE makes the server send that first event without a checksum.
 	variables := fmt.Sprintf(
 		"SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, "+
 			"@source_heartbeat_period = %[1]d",
@@ -149,17 +164,18 @@ func startBinlog(c *conn, s subscription) (*binlog, error) {
 	if err := c.client.WritePacket(command); err != nil {
 		return nil, err
 	}
+	// From here on, read the socket directly instead of through the library's packet reader.
 	return &binlog{message: message{in: bufio.NewReaderSize(c.client.Conn.Conn, 64<<10)}, mariaDB: s.mariaDB}, nil
 }
 
-// command returns the packet that asks for the events.
+// command returns the COM_BINLOG_DUMP or COM_BINLOG_DUMP_GTID packet that requests the events.
 func (s subscription) command() ([]byte, error) {
-	const sendAnnotations = 2 // without them, MariaDB's stream has holes
+	const sendAnnotations = 2 // without the ANNOTATE_ROWS events, MariaDB's stream has gaps
 	le := binary.LittleEndian
 	command := make([]byte, 4) // WritePacket fills in the header
 	from := s.from
 	switch {
-	case s.after != nil && s.mariaDB: // the session has the position
+	case s.after != nil && s.mariaDB: // startBinlog has put the position in @slave_connect_state
 		from = offset{}
 	case s.after != nil:
 		set := s.after.intervals.Encode()
@@ -189,7 +205,7 @@ func (b *binlog) close() {
 	}
 }
 
-// next returns the next event.
+// next returns the next event. It never returns a compressed event, but the plain events that it contains.
 func (b *binlog) next() (event, error) {
 	for {
 		if b.inner != nil {
@@ -211,18 +227,24 @@ func (b *binlog) next() (event, error) {
 	}
 }
 
+// nextOuter reads the next event from the connection. Of a compressed transaction it reads only the header, and leaves
+// the rest to openPayload.
 func (b *binlog) nextOuter() (event, error) {
-	if b.message.left > 0 || b.message.more { // the checksum of a compressed transaction
+	// Discard the rest of the previous message. A compressed transaction leaves its checksum unread.
+	if b.message.left > 0 || b.message.more {
 		if _, err := io.Copy(io.Discard, &b.message); err != nil {
 			return event{}, err
 		}
 	}
+
+	// Each event is one message, which starts with a status byte. An error message continues with a 2-byte code, a '#',
+	// a 5-byte SQL state and the text.
 	b.message.more = true
 	if err := b.read(&b.message, 0, 1); err != nil {
 		return event{}, err
 	}
 	if status := b.buffer[0]; status != mysql.OK_HEADER {
-		text, _ := io.ReadAll(io.LimitReader(&b.message, 4<<10)) // what has arrived is enough
+		text, _ := io.ReadAll(io.LimitReader(&b.message, 4<<10)) // a partial text is enough to report
 		if status != mysql.ERR_HEADER || len(text) < 8 {
 			return event{}, errEndOfLog
 		}
@@ -236,12 +258,14 @@ func (b *binlog) nextOuter() (event, error) {
 	if err != nil {
 		return e, err
 	}
-	// Since 11.4, MariaDB leaves out the positions within a transaction. Events without a time are not in a file.
+	// Since 11.4, MariaDB leaves out the positions within a transaction, so they are computed from the sizes. An event
+	// without a timestamp is in no file, and takes up no position.
 	if b.mariaDB && e.end == 0 && e.seconds != 0 && e.kind != eventFormat && b.end != 0 {
 		e.end = (b.end + int64(size)) & math.MaxUint32
 	}
 	if e.end != 0 && e.kind != eventHeartbeat && e.kind != eventHeartbeatV2 {
-		// Positions have 32 bits, but one transaction can make a file larger.
+		// The header's position has only 32 bits, but one large transaction can grow a file beyond 4 GiB. Take the high
+		// bits from the previous event, and treat a large step backwards as a wraparound.
 		if e.end |= b.end &^ math.MaxUint32; e.end < b.end && b.end-e.end > math.MaxInt32 {
 			e.end += 1 << 32
 		}
@@ -267,7 +291,9 @@ func (b *binlog) verify(kind byte) ([]byte, error) {
 	switch {
 	case (b.checksum || kind == eventFormat) && n < headerBytes:
 		return nil, errTruncated
-	case kind == eventFormat: // the server changes its header after it has computed the checksum
+	case kind == eventFormat:
+		// The format description names the checksum algorithm of the following events; 1 is CRC32. Its own checksum is
+		// not verified, because the server changes its header after computing the checksum.
 		b.checksum = b.buffer[n-1] == 1
 	case !b.checksum:
 		return b.buffer[headerBytes:], nil
@@ -277,7 +303,7 @@ func (b *binlog) verify(kind byte) ([]byte, error) {
 	return b.buffer[headerBytes:n], nil
 }
 
-// read fills a range of the buffer, which then ends there.
+// read reads from in into b.buffer[from:to], and sets the buffer's length to to.
 func (b *binlog) read(in io.Reader, from, to int) error {
 	if from == 0 && cap(b.buffer) > keptBufferBytes {
 		b.buffer = nil
@@ -300,13 +326,14 @@ func (b *binlog) readHeader(in io.Reader) (e event, size int, err error) {
 	e.serverID = int64(h.uint(4))
 	size = int(h.uint(4))
 	e.end = int64(h.uint(4))
+	// A payload event is exempt from the limit, because it is never held in memory as a whole.
 	if size < headerBytes || size > maxEventBytes && e.kind != eventPayload {
 		return e, 0, fmt.Errorf("invalid event size %d: the limit is 1 GiB", size)
 	}
 	return e, size, nil
 }
 
-// openPayload reads the fields of a compressed transaction, up to its content.
+// openPayload reads the header fields of a compressed transaction, and sets b.inner to a reader of its events.
 func (b *binlog) openPayload(e event) error {
 	const (
 		sizeField        = 1
@@ -314,6 +341,7 @@ func (b *binlog) openPayload(e event) error {
 		zstdType         = 0
 		noneType         = 255
 	)
+	// Each field is a type, a length and a value. The type 0 ends the list.
 	fields := map[byte]uint64{}
 	for {
 		if err := b.read(&b.message, 0, 1); err != nil {
@@ -370,7 +398,8 @@ func (b *binlog) nextInner() (event, error) {
 	return e, nil
 }
 
-// buffer reads the body of an event. After its end, all reads return zeros and err is set.
+// buffer decodes the body of an event. A read past the end returns zeros and sets err, so a parser can read all its
+// fields and check err once.
 type buffer struct {
 	data []byte
 	err  error
@@ -401,7 +430,7 @@ func (b *buffer) int(n int) int64 { return int64(b.uint(n)<<(64-8*n)) >> (64 - 8
 // big reads a big-endian number of n bytes.
 func (b *buffer) big(n int) int64 { return int64(bigEndian(b.bytes(n))) }
 
-// sized reads bytes that follow their length of n bytes.
+// sized reads a length of n bytes, and then returns that many bytes.
 func (b *buffer) sized(n int) []byte { return b.bytes(int(b.uint(n))) }
 
 // packed reads a length-encoded integer of the client protocol.
@@ -418,7 +447,8 @@ func (b *buffer) packed() uint64 {
 	}
 }
 
-// varint reads an integer of MySQL's serialization format, whose lowest bits count its bytes.
+// varint reads an integer of MySQL's serialization format. The number of trailing 1 bits in the first byte is the
+// number of bytes that follow.
 func (b *buffer) varint() uint64 {
 	first := b.uint(1)
 	more := bits.TrailingZeros8(^uint8(first))

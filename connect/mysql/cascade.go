@@ -13,24 +13,28 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// cascades finds the tables whose rows the action of a foreign key may have changed. The storage engine
-// does that without row events, so only the event of the parent shows it.
+// cascades finds the captured tables whose rows a foreign key action may have changed.
 //
-// The foreign keys come from the server, because the schema history need not have the tables of a chain.
-// They can therefore be ahead of the stream, which is harmless if they have only been added since. For those
-// that have been removed, see noteForeignKeys.
+// Say order_items references orders with ON DELETE CASCADE, and an order is deleted. InnoDB deletes its items too, but
+// the binary log has a row event only for the order, so the topic of order_items would keep the items for ever. The
+// stream therefore keeps a graph of the foreign keys. At a delete or update in a parent table, captured or not, it
+// marks the affected descendants as stale, and cdc.Repairs reads them again.
+//
+// The foreign keys are read from the server, because the schema history need not contain every table of a chain. They
+// can therefore be newer than the stream's position. A foreign key that was added since causes at most a needless
+// repair. noteForeignKeys handles a foreign key that was removed since.
 type cascades struct {
 	tables   map[cdc.TableID]*outline // the captured tables and their ancestors, by Catalog.Key
-	parents  map[cdc.TableID]*parent  // likewise
+	parents  map[cdc.TableID]*parent  // the referenced tables, by Catalog.Key
 	queue    []cdc.TableID            // the tables to read before the next row event
 	loadedAt offset                   // the end of the log after the last table was read
 }
 
-// outline is a table as the server had it.
+// outline holds the column names and foreign keys of a table, as they were last read from the server.
 type outline struct {
-	definition *ddl.Table // nil if the server showed none
-	loadedAt   offset     // the end of the log after it was read
-	outdated   bool
+	definition *ddl.Table // nil if the table is missing or cannot be read
+	loadedAt   offset     // the end of the binary log just after the table was read
+	outdated   bool       // the table is in cascades.queue
 }
 
 // parent is a table that a foreign key with an action refers to.
@@ -38,14 +42,14 @@ type parent struct {
 	id         cdc.TableID
 	references []reference
 
-	// The rest is for the form of the rows in the last table map event.
-	raw      []byte
+	// mapParent derives the remaining fields from the table's last table map event.
+	raw      []byte // the event's column types; nil makes mapParent derive the fields again
 	columns  []storage
-	onDelete []cdc.TableID
+	onDelete []cdc.TableID // the captured tables that a delete can change
 	onUpdate []watchedKey
 }
 
-// reference is a foreign key with its table.
+// reference is a foreign key together with the child table that declares it.
 type reference struct {
 	ddl.ForeignKey
 	child cdc.TableID
@@ -53,14 +57,14 @@ type reference struct {
 
 // watchedKey is a set of columns whose update changes captured tables.
 type watchedKey struct {
-	positions []int // nil if they are not known
+	positions []int // of the columns in a row event; nil if they are not known
 	affected  []cdc.TableID
 }
 
 // logsCascades reports whether the server writes row events for the actions, as MySQL does from 9.6 on.
 func (v variables) logsCascades() bool { return v["innodb_native_foreign_keys"] == "OFF" }
 
-// refreshForeignKeys makes tables be read before the next row event.
+// refreshForeignKeys queues tables, so that loadCascades reads their foreign keys before the next row event.
 func (s *stream) refreshForeignKeys(ids ...cdc.TableID) {
 	if s.variables.logsCascades() || s.cfg.String(divergenceProperty) == "ignore" {
 		return
@@ -85,7 +89,8 @@ func (s *stream) loadCascades(ctx context.Context) error {
 	if len(g.queue) == 0 {
 		return nil
 	}
-	for i := 0; i < len(g.queue); i++ { // link appends to it
+	// The queue grows during the loop, because link appends the parents that it has not seen before.
+	for i := 0; i < len(g.queue); i++ {
 		id := g.queue[i]
 		definition, err := s.currentForeignKeys(ctx, id)
 		if err != nil {
@@ -93,19 +98,24 @@ func (s *stream) loadCascades(ctx context.Context) error {
 		}
 		s.link(id, definition)
 	}
+
+	// The foreign keys may reflect any statement up to the present end of the log. noteForeignKeys needs that bound.
 	var err error
 	g.loadedAt, err = s.conn.logWritten()
 	for _, id := range g.queue {
 		g.tables[s.catalog.Key(id)].loadedAt = g.loadedAt
 	}
 	g.queue = nil
+
+	// The graph has changed, so the affected tables of every parent must be computed again.
 	for _, p := range g.parents {
 		p.raw = nil
 	}
 	return err
 }
 
-// currentForeignKeys returns the definition that the server has now, or nil if it shows none.
+// currentForeignKeys reads a table's current column names and foreign keys from the server. It returns nil if the table
+// is missing or cannot be read.
 func (s *stream) currentForeignKeys(ctx context.Context, id cdc.TableID) (*ddl.Table, error) {
 	c, err := s.session(ctx)
 	if err != nil {
@@ -113,7 +123,9 @@ func (s *stream) currentForeignKeys(ctx context.Context, id cdc.TableID) (*ddl.T
 	}
 	create, err := c.showCreate(id)
 	switch {
-	case isMissing(err), isDenied(err) && s.catalog.Table(id) == nil && s.captures(id): // it may have been dropped
+	case isMissing(err), isDenied(err) && s.catalog.Table(id) == nil && s.captures(id):
+		// The server does not reveal whether a table exists to a user without privileges on it. So a denial for a
+		// captured table that the catalog lacks may only mean that the table was dropped.
 		return nil, nil
 	case isTableError(err):
 		s.warn(fmt.Sprintf("the task cannot notice rows that the foreign keys of %s delete or change: %v", id, err))
@@ -124,7 +136,7 @@ func (s *stream) currentForeignKeys(ctx context.Context, id cdc.TableID) (*ddl.T
 	return s.catalog.Outline(create), nil
 }
 
-// link replaces the foreign keys of a table. definition may be nil.
+// link replaces the edges from a child table to its parents with the foreign keys of definition, which may be nil.
 func (s *stream) link(child cdc.TableID, definition *ddl.Table) {
 	g := &s.cascades
 	o := g.tables[s.catalog.Key(child)]
@@ -140,6 +152,7 @@ func (s *stream) link(child cdc.TableID, definition *ddl.Table) {
 			g.parents[name] = &parent{id: key.Parent}
 		}
 		g.parents[name].references = append(g.parents[name].references, reference{key, child})
+		// The parent can be the child of another table in turn.
 		if g.tables[name] == nil {
 			s.refreshForeignKeys(key.Parent)
 		}
@@ -156,7 +169,8 @@ func actions(definition *ddl.Table) []ddl.ForeignKey {
 	})
 }
 
-// reach is a walk along the foreign keys.
+// cascadeWalk traverses the foreign keys from parents to children, and collects the captured tables that a change can
+// affect. visited and deleted end the traversal where foreign keys form a cycle.
 type cascadeWalk struct {
 	*stream
 	visited  map[*reference]bool
@@ -175,7 +189,7 @@ func (r *cascadeWalk) references(id cdc.TableID) []reference {
 	return nil
 }
 
-// afterDelete follows the deletion of a table's rows.
+// afterDelete visits the tables that deleting rows of a table can change.
 func (r *cascadeWalk) afterDelete(id cdc.TableID) {
 	if r.deleted[id] {
 		return
@@ -194,7 +208,7 @@ func (r *cascadeWalk) afterDelete(id cdc.TableID) {
 	}
 }
 
-// afterUpdate follows an update of these columns, or with nil, of any.
+// afterUpdate visits the tables that updating these columns of a table can change. nil stands for all columns.
 func (r *cascadeWalk) afterUpdate(id cdc.TableID, columns []string) {
 	isUpdated := func(name string) bool {
 		return columns == nil || slices.ContainsFunc(columns, func(c string) bool { return strings.EqualFold(c, name) })
@@ -224,22 +238,28 @@ func (s *stream) descendants(id cdc.TableID) []cdc.TableID {
 	return r.affected
 }
 
-// mapParent returns a table as a parent, or nil if it is none. raw has the columns of its table map event.
+// mapParent prepares the table of a table map event for noteCascades. It returns nil if no foreign key with an action
+// refers to the table. raw is the part of the event that describes the columns.
 func (s *stream) mapParent(id cdc.TableID, raw []byte) *parent {
 	p := s.cascades.parents[s.catalog.Key(id)]
 	if p == nil || bytes.Equal(p.raw, raw) {
 		return p
 	}
 	p.raw = bytes.Clone(raw)
-	p.columns, _ = parseStorage(&buffer{data: p.raw}) // without them, each update counts
+	// After an error the columns cannot be located in a row, so every update counts as a change of the key.
+	p.columns, _ = parseStorage(&buffer{data: p.raw})
 	deletion := s.newCascadeWalk()
 	deletion.afterDelete(id)
 	p.onDelete = deletion.affected
 	p.onUpdate = nil
+
+	// Prefer the catalog's definition for the column positions, because it is valid at the stream's position.
 	definition := s.catalog.Table(id)
 	if definition == nil {
 		definition = s.cascades.tables[s.catalog.Key(id)].definition
 	}
+
+	// Watch each distinct list of referenced columns once, however many foreign keys share it.
 	var seen [][]string
 	for _, ref := range p.references {
 		isSeen := slices.ContainsFunc(seen, func(names []string) bool { return slices.Equal(names, ref.ParentColumns) })
@@ -254,7 +274,8 @@ func (s *stream) mapParent(id cdc.TableID, raw []byte) *parent {
 	return p
 }
 
-// positions returns where a row event has these columns, or nil. definition may be nil.
+// positions returns the indexes of the named columns in a row event, or nil if they cannot be determined. definition
+// may be nil.
 func (p *parent) positions(definition *ddl.Table, names []string) (positions []int) {
 	if definition == nil || len(definition.Columns) > len(p.columns) {
 		return nil
@@ -268,13 +289,16 @@ func (p *parent) positions(definition *ddl.Table, names []string) (positions []i
 	return positions
 }
 
-// noteCascades reports the tables that a row event of a parent may have changed. b is at the number of columns.
+// noteCascades marks as stale the tables that a row event of a parent may have changed. b must be positioned at the
+// event's column count.
 func (s *stream) noteCascades(p *parent, e event, op cdc.Op, b buffer) {
 	var affected []cdc.TableID
 	switch op {
 	case cdc.Delete:
 		affected = p.onDelete
 	case cdc.Update:
+		// Most updates leave the referenced columns alone, and must not cause a repair. Where the old and new values
+		// cannot be compared, assume that they differ.
 		for _, key := range p.onUpdate {
 			if key.positions == nil || e.kind == eventPartialUpdate || updatesColumns(b, p.columns, key.positions) {
 				affected = append(affected, key.affected...)
@@ -287,9 +311,11 @@ func (s *stream) noteCascades(p *parent, e event, op cdc.Op, b buffer) {
 	}
 }
 
-// updatesColumns reports whether an update event gives a row another value in one of these columns.
+// updatesColumns reports whether an update event changes the value at one of the positions in any row. It also returns
+// true if the event cannot be decoded.
 func updatesColumns(b buffer, columns []storage, positions []int) bool {
 	bitmapBytes := (int(b.packed()) + 7) / 8
+	// The two bitmaps list the columns that are present in the before image and in the after image.
 	first := b.bytes(bitmapBytes)
 	second := b.bytes(bitmapBytes)
 	before := make([][]byte, len(columns))
@@ -327,11 +353,15 @@ func splitRow(b *buffer, columns []storage, present []byte, values [][]byte) {
 	}
 }
 
-// noteForeignKeys handles a change to a table. Foreign keys that were read after it lack those that it removes or
-// renames, whose actions have then gone unnoticed.
+// noteForeignKeys updates the graph after a DDL statement, and accounts for actions that the stream may have missed.
+//
+// Say a parent row is deleted while the task is stopped, and the foreign key is dropped afterwards. The restarted task
+// finds no foreign key on the server, so it passes the delete without noticing the cascade. When it reaches the
+// statement that dropped the foreign key, it must mark the child as stale.
 func (s *stream) noteForeignKeys(c ddl.Change) {
 	const cause = "the action of a foreign key that has been changed since"
 	g := &s.cascades
+	// isAhead reports whether foreign keys that were read at loadedAt may already reflect this statement.
 	isAhead := func(loadedAt offset) bool {
 		order, sameSeries := s.read.compare(loadedAt)
 		return sameSeries && order <= 0
@@ -339,19 +369,24 @@ func (s *stream) noteForeignKeys(c ddl.Change) {
 	if o := g.tables[s.catalog.Key(c.Altered)]; o != nil && c.DropsConstraint && isAhead(o.loadedAt) {
 		s.markStaleWithDescendants(c.Altered, cause)
 	}
-	movesColumns := c.Kind == ddl.Unknown // of a table that only the server defines
+
+	// Earlier events of a parent can also have been missed if they had another table name than the graph, or other
+	// column positions.
+	movesColumns := c.Kind == ddl.Unknown // the catalog lacks the table, so its positions came from the server
 	if isAhead(g.loadedAt) && (c.Previous.Name != "" || c.Kind == ddl.Drop || movesColumns) {
 		for _, id := range slices.Concat(s.descendants(c.ID), s.descendants(c.Altered)) {
 			s.markStale(id, cause)
 		}
 	}
 
+	// Reload the statement's tables if they are captured or part of the graph.
 	for _, id := range []cdc.TableID{c.ID, c.Previous, c.Altered} {
 		p := g.parents[s.catalog.Key(id)]
 		if p != nil || g.tables[s.catalog.Key(id)] != nil || id.Name != "" && s.captures(id) {
 			s.refreshForeignKeys(id)
 		}
-		if p != nil { // they follow its name and those of its columns
+		// The foreign keys of the children contain the names of the parent and its columns, which may have changed.
+		if p != nil {
 			for _, ref := range p.references {
 				s.refreshForeignKeys(ref.child)
 			}

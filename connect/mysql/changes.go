@@ -11,22 +11,32 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// mapping is a captured table with the form of its rows in the log.
+// This file turns the row events of the binary log into change events.
+//
+// A statement such as UPDATE is logged as a table map event, which assigns a number to the table and lists its column
+// types, followed by row events that carry only that number and the values. mapTable pairs the number with the table's
+// definition from the catalog, and checks that the types agree: with an outdated definition, values would end up under
+// the wrong column names. stream.rows then decodes and emits each row.
+
+// mapping pairs the definition of a captured table with the encoding of its columns in row events.
 type mapping struct {
 	table   *table
 	raw     []byte // the part of the table map event that columns was read from
 	columns []storage
-	signals bool // it is a signaling table
-	hidden  int  // how many columns at the end are not in the definition
+	signals bool // the table is in signal.data.collection
+	hidden  int  // the number of MariaDB's hidden hash columns at the end of a row
 }
 
-// read reads a row image, as table.readRow does.
+// read reads a row image with table.readRow, and removes the hidden columns.
 func (m *mapping) read(b *buffer, present []byte, failed func(*field, error) error) ([]any, error) {
 	row, err := m.table.readRow(b, m.columns, present, failed)
 	return row[:len(row)-m.hidden], err
 }
 
+// mapTable handles a table map event. It records in s.numbers how to decode the row events that follow, or nil if they
+// are to be skipped.
 func (s *stream) mapTable(ctx context.Context, e event) error {
+	// The body starts with the table's number, two bytes of flags, and two names that each end with a NUL byte.
 	b := buffer{data: e.body}
 	number := b.uint(6)
 	b.bytes(2)
@@ -35,12 +45,16 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 	_ = b.bytes(1)
 	id.Name = string(b.sized(1))
 	_ = b.bytes(1)
+
+	// Even a table that is not captured can change captured tables through foreign keys.
 	if err := s.loadCascades(ctx); err != nil {
 		return err
 	}
 	if p := s.mapParent(id, b.data); p != nil && !s.excluded {
 		s.parents[number] = p
 	}
+
+	// Every statement repeats the table map event, so the mapping is reused while the column types stay the same.
 	m, known := s.mappings[id]
 	if s.excluded || s.emitter.Repairs.Suspended(id) || s.emitter.Repairs.Skipped(id) {
 		s.catalog.MarkWritten(id)
@@ -52,6 +66,7 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 				return err
 			}
 		}
+		// Do not cache nil for a captured table, which may become readable before its next event.
 		if m != nil || !s.captures(id) {
 			s.mappings[id] = m
 		}
@@ -63,7 +78,7 @@ func (s *stream) mapTable(ctx context.Context, e event) error {
 	return b.err
 }
 
-// newMapping returns nil for a table whose rows are skipped.
+// newMapping builds the mapping for the column types in b. It returns nil for a table whose rows are skipped.
 func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *mapping, err error) {
 	s.catalog.MarkWritten(id)
 	if !s.captures(id) || s.skipIfUnfit(id, false) {
@@ -92,6 +107,7 @@ func (s *stream) newMapping(ctx context.Context, id cdc.TableID, b *buffer) (m *
 		}
 		return nil, s.skipUntilDefined(ctx, id, cause)
 	}
+	// readRow needs a field for every column. These fields are not marked as used, so their values are not converted.
 	for range m.hidden {
 		m.table.fields = append(m.table.fields, &field{typeMapper: &s.types})
 	}
@@ -111,20 +127,23 @@ func (s *stream) mapUnknown(ctx context.Context, id cdc.TableID, b buffer) error
 	return s.skipUntilDefined(ctx, id, notInHistory)
 }
 
+// rows handles a write, update or delete event, each of which can contain many rows.
 func (s *stream) rows(ctx context.Context, e event) error {
 	const (
 		statementEnd       = 1 << 0
-		noForeignKeyChecks = 1 << 1 // which turns their actions off too
+		noForeignKeyChecks = 1 << 1 // foreign_key_checks=0 also disables cascading actions
 	)
 	b := buffer{data: e.body}
 	number := b.uint(6)
 	m, mapped := s.numbers[number]
 	p := s.parents[number]
 	flags := b.uint(2)
+	// Table numbers are valid for one statement only.
 	if flags&statementEnd != 0 {
 		clear(s.numbers)
 		clear(s.parents)
 	}
+	// Version 2 of the row events has extra data, whose length includes the two bytes of the length itself.
 	if e.kind >= eventWrite {
 		b.bytes(int(b.uint(2)) - 2)
 	}
@@ -139,11 +158,13 @@ func (s *stream) rows(ctx context.Context, e event) error {
 		s.noteCascades(p, e, op, b)
 	}
 	switch {
-	case !mapped && b.err == nil && len(b.data) <= 2: // it only marks the end of a statement
+	case !mapped && b.err == nil && len(b.data) <= 2: // an empty event that only marks the end of a statement
 		return nil
 	case !mapped || !s.inTransaction:
 		return errors.New("row event outside of a transaction: the offset's position must be the start of one")
 	case m == nil, s.Skips(op) && !m.signals && !s.chunks.watches(m.table.ID):
+		// An operation in skipped.operations is decoded only if it may be a signal, or must be applied to the chunk of
+		// an incremental snapshot.
 		return nil
 	case e.kind == eventPartialUpdate:
 		s.chunks.invalidate()
@@ -156,6 +177,7 @@ func (s *stream) rows(ctx context.Context, e event) error {
 
 // changes emits the rows of an event.
 func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) error {
+	// A bitmap lists the columns that the row images contain. An update has a second bitmap for its after images.
 	bitmapBytes := (int(b.packed()) + 7) / 8
 	first := b.bytes(bitmapBytes)
 	second := first
@@ -167,6 +189,8 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 		Table:         m.table.Table,
 		Op:            op,
 		TransactionID: s.transactionID,
+		// One row can yield several records, such as a delete and its tombstone. Only the offset of the last record
+		// counts the row as complete.
 		Position: func(step cdc.Step) connect.Position {
 			if step == cdc.StepLast {
 				return s.within(progress{at.event, at.row + 1, 0})
@@ -183,6 +207,7 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 		if op != cdc.Delete {
 			c.After, errAfter = m.read(b, second, failed)
 		}
+		// A row that consumed no bytes would repeat for ever.
 		if b.err != nil || len(b.data) == left {
 			return fmt.Errorf("invalid row of %s: %w", m.table.ID, errTruncated)
 		}
@@ -191,6 +216,7 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 			s.source.values[sourceRow] = *s.xaRow
 			*s.xaRow++
 		}
+		// After a restart in the middle of a transaction, Done makes the emitter omit the records that it has written.
 		c.Done = s.skip.stepOf(at)
 		c.Source = s.source.of(m.table.database, m.table.name)
 		var err error
@@ -206,8 +232,10 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 	return b.err
 }
 
-// change emits a row, and passes it to the incremental snapshots. present has the columns of the new row.
+// change emits a row change, and passes it to the incremental snapshots. present is the bitmap of the columns in the
+// after image.
 func (s *stream) change(ctx context.Context, m *mapping, c *cdc.Change, at progress, present []byte) error {
+	// A signal that an earlier run has processed already has its effect in the offset.
 	if m.signals && c.Op == cdc.Create && c.Done != cdc.StepLast {
 		if err := s.signal(ctx, m.table, c.After, at); err != nil {
 			return err
@@ -224,6 +252,7 @@ func (s *stream) change(ctx context.Context, m *mapping, c *cdc.Change, at progr
 
 // rejectChange handles a row that cannot be converted.
 func (s *stream) rejectChange(c *cdc.Change, at progress, cause error) error {
+	// The change cannot be applied to the held chunk, which would then have an outdated row.
 	if s.chunks.watches(c.Table.ID) {
 		s.chunks.invalidate()
 	}
@@ -234,7 +263,7 @@ func (s *stream) rejectChange(c *cdc.Change, at progress, cause error) error {
 	return s.reject(c.Table.ID, where, cause)
 }
 
-// stepOf returns the last step of a row that p includes.
+// stepOf returns how far the records of a row had been emitted at p: cdc.StepLast if all of them, and 0 if none.
 func (p progress) stepOf(row progress) cdc.Step {
 	switch {
 	case row.event < p.event, row.event == p.event && row.row < p.row:

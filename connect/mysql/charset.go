@@ -14,7 +14,15 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// decoder converts text in a character set to what a query returns for it.
+// This file decodes the text in the binary log, which is in the character set of its column. A snapshot gets the same
+// text from a query, converted to UTF-8 by the server. Both must agree in every character, or a row with a Shift JIS
+// primary key could get one record key from the snapshot and another from the stream.
+//
+// The Unicode encodings, latin1 and ascii have fixed decoders. For any other character set, loadCodeTable has the
+// server convert every possible byte sequence, and keeps the results as a lookup table. dictionary.go caches these
+// tables.
+
+// decoder converts text in one character set to the UTF-8 string that a query would return for it.
 type decoder func([]byte) string
 
 func decodeUTF8(b []byte) string { return java.String(b) }
@@ -40,7 +48,7 @@ func decoderOf(charset string) decoder {
 	return nil
 }
 
-// unmapped is what the server returns for bytes that are no character of Unicode.
+// unmapped is the character that the server substitutes for bytes without a Unicode equivalent.
 const unmapped = '?'
 
 func isASCII(b []byte) bool {
@@ -87,6 +95,8 @@ func fixedWidthDecoder(width int) decoder {
 		text := make([]byte, 0, len(b))
 		for ; len(b) >= width; b = b[width:] {
 			if r := rune(bigEndian(b[:width])); utf16.IsSurrogate(r) {
+				// AppendRune would write U+FFFD. Produce the server's bytes, so that decodeUTF8 treats them as in a
+				// snapshot.
 				text = append(text, 0xe0|byte(r>>12), 0x80|byte(r>>6)&0x3f, 0x80|byte(r)&0x3f)
 			} else {
 				text = utf8.AppendRune(text, r)
@@ -107,10 +117,10 @@ func utf16Decoder(order unicode.Endianness) decoder {
 // byteRange is the values that one byte of a character can have.
 type byteRange struct{ first, last byte }
 
-// plane holds the characters that have one length in bytes.
+// plane is the part of a code table for the characters of one encoded length, such as all two-byte characters.
 type plane struct {
-	ranges []byteRange // for each byte
-	runes  []rune      // by position; noCharacter where the bytes are not one
+	ranges []byteRange // the allowed values of the first byte, the second byte, and so on
+	runes  []rune      // indexed by the result of position; noCharacter for an invalid sequence
 }
 
 const noCharacter = -1
@@ -133,7 +143,8 @@ func planesOf(maxBytes int) []plane {
 	}
 }
 
-// position returns the number of the sequence at the start of b among all that the ranges allow, or -1.
+// position returns the index of the byte sequence at the start of b among all sequences that the ranges allow, or -1 if
+// the ranges do not allow it.
 func position(ranges []byteRange, b []byte) (n int) {
 	if len(b) < len(ranges) {
 		return -1
@@ -164,7 +175,8 @@ func sequences(ranges []byteRange) string {
 // load has the server convert each sequence of the plane.
 func (p *plane) load(c *conn, charset string) error {
 	text := "CONVERT(b USING " + ddl.Quote(charset) + ")"
-	// Invalid bytes are cut off or replaced, depending on the server.
+	// Depending on the server, CONVERT truncates or replaces invalid bytes. The condition keeps only the sequences that
+	// come through unchanged and form exactly one character.
 	rows, err := c.query(fmt.Sprintf(
 		"SELECT b, HEX(CONVERT(%[1]s USING utf32)) FROM (%[2]s) AS s WHERE HEX(%[1]s) = HEX(b) AND CHAR_LENGTH(%[1]s) = 1",
 		text, sequences(p.ranges)))
@@ -193,8 +205,8 @@ func (p *plane) load(c *conn, charset string) error {
 	return nil
 }
 
-// codeTable is a server's mapping of a character set to Unicode. Those of the Asian sets differ from
-// the standards and from other libraries, so only the server's own gives a snapshot's values.
+// codeTable is a server's mapping of a character set to Unicode. MySQL's mappings of the Asian character sets differ
+// from the standards and from other libraries, so only the server's own mapping reproduces a snapshot's values.
 type codeTable struct {
 	planes  []plane
 	gb18030 bool
@@ -207,6 +219,7 @@ func loadCodeTable(c *conn, charset string) (*codeTable, error) {
 	}
 	t := &codeTable{gb18030: charset == "gb18030"}
 	maxBytes, err := strconv.Atoi(widths[charset])
+	// planesOf knows the layout of characters above two bytes only for these three character sets.
 	if err != nil || maxBytes > 2 && !t.gb18030 && charset != "ujis" && charset != "eucjpms" {
 		return nil, errUnknownCharset
 	}
@@ -243,7 +256,8 @@ func (t *codeTable) decodeRune(b []byte) (r rune, size int) {
 	return unmapped, 1
 }
 
-// decodeSupplementary decodes the sequences of GB 18030 that count from U+10000 to U+10FFFF.
+// decodeSupplementary decodes the four-byte sequences of GB 18030 for U+10000 to U+10FFFF. They are assigned in order,
+// so they need no table.
 func decodeSupplementary(b []byte) (r rune, size int) {
 	const first = 0x10000
 	ranges := []byteRange{{0x81, 0xfe}, {'0', '9'}, {0x81, 0xfe}, {'0', '9'}}

@@ -16,12 +16,21 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file has the queries of an incremental snapshot, which reads a table in chunks while the stream continues.
+// incremental.go decides when a chunk is read and emitted.
+//
+// Chunks are ranges of the table's key. If the last emitted row had id 1024, and the highest id was 9000 when the
+// snapshot began, the next query selects id > 1024 AND id <= 9000, ordered by id and with a limit. Both bounds are
+// stored in the offset, so a restart continues after the same row. They must survive that round trip exactly, whatever
+// the key's type, which is the job of keyExpression and keyLiteral.
+
 const surrogateRemedy = "name a unique column that is NOT NULL as the signal's surrogate-key"
 
-// conversionError stands in a chunk's row for a value that could not be converted.
+// conversionError takes the place of a value that could not be converted, until its chunk is emitted.
 type conversionError struct{ error }
 
-// readChunk starts a transaction, and reads the next rows of the first requested table.
+// readChunk starts a transaction, and reads the next rows of the first requested table into c. The caller ends the
+// transaction.
 func (s *stream) readChunk(c *chunk) (err error) {
 	conn := s.chunks.conn
 	c.Progress = *s.requests
@@ -33,6 +42,7 @@ func (s *stream) readChunk(c *chunk) (err error) {
 	case s.emitter.Repairs.Suspended(c.id):
 		return errors.New("the table is suspended")
 	case definition == nil:
+		// If the table exists on the server, errOutdated makes the stream request its definition.
 		if _, err := conn.showCreate(c.id); err != nil {
 			return err
 		}
@@ -44,7 +54,8 @@ func (s *stream) readChunk(c *chunk) (err error) {
 	if err := c.chooseKey(r.Key); err != nil {
 		return err
 	}
-	// The first query keeps the table from being altered. The filter of a signal must not change anything.
+	// The transaction is read-only, because a signal's filter is arbitrary SQL that must not change anything. The empty
+	// SELECT takes a metadata lock, which keeps the table from being altered between the following queries.
 	if err := conn.exec("START TRANSACTION READ ONLY", "SELECT 1 FROM "+c.from()+" LIMIT 0"); err != nil {
 		return err
 	}
@@ -85,7 +96,9 @@ func (c *chunk) chooseKey(surrogate string) error {
 	return nil
 }
 
-// order identifies the order of the sort key, which also depends on what the catalog does not track.
+// order returns a hash of the names, types and collations of the sort key's columns, which together determine the order
+// of the rows. It queries the server, because the catalog does not track collations. It returns errOutdated if the
+// server has other columns than the definition.
 func (c *chunk) order(conn *conn) (string, error) {
 	const nullable = 3 // the column of the result after the name, the type and the collation
 	columns, err := conn.query("SHOW FULL COLUMNS FROM " + c.from())
@@ -99,6 +112,7 @@ func (c *chunk) order(conn *conn) (string, error) {
 	h := sha256.New()
 	for _, name := range c.Key {
 		i := slices.IndexFunc(columns, func(row []string) bool { return strings.EqualFold(row[0], name) })
+		// A row with NULL in the key would match no range.
 		if i < 0 || columns[i][nullable] != "NO" {
 			return "", fmt.Errorf("it has no column %s that is NOT NULL; add a primary key, or %s",
 				name, surrogateRemedy)
@@ -108,13 +122,16 @@ func (c *chunk) order(conn *conn) (string, error) {
 	return fmt.Sprintf("%.8x", h.Sum(nil)), nil
 }
 
-// findRange sets the highest key to read, unless the reading has begun in the same order. Without an end,
-// new rows could keep the snapshot going for ever. It reports whether there is nothing to read.
+// findRange sets the highest key to read when the snapshot of a table starts. Without that bound, new rows could keep
+// the snapshot going for ever. It reports whether the table is empty.
 func (c *chunk) findRange(conn *conn) (empty bool, err error) {
 	order, err := c.order(conn)
 	if err != nil || c.Progress.Order == order {
 		return false, err
 	}
+
+	// This is the first chunk, or the sort order has changed. After a change of collation, for example, unread rows can
+	// precede the last key, so the table starts again from its first row.
 	last, err := conn.query("SELECT " + c.keyList(keyExpression) + " FROM " + c.from() +
 		" ORDER BY " + c.keyList(func(f *field) string { return quotedName(f) + " DESC" }) + " LIMIT 1")
 	if err != nil || len(last) == 0 {
@@ -128,6 +145,7 @@ func (c *chunk) findRange(conn *conn) (empty bool, err error) {
 
 // fill reads the chunk's rows.
 func (c *chunk) fill(conn *conn) error {
+	// The result starts with the key in the form that the offset stores, followed by the values for the records.
 	selected := c.keyList(keyExpression)
 	for _, f := range c.table.fields {
 		if f.used {
@@ -138,10 +156,12 @@ func (c *chunk) fill(conn *conn) error {
 	if err != nil {
 		return err
 	}
+	// One extra row shows whether another chunk follows.
 	query := fmt.Sprintf("SELECT %s FROM %s WHERE %s ORDER BY %s LIMIT %d",
 		selected, c.from(), condition, c.keyList(quotedName), c.Limit+1)
 	open := true
 	err = conn.client.ExecuteSelectStreaming(query, &mysql.Result{}, func(values []mysql.FieldValue) error {
+		// Once the chunk is full, the rest of the result is read and discarded.
 		open = open && c.add(values)
 		return nil
 	}, nil)
@@ -151,7 +171,7 @@ func (c *chunk) fill(conn *conn) error {
 	return c.checkBoundary(conn)
 }
 
-// add converts a row of the result. It reports whether the chunk took it.
+// add converts a row of the result. It reports whether the chunk accepted the row.
 func (c *chunk) add(values []mysql.FieldValue) bool {
 	const valueOverhead = 32
 	row := incremental.Row[any]{Values: make([]any, len(c.table.fields))}
@@ -174,8 +194,9 @@ func (c *chunk) add(values []mysql.FieldValue) bool {
 	return c.Add(c.identity(row.Values), row, size)
 }
 
-// checkBoundary fails if the next chunk would skip a row whose surrogate key differs from the last one's only
-// in what the collation ignores, such as case.
+// checkBoundary fails if the next chunk would skip a row. No index need enforce that a surrogate key, the column named
+// by a signal, is unique. If the chunk ends at 'b' and the collation ignores case, the next query's condition > 'b'
+// would also exclude a row with 'B'.
 func (c *chunk) checkBoundary(conn *conn) error {
 	f := c.table.fields[c.key[0]]
 	if slices.Equal(c.Key, c.table.definition.Key) || f.kind != kindText {
@@ -192,11 +213,12 @@ func (c *chunk) checkBoundary(conn *conn) error {
 	return err
 }
 
-// identity returns the same text for a row of a query and of the log, whose conversions differ a little.
+// identity returns the text by which a change from the binary log finds its row in the chunk.
 func (c *chunk) identity(row []any) string {
 	texts := make([]string, len(c.key))
 	for n, i := range c.key {
 		texts[n] = fmt.Sprint(row[i])
+		// A TIMESTAMP from the log can have trailing zeros in its fraction that the same value from a query lacks.
 		if c.table.fields[i].kind == kindTimestamp && strings.Contains(texts[n], ".") {
 			texts[n] = strings.TrimSuffix(strings.TrimRight(texts[n], "0Z"), ".") + "Z"
 		}
@@ -216,13 +238,14 @@ func (c *chunk) condition(after []string) (string, error) {
 		return "", fmt.Errorf("invalid ottla_incremental in the offset: %w", err)
 	}
 	if filter := c.Progress.Tables[0].Filter; filter != "" {
-		condition += " AND (" + filter + "\n)" // it can end with a comment
+		condition += " AND (" + filter + "\n)" // the newline ends a trailing -- comment in the filter
 	}
 	return condition, nil
 }
 
-// compare compares the sort key with a value of it, in the only form for which the server uses an index. The
-// last column has an operator of its own.
+// compare returns the SQL that compares the sort key with key. For two columns it has the form a > 1 OR a = 1 AND b >
+// 2, because the server would not use the index for (a, b) > (1, 2). lastOperator applies to the last column, so that
+// the bound can be inclusive.
 func (c *chunk) compare(operator, lastOperator string, key []string) (string, error) {
 	if len(key) != len(c.key) {
 		return "", errors.New("a key has the wrong number of values")
@@ -280,6 +303,7 @@ func keyLiteral(f *field, text string) (string, error) {
 	case kindDate, kindTime, kindDateTime, kindTimestamp, kindAddress:
 		return fmt.Sprintf("_utf8mb4 X'%x'", text), nil
 	default:
+		// The text comes from the offset. Parsing it ensures that only a number enters the query.
 		number, err := connect.ParseDecimal(text)
 		if err != nil {
 			return "", err

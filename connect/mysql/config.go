@@ -10,7 +10,14 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// The start of the names of the history's properties, now and before Debezium 2.0.
+// This file defines the connector's properties, and parses them into settings. The names are Debezium's, so that an
+// existing configuration works unchanged. A property that only tunes Debezium's implementation is accepted and ignored,
+// but a property whose behavior this connector cannot provide is rejected.
+//
+// The methods at the end distinguish three sets of tables: captured tables, whose changes are emitted; tracked tables,
+// whose definitions are stored in the schema history; and the tables whose rows a snapshot reads.
+
+// The prefixes of the schema history's properties, since Debezium 2.0 and before it.
 const (
 	historyPrefix    = "schema.history.internal."
 	oldHistoryPrefix = "database.history."
@@ -25,6 +32,7 @@ func properties() connect.ConfigDef {
 		cdc.Group("Schema history", historyProperties()),
 		cdc.Group("MySQL records", append(recordProperties(), divergenceProperties()...)),
 	)
+	// A definition in this package overrides the shared definition of the same name.
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		return slices.ContainsFunc(own, func(o connect.Property) bool { return o.Name == p.Name })
 	})
@@ -207,6 +215,7 @@ func captureProperties() connect.ConfigDef {
 	}
 }
 
+// historyProperties returns the properties of the schema history, under both their current and their former prefix.
 func historyProperties() connect.ConfigDef {
 	const class = "io.debezium.storage.kafka.history.KafkaSchemaHistory"
 	def := connect.ConfigDef{
@@ -254,6 +263,8 @@ func historyProperties() connect.ConfigDef {
 				"in addition to those about accounts, routines, views and maintenance.",
 		},
 	}
+
+	// A wildcard property gets a second definition under the former prefix. Every other property gets an alias.
 	for _, p := range slices.Clone(def) {
 		if strings.HasSuffix(p.Name, "*") {
 			def = append(def, connect.Property{
@@ -375,11 +386,11 @@ type settings struct {
 	*cdc.Settings
 	cfg                       connect.Config
 	mariaDB                   bool
-	mode                      string // snapshot.mode, by its current name
-	databases, sources        cdc.Filter
+	mode                      string     // snapshot.mode, with former spellings replaced
+	databases, sources        cdc.Filter // sources selects the servers in GTIDs
 	signalTables              []cdc.TableID
 	ddlFilter                 cdc.Patterns
-	onlyTables, onlyDatabases bool // the history has only what is captured
+	onlyTables, onlyDatabases bool // store only the DDL of captured tables, or captured databases
 	types                     typeMapper
 }
 
@@ -397,7 +408,7 @@ func newSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	var more []connect.Problem
 	s.databases, more = cdc.NewFilter(cfg, "database")
 	problems = slices.Concat(problems, more, checkDriverOptions(cfg), tlsWarnings(cfg), checkIneffectiveFilters(cfg))
-	// The definitions of the properties have checked the patterns.
+	// The errors are ignored, because each property's Check has validated its patterns.
 	s.sources.Include, _ = cdc.ParsePatterns(cfg.String("gtid.source.includes"))
 	s.sources.Exclude, _ = cdc.ParsePatterns(cfg.String("gtid.source.excludes"))
 	s.ddlFilter, _ = cdc.ParsePatterns(cfg.String(historyPrefix + "ddl.filter"))
@@ -440,8 +451,9 @@ func (s *settings) captures(id cdc.TableID) bool {
 	return !s.isBuiltin(id.Namespace) && s.databases.Match(id.Namespace) && s.Tables.Match(id.String())
 }
 
-// isCopy reports whether a table is named like the one that an online migration fills to replace a captured
-// table. Its definition must survive a restart, because it will be that table's.
+// isCopy reports whether a table is named like the copy that an online migration tool fills to replace a captured
+// table, such as gh-ost's _orders_gho for orders. The copy's definition must survive a restart, because a rename will
+// make it the definition of the captured table.
 func (s *settings) isCopy(id cdc.TableID) bool {
 	return slices.ContainsFunc(originalsOf(id.Name), func(name string) bool {
 		return s.captures(cdc.TableID{Namespace: id.Namespace, Name: name})

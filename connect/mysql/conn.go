@@ -19,14 +19,20 @@ import (
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
-// socket is a network connection on which each read and write has a timeout.
+// This file opens the connections to the server, and runs small queries on them. Every session gets the same character
+// set, time zone and SQL mode, whatever the server's defaults are. Otherwise a snapshot could, for example, read a
+// TIMESTAMP in local time while the binary log has it in UTC.
+
+// socket is the network connection beneath the go-mysql client. It gives each read and write its own timeout, so that a
+// long result may take any time while a silent server is detected. It also keeps the password from being sent in clear
+// text. It remembers both kinds of failure for conn.explain.
 type socket struct {
 	net.Conn
 	timeout  time.Duration // 0 if there is none
-	property string        // that sets the timeout
+	property string        // the property that sets the timeout, for error messages
 	silent   bool          // a read has timed out
 	secret   string        // the content of a packet that must not be sent; empty if there is none
-	exposed  bool          // a write was rejected for that
+	exposed  bool          // Write has blocked a packet with the secret
 }
 
 func (s *socket) deadline() time.Time {
@@ -57,10 +63,10 @@ func (s *socket) Write(b []byte) (int, error) {
 type conn struct {
 	client  *client.Conn
 	socket  socket
-	release func() bool
+	release func() bool // cancels the closing of the socket at the end of the context
 }
 
-// dial opens a session that has the formats on which the decoders rely.
+// dial opens a session, and sets the session variables on which the conversion of values relies.
 func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	cfg := env.Config
 	host := strings.Trim(cfg.String("database.hostname"), "[]")
@@ -70,6 +76,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		return nil, err
 	}
 	c, err := handshake(ctx, cfg, address, secure)
+	// Only the mode preferred may fall back to an unencrypted connection.
 	if err != nil && sslMode(cfg) == "preferred" &&
 		strings.Contains(err.Error(), "does not support TLS") {
 		c, err = handshake(ctx, cfg, address, nil)
@@ -89,7 +96,10 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	if writeTimeout == 0 {
 		writeTimeout = 3600
 	}
-	// A session that holds a lock or a snapshot is idle while another one works.
+	// Besides fixing the formats, lift the limits that would cut a snapshot short: on the rows of a result, on the time
+	// of a query, and on idle time. A session that holds a lock or a snapshot's transaction is idle while another
+	// session works. Only servers of the given version or later execute the parts in /*! */, and only MariaDB the part
+	// in /*M! */.
 	if err := c.exec(fmt.Sprintf(
 		"SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = '', sql_quote_show_create = 1, "+
 			"sql_select_limit = 18446744073709551615, autocommit = 1, "+
@@ -104,6 +114,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	return c, nil
 }
 
+// handshake connects and authenticates. secure is nil for a connection without TLS.
 func handshake(ctx context.Context, cfg connect.Config, address string, secure *tls.Config) (*conn, error) {
 	c := &conn{socket: socket{timeout: cfg.Millis("connect.timeout.ms"), property: "connect.timeout.ms"}}
 	raw, err := (&net.Dialer{Timeout: c.socket.timeout}).DialContext(ctx, "tcp", address)
@@ -112,7 +123,8 @@ func handshake(ctx context.Context, cfg connect.Config, address string, secure *
 	}
 	c.socket.Conn = raw
 	c.release = context.AfterFunc(ctx, func() { _ = raw.Close() })
-	// The library answers a request for mysql_clear_password even without TLS.
+	// If the server requests mysql_clear_password, the library sends the password even without TLS. Make the socket
+	// block that packet.
 	if password := cfg.String("database.password"); secure == nil && password != "" {
 		c.socket.secret = password + "\x00"
 	}
@@ -144,13 +156,15 @@ func open(ctx context.Context, env connect.Env) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A double semicolon stands for a literal semicolon, so it is masked while the statements are split.
 	for statement := range strings.SplitSeq(
 		strings.ReplaceAll(env.Config.String("database.initial.statements"), ";;", "\x00"), ";",
 	) {
 		if strings.TrimSpace(statement) == "" {
 			continue
 		}
-		// Another character set or time zone would change the values of a snapshot.
+		// Restore these variables after each statement: another character set or time zone would change the values of a
+		// snapshot.
 		const formats = "SET NAMES utf8mb4, time_zone = '+00:00'"
 		if err := c.exec(strings.ReplaceAll(statement, "\x00", ";"), formats); err != nil {
 			c.close()
@@ -160,7 +174,7 @@ func open(ctx context.Context, env connect.Env) (*conn, error) {
 	return c, nil
 }
 
-// tlsOptions reads Debezium's properties.
+// tlsOptions translates the database.ssl.* properties into the TLS options that all database connectors share.
 func tlsOptions(cfg connect.Config) keystore.Database {
 	file := func(name string) keystore.Setting {
 		return keystore.Setting{Name: name, Value: strings.TrimPrefix(cfg.String(name), "file:")}
@@ -198,7 +212,8 @@ func (c *conn) close() {
 	if c == nil {
 		return
 	}
-	// Nothing depends on the outcome. Without Quit, the server counts an aborted client.
+	// Without Quit, the server counts an aborted client. Nothing else depends on it, so it gets little time and its
+	// error is ignored.
 	c.socket.timeout = time.Second
 	if c.client != nil {
 		_ = c.client.Quit()
@@ -207,7 +222,7 @@ func (c *conn) close() {
 	_ = c.socket.Close()
 }
 
-// explain names the cause of an error that arose in the socket.
+// explain replaces an error of the library with its real cause, if the socket has blocked the password or timed out.
 func (c *conn) explain(err error) error {
 	if err != nil && c.socket.exposed {
 		return errors.New(
@@ -259,7 +274,7 @@ func (c *conn) value(statement string) (string, error) {
 	return rows[0][0], nil
 }
 
-// queryMap returns the second column of a result by the first.
+// queryMap returns a map from the first column of a result to the second.
 func (c *conn) queryMap(statement string) (map[string]string, error) {
 	rows, err := c.query(statement)
 	values := map[string]string{}

@@ -2,13 +2,20 @@ package mysql
 
 import "ottla.dev/ottla/connect/internal/cdc"
 
-// cursor is the last row that a snapshot has emitted from a table. In an offset, all tables before that one are done.
-// It never changes once a position has it.
+// cursor records how far the initial snapshot has read a table. It is stored in the offset, so that a restart continues
+// after the last emitted row instead of reading all tables again.
+//
+// Tables are started in a fixed order, but several can be read at once, so an offset holds a linked list of cursors.
+// Say the tables are a to e, and the list is b at key 70, c done, d at key 5. Then a is complete, because it precedes
+// the head of the list, and e has not been started.
+//
+// A cursor is immutable once it is part of a position, because the worker encodes positions later, and lists share
+// their tails.
 type cursor struct {
 	table   cdc.TableID
-	columns string   // of the key, as in ORDER BY; empty if the table must be read from its start
-	key     []string // as the server returned it
-	done    bool     // it is the table's last row
+	columns string   // the key's columns, as in ORDER BY; empty if the table must be read from its start
+	key     []string // the key of the last emitted row, as the server returned it
+	done    bool     // that row was the table's last
 	filters string   // a hash of the properties that select and order the tables
 	// ahead starts a list of the cursors of later tables, which other connections have begun or finished.
 	ahead *cursor
@@ -22,13 +29,14 @@ func (c *cursor) of(id cdc.TableID) *cursor {
 	return c
 }
 
-// before returns a copy of the cursor at the start of another list.
+// before returns a new list that consists of a copy of c, followed by ahead.
 func (c cursor) before(ahead *cursor) *cursor {
 	c.ahead = ahead
 	return &c
 }
 
-// restarting returns the list in which a table is read again from its first row, unless it is done.
+// restarting returns a copy of the list in which a table is read again from its first row. A table that is done stays
+// done.
 func (c *cursor) restarting(id cdc.TableID) *cursor {
 	switch {
 	case c == nil:
@@ -39,6 +47,7 @@ func (c *cursor) restarting(id cdc.TableID) *cursor {
 	return c.before(c.ahead.restarting(id))
 }
 
+// storedCursor is the JSON form of a cursor. The key is stored as bytes, because a binary key need not be valid UTF-8.
 type storedCursor struct {
 	Database string        `json:"database"`
 	Table    string        `json:"table"`
@@ -84,23 +93,27 @@ func (s *storedCursor) cursor() *cursor {
 	return c
 }
 
-// cursors combines the cursors of a snapshot's tables into that of its offset.
+// cursors tracks the cursors of all tables during a snapshot, and builds the list for each row's offset. Consecutive
+// rows usually belong to one table, so the list for the other tables is rebuilt only when the table changes.
 type cursors struct {
-	passed  *cursor                 // of the last table before pending, or with no table
-	pending []cdc.TableID           // in the snapshot's order
-	byTable map[cdc.TableID]*cursor // of the pending tables that have one
+	passed  *cursor                 // the cursor of the last table before pending; at first it names no table
+	pending []cdc.TableID           // the remaining tables, in the snapshot's order
+	byTable map[cdc.TableID]*cursor // the cursors of the pending tables that have been started
 
 	latest cdc.TableID // the table of the last call of set
 	others *cursor     // the list for the pending tables, apart from the first and latest
 }
 
-// set notes the cursor of a pending table that was not done, and returns the cursor for the offset.
+// set records the new cursor of a pending table, which must not have been done before. It returns the list for the
+// offset.
 func (s *cursors) set(c *cursor) *cursor {
 	s.byTable[c.table] = c
 	if c.table != s.latest {
 		s.switchTo(c.table)
 	}
 	list := c.before(s.others)
+	// A restart treats every table before the head as complete. So the head must be the first pending table, or if that
+	// table has emitted nothing yet, its predecessor.
 	switch first := s.byTable[s.pending[0]]; first {
 	case c:
 		return list
@@ -111,6 +124,7 @@ func (s *cursors) set(c *cursor) *cursor {
 	}
 }
 
+// switchTo removes the completed tables from the front of pending, and rebuilds others for the rows of a table.
 func (s *cursors) switchTo(id cdc.TableID) {
 	for first := s.byTable[s.pending[0]]; first != nil && first.done && first.table != id; {
 		s.passed = first

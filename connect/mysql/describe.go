@@ -10,7 +10,9 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// describeCaptured is connect.Connector.Describe.
+// describeCaptured implements connect.Connector.Describe. It lists the tables that a configuration would capture, with
+// their topics, schemas and estimated sizes, without starting a task. It parses the server's current definitions with
+// the same code as a snapshot, so the schemas match the records that a new task would write.
 func describeCaptured(ctx context.Context, env connect.Env) (all []connect.CapturedTable, _ error) {
 	s, problems := newSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
@@ -35,6 +37,7 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 	var ids []cdc.TableID
 	for _, listed := range tables {
 		described, err := s.describeOne(c, definitions, listed.id)
+		// With ottla.skip.unfit.tables, a table that cannot be captured is listed with the reason, and is no error.
 		switch {
 		case isMissing(err): // dropped meanwhile
 			continue
@@ -46,6 +49,7 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 			return nil, fmt.Errorf("table %s: %w", listed.id, err)
 		}
 		described.Rows = listed.rows
+		// With NOBLOB, the last record of a key may lack a value, which compaction would then remove from the topic.
 		if v["binlog_row_image"] == "NOBLOB" {
 			described.KeepHistory = "an update leaves out unchanged BLOB and TEXT values; " +
 				"to have them sent, set binlog_row_image=FULL"
@@ -56,6 +60,8 @@ func describeCaptured(ctx context.Context, env connect.Env) (all []connect.Captu
 	if err := s.AssignTopics(ctx, env, ids, all); err != nil || !s.SkipsUnfit {
 		return all, err
 	}
+
+	// listTables omits MariaDB's system-versioned tables, but the user should see that they are skipped.
 	versioned, err := s.versionedTables(c)
 	for _, id := range versioned {
 		all = append(all, s.withNames(connect.CapturedTable{Skipped: "it " + versioningProblem(id)}, id))
@@ -71,6 +77,7 @@ func (s *settings) withNames(d connect.CapturedTable, id cdc.TableID) connect.Ca
 	return d
 }
 
+// describeOne returns the schemas of a table and whether it is empty, or else the reason for skipping it.
 func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID) (d connect.CapturedTable, _ error) {
 	create, err := c.showCreate(id)
 	if err != nil {
@@ -91,6 +98,7 @@ func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID
 	if err != nil {
 		return d, err
 	}
+	// The row count in the information schema is an estimate, which cannot show that a table is empty.
 	first, err := c.query("SELECT 1 FROM " + ddl.QuoteTable(id) + " LIMIT 1")
 	d = connect.CapturedTable{Key: t.Key, Row: t.Value, Empty: len(first) == 0}
 	return d, err

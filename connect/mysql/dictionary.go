@@ -10,15 +10,17 @@ import (
 
 var errUnknownCharset = errors.New("the character set is not supported; add the column to column.exclude.list")
 
-// dictionary looks up on the server what the binary log and the definitions lack to decode text:
-// the code tables of character sets, and the labels of ENUM and SET columns (labels.go).
+// dictionary fetches from the server the information that is needed to decode text, but that neither the binary log nor
+// a table's definition contains. For example, a row event has the raw bytes of an sjis column, and only the server
+// knows which Unicode characters it maps them to (charset.go). The exact labels of some ENUM and SET columns are the
+// other case (labels.go). A character set is loaded at its first use, and cached until the task ends.
 type dictionary struct {
 	dial     func() (*conn, error)
 	decoders map[string]decoder // of the character sets that have been loaded
 }
 
-// with calls f with a new session. Lookups are rare, and the task's other sessions can be in a
-// transaction or have the settings of database.initial.statements.
+// with calls f with a new session. The task's other sessions are unsuitable, because they can be in a transaction or
+// have the settings of database.initial.statements. Lookups are rare, so the cost of connecting does not matter.
 func (d *dictionary) with(f func(*conn) error) error {
 	c, err := d.dial()
 	if err != nil {
@@ -51,9 +53,11 @@ func (d *dictionary) decoder(charset string) (decoder, error) {
 	return d.decoders[charset], err
 }
 
-// decodeStatement returns the text of a query event with the state of its session.
+// decodeStatement converts a query event to UTF-8 from the character set of the client that sent it, and adds the
+// session settings that affect its meaning.
 func (s *stream) decodeStatement(q query) (ddl.Statement, error) {
 	charset := s.collations[fmt.Sprint(q.clientCollation)]
+	// Most statements are plain ASCII, and need no code table from the server.
 	if isASCII(q.text) {
 		charset = "ascii"
 	}
@@ -68,6 +72,7 @@ func (s *stream) decodeStatement(q query) (ddl.Statement, error) {
 		NoBackslashEscapes: q.mode&noBackslashEscapes != 0,
 		RealAsFloat:        q.mode&realAsFloat != 0,
 		Strict:             q.mode&strictModes != 0,
-		Printed:            s.inTransaction,
+		// DDL inside a transaction comes from CREATE TABLE … SELECT, whose definition the server generates.
+		Printed: s.inTransaction,
 	}, nil
 }

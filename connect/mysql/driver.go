@@ -8,8 +8,14 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// driverOption is an option of the JDBC drivers. Debezium passes every property that starts with
-// "database." or "driver." to its driver, and this connector has none.
+// This file handles the JDBC driver options in a configuration that was written for Debezium. Debezium passes every
+// property that starts with "database." or "driver." to its driver, but this connector has no JDBC driver. Ignoring
+// them all would be unsafe: a user who set database.requireSSL=true could get an unencrypted connection.
+//
+// An option that requests TLS therefore raises the default of database.ssl.mode. An option that requests other
+// protection or another network route is rejected with a remedy, and the remaining options have no effect.
+
+// driverOption is a property that Debezium would pass to its JDBC driver. name is the property without its prefix.
 type driverOption struct {
 	property    string
 	name, value string // in lower case
@@ -28,8 +34,8 @@ func driverOptions(cfg connect.Config) (options []driverOption) {
 	return options
 }
 
-// checkDriverOptions rejects the options that ask for security or a route that the connector would not give.
-// It warns of those that set up a session.
+// checkDriverOptions rejects the options that request security or a route that the connector would not provide. Options
+// that only initialize a session get a warning.
 func checkDriverOptions(cfg connect.Config) (problems []connect.Problem) {
 	for _, o := range driverOptions(cfg) {
 		if remedy := o.remedy(cfg); remedy != "" {
@@ -43,16 +49,16 @@ func checkDriverOptions(cfg connect.Config) (problems []connect.Problem) {
 	return problems
 }
 
-// tlsStrength orders the modes that insist on TLS, by MySQL's names. It is -1 for any other.
+// tlsStrength ranks the modes that require TLS, by MySQL's names, from 0 upwards. It returns -1 for any other mode.
 func tlsStrength(mode string) int {
 	return slices.Index([]string{"required", "verify_ca", "verify_identity"}, mode)
 }
 
-// neededSSLMode returns the weakest mode that does what an option asks for, or "".
+// neededSSLMode returns the weakest TLS mode that satisfies the option, or "" if the option does not need TLS.
 func (o driverOption) neededSSLMode(cfg connect.Config) string {
 	switch o.name + "=" + o.value {
 	case "requiressl=true", "requiressl=yes", "sslmode=required", "sslmode=trust",
-		"allowpublickeyretrieval=false", "allowpublickeyretrieval=no": // the key is requested only without TLS
+		"allowpublickeyretrieval=false", "allowpublickeyretrieval=no": // TLS avoids fetching the server's RSA key
 		return "required"
 	case "verifyservercertificate=true", "verifyservercertificate=yes", "sslmode=verify_ca", "sslmode=verify-ca":
 		return "verify_ca"
@@ -63,6 +69,7 @@ func (o driverOption) neededSSLMode(cfg connect.Config) string {
 			return legacySSLMode(cfg)
 		}
 	}
+	// The option pins the key that encrypts the password on a connection without TLS. With TLS that key is not used.
 	if o.name == "serverrsapublickeyfile" {
 		return "required"
 	}
@@ -84,8 +91,10 @@ func sslMode(cfg connect.Config) string {
 	return mode
 }
 
-// remedy returns what to do about an option, or "" if the connector does what it asks for or it is harmless.
+// remedy returns the advice for an unsupported option. It returns "" if the connector satisfies the option, or can
+// safely ignore it.
 func (o driverOption) remedy(cfg connect.Config) string {
+	// The mode can be too weak only if database.ssl.mode is set explicitly, and contradicts the option.
 	if needed := o.neededSSLMode(cfg); tlsStrength(needed) > tlsStrength(sslMode(cfg)) {
 		if isMariaDB(cfg) {
 			needed = []string{"trust", "verify-ca", "verify-full"}[tlsStrength(needed)]
@@ -131,7 +140,7 @@ func legacySSLMode(cfg connect.Config) string {
 	return "verify_identity"
 }
 
-// ineffectiveFilters are properties that look as if they selected other rows.
+// ineffectiveFilters returns the properties whose names suggest that they select data, but that have no effect here.
 func ineffectiveFilters() connect.ConfigDef {
 	return connect.ConfigDef{
 		{
@@ -155,7 +164,7 @@ func ineffectiveFilters() connect.ConfigDef {
 	}
 }
 
-// checkIneffectiveFilters warns of those that are set.
+// checkIneffectiveFilters warns about each property of ineffectiveFilters that the configuration sets.
 func checkIneffectiveFilters(cfg connect.Config) (problems []connect.Problem) {
 	for _, p := range ineffectiveFilters() {
 		if !strings.EqualFold(cfg.String(p.Name), p.Default) {

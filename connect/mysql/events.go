@@ -8,9 +8,13 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// gtid identifies a transaction.
+// This file decodes two kinds of binary log events for the stream: MySQL's GTID events, which precede each transaction,
+// and query events, which hold the text of a statement such as BEGIN or ALTER TABLE. The parsers read only the fields
+// that the connector needs, and ignore the rest, because newer servers append fields.
+
+// gtid is a global transaction ID. Unlike a position in a log file, it is the same on a primary and its replicas.
 type gtid struct {
-	source [16]byte
+	source [16]byte // the UUID of the server where the transaction originated
 	tag    string
 	origin *origin // in MariaDB, in place of source and tag
 	number int64   // 0 if the transaction is anonymous
@@ -36,6 +40,7 @@ func (g gtid) matches(sources cdc.Filter) bool {
 	case g.origin == nil:
 		return sources.Match(cdc.FormatUUID(g.source))
 	}
+	// For MariaDB, a pattern can name a whole domain, or one server in a domain.
 	named := func(p cdc.Patterns) bool {
 		return p.Match(fmt.Sprint(g.origin.domain)) || p.Match(fmt.Sprintf("%d-%d", g.origin.domain, g.origin.server))
 	}
@@ -47,7 +52,7 @@ func parseGTID(e event) (g gtid, err error) {
 	if e.kind == eventTaggedGTID {
 		return parseTaggedGTID(&b), b.err
 	}
-	b.bytes(1)
+	b.bytes(1) // flags
 	copy(g.source[:], b.bytes(16))
 	const (
 		clockBytes  = 17
@@ -55,6 +60,8 @@ func parseGTID(e event) (g gtid, err error) {
 		hasOriginal = 1 << 55
 	)
 	g.number = int64(b.uint(8))
+	// Since MySQL 8.0, the logical clock is followed by the commit time on this server. If the highest bit of that time
+	// is set, the commit time on the original server follows.
 	if len(b.data) >= clockBytes+timeBytes {
 		b.bytes(clockBytes)
 		if g.micros = int64(b.uint(timeBytes)); g.micros&hasOriginal != 0 {
@@ -64,6 +71,8 @@ func parseGTID(e event) (g gtid, err error) {
 	return g, b.err
 }
 
+// parseTaggedGTID decodes a GTID of the form UUID:TAG:NUMBER. Its event has a format of its own, in which each field is
+// preceded by its ID, in ascending order.
 func parseTaggedGTID(b *buffer) (g gtid) {
 	const (
 		source        = 1
@@ -105,7 +114,7 @@ type query struct {
 	clientCollation, serverCollation uint64
 }
 
-// starts reports whether the statement starts with a text, in any case.
+// starts reports whether the statement starts with prefix, ignoring case.
 func (q query) starts(prefix string) bool {
 	return len(q.text) >= len(prefix) && bytes.EqualFold(q.text[:len(prefix)], []byte(prefix))
 }
@@ -120,9 +129,9 @@ const (
 func parseQuery(e event) (q query, err error) {
 	b := buffer{data: e.body}
 	q.thread = int64(b.uint(4))
-	b.bytes(4)
+	b.bytes(4) // the execution time
 	nameLength := int(b.uint(1))
-	b.bytes(2)
+	b.bytes(2) // the error code
 	statusLength := int(b.uint(2))
 	if e.kind == eventLoadQuery {
 		const fileFields = 13 // the file's ID, the place of its name in the text, and the handling of duplicates
@@ -132,7 +141,8 @@ func parseQuery(e event) (q query, err error) {
 	q.database = string(b.bytes(nameLength))
 	b.bytes(1)
 	q.text = bytes.TrimSpace(b.data)
-	// The variables have no lengths, but those that precede the character sets are fixed.
+	// Each status variable is a code and a value without a length, so parsing must stop at the first unknown code.
+	// These are the variables that the server writes up to and including the character sets.
 	const (
 		flags         = 0
 		mode          = 1
@@ -150,7 +160,7 @@ func parseQuery(e event) (q query, err error) {
 			status.sized(1)
 		case charsets:
 			q.clientCollation = status.uint(2)
-			_ = status.uint(2)
+			_ = status.uint(2) // the connection's collation
 			q.serverCollation = status.uint(2)
 		default:
 			return q, b.err

@@ -12,22 +12,26 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 )
 
-// gtidSet is a set of transactions of MySQL or of MariaDB. An empty one serves both.
+// gtidSet is a set of global transaction IDs (GTIDs). The stream adds each complete transaction to it and stores it in
+// the offset, so that it can resume on another server, where file positions mean nothing. The type hides the difference
+// between MySQL and MariaDB, and an empty set is valid for both.
 //
-// MariaDB's GTID is DOMAIN-SERVER-SEQUENCE, and its position is the last GTID of each domain. Without
-// gtid_strict_mode, a write to a replica makes a domain's sequence numbers go back. They still rise for
-// each server, so the set also keeps the last number of each.
+// MySQL lists intervals for each server, such as UUID:1-5. MariaDB's GTID is DOMAIN-SERVER-SEQUENCE, and its "position"
+// is just the last GTID of each domain. That is not enough to test membership: without gtid_strict_mode, a write to a
+// replica can make 0-1-8 follow 0-2-9. Sequence numbers still rise for each server, so the set also keeps each server's
+// last number.
 type gtidSet struct {
 	intervals mysql.MysqlGTIDSet // MySQL's
 
-	sequences map[origin]int64
-	latest    map[uint32]origin // by domain
+	sequences map[origin]int64  // MariaDB: the last sequence number of each server in each domain
+	latest    map[uint32]origin // MariaDB: for each domain, the origin of its last transaction
 }
 
 // origin is a server in a replication domain of MariaDB.
 type origin struct{ domain, server uint32 }
 
-// parseGTIDs reads the text of either server. Of MariaDB's GTIDs of one domain, the last is its position.
+// parseGTIDs parses a set in MySQL's or MariaDB's notation. If the text has several MariaDB GTIDs of one domain, the
+// last of them becomes the domain's position.
 func parseGTIDs(text string) (*gtidSet, error) {
 	set := &gtidSet{intervals: mysql.MysqlGTIDSet{}, sequences: map[origin]int64{}, latest: map[uint32]origin{}}
 	if err := set.parse(strings.TrimSpace(text)); err != nil {
@@ -36,6 +40,7 @@ func parseGTIDs(text string) (*gtidSet, error) {
 	return set, nil
 }
 
+// parse adds the GTIDs in text to the set. Only MySQL's notation contains colons.
 func (s *gtidSet) parse(text string) error {
 	if strings.Contains(text, ":") {
 		return s.intervals.Update(text)
@@ -75,12 +80,13 @@ func (s *gtidSet) Contain(other *gtidSet) bool {
 	return s.intervals.Contain(&other.intervals)
 }
 
-// has reports whether the set has a transaction of MariaDB. A set that was read from a position alone
-// knows only one server of each domain, and must rely on the domain's order.
+// has reports whether the set contains a transaction of MariaDB.
 func (s *gtidSet) has(g gtid) bool {
 	if sequence, known := s.sequences[*g.origin]; known {
 		return g.number <= sequence
 	}
+	// A set that was parsed from a position alone knows only one server of each domain. For any other server it must
+	// assume that the domain's sequence numbers rise.
 	latest, known := s.latest[g.origin.domain]
 	return known && g.number < s.sequences[latest]
 }
@@ -96,7 +102,8 @@ func (s *gtidSet) String() string {
 	return s.list(true)
 }
 
-// earlier returns the last GTIDs of MariaDB's servers that are not in the position.
+// earlier returns the part of a MariaDB set that String omits: the last GTID of each server that did not write the last
+// transaction of its domain. The offset stores it in a separate member.
 func (s *gtidSet) earlier() string {
 	if len(s.sequences) == len(s.latest) {
 		return ""
@@ -104,7 +111,8 @@ func (s *gtidSet) earlier() string {
 	return s.list(false)
 }
 
-// list returns the GTIDs that are in MariaDB's position, or those that are not.
+// list formats the last GTIDs of MariaDB's origins, sorted. inPosition selects either the GTIDs that make up the
+// position, or all other GTIDs.
 func (s *gtidSet) list(inPosition bool) string {
 	origins := slices.SortedFunc(maps.Keys(s.sequences), func(a, b origin) int {
 		return cmp.Or(cmp.Compare(a.domain, b.domain), cmp.Compare(a.server, b.server))
@@ -123,6 +131,7 @@ func (o offset) gtidSet() (*gtidSet, error) {
 	if o.earlierGTIDs == "" {
 		return parseGTIDs(o.gtids)
 	}
+	// The position comes last, because the last GTID of a domain wins.
 	return parseGTIDs(o.earlierGTIDs + "," + o.gtids)
 }
 

@@ -22,6 +22,14 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file creates, writes and reads the schema history topic.
+//
+// Row events carry no column names. Say a task stops on Monday, a column is dropped on Tuesday, and the task restarts
+// on Wednesday: it needs Monday's definition to decode Monday's rows, and the server no longer has that. So the task
+// appends each DDL statement to a Kafka topic, and replays the topic at its start (historyrecord.go). A single missing
+// record could put values under the wrong column, which is why this file checks the topic's retention, and looks for
+// gaps in its offsets.
+
 const (
 	// historyTimeout bounds each request to the history's cluster.
 	historyTimeout = time.Minute
@@ -33,7 +41,7 @@ const (
 type history struct {
 	topic   string
 	client  *kgo.Client
-	reading []kgo.Opt
+	reading []kgo.Opt // the options for the clients that consume the topic
 }
 
 func openHistory(env connect.Env) (*history, error) {
@@ -56,10 +64,12 @@ func openHistory(env connect.Env) (*history, error) {
 	return h, err
 }
 
-// historyOptions returns the options of a client. The properties of the last role take precedence.
+// historyOptions returns the options of a Kafka client for the history. It merges the security properties of the roles,
+// "producer." and "consumer.", and the last role takes precedence. So a configuration that has credentials for only one
+// role works for both.
 func historyOptions(env connect.Env, roles ...string) ([]kgo.Opt, error) {
 	properties := map[string]string{}
-	ownServers := "" // of the last role
+	ownServers := "" // the last role's bootstrap.servers
 	for _, role := range roles {
 		own := map[string]string{}
 		maps.Copy(own, env.Config.WithPrefix(oldHistoryPrefix+role))
@@ -80,7 +90,8 @@ func historyOptions(env connect.Env, roles ...string) ([]kgo.Opt, error) {
 	return options, nil
 }
 
-// prepare creates the topic if it is missing. Otherwise it returns a warning if records can expire.
+// prepare creates the topic if it is missing. For an existing topic, it returns a warning if records can expire, and an
+// error if the topic is compacted.
 func (h *history) prepare(ctx context.Context) (warning string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
@@ -113,6 +124,7 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 	if err == nil && len(described) > 0 {
 		err = described[0].Err
 	}
+	// The history works without the permission to describe configs, so this is only a warning.
 	if err != nil || len(described) == 0 {
 		return fmt.Sprintf(
 			"cannot check the retention of the schema history topic %s: %v; allow DESCRIBE_CONFIGS on it", h.topic, err,
@@ -121,7 +133,7 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 	remedy := fmt.Sprintf("run: ottla config set topic %s cleanup.policy=delete retention.ms=-1 retention.bytes=-1",
 		h.topic)
 	for _, c := range described[0].Configs {
-		n, _ := strconv.ParseInt(c.MaybeValue(), 10, 64) // only the numbers matter
+		n, _ := strconv.ParseInt(c.MaybeValue(), 10, 64) // n is used only for the numeric configs
 		if c.Key == "cleanup.policy" && strings.Contains(c.MaybeValue(), "compact") {
 			return "", fmt.Errorf("the schema history topic %s is compacted, but its records have no keys; %s",
 				h.topic, remedy)
@@ -153,7 +165,8 @@ func (h *history) append(ctx context.Context, records []historyRecord) error {
 }
 
 func (h *history) produce(ctx context.Context, batch ...*kgo.Record) error {
-	// A request that is in flight does not end with ctx, but when the task closes the client.
+	// ProduceSync does not return at the end of ctx while a request is in flight, so it runs on its own goroutine. That
+	// goroutine ends at the latest when the task closes the client.
 	result := make(chan error, 1)
 	go func() { result <- h.client.ProduceSync(ctx, batch...).FirstErr() }()
 	select {
@@ -169,7 +182,7 @@ func (h *history) produce(ctx context.Context, batch ...*kgo.Record) error {
 	}
 }
 
-// bounds returns the offsets of the topic's first record and after its last.
+// bounds returns the topic's start offset and end offset.
 func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
@@ -188,8 +201,9 @@ func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 	}
 }
 
-// read passes all records to r. It describes the last hole that no later snapshot has made
-// irrelevant, if there is one: r's catalog may then be outdated.
+// read passes all records of the topic to r. If records are missing, r's catalog may be outdated, and hole describes
+// the last such place. Records that are missing before a snapshot do not count, because a snapshot stores all
+// definitions again.
 func (h *history) read(ctx context.Context, r *restorer) (hole string, err error) {
 	next, end, err := h.bounds(ctx)
 	if err != nil {
@@ -204,14 +218,17 @@ func (h *history) read(ctx context.Context, r *restorer) (hole string, err error
 	}
 	defer reader.Close()
 	topic := fetch.NewTopic(fetch.Via(reader), h.topic)
+	// Restoring a cluster from a backup skips ranges of offsets. These known gaps do not count as lost records.
 	gaps, err := fetch.PartitionGaps(ctx, reader, h.topic, 0, end)
 	if err != nil {
 		return "", err
 	}
 	noteHole := func(before int64) {
 		hole = fmt.Sprintf("the schema history topic %s has lost records before offset %d", h.topic, before)
+		// Only a snapshot after this hole can make up for it.
 		r.hasSnapshot = false
 	}
+	// skipTo checks the offsets that the consumer has passed over between the previous record and offset.
 	skipTo := func(offset int64) error {
 		intact, err := onlyMarkers(ctx, topic, gaps, next, offset)
 		if !intact {
@@ -232,6 +249,7 @@ func (h *history) read(ctx context.Context, r *restorer) (hole string, err error
 				return err
 			}
 			next = record.Offset + 1
+			// Three kinds of marker records have their content in the key, and no value.
 			if string(record.Key) == lossKey {
 				noteHole(record.Offset)
 			}
@@ -240,12 +258,13 @@ func (h *history) read(ctx context.Context, r *restorer) (hole string, err error
 			}
 			if text, found := bytes.CutPrefix(record.Key, []byte(filtersKey)); found {
 				r.filters = storedFilters{}
-				_ = json.Unmarshal(text, &r.filters) // invalid ones select every table
+				_ = json.Unmarshal(text, &r.filters) // invalid JSON leaves empty filters, which select all
 			}
 			invalid = h.decode(record, r.apply)
 			return invalid
 		},
 	)
+	// Records can also be missing at the end of the topic.
 	if err == nil {
 		err = skipTo(end)
 	}
@@ -260,7 +279,7 @@ func (h *history) read(ctx context.Context, r *restorer) (hole string, err error
 	return hole, nil
 }
 
-// decode passes a record to each, unless it has no value.
+// decode parses a record's value and passes it to each. It skips a record without a value.
 func (h *history) decode(r *kgo.Record, each func(historyRecord)) error {
 	if len(r.Value) == 0 {
 		return nil

@@ -11,13 +11,19 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
+// This file detects records that the schema history topic has lost. Say the topic is deleted and created again while
+// the task runs. The task still has the definitions in memory, and would append later statements from offset 0. The
+// next task would find a topic without any gap, and restore incomplete definitions from it. To prevent that, the
+// running task watches the topic. At a loss it stops, and leaves a marker record that history.read reports.
+
 // lossKey is the key of a record that marks the history before it as incomplete. The record has no
 // value, so other readers skip it.
 const lossKey = "ottla-lost-records"
 
-// guard calls work, and cancels it if the topic is truncated or deleted. The offsets of the remaining
-// records would not show that to the next task, so guard then marks the hole in the topic.
+// guard runs work, which is the task's snapshot and stream, and cancels it if the topic is truncated or deleted. guard
+// then writes the marker, and returns the loss in place of work's error.
 func (h *history) guard(ctx context.Context, work func(context.Context) error) error {
+	// The watcher is needed only for its detection of a loss, not for the records.
 	ignore := func([]*kgo.Record) {}
 	watcher, err := statetopic.Follow(statetopic.Config{Topic: h.topic, Options: h.reading, Apply: ignore})
 	if err != nil {
@@ -43,15 +49,17 @@ func (h *history) guard(ctx context.Context, work func(context.Context) error) e
 }
 
 func (h *history) markLoss(ctx context.Context) error {
-	if _, err := h.prepare(ctx); err != nil { // the topic may be missing
+	if _, err := h.prepare(ctx); err != nil { // creates the topic if it was deleted
 		return err
 	}
-	h.client.PurgeTopicsFromClient(h.topic) // or have another ID
+	// A recreated topic has a new ID, so the client must forget the ID that it has cached.
+	h.client.PurgeTopicsFromClient(h.topic)
 	return h.produce(ctx, &kgo.Record{Topic: h.topic, Key: []byte(lossKey)})
 }
 
-// onlyMarkers reports whether the offsets from from up to, but without, to hold transaction markers.
-// Any other offset without a record, unless a restore has skipped it, was lost to compaction or to a corrupt disk.
+// onlyMarkers reports whether all offsets in [from, to), for which a consumer got no record, hold transaction markers.
+// Offsets in gaps, which a restore of the cluster has skipped, are exempt. Any other offset held a record that was lost
+// to compaction or to a corrupt disk.
 func onlyMarkers(ctx context.Context, topic *fetch.Topic, gaps gap.List, from, to int64) (bool, error) {
 	oneBatch := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: 1}
 	for offset := gaps.Skip(from); offset < to; offset = gaps.Move(offset, 1) {
@@ -59,6 +67,7 @@ func onlyMarkers(ctx context.Context, topic *fetch.Topic, gaps gap.List, from, t
 		if result.Err != nil {
 			return false, result.Err
 		}
+		// A fetch at a missing offset returns a later batch, so the marker must be at exactly this offset.
 		if len(result.Batches) == 0 || result.Batches[0].Kind != fetch.Control || result.Batches[0].Next != offset+1 {
 			return false, nil
 		}

@@ -12,6 +12,14 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file defines the records of the schema history topic, and rebuilds the table definitions from them when a task
+// starts. The JSON is Debezium's, so either connector can continue the other's history.
+//
+// The history can be ahead of the offset. Say the task records an ALTER TABLE at position 900, and crashes while its
+// committed offset is 500. The rows between 500 and 900 still have the old columns, so the restorer must leave the
+// record out. The stream then meets the statement again and records it a second time, so a later restart must also
+// recognize duplicates.
+
 // historyRecord is a record of the schema history, as Debezium writes it. Debezium ignores the
 // members that start with "ottla_".
 type historyRecord struct {
@@ -26,10 +34,10 @@ type historyRecord struct {
 	annotation
 }
 
-// annotation is what a record of a streamed statement has beyond Debezium's members.
+// annotation holds the members that this connector adds to the record of a statement from the binary log.
 type annotation struct {
-	GTID     string   `json:"ottla_gtid,omitempty"`
-	Warnings []string `json:"ottla_warnings,omitempty"` // of divergences; only earlier releases write them
+	GTID     string   `json:"ottla_gtid,omitempty"`     // the statement's own GTID
+	Warnings []string `json:"ottla_warnings,omitempty"` // see recallWarnings; only earlier releases write them
 }
 
 type storedChange struct {
@@ -100,6 +108,7 @@ func (id *storedID) UnmarshalText(text []byte) error {
 		last := &parts[len(parts)-1]
 		switch b := text[i]; {
 		case b == '"' && quoted && i+1 < len(text) && text[i+1] == '"':
+			// Within quotes, a doubled quote stands for one quote character.
 			*last = append(*last, b)
 			i = i + 1
 		case b == '"':
@@ -118,6 +127,7 @@ func (id *storedID) UnmarshalText(text []byte) error {
 }
 
 func newHistoryRecord(server string, at offset, change ddl.Change) historyRecord {
+	// These parts of an offset matter only for resuming a task, not for the order of the history.
 	at.serverUUID = ""
 	at.cursor = nil
 	at.step = 0
@@ -168,8 +178,9 @@ func newStoredTable(t *ddl.Table) *storedTable {
 			HasDefault:    c.HasDefault || c.Optional,
 			Default:       c.Default,
 			Labels:        append([]string{}, c.Labels...),
-			ExactLabels:   c.ExactLabels && slices.ContainsFunc(c.Labels, hasQuestionMark),
-			Added:         (*storedOldValue)(c.Added),
+			// The flag is stored only where it matters: a label without a question mark is always exact.
+			ExactLabels: c.ExactLabels && slices.ContainsFunc(c.Labels, hasQuestionMark),
+			Added:       (*storedOldValue)(c.Added),
 		}
 		if c.Charset != "" {
 			column.Charset = &c.Charset
@@ -220,11 +231,11 @@ type restorer struct {
 	at      offset
 	byGTID  bool
 
-	applied     int
-	filters     storedFilters              // the last ones
+	applied     int                        // the number of records that precede the offset
+	filters     storedFilters              // the most recently stored table filters
 	hasSnapshot bool                       // the start of a snapshot was among the records
-	seen        map[[sha256.Size]byte]bool // the statements since then
-	warnings    []string                   // of the divergences since then
+	seen        map[[sha256.Size]byte]bool // hashes of the statements since the last snapshot
+	warnings    []string                   // the warnings in the records since the last snapshot
 }
 
 // includes reports whether a record precedes the stream that resumes at the offset.
@@ -235,16 +246,18 @@ func (r *restorer) includes(record historyRecord) bool {
 	if !r.byGTID || record.GTID == "" {
 		return true
 	}
-	// The statement was recorded before the offset passed it, so a failover can have lost it.
+	// A statement is recorded before the offset passes it. If the primary failed in between, the new primary may never
+	// have executed the statement, so the offset must contain the statement's own GTID.
 	done, _ := r.at.gtidSet() // UnmarshalJSON has checked it
 	own, err := parseGTIDs(record.GTID)
 	return err != nil || done.Contain(own)
 }
 
-// isRepeated reports whether a statement has been applied before. A task that restarts before it has
-// stored its offset records a statement again, and after a failover at another position.
+// isRepeated reports whether a record duplicates a statement that has been applied, and otherwise remembers it. A task
+// that restarts before it has committed its offset records a statement again.
 func (r *restorer) isRepeated(record historyRecord) bool {
 	p := record.Position
+	// Prefer the GTID, because after a failover the duplicate has another file position.
 	place := cmp.Or(record.GTID, p.String()+p.gtids)
 	id := sha256.Sum256([]byte(place + " " + record.DDL))
 	if r.seen[id] || p.snapshot {
@@ -257,11 +270,13 @@ func (r *restorer) isRepeated(record historyRecord) bool {
 	return false
 }
 
+// apply replays a record into the catalog, if the record precedes the offset.
 func (r *restorer) apply(record historyRecord) {
 	if !r.includes(record) {
 		return
 	}
 	r.applied++
+	// Every snapshot starts with SET character_set_server, and supersedes the records before it.
 	if record.Position.snapshot && strings.HasPrefix(record.DDL, "SET ") {
 		r.hasSnapshot = true
 		r.seen = nil
@@ -277,6 +292,7 @@ func (r *restorer) apply(record historyRecord) {
 		return
 	}
 	statement := ddl.Statement{SQL: record.DDL, Database: record.Database}
+	// A record without stored definitions, such as CREATE DATABASE, is replayed by parsing its SQL.
 	if len(record.Changes) == 0 && statement.Class() == ddl.Definition {
 		// A table whose statement fails is forgotten, so that its definition is read from the server.
 		if _, err := r.catalog.Apply(statement); err != nil {
@@ -288,12 +304,14 @@ func (r *restorer) apply(record historyRecord) {
 		if stored.Table != nil && stored.Type != ddl.Drop {
 			change.Table = stored.Table.table(change.ID)
 		}
-		// Debezium does not store the former name after ALTER TABLE … RENAME. The record's database is
-		// the new one, so a qualified new name leaves the old database open.
+		// Debezium does not store the former name after ALTER TABLE … RENAME, so it is taken from the SQL. That is safe
+		// only without qualified names: the record names the table's new database, so the old database would be
+		// unknown.
 		old, ok := r.catalog.Altered(statement)
 		if ok && stored.Previous.Name == "" && old.Name != change.ID.Name && !strings.Contains(record.DDL, ".") {
 			change.Previous = old
 		}
+		// Debezium and earlier releases store no indexes, but the catalog needs them to follow changes of the key.
 		if change.Table != nil && stored.Table.Indexes == nil {
 			r.catalog.RecoverIndexes(statement, change)
 		}

@@ -5,15 +5,18 @@ import (
 	"strings"
 )
 
-// hosting has the remedies for a hosted service, which denies SET GLOBAL and has no file of options.
+// hosting adapts the advice in validation errors to the service that runs the server. If binlog_format is wrong, "run
+// SET PERSIST" is of no use on Amazon RDS: a hosted service denies that statement and has no option file, and the user
+// must edit a parameter group instead. The service affects only these messages.
 type hosting struct {
 	parameters string // where the user changes the server's variables; empty for a server that the user runs
 	enableLog  string // how to turn the binary log on
 }
 
-// hosting returns the service that runs the server.
+// hosting recognizes the service from the server's variables. The default is a server that the user runs.
 func (v variables) hosting() hosting {
 	switch {
+	// Aurora comes first, because its basedir also matches the test for RDS.
 	case v["aurora_version"] != "":
 		return hosting{
 			parameters: "the parameter group of the Aurora cluster",
@@ -38,13 +41,15 @@ func (v variables) hosting() hosting {
 	}
 }
 
-// howToSet returns the remedy that gives a global variable a value.
+// howToSet returns the instructions for setting a global variable. They include reconnecting the applications, because
+// an open session keeps the value that it started with.
 func (v variables) howToSet(name, value string) string {
 	switch place := v.hosting().parameters; {
 	case place != "":
 		return fmt.Sprintf("set %s to '%s' in %s, restart the server if the change is pending, "+
 			"and reconnect the applications", name, value, place)
 	case v.isMariaDB() || strings.HasPrefix(v["version"], "5."):
+		// These servers lack SET PERSIST, and SET GLOBAL lasts only until a restart.
 		return fmt.Sprintf("run: SET GLOBAL %s = '%s'; set it in the server's options too, "+
 			"and reconnect the applications", name, value)
 	}

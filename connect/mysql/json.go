@@ -17,6 +17,11 @@ import (
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
+// This file converts JSON columns in row events to text. A query returns JSON as text, but the binary log has MySQL's
+// internal format: a type byte followed by the value, in which objects and arrays locate their elements by offsets. The
+// output follows Debezium's formatting. Corrupt offsets could make a few bytes expand enormously, so the nesting depth
+// and the size of the output are limited.
+
 // The types of values in MySQL's binary JSON.
 const (
 	jsonSmallObject = iota
@@ -38,15 +43,17 @@ const (
 // maxJSONDepth is twice MySQL's limit.
 const maxJSONDepth = 200
 
-// maxJSONGrowth exceeds the ratio of text to bytes that any value has, even a double with all its digits.
-// Only entries that share their content reach it, and nested ones would grow without bound.
+// maxJSONGrowth limits the ratio of output to input bytes. No valid value reaches it, not even a double with all its
+// digits. Only corrupt entries that point to the same content do, and nesting such entries would multiply the output at
+// each level.
 const maxJSONGrowth = 128
 
 var errInvalidJSON = errors.New("invalid binary JSON")
 
 // document converts binary JSON to text without spaces.
 func (f *field) document(data []byte) (any, error) {
-	if len(data) == 0 { // what a NOT NULL column gets when it is added to a table
+	// Existing rows get an empty value when a NOT NULL column is added to their table.
+	if len(data) == 0 {
 		if f.schema.Optional {
 			return nil, nil
 		}
@@ -59,7 +66,7 @@ func (f *field) document(data []byte) (any, error) {
 
 type jsonWriter struct {
 	out   []byte
-	limit int // of len(out)
+	limit int // the maximum of len(out)
 	err   error
 }
 
@@ -71,6 +78,7 @@ func (w *jsonWriter) value(kind byte, data []byte, depth int) {
 	case jsonLiteral:
 		w.out = append(w.out, [...]string{"null", "true", "false"}[min(b.uint(1), 2)]...)
 	case jsonInt16, jsonInt32, jsonInt64:
+		// The type codes alternate between signed and unsigned, for 2, 4 and 8 bytes.
 		w.out = strconv.AppendInt(w.out, b.int(2<<((kind-jsonInt16)/2)), 10)
 	case jsonUint16, jsonUint32, jsonUint64:
 		w.out = strconv.AppendUint(w.out, b.uint(2<<((kind-jsonUint16)/2)), 10)
@@ -89,16 +97,20 @@ func (w *jsonWriter) value(kind byte, data []byte, depth int) {
 	}
 }
 
+// jsonBytes reads a variable-length size, and returns that many bytes.
 func jsonBytes(b *buffer) []byte {
 	length, n := binary.Uvarint(b.data)
 	if n <= 0 {
-		return b.bytes(-1)
+		return b.bytes(-1) // sets b.err
 	}
 	b.bytes(n)
 	return b.bytes(int(length))
 }
 
+// container writes an object or an array. Its layout is the element count, the size in bytes, an offset and a length
+// for each key of an object, a type and an offset for each value, and then the keys and values themselves.
 func (w *jsonWriter) container(kind byte, data []byte, depth int) {
+	// Counts and offsets have 2 bytes in the small formats, and 4 in the large formats.
 	width := 2 + 2*int(kind&1)
 	object := kind <= jsonLargeObject
 	brackets := "[]"
@@ -110,7 +122,8 @@ func (w *jsonWriter) container(kind byte, data []byte, depth int) {
 		keys.data = entries.bytes(count * (width + 2))
 		brackets = "{}"
 	}
-	// content returns the data from an offset on, which must point behind the entries.
+	// content returns the data from an offset on. The offset must point past the entries, so that a container cannot
+	// contain itself.
 	header := len(data) - len(entries.data) + count*(1+width)
 	content := func(at uint64) *buffer {
 		if at < uint64(header) || at > uint64(len(data)) {
@@ -132,6 +145,7 @@ func (w *jsonWriter) container(kind byte, data []byte, depth int) {
 			w.out = append(w.out, ':')
 		}
 		kind := byte(entries.uint(1))
+		// A literal or an integer that fits is stored in the entry, in place of the offset.
 		if kind >= jsonLiteral && kind <= jsonUint16 || width == 4 && (kind == jsonInt32 || kind == jsonUint32) {
 			w.value(kind, entries.bytes(width), depth)
 		} else {
@@ -155,7 +169,8 @@ func (w *jsonWriter) string(text []byte) {
 	w.out = rawjson.AppendString(w.out, rawjson.View(text), rawjson.JacksonText)
 }
 
-// opaque writes a value of one of MySQL's own types.
+// opaque writes a value of an SQL type that JSON lacks. A decimal becomes a number, a date or time a string, and any
+// other type base64.
 func (w *jsonWriter) opaque(code byte, data []byte) {
 	b := buffer{data: data}
 	switch code {
@@ -175,6 +190,7 @@ func (w *jsonWriter) opaque(code byte, data []byte) {
 			w.out = append(w.out, '-')
 			packed = -packed
 		}
+		// The lowest 24 bits are microseconds, and the rest has the bit fields of a DATETIME.
 		c := unpackCivil(packed>>24, packed&(1<<24-1))
 		if code == mysql.MYSQL_TYPE_TIME {
 			w.out = fmt.Appendf(w.out, "%02d:%02d:%02d", packed>>36&1023, c.minute, c.second)

@@ -14,24 +14,32 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// The server prints a definition in utf8mb3, with a question mark for each character of a label that
-// is beyond U+FFFF, and the binary log has only the numbers of labels. A label with a question mark
-// is therefore doubtful. Only a value of the column shows the label itself.
+// This file recovers the labels of ENUM and SET columns that the server prints incorrectly.
+//
+// The binary log has only the number of a label, so the text must come from the table's definition. But the server
+// prints definitions in utf8mb3, with a question mark for each character beyond U+FFFF: an ENUM of two emoji appears as
+// enum('?','?'), and the stream would emit "?" for both values. A printed label with a question mark is therefore
+// ambiguous.
+//
+// Only selecting a value of the column shows the real label. The task inserts the label's number into a temporary copy
+// of the column and reads it back. If it may not create temporary tables, it looks for a row that has the label.
 
-// labelRetry is how long a label stays unknown before it is looked up again, which can scan the table.
+// labelRetry is the delay before an unknown label is looked up again. A lookup can scan the whole table.
 const labelRetry = time.Minute
 
 var (
 	// errUnknownLabel marks a label that the server does not show.
 	errUnknownLabel = errors.New("unknown label")
-	// errLookup marks a lookup that the server did not answer. Its value never becomes null.
+	// errLookup marks a lookup that failed, for example on a broken connection. Another attempt may succeed, so the
+	// value is never replaced with null.
 	errLookup = errors.New("cannot look up label")
 )
 
 func hasQuestionMark(label string) bool { return strings.Contains(label, "?") }
 
-// hasDoubtfulLabels reports whether a question mark in a label may stand for another character.
+// hasAmbiguousLabels reports whether a question mark in a label may stand for another character.
 func hasAmbiguousLabels(c *ddl.Column) bool {
+	// Only these character sets have characters beyond U+FFFF.
 	wide := slices.Contains([]string{"utf8mb4", "utf16", "utf16le", "utf32", "gb18030"}, strings.ToLower(c.Charset))
 	return wide && !c.ExactLabels && slices.ContainsFunc(c.Labels, hasQuestionMark)
 }
@@ -47,7 +55,7 @@ func printsAs(label, printed string) bool {
 	}, label)
 }
 
-// labelNumber returns the number that stands for the label at an index.
+// labelNumber returns the numeric value of the label at an index: a bit in a SET, and a count from 1 in an ENUM.
 func labelNumber(c *ddl.Column, i int) string {
 	if c.Base() == "SET" {
 		return strconv.FormatUint(1<<i, 10)
@@ -55,8 +63,8 @@ func labelNumber(c *ddl.Column, i int) string {
 	return strconv.Itoa(i + 1)
 }
 
-// copiedLabels returns the labels of a column by their numbers. It writes those that are doubtful to
-// a temporary copy of the column, which only this session sees and which is not logged.
+// copiedLabels returns the real text of a column's ambiguous labels, keyed by labelNumber. It inserts their numbers
+// into a temporary copy of the column, which only this session sees and which is not logged.
 func (c *conn) copiedLabels(id cdc.TableID, column *ddl.Column) (map[string]string, error) {
 	var values []string
 	for i, label := range column.Labels {
@@ -75,11 +83,12 @@ func (c *conn) copiedLabels(id cdc.TableID, column *ddl.Column) (map[string]stri
 	return c.queryMap("SELECT CAST(label AS UNSIGNED), label FROM " + copied)
 }
 
-// resolveLabels replaces the doubtful labels of a definition that was just read from the server, so that the history
-// has the right ones. Those that it cannot read are looked up when a change has them.
+// resolveLabels replaces the ambiguous labels of a definition that was just read from the server, so that the schema
+// history stores the real labels. A label that it cannot read is looked up when a row change contains it.
 //
-// A definition from the binary log must stay doubtful. The table may have other labels by now, and the statement that
-// gave it those must differ from the definition, so that it causes a repair.
+// It must not be called for a definition from the binary log, because a later ALTER TABLE may already have reordered
+// the labels on the server. If the definition had the new order, that statement would appear to change nothing, and the
+// rows that were emitted with wrong labels would not be read again.
 func (t *task) resolveLabels(definition *ddl.Table) {
 	for i := range definition.Columns {
 		column := &definition.Columns[i]
@@ -100,7 +109,8 @@ func (t *task) resolveLabels(definition *ddl.Table) {
 	}
 }
 
-// setLabels replaces the doubtful labels with those found, unless one does not fit the definition.
+// setLabels replaces the ambiguous labels of a column with the result of copiedLabels. It changes nothing if any label
+// in found does not match its printed form.
 func setLabels(column *ddl.Column, found map[string]string) {
 	labels := slices.Clone(column.Labels)
 	for i, literal := range labels {
@@ -132,7 +142,8 @@ func (d *dictionary) label(id cdc.TableID, column *ddl.Column, i int) (label str
 		}
 		return queryErr
 	})
-	// The table may be gone or altered, or the user may not read it.
+	// If the table was dropped or altered, or the user may not read it, the label is unknown. Any other error means
+	// that the lookup itself has failed.
 	cannotShow := isDenied(queryErr) ||
 		hasCode(queryErr, mysql.ER_NO_SUCH_TABLE, mysql.ER_BAD_DB_ERROR, mysql.ER_BAD_FIELD_ERROR)
 	switch {
@@ -152,7 +163,9 @@ func (c *conn) storedLabel(id cdc.TableID, column *ddl.Column, i int) (string, e
 	name := ddl.Quote(column.Name)
 	value := name
 	condition := name + " = " + labelNumber(column, i)
-	if column.Base() == "SET" { // the label's place in the value follows from the bits before its own
+	// A SET value is a comma-separated list. The label's place in it follows from the number of lower bits that are
+	// set.
+	if column.Base() == "SET" {
 		condition = name + " & " + labelNumber(column, i)
 		value = fmt.Sprintf("SUBSTRING_INDEX(SUBSTRING_INDEX(%[1]s, ',', 1 + BIT_COUNT(%[1]s & %d)), ',', -1)",
 			name, uint64(1)<<i-1)
@@ -164,7 +177,8 @@ func (c *conn) storedLabel(id cdc.TableID, column *ddl.Column, i int) (string, e
 	return rows[0][0], err
 }
 
-// label returns the label at an index. One that stays unknown is as the server prints it.
+// label returns the label at an index. If the real label cannot be found, it returns the printed form, with a warning
+// or an error as the configuration specifies for inexact values.
 func (f *field) label(i int) (string, error) {
 	if f.lookUp == nil || !hasQuestionMark(f.labels[i]) {
 		return f.labels[i], nil
@@ -176,7 +190,7 @@ func (f *field) label(i int) (string, error) {
 	return label, err
 }
 
-// labelLookup returns a function that looks up each doubtful label of a column once.
+// labelLookup returns a function that looks up the ambiguous labels of a column, and caches the results.
 func (d *dictionary) labelLookup(id cdc.TableID, column *ddl.Column) func(int) (string, error) {
 	type result struct {
 		label   string
@@ -188,6 +202,7 @@ func (d *dictionary) labelLookup(id cdc.TableID, column *ddl.Column) func(int) (
 		r, found := results[i]
 		if !found || r.err != nil && time.Now().After(r.retryAt) {
 			r.label, r.err = d.label(id, column, i)
+			// After any other error, the next call tries again at once.
 			if errors.Is(r.err, errUnknownLabel) {
 				r.retryAt = time.Now().Add(labelRetry)
 			}

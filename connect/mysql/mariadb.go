@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file has MariaDB's differences in configuration, log positions and validation. Both connector classes run the
+// same task, so MariaDB's TLS modes and variables are translated to MySQL's names where possible. GTIDs need code of
+// their own: MariaDB does not report them with the log position, and it accepts a replica's position in some cases in
+// which it lacks the transactions. Events and column types are in mariadbevents.go and mariadbtypes.go.
+
 const (
 	mySQLClass   = "io.debezium.connector.mysql.MySqlConnector"
 	mariaDBClass = "io.debezium.connector.mariadb.MariaDbConnector"
@@ -45,8 +50,8 @@ func mariaDBProperties() connect.ConfigDef {
 	return def
 }
 
-// isMariaDB reports whether a configuration was parsed with mariaDBProperties. It does not rely on
-// connector.class, which has several spellings. The property that it reads can only have its default.
+// isMariaDB reports whether a configuration was parsed with mariaDBProperties. connector.class has several spellings,
+// so it checks sourceinfo.struct.maker, whose default differs between the connectors and cannot be overridden.
 func isMariaDB(cfg connect.Config) bool {
 	return strings.EqualFold(cfg.String("sourceinfo.struct.maker"), mariaDBStructMaker)
 }
@@ -85,7 +90,8 @@ func configuredSSLMode(cfg connect.Config) string {
 
 func (v variables) isMariaDB() bool { return strings.Contains(v["version"], "MariaDB") }
 
-// translateMariaDB adds the variables of MySQL that MariaDB has in another form.
+// translateMariaDB fills in two variables that only MySQL has. MariaDB identifies a server by its server_id, and always
+// logs GTIDs.
 func (v variables) translateMariaDB() {
 	v["server_uuid"] = v["server_id"]
 	v["gtid_mode"] = "ON"
@@ -94,6 +100,8 @@ func (v variables) translateMariaDB() {
 // mariaDBLogEnd returns the position after the last transaction that queries see. SHOW MASTER STATUS can be
 // ahead of that, while a commit is in progress.
 func (c *conn) mariaDBLogEnd() (o offset, err error) {
+	// The GTIDs and the file position come from separate queries. Read the GTIDs before and after the position, to find
+	// out whether they belong to it.
 	const stateQuery = "SELECT CONCAT(@@global.gtid_binlog_state, ',', @@global.gtid_binlog_pos)"
 	before, err := c.value(stateQuery)
 	if err != nil {
@@ -110,7 +118,9 @@ func (c *conn) mariaDBLogEnd() (o offset, err error) {
 	if err != nil {
 		return o, err
 	}
-	if state != before || written.String() != o.String() { // writes are not blocked
+	// If a transaction was logged in between or is still committing, have the server compute the GTIDs at the position.
+	// That is slower, because the server scans the file.
+	if state != before || written.String() != o.String() {
 		if state, err = c.mariaDBGTIDsAt(o); err != nil {
 			return o, err
 		}
@@ -143,7 +153,7 @@ func (c *conn) mariaDBGTIDsAt(o offset) (string, error) {
 	return gtids, err
 }
 
-// locateMariaDB is locateGTIDs for MariaDB.
+// locateMariaDB checks that a MariaDB server can resume after the offset's GTIDs, and otherwise describes the gap.
 func (c *conn) locateMariaDB(o *offset, sources cdc.Filter) (gap string, err error) {
 	logged, replicated, purged, err := c.mariaDBGTIDs()
 	if err != nil {
@@ -153,6 +163,9 @@ func (c *conn) locateMariaDB(o *offset, sources cdc.Filter) (gap string, err err
 	if err != nil {
 		return "", err
 	}
+
+	// Every purged transaction must precede the offset. If the gtid.source filters exclude it, it is added to the
+	// offset instead, so that the stream does not request it.
 	for _, from := range purged.latest {
 		last := purged.last(from)
 		switch {
@@ -164,8 +177,9 @@ func (c *conn) locateMariaDB(o *offset, sources cdc.Filter) (gap string, err err
 			done.add(last)
 		}
 	}
-	// The server itself accepts a position in a domain that it does not know, and without
-	// gtid_strict_mode one that it has passed with another server's transactions.
+	// The server must also have every transaction of the offset. Its own check is too weak: it accepts a position in a
+	// domain that it does not know. Without gtid_strict_mode, it also accepts a sequence number that it has passed with
+	// another server's transactions.
 	for _, from := range done.latest {
 		last := done.last(from)
 		if last.matches(sources) && logged.sequences[from] < last.number && replicated.sequences[from] != last.number {
@@ -193,16 +207,17 @@ func (c *conn) mariaDBGTIDs() (logged, replicated, purged *gtidSet, err error) {
 	return logged, replicated, purged, errors.Join(errOldest, errState, errApplied, errLogged, errReplicated, errPurged)
 }
 
-// isSystemVersioned reports whether a table_type is that of a table whose history is in the table. The log
-// has its deletes as updates, and its old versions as new rows with the same key.
+// isSystemVersioned reports whether a table_type denotes a table that keeps the old versions of its rows. Such a table
+// cannot be captured: the log has its deletes as updates, and its old versions as new rows with the same key.
 func isSystemVersioned(tableType string) bool { return tableType == "SYSTEM VERSIONED" }
 
-// checkMariaDB reports what the connector cannot capture of a MariaDB server.
+// checkMariaDB reports the features of a MariaDB server that the connector cannot capture.
 func (in *inspection) checkMariaDB(v variables) {
 	if engine := v["binlog_storage_engine"]; engine != "" {
 		in.fail("database.hostname", "binlog_storage_engine is %s, and only a binary log in plain files is "+
 			"supported; remove the option and restart the server", engine)
 	}
+	// With ottla.skip.unfit.tables, the task lists system-versioned tables as skipped.
 	if in.SkipsUnfit {
 		return
 	}
@@ -229,13 +244,14 @@ func (s *settings) versionedTables(c *conn) (ids []cdc.TableID, _ error) {
 	return ids, err
 }
 
-// versioningProblem returns what a message says after the name of such a table.
+// versioningProblem returns the part of a message that follows the name of a system-versioned table.
 func versioningProblem(id cdc.TableID) string {
 	return "is system-versioned, which is not supported, because the binary log has its deletes as updates; " +
 		"exclude it, or to delete its history, run: ALTER TABLE " + ddl.QuoteTable(id) + " DROP SYSTEM VERSIONING;"
 }
 
-// hasGrant reports whether the account or its role has one of these privileges, or that is not known.
+// hasGrant reports whether the account or its role has one of these privileges. It also returns true if the grants
+// cannot be read.
 func (c *conn) hasGrant(wanted ...string) bool {
 	grants, err := c.query("SHOW GRANTS")
 	return err != nil || slices.ContainsFunc(grants, func(row []string) bool {

@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file adapts MariaDB's binary log to the stream, which is written in terms of MySQL's events. MariaDB logs no
+// BEGIN, because its GTID event starts the transaction. It compresses single events with zlib, logs sequences as if
+// they were tables, and adds hidden columns to some rows. Without the last two adaptations, the stream would conclude
+// that its table definitions are missing or wrong.
+
 // The types of MariaDB's own events.
 const (
 	eventAnnotateRows       = 160
@@ -26,7 +31,7 @@ const (
 	eventCompressedDelete   = 171
 )
 
-// The flags of MariaDB's GTID event, and those in its second byte of flags.
+// The flags of MariaDB's GTID event. The last two are in a second, optional byte of flags.
 const (
 	groupStandalone  = 1 << 0 // one statement without a commit
 	groupHasCommitID = 1 << 1
@@ -37,13 +42,14 @@ const (
 	groupRollsBackAlter = 1 << 3
 )
 
-// mariaDBGroup is the content of MariaDB's GTID event, which also stands for BEGIN.
+// mariaDBGroup is the content of MariaDB's GTID event, which starts an event group: a transaction or a single
+// statement.
 type mariaDBGroup struct {
 	gtid       gtid
 	standalone bool
 	preparesXA bool
-	// void is set for a statement that changes nothing. With binlog_alter_two_phase, an ALTER TABLE is
-	// logged when it starts, and again when it commits or is rolled back.
+	// noOp is set for a statement that must not be applied. With binlog_alter_two_phase, an ALTER TABLE is logged when
+	// it starts, and again when it commits or is rolled back. Only the commit changes the table.
 	noOp bool
 }
 
@@ -54,6 +60,7 @@ func parseMariaDBGroup(e event) (g mariaDBGroup, err error) {
 	flags := b.uint(1)
 	g.standalone = flags&groupStandalone != 0
 	g.preparesXA = flags&groupPreparesXA != 0
+	// Skip the optional fields that precede the second byte of flags.
 	if flags&groupHasCommitID != 0 {
 		b.bytes(8)
 	}
@@ -83,7 +90,8 @@ func (s *stream) beginMariaDBGroup(ctx context.Context, e event) error {
 	s.micros = e.seconds * 1e6
 	s.source.values[sourceGTID] = g.gtid.String()
 	if g.standalone {
-		// Debezium's offset after a statement is the statement's GTID event, with a count of events.
+		// After Debezium has emitted a statement, its offset still points to the statement's GTID event, with a count
+		// of events. Resuming there must not emit the statement again.
 		s.repeated = s.resumesIn(e.start) && s.resume.event > 0
 		return nil
 	}
@@ -93,7 +101,7 @@ func (s *stream) beginMariaDBGroup(ctx context.Context, e event) error {
 	return s.begin(ctx, e, nil)
 }
 
-// learnMariaDBGTIDs asks for the GTIDs before the stream's position, if the offset has none.
+// learnMariaDBGTIDs queries the GTIDs before the stream's position, for an offset that has only a file position.
 func (s *stream) learnMariaDBGTIDs(c *conn) error {
 	gtids, err := c.mariaDBGTIDsAt(s.position)
 	if err == nil {
@@ -102,21 +110,23 @@ func (s *stream) learnMariaDBGTIDs(c *conn) error {
 	return err
 }
 
-// annotate handles the event that has the statement of the next rows. It is not counted in offsets, so that
-// include.query can change in the middle of a transaction. Debezium counts it if that property is set.
+// annotate handles the event that has the SQL text of the following rows. Offsets do not count this event, so that they
+// stay valid if include.query changes in the middle of a transaction.
 func (s *stream) annotate(e event) {
 	if !s.cfg.Bool("include.query") {
 		return
 	}
 	s.source.values[sourceQuery] = decodeUTF8(e.body)
+	// Debezium does count the event if include.query is set, so its number of events to skip is one too high.
 	if fromDebezium := s.resume.serverUUID == ""; fromDebezium && s.start.event < s.skip.event {
 		s.skip.event--
 	}
 }
 
-// uncompress turns an event that log_bin_compress has compressed into the plain one.
+// uncompress converts an event that log_bin_compress has compressed into the equivalent plain event.
 func uncompress(e event) (event, error) {
 	b := buffer{data: e.body}
+	// Only the SQL text or the rows are compressed. Skip the fields before them.
 	switch {
 	case e.kind == eventCompressedQuery:
 		e.kind = eventQuery
@@ -139,6 +149,7 @@ func uncompress(e event) (event, error) {
 	}
 	header := e.body[:len(e.body)-len(b.data)]
 	var err error
+	// The header is cloned, because appending to it would overwrite the compressed data.
 	if e.body, err = inflate(slices.Clone(header), b.data, false); err != nil {
 		return e, fmt.Errorf("invalid compressed event: %w", err)
 	}
@@ -187,8 +198,8 @@ func inflate(out, data []byte, bare bool) ([]byte, error) {
 
 // isSequence reports whether a table map event is that of a sequence, which MariaDB logs as a table.
 func (s *stream) isSequence(ctx context.Context, id cdc.TableID, b buffer) (bool, error) {
-	// The type of the first three columns can be chosen. The others are the increment, the size of the
-	// cache, whether it cycles, and the number of cycles.
+	// A sequence has eight columns, so most tables are ruled out without a query. The types of the first columns can
+	// vary. The last four are the increment, the size of the cache, whether it cycles, and the number of cycles.
 	const columns = 8
 	end := []byte{
 		mysql.MYSQL_TYPE_LONGLONG, mysql.MYSQL_TYPE_LONGLONG, mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_LONGLONG,
@@ -200,12 +211,13 @@ func (s *stream) isSequence(ctx context.Context, id cdc.TableID, b buffer) (bool
 	if err != nil {
 		return false, err
 	}
-	// One that has been dropped since is not listed at all.
+	// A sequence that has been dropped since is not listed at all, so check that the name is not that of a table.
 	rows, err := c.query("SELECT 1 FROM information_schema.tables WHERE table_type <> 'SEQUENCE' AND " + namesTable(id))
 	return len(rows) == 0, err
 }
 
-// adaptMariaDB fits a mapping to what MariaDB logs differently.
+// adaptMariaDB rejects a table with fractional seconds in MariaDB's old format, and sets m.hidden to the number of
+// hidden columns in its row events.
 func (s *stream) adaptMariaDB(ctx context.Context, m *mapping) error {
 	fields := m.table.fields
 	for i, column := range m.columns[:min(len(fields), len(m.columns))] {
@@ -216,7 +228,8 @@ func (s *stream) adaptMariaDB(ctx context.Context, m *mapping) error {
 				"ALTER TABLE … FORCE", fields[i].column.Name, m.table.ID)}
 		}
 	}
-	// Each unique key that is too long for an index adds a hidden column with its hash.
+	// Each unique key that is too long for an index adds a hidden BIGINT column with its hash. Extra columns could also
+	// mean that the definition is outdated, so the server must confirm that the table has enough such keys.
 	extra := m.columns[min(len(fields), len(m.columns)):]
 	isOther := func(c storage) bool { return c.code != mysql.MYSQL_TYPE_LONGLONG }
 	if len(extra) == 0 || slices.ContainsFunc(extra, isOther) {

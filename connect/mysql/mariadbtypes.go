@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file decodes the values in row events that only MariaDB has: COMPRESSED columns, UUID, INET4 and INET6, and its
+// own encodings of JSON and VECTOR. The log has an INET6 as raw bytes, for example, while a snapshot gets text from the
+// server. The text produced here must match the server's exactly, or a row could get two different record keys.
+
 // The type codes of columns with the attribute COMPRESSED.
 const (
 	typeCompressedBlob    = 140
@@ -39,7 +43,7 @@ func compressedStorage(code byte, meta *buffer) storage {
 	return s
 }
 
-// holdsMariaDB reports whether values of this form can belong to a field in MariaDB alone.
+// holdsMariaDB reports whether s is an encoding that only MariaDB uses for the field's type.
 func (s storage) holdsMariaDB(f *field) bool {
 	return f.kind == kindAddress && s.code == mysql.MYSQL_TYPE_STRING ||
 		f.kind == kindJSON && s.code == mysql.MYSQL_TYPE_BLOB ||
@@ -66,12 +70,13 @@ func (f *field) storedMariaDB(s storage, data []byte) (any, error) {
 	return string(data), nil
 }
 
+// uncompressValue returns the content of a COMPRESSED column's value, whose first byte specifies the compression.
 func uncompressValue(data []byte) ([]byte, error) {
 	const bareFlag = 0x08
 	switch {
 	case len(data) == 0:
 		return data, nil
-	case data[0] == 0: // it was too short to be compressed
+	case data[0] == 0: // the value was too short to be compressed
 		return data[1:], nil
 	}
 	return inflate(nil, data, data[0]&bareFlag != 0)
@@ -95,6 +100,7 @@ func (f *field) address(data []byte) (any, error) {
 // formatINET6 formats an address as MariaDB does. Unlike RFC 5952, it also shortens a single group of
 // zeros, and writes the deprecated IPv4-compatible addresses with dots.
 func formatINET6(address [16]byte) string {
+	// Find the first longest run of zero groups, which becomes "::".
 	var groups []string
 	var gapStart, gapLength, run int
 	for i := range len(address) / 2 {
@@ -109,6 +115,8 @@ func formatINET6(address [16]byte) string {
 			gapLength = run
 		}
 	}
+
+	// The forms ::1.2.3.4 and ::ffff:1.2.3.4 end with an IPv4 address.
 	const groupsBeforeIPv4 = 6
 	mapped := gapLength == groupsBeforeIPv4-1 && groups[gapLength] == "ffff"
 	if gapStart == 0 && (gapLength == groupsBeforeIPv4 || mapped) {

@@ -1,15 +1,19 @@
-// Package mysql captures the changes of a MySQL or MariaDB server from its binary log. It has the
-// configuration, records, schema history and offsets of Debezium's connectors for them. What is
-// particular to MariaDB is in the files mariadb*.go and gtid.go.
+// Package mysql captures the changes of a MySQL or MariaDB server from its binary log. It has the configuration,
+// records, schema history and offsets of Debezium's connectors for them. The code that is specific to MariaDB is in the
+// files mariadb*.go and gtid.go.
 //
 // A task takes a snapshot of the table definitions and rows, and then follows the binary log as a
 // replica. Row events carry no column names, so the task tracks each table's definition through the
 // DDL statements in the log (package ddl), and stores the versions in the schema history topic. From
 // there it restores the definitions that were valid at its offset.
 //
-// The library go-mysql provides connections, authentication and GTID sets. Events are decoded here,
-// straight from the connection, so that a task holds one event at a time even in a compressed
-// transaction. A task runs on one goroutine.
+// The server changes some rows without logging row events, for example in a cascading delete. The task then adds a
+// warning about the table to its offset, and cdc.Repairs "repairs" the topic: it reads the table again while the stream
+// continues, and deletes the keys that no longer exist.
+//
+// The library go-mysql provides connections, authentication and GTID sets. Events are decoded here, straight from the
+// connection, so that a task holds one event at a time even in a compressed transaction. A task's state belongs to one
+// goroutine. Start reading at task.go, snapshot.go and stream.go.
 package mysql
 
 import (
@@ -46,7 +50,8 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,
-		// With these, a restart reads rows again, or the stream repeats changes that the snapshot saw.
+		// Three settings rule out exactly-once delivery. With the mode always or a custom SELECT, a restart reads rows
+		// again. Without a lock, the stream can repeat changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == "" &&
 				cfg.String("snapshot.locking.mode") != "none"

@@ -12,34 +12,37 @@ import (
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
-// offset is a position in the binary log, in Debezium's terms.
+// offset is the source offset that goes with each record: a position in the binary log, and the state that the task
+// needs to resume there. Its JSON form is Debezium's, so either connector can continue from the other's offset.
 //
-// Between transactions, pos is the start of the next event and gtids has all earlier transactions.
-// Within one, pos is its BEGIN event and gtids does not have it yet; the task reads it again, and
-// emits nothing for the first events, rows and steps.
+// Between transactions, pos is the start of the next event, and gtids has all earlier transactions. The stream cannot
+// start in the middle of a transaction, because row events depend on the events before them. So within a transaction,
+// pos stays at its BEGIN event, gtids does not include it yet, and progress counts the part that has been emitted. With
+// event=2 and row=40, a restarted task reads the transaction again, but emits nothing for its first two events and the
+// first 40 rows of the third.
 type offset struct {
 	file  string
 	pos   int64
 	gtids string
-	// earlierGTIDs has what a gtidSet of MariaDB knows beyond the position in gtids.
+	// earlierGTIDs is the part of a MariaDB GTID set that does not fit in gtids; see gtidSet.earlier.
 	earlierGTIDs string
-	// stale is set if gtids is from before gtid_mode was turned off. It does not locate the position,
-	// but Debezium ignores a history that has GTID sets if its offset has none.
+	// stale is set if gtids dates from before gtid_mode was turned off, and so does not describe this position. The set
+	// is kept anyway, because Debezium ignores a history that has GTID sets if its offset has none.
 	stale bool
 	progress
 	open              string // the GTID of the transaction that progress counts, if it is known
 	serverID, seconds int64
-	serverUUID        string // of the server whose file it is; in MariaDB, its server_id
+	serverUUID        string // the server that wrote the file; in MariaDB, its server_id
 
 	snapshot bool    // a snapshot is incomplete
-	cursor   *cursor // where it continues; nil if it starts again
+	cursor   *cursor // where the snapshot continues; nil if it must start again
 
-	// requests are set only in an offset that is read or handed to the worker. A task keeps them apart from
-	// its position, which the history stores too.
-	requests *incremental.Requests
-	warnings string           // likewise; see cdc.Warnings
-	repairs  string           // likewise; see cdc.Repairs
-	prepared []*xaTransaction // likewise
+	// The remaining fields are set only in an offset that was read from the worker or is handed to it. The task keeps
+	// them out of its own position, because that position is also written to the schema history.
+	requests *incremental.Requests // the unfinished incremental snapshots
+	warnings string                // see cdc.Warnings
+	repairs  string                // see cdc.Repairs
+	prepared []*xaTransaction      // see xa_offset.go
 }
 
 // progress counts what has been emitted of a transaction or statement.
@@ -71,7 +74,7 @@ type storedOffset struct {
 	Warnings   string `json:"ottla_warnings,omitempty"`
 	Repairs    string `json:"ottla_repairs,omitempty"`
 	XA         string `json:"ottla_xa,omitempty"`       // a storedXA
-	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor, because an offset is flat
+	Cursor     string `json:"ottla_snapshot,omitempty"` // a storedCursor as a string, because offsets cannot nest
 }
 
 func (o offset) MarshalJSON() ([]byte, error) {
@@ -118,6 +121,7 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 	if s.File == "" || min(s.Pos, s.Event, s.Row, s.Step) < 0 {
 		return errors.New(`invalid offset: it needs a "file", and "pos", "event" and "row" must not be negative`)
 	}
+	// Debezium's offsets have a boolean or the kind of the snapshot in this member.
 	kind := strings.ToLower(fmt.Sprint(s.Snapshot))
 	*o = offset{
 		file:         s.File,
@@ -134,10 +138,13 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 		repairs:      s.Repairs,
 		snapshot:     (kind == "initial" || kind == "true") && fmt.Sprint(s.Completed) != "true",
 	}
+	// Validate the GTIDs once here, so that later callers can ignore the error.
 	_, err := o.gtidSet()
 	if err != nil {
 		return err
 	}
+	// An offset from Debezium only names the tables of its incremental snapshots, which then start from their first
+	// rows.
 	if s.Requests != "" {
 		o.requests, err = incremental.ParseRequests(s.Requests)
 	} else {
@@ -162,7 +169,8 @@ func (o *offset) UnmarshalJSON(text []byte) error {
 
 func (o offset) String() string { return o.file + ":" + strconv.FormatInt(o.pos, 10) }
 
-// compare orders two positions by file and position. It reports false if the files are not of one series.
+// compare orders two positions by the number of the file, as in binlog.000042, and then by the position in it. ok is
+// false if the files have different base names, in which case the order is meaningless.
 func (o offset) compare(other offset) (order int, ok bool) {
 	split := func(file string) (string, int64) {
 		i := strings.LastIndexByte(file, '.')
@@ -174,8 +182,9 @@ func (o offset) compare(other offset) (order int, ok bool) {
 	return cmp.Or(cmp.Compare(n, otherN), cmp.Compare(o.pos, other.pos)), base == otherBase
 }
 
-// includes reports whether a history record at this position precedes the stream that resumes at o.
-// The record of a statement has the position after it, but a GTID set without it.
+// includes reports whether a history record with the position record precedes the stream that resumes at o. byGTID is
+// set if that stream resumes by GTIDs and not by file position. The record of a statement has the file position after
+// the statement, but the GTID set before it.
 func (o offset) includes(record offset, byGTID bool) bool {
 	if o.gtids != "" && record.gtids != "" && !o.stale && !record.stale {
 		done, _ := o.gtidSet() // UnmarshalJSON has checked both
@@ -183,13 +192,17 @@ func (o offset) includes(record offset, byGTID bool) bool {
 		if !done.Contain(before) {
 			return false
 		}
+		// If the sets are equal, the recorded statement is still to come, but a snapshot's definitions already apply.
 		if later := before.String() != done.String(); later || byGTID {
 			return later || record.snapshot
 		}
 	} else if byGTID {
+		// The offset has GTIDs and the record has none, so the record dates from before they were enabled.
 		return true
 	}
 	order, ok := record.compare(o)
+	// A statement inside a transaction is recorded at the transaction's start, with an event count. A stream that
+	// resumes at that position reads the statement again.
 	return !ok || order < 0 || order == 0 && record.event == 0
 }
 
@@ -197,6 +210,7 @@ func partitionOf(cfg connect.Config) connect.SourcePartition {
 	return connect.NewSourcePartition(map[string]any{"server": cfg.String("topic.prefix")})
 }
 
+// checkOffset validates an offset that a user sets. A null offset, which resets the connector, is valid.
 func checkOffset(cfg connect.Config, partition, text []byte) error {
 	var members map[string]any
 	err := json.Unmarshal(partition, &members)

@@ -16,32 +16,40 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file reads and emits the rows of the initial snapshot, from the consistent view that snapshot.go has opened.
+//
+// Each table is read by one streaming query in primary key order, and each record's offset has the key of its row
+// (cursor.go). If the task stops after the row with id 5000, the next run continues with WHERE id > 5000. A table
+// without a suitable key is read again from its start. Several tables can be queried at once, on goroutines of
+// cdc.RunScans, but only the task's goroutine emits records and adds warnings.
+
 // reportRows is how many rows a snapshot reads between two reports.
 const reportRows = 1000
 
-// maxTablesAhead bounds the cursors of an offset, while one large table is read and many later ones are finished.
+// maxTablesAhead is the number of tables that are read as one group. It bounds the size of the offset: while one large
+// table is being read, every later table that is finished adds a cursor.
 const maxTablesAhead = 256
 
-// reader emits the records of a snapshot. It holds each back until it has the next, because the last
-// one of a table and of all are marked.
+// reader emits the records of a snapshot. It holds each record back until it has the next, because source.snapshot
+// marks the last record of each table and of the whole snapshot, and the very last offset must end the snapshot.
 type reader struct {
 	*task
 	view        *view
 	source      sourceBlock
-	filters     string
-	done, total int64 // rows
+	filters     string // see settings.filterHash
+	done, total int64  // the rows read so far, and the estimate of all rows
 
 	from    *cursor // where this run starts; nil at the start of the snapshot
 	cursors cursors
-	emitted bool // some row
+	emitted bool // this run has emitted a row
 
-	definition *ddl.Change // held back
-	ended      *scan       // has been read, and still holds its last row
+	definition *ddl.Change // the schema change event that is held back
+	ended      *scan       // a finished scan whose last row is held back
 }
 
 // scannedRow is a row that has been read but not emitted.
 type scannedRow struct {
-	values []any // a *mysql.FieldValue stands for a value whose conversion takes a warning or fails
+	values []any // a *mysql.FieldValue is a raw value that scan.convert has left to addRow
 	cursor *cursor
 }
 
@@ -51,13 +59,15 @@ func (t *task) newReader(v *view) *reader {
 	return r
 }
 
+// addDefinition emits the record that is held back, and holds the schema change event of c in its place.
 func (r *reader) addDefinition(ctx context.Context, c ddl.Change) error {
 	err := r.flush(ctx, false)
 	r.definition = &c
 	return err
 }
 
-// positionAfter returns the position after a record, apart from the cursor of a row.
+// positionAfter returns the position for a record. The position of the last record marks the snapshot as complete. For
+// any other row, the caller sets the cursor.
 func (r *reader) positionAfter(last bool) offset {
 	after := r.position
 	if last {
@@ -67,7 +77,8 @@ func (r *reader) positionAfter(last bool) offset {
 	return after
 }
 
-// flush emits the definition or the table's last row that is held back.
+// flush emits the schema change event, or the last row of a table, that is held back. last is set at the end of the
+// snapshot.
 func (r *reader) flush(ctx context.Context, last bool) error {
 	if c := r.definition; c != nil {
 		after := r.positionAfter(last)
@@ -79,6 +90,7 @@ func (r *reader) flush(ctx context.Context, last bool) error {
 		r.ended = nil
 		return r.release(ctx, s, last)
 	}
+	// No record is left to carry the final offset.
 	if last {
 		r.advance(r.positionAfter(last))
 	}
@@ -95,6 +107,7 @@ func (r *reader) release(ctx context.Context, s *scan, last bool) error {
 		after.cursor = r.cursors.set(s.held.cursor)
 	}
 	mark := cdc.SnapshotMark(s.mayBeFirst && !r.emitted, !s.begun, s.held.cursor.done, last)
+	// The rows of a table share one source block for as long as the mark stays the same.
 	if s.source == nil || s.source.Values[sourceSnapshot] != mark {
 		r.source.values[sourceSnapshot] = mark
 		s.source = r.source.of(s.table.database, s.table.name)
@@ -119,6 +132,7 @@ func (r *reader) unfinished() (tables []listedTable) {
 		if !r.snapshots(l.id) {
 			continue
 		}
+		// The tables before the first cursor of the offset were completed by an earlier run.
 		if r.from != nil && r.from.table.Name != "" && r.compareTables(l.id, r.from.table) < 0 {
 			r.cursors.passed = r.endOf(l.id)
 			continue
@@ -140,7 +154,9 @@ func (r *reader) endOf(id cdc.TableID) *cursor {
 	return &cursor{table: id, done: true, filters: r.filters}
 }
 
-// pass ends a table without a last row. It returns nil if the snapshot can go on despite cause, which may be nil.
+// pass marks a table as done that has no last row to carry that mark, because it is empty, is left out, or has failed
+// with cause. If cause concerns only this table, pass suspends the table and returns nil, so that the snapshot
+// continues.
 func (r *reader) pass(id cdc.TableID, cause error) error {
 	r.cursors.set(r.endOf(id))
 	if cause == nil {
@@ -153,7 +169,9 @@ func (r *reader) pass(id cdc.TableID, cause error) error {
 func (r *reader) finish(ctx context.Context) error {
 	tables := r.unfinished()
 	start := func(c *conn, l listedTable) (*cdc.Scan[scannedRow], error) {
-		if r.catalog.Table(l.id) == nil && r.mode != "initial_only" { // the stream gets its definition and its rows
+		// Leave a table without a definition to the stream, which requests the definition and has the rows read
+		// (redefine.go).
+		if r.catalog.Table(l.id) == nil && r.mode != "initial_only" {
 			return nil, r.pass(l.id, nil)
 		}
 		s, err := r.begin(ctx, c, l)
@@ -183,10 +201,12 @@ func (r *reader) finish(ctx context.Context) error {
 	return retry.Sleep(ctx, r.cfg.Millis("streaming.delay.ms"))
 }
 
-// hold keeps a table from being altered, and checks that it is the one that the view listed. MySQL
-// would let the view read a table that has taken its name, such as a copy that was incomplete then.
+// hold takes the metadata lock that keeps a table from being altered, and checks that the name still belongs to the
+// table that the view listed. MySQL would let the view read another table that has taken the name since, such as the
+// copy of an online migration that was still incomplete when the view was opened.
 func (r *reader) hold(ctx context.Context, reading *conn, l listedTable) error {
-	if err := reading.exec("SELECT 1 FROM " + ddl.QuoteTable(l.id) + " LIMIT 0"); err != nil && !isDenied(err) { // read reports a denial
+	// A missing privilege is left to scan.read, which reports it with the remedy.
+	if err := reading.exec("SELECT 1 FROM " + ddl.QuoteTable(l.id) + " LIMIT 0"); err != nil && !isDenied(err) {
 		return err
 	}
 	c, err := r.session(ctx) // outside of the view's transaction
@@ -201,19 +221,19 @@ func (r *reader) hold(ctx context.Context, reading *conn, l listedTable) error {
 	)
 }
 
-// scan is the reading of one table.
+// scan is the state of the query that reads one table.
 type scan struct {
 	conn    *conn
 	filters string // as in cursor
 	table   *table
 	query   string
-	columns []int  // of the table, for each of the result; -1 for one that is not used
+	columns []int  // for each column of the result, its index in the table, or -1 if it is not used
 	order   string // the primary key's columns; empty if the scan cannot resume
 	key     []int  // their positions in the result
 
-	// These belong to the task's goroutine.
-	held       scannedRow // its cursor is nil if there is none
-	begun      bool       // the table has a record, from this run or an earlier one
+	// The remaining fields belong to the task's goroutine.
+	held       scannedRow // the row that is held back; its cursor is nil if there is none
+	begun      bool       // a record of the table has been emitted, by this or an earlier run
 	mayBeFirst bool       // its first row can be marked as the snapshot's first
 	source     *connect.Struct
 }
@@ -237,26 +257,32 @@ func (r *reader) begin(ctx context.Context, c *conn, l listedTable) (*scan, erro
 		return nil, err
 	}
 	r.reportTable(l.id)
+	// Reading all rows of a table can clear its warnings, but a custom SELECT may leave rows out.
 	switch {
 	case r.SelectOverride(l.id) != "":
 	case !s.begun:
 		r.emitter.Warnings.BeginRead(l.id)
-	case s.table.Key == nil: // it starts again from its first row, and no key would replace the earlier records
+	case s.table.Key == nil:
+		// An interrupted table without a key starts again from its first row. The new records cannot replace the
+		// earlier records, so a truncate event must remove them.
 		r.source.values[sourceSnapshot] = cdc.SnapshotTrue
 		err = r.emitTruncate(ctx, l.id, r.source.of(s.table.database, s.table.name))
 	}
 	return s, err
 }
 
-// read runs the query. It does not use the task, which belongs to another goroutine.
+// read runs the query, and passes each row and its approximate size to yield. It must not use the task, which belongs
+// to another goroutine.
 func (s *scan) read(ctx context.Context, yield func(scannedRow, int) error) error {
+	// The library's query takes no context, so closing the socket is the way to cancel it.
 	defer context.AfterFunc(ctx, func() { _ = s.conn.socket.Close() })()
+	// Convert with copies of the fields that return an error where the originals would add a warning to the task.
 	fields := make([]field, len(s.table.fields))
 	for i, f := range s.table.fields {
 		fields[i] = *f
 		fields[i].exactOnly = true
 	}
-	var failure error // of a callback, which the library would wrap
+	var failure error // the callback's own error, which the library would wrap
 	var result mysql.Result
 	err := s.conn.client.ExecuteSelectStreaming(s.query, &result, func(values []mysql.FieldValue) error {
 		if s.columns == nil {
@@ -288,6 +314,7 @@ func (s *scan) convert(fields []field, values []mysql.FieldValue) (row scannedRo
 		size += len(v.AsString()) + valueOverhead
 		var err error
 		if row.values[i], err = fields[i].queried(v); err != nil {
+			// Keep a copy of the raw value, which addRow converts again on the task's goroutine.
 			row.values[i] = new(mysql.NewFieldValue(v.Type, v.AsUint64(), bytes.Clone(v.AsString())))
 		}
 	}
@@ -303,6 +330,7 @@ func (r *reader) addRow(ctx context.Context, s *scan, row scannedRow) (err error
 	if r.done%reportRows == 0 {
 		r.reportTable(s.table.ID)
 	}
+	// Convert the values that scan.convert has left, since warnings may be added here.
 	for i, f := range s.table.fields {
 		v, isLeft := row.values[i].(*mysql.FieldValue)
 		if !isLeft {
@@ -324,7 +352,8 @@ func (r *reader) addRow(ctx context.Context, s *scan, row scannedRow) (err error
 	return err
 }
 
-// end follows a table's last row. That row stays held until it is known whether it is also the snapshot's last.
+// end is called when the query of a table has ended, with its error in cause. The table's last row stays held until it
+// is known whether it is also the last row of the snapshot.
 func (r *reader) end(ctx context.Context, s *scan, cause error) (err error) {
 	id := s.table.ID
 	if cause != nil {
@@ -344,7 +373,7 @@ func (r *reader) end(ctx context.Context, s *scan, cause error) (err error) {
 	return err
 }
 
-// queried converts a value of a result.
+// queried converts a value of a query's result to its Connect value.
 func (f *field) queried(v *mysql.FieldValue) (any, error) {
 	switch {
 	case v.Type == mysql.FieldValueTypeNull:
@@ -352,11 +381,13 @@ func (f *field) queried(v *mysql.FieldValue) (any, error) {
 	case v.Type == mysql.FieldValueTypeString:
 		return f.text(v.AsString())
 	case v.Type == mysql.FieldValueTypeFloat && f.kind == kindFloat:
+		// The query selects a single-precision column as a double. Round it to the value that the binary log would
+		// have.
 		if f.column.JDBCType == ddl.Float && (f.column.Scale >= 0 || f.column.Length <= 24) {
 			return f.float(float64(float32(v.AsFloat64()))), nil
 		}
 		return f.float(v.AsFloat64()), nil
-	case v.Type != mysql.FieldValueTypeFloat && f.kind <= kindBits:
+	case v.Type != mysql.FieldValueTypeFloat && f.kind <= kindBits: // an integer, a year or bits
 		return f.rowInteger(v.AsInt64())
 	}
 	return f.text([]byte(textOf(v))) // an expression in snapshot.select.statement.overrides has another type
@@ -390,6 +421,7 @@ func (r *reader) plan(c *conn, id cdc.TableID, from *cursor) (s *scan, err error
 		return nil, errors.New("the schema history has no definition of the table")
 	}
 	s = &scan{conn: c, filters: r.filters, query: r.SelectOverride(id), begun: from != nil}
+	// A custom SELECT is used as it is, and cannot resume.
 	if s.table, err = r.newTable(definition, r.sourceSchema); err != nil || s.query != "" {
 		return s, err
 	}
@@ -397,6 +429,8 @@ func (r *reader) plan(c *conn, id cdc.TableID, from *cursor) (s *scan, err error
 	if err != nil {
 		return nil, err
 	}
+
+	// Select the key first. The cursor needs it even if the column filters exclude it from the records.
 	var selected, order []string
 	for _, f := range key {
 		s.key = append(s.key, len(order))
@@ -416,6 +450,7 @@ func (r *reader) plan(c *conn, id cdc.TableID, from *cursor) (s *scan, err error
 	if len(key) == 0 {
 		return s, nil
 	}
+	// A stored cursor is valid only if the table still has the same key columns.
 	if from != nil && from.columns == s.order && len(from.key) == len(key) {
 		condition, err := afterKey(key, from.key)
 		if err != nil {
@@ -427,9 +462,10 @@ func (r *reader) plan(c *conn, id cdc.TableID, from *cursor) (s *scan, err error
 	return s, nil
 }
 
-// orderedKey returns the columns of the primary key, if its index returns the rows in an order that a
-// comparison with their text reproduces.
+// orderedKey returns the columns of the primary key, if a scan can resume by them: the index must return the rows in
+// ascending order, and comparing a column with the text of a value must reproduce that order. Otherwise it returns nil.
 func (c *conn) orderedKey(t *table) (key []*field, err error) {
+	// The columns in the result of SHOW INDEX.
 	const (
 		keyName      = 2
 		columnName   = 4
@@ -447,6 +483,7 @@ func (c *conn) orderedKey(t *table) (key []*field, err error) {
 		}
 		f := t.fields[i]
 		charset := strings.ToLower(f.column.Charset)
+		// The cursor holds text as UTF-8, which must convert back to exactly the stored value.
 		lossless := f.kind == kindText &&
 			(strings.HasPrefix(charset, "utf") || charset == "latin1" || charset == "ascii")
 		if !lossless &&
@@ -464,11 +501,13 @@ func (c *conn) orderedKey(t *table) (key []*field, err error) {
 	return key, err
 }
 
-// afterKey returns the condition for the rows after a key. MySQL uses an index only for this form of it.
+// afterKey returns the condition for the rows after a key, in the form a > 1 OR a = 1 AND b > 2. MySQL would not use
+// the index for (a, b) > (1, 2).
 func afterKey(key []*field, values []string) (string, error) {
 	var alternatives []string
 	equal := ""
 	for i, f := range key {
+		// The values come from the offset, so they enter the SQL only in hexadecimal or as parsed numbers.
 		literal := fmt.Sprintf("_utf8mb4 X'%x'", values[i])
 		switch f.kind {
 		case kindBinary:
