@@ -13,11 +13,14 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// This file gets the definition of a captured table from the server, if the catalog lacks it or has a wrong one.
+// This file reads the definition of a captured table from the server when the catalog, the task's own copy of the
+// definitions, lacks it or has it wrong. Say a column is added with sql_log_bin=0. The log has no ALTER TABLE, and the
+// next row event has five columns where the catalog has four.
 //
-// The server has only the current definition, which need not fit the rows at the stream's position. So the stream
-// skips the table's rows up to where the log ended when the definition was read, and then adopts it. A repair
-// reads the rows again.
+// The server has only the current definition, which need not fit the rows at the stream's position: the table may have
+// been altered again since. So the stream notes where the log ended when it read the definition, skips the table's rows
+// up to there, and only then adopts the definition. A repair (repair.go) reads the table again to make up for the
+// skipped rows.
 
 const (
 	inconsistencyProperty = "inconsistent.schema.handling.mode"
@@ -30,20 +33,21 @@ const (
 // errOutdated is the failure of a chunk whose table has other columns than its definition.
 var errOutdated = errors.New("the table has other columns than its known definition")
 
-// awaitedDefinition is a definition that the stream has not reached.
+// awaitedDefinition is a definition that has been read from the server, and takes effect when the stream reaches until.
 type awaitedDefinition struct {
 	create   ddl.Statement
-	failure  error  // in place of create
-	until    offset // the end of the log after it was read
-	cause    string // why it was needed
-	skipped  bool   // the topic lacks changes
-	previous *ddl.Table
+	failure  error      // the error of SHOW CREATE TABLE, in place of create
+	until    offset     // the end of the log just after the definition was read
+	cause    string     // why the definition was needed, for the warning
+	skipped  bool       // the stream has skipped changes to the table
+	previous *ddl.Table // the definition that proved wrong, or nil
 }
 
 func (a *awaitedDefinition) warning(id cdc.TableID) cdc.Warning {
 	w := cdc.Warning{Fault: cdc.MissingRows, Table: id}
 	w.Message = fmt.Sprintf("the topic of %s lacks rows from before its definition was read from the server, "+
 		"because %s", id, a.cause)
+	// Skipped changes can include deletes, so the topic may also have rows that the table no longer has.
 	if a.skipped {
 		w.Fault = cdc.StaleRows
 		w.Message = fmt.Sprintf("the topic of %s lacks changes from before its definition was read from the server, "+
@@ -52,8 +56,9 @@ func (a *awaitedDefinition) warning(id cdc.TableID) cdc.Warning {
 	return w
 }
 
-// setsFail reports whether the configuration gives a property the value at which the task fails. That is also the
-// default, which Debezium has, but without an explicit value one table does not stop the others.
+// setsFail reports whether the configuration explicitly gives a property the value that makes the task fail. That value
+// is also the default, as in Debezium, but the default does not count: one table should stop the other tables only if
+// the user has asked for that.
 func (s *settings) setsFail(property string) bool {
 	former := strings.Replace(property, historyPrefix, oldHistoryPrefix, 1)
 	value := s.cfg.String(property)
@@ -66,12 +71,14 @@ func (s *settings) failsAtUnknownRows() bool {
 	return s.setsFail(inconsistencyProperty) || s.FailsAt(cdc.StaleRows) && !lenient
 }
 
-// requestMissingDefinitions requests those of tables that were added to the filters. For a table that has been
-// created since the offset, the stream's statement comes first.
+// requestMissingDefinitions requests the definitions of all captured tables that the catalog lacks, such as tables that
+// were added to the filters. If a table was created after the offset, the stream reaches its CREATE TABLE first, which
+// cancels the request.
 func (s *stream) requestMissingDefinitions(ctx context.Context) error {
 	ids, err := s.capturedTables(ctx)
 	for _, id := range ids {
-		// The first call follows the start, at which the cause of a suspension may have ended.
+		// A suspended table is tried only in the first call after a start, when nextReview is still zero, because the
+		// restart may have removed the cause.
 		isStopped := s.emitter.Repairs.Skipped(id) || !s.nextReview.IsZero() && s.emitter.Repairs.Suspended(id)
 		if s.catalog.Table(id) == nil && !isStopped && err == nil {
 			_, err = s.requestDefinition(ctx, id, notInHistory)
@@ -80,7 +87,8 @@ func (s *stream) requestMissingDefinitions(ctx context.Context) error {
 	return err
 }
 
-// requestDefinition forgets the definition of a table, and reads the current one, unless that has been done.
+// requestDefinition removes a table from the catalog, so that its rows are skipped, and reads its current definition.
+// If the table already awaits a definition, it returns that request.
 func (s *stream) requestDefinition(ctx context.Context, id cdc.TableID, cause string) (*awaitedDefinition, error) {
 	if a := s.awaited[id]; a != nil {
 		return a, nil
@@ -94,6 +102,7 @@ func (s *stream) requestDefinition(ctx context.Context, id cdc.TableID, cause st
 		return nil, err
 	}
 	a.create, a.failure = c.showCreate(id)
+	// An error that concerns only this table is kept for adopt.
 	if a.failure != nil && !isMissing(a.failure) && !isTableError(a.failure) {
 		return nil, fmt.Errorf("cannot read the definition of %s: %w", id, a.failure)
 	}
@@ -114,9 +123,11 @@ func (s *stream) skipUntilDefined(ctx context.Context, id cdc.TableID, cause str
 	return err
 }
 
-// reviewDefinitions follows the effect of a statement on the captured tables without a definition.
+// reviewDefinitions updates the awaited definitions after a DDL statement. It also resumes the statement's tables if
+// they are suspended, because the statement may have removed the cause.
 func (s *stream) reviewDefinitions(ctx context.Context, changes []ddl.Change) error {
-	var present []cdc.TableID // the tables that the statement leaves
+	// Collect the captured tables that the statement affects, by the names that they have afterwards.
+	var present []cdc.TableID
 	for _, c := range changes {
 		present = append(present, c.Altered)
 		if c.Kind == ddl.Create || c.Kind == ddl.Alter || c.Like.Name != "" {
@@ -129,9 +140,12 @@ func (s *stream) reviewDefinitions(ctx context.Context, changes []ddl.Change) er
 			return id.Name == "" || id == c.Previous || !s.captures(id)
 		})
 	}
+
+	// A pending definition may have been read before the statement. Read it again, unless the statement itself has
+	// defined the table.
 	for _, id := range present {
 		earlier := s.awaited[id]
-		delete(s.awaited, id) // it may have been read before the statement
+		delete(s.awaited, id)
 		s.emitter.Repairs.Resume(id)
 		if s.catalog.Table(id) != nil {
 			continue
@@ -145,6 +159,8 @@ func (s *stream) reviewDefinitions(ctx context.Context, changes []ddl.Change) er
 			a.skipped = earlier.skipped
 		}
 	}
+
+	// Cancel the requests for tables that were dropped or renamed.
 	for _, c := range changes {
 		if !slices.Contains(present, c.Previous) {
 			delete(s.awaited, c.Previous)
@@ -154,7 +170,8 @@ func (s *stream) reviewDefinitions(ctx context.Context, changes []ddl.Change) er
 	return nil
 }
 
-// adoptDefinitions takes over those that the stream has reached. It is called between transactions.
+// adoptDefinitions adopts the awaited definitions whose positions the stream has reached. It is called between
+// transactions.
 func (s *stream) adoptDefinitions(ctx context.Context) error {
 	for id, a := range s.awaited {
 		if !s.reached(a.until) {
@@ -171,6 +188,7 @@ func (s *stream) adoptDefinitions(ctx context.Context) error {
 	return nil
 }
 
+// adopt puts an awaited definition into the catalog and the schema history.
 func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition) error {
 	if isMissing(a.failure) || s.catalog.Table(id) != nil {
 		return nil
@@ -187,6 +205,7 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 	}
 	definition := changes[0].Table
 	s.resolveLabels(definition)
+	// If the wrong definition came from the server too and has not changed, adopting it again would loop for ever.
 	if a.previous != nil && a.previous == s.adopted[id] && reflect.DeepEqual(a.previous.Columns, definition.Columns) {
 		return cdc.TableError{Err: fmt.Errorf("the server's definition of %s does not fit its rows: %s", id, a.cause)}
 	}
@@ -196,11 +215,14 @@ func (s *stream) adopt(ctx context.Context, id cdc.TableID, a *awaitedDefinition
 	if a.skipped || s.snapshots(id) {
 		s.emitter.Warnings.Add(a.warning(id))
 	}
-	// A restart that finds the definition in the history must find the warning too.
+	// Commit the offset with the warning first. A restarted task that finds the definition in the history has no other
+	// reason to repair the topic.
 	s.advance(s.position)
 	if err := s.worker.Commit(ctx); err != nil {
 		return err
 	}
+
+	// Record the definition as a snapshot does, so that it already applies to a task that resumes at this position.
 	at := s.position
 	at.snapshot = true
 	at.progress = progress{}

@@ -16,10 +16,16 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// This file connects the task to cdc.Repairs, which reads a table again after a warning about it.
+// This file connects the stream to cdc.Repairs. A repair reads a table again while the stream continues, and deletes
+// the keys that only its topic has.
+//
+// Say a cascading delete removes rows without row events. The stream cannot know which rows, so it calls markStale,
+// which adds a warning about the table to the offset. cdc.Repairs decides whether and when to repair the table, and
+// inspects it through repairSource. followRepairs then queues the read as an incremental snapshot.
 
-// suspect reports that something may have changed a table's rows without row events. It never fails the task.
+// markStale warns that cause may have changed a table's rows without row events. It never fails the task.
 func (s *stream) markStale(id cdc.TableID, cause string) {
+	// A table that has had no rows since its creation has none that could have changed.
 	if t := s.catalog.Table(id); !s.captures(id) || s.isSignalTable(id) || t != nil && t.Unwritten {
 		return
 	}
@@ -31,7 +37,7 @@ func (s *stream) markStale(id cdc.TableID, cause string) {
 	})
 }
 
-// suspectWithDescendants also reports the tables that the actions of foreign keys can have changed.
+// markStaleWithDescendants calls markStale for a table, and for the tables that its foreign key actions can change.
 func (s *stream) markStaleWithDescendants(id cdc.TableID, cause string) {
 	s.markStale(id, cause)
 	for _, child := range s.descendants(id) {
@@ -39,11 +45,11 @@ func (s *stream) markStaleWithDescendants(id cdc.TableID, cause string) {
 	}
 }
 
-// suspectAll reports every captured table.
+// markAllStale calls markStale for every captured table, after an event that does not show which tables it changed.
 func (s *stream) markAllStale(cause string) {
 	s.chunks.invalidate()
 	for _, id := range s.knownTables() {
-		s.catalog.MarkWritten(id)
+		s.catalog.MarkWritten(id) // the unknown changes may include inserts
 		s.markStale(id, cause)
 	}
 }
@@ -59,6 +65,7 @@ func (t *task) knownTables() (ids []cdc.TableID) {
 	return ids
 }
 
+// isTableError reports whether an error concerns only one table, so that the task can continue with the other tables.
 func isTableError(err error) bool {
 	const (
 		tablespaceMissing   = 1812
@@ -69,13 +76,14 @@ func isTableError(err error) bool {
 		hasCode(err, mysql.ER_CRASHED_ON_USAGE, tablespaceMissing, tablespaceDiscarded, missingInEngine)
 }
 
-// suspend stops capturing a table, if the error is that table's. Otherwise it returns the error.
+// suspend stops capturing a table, if cause concerns only that table and the configuration allows it. Otherwise it
+// returns an error that fails the task.
 func (t *task) suspend(id cdc.TableID, cause error) error {
 	switch {
 	case t.SkipsUnfit && isDenied(cause):
 		t.emitter.Repairs.Skip(id, unreadable(id, t.account), false)
 		return nil
-	case !isTableError(cause), t.mode == "initial_only": // nothing could resume the table
+	case !isTableError(cause), t.mode == "initial_only": // without a stream, nothing could resume the table
 		return cause
 	case t.FailsAt(cdc.MissingRows):
 		return cdc.MissingRows.Stop(cause)
@@ -103,7 +111,7 @@ func (s *stream) obstacle(definition *ddl.Table) string {
 	return ""
 }
 
-// repairSource is a stream as a cdc.Database.
+// repairSource adapts a stream to the interface cdc.Database.
 type repairSource struct{ *stream }
 
 func (d repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
@@ -131,6 +139,9 @@ func (d repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 		facts.Obstacle = d.obstacle(definition)
 		return facts, nil
 	}
+
+	// Without a definition, the repair must wait until the stream has adopted the server's, unless the table is
+	// dropped.
 	a, err := d.requestDefinition(ctx, id, notInHistory)
 	if err == nil {
 		facts.Dropped = isMissing(a.failure)
@@ -150,7 +161,7 @@ func (d repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 
 func (d repairSource) Position() connect.Position { return d.moveTo(d.position) }
 
-// followRepairs lets the repairs proceed, and requests the table that they need read.
+// followRepairs lets the repairs proceed, and updates the queue of incremental snapshots with the table that they need.
 func (s *stream) followRepairs(ctx context.Context) error {
 	if err := s.reviewTables(ctx); err != nil {
 		return err
@@ -160,14 +171,14 @@ func (s *stream) followRepairs(ctx context.Context) error {
 	}
 	if next, changed := s.requests.Follow(s.emitter.Repairs); changed {
 		s.requests = next
-		s.chunks.held = nil
+		s.chunks.held = nil // it may belong to another request
 		s.chunks.retryAt = time.Time{}
 		s.advance(s.position)
 	}
 	return nil
 }
 
-// abandon ends the snapshot of a table that cannot be read.
+// abandon ends the incremental snapshot of a table that cannot be read, and reports cause to its requester.
 func (s *stream) abandon(cause error) {
 	r := s.requests.Tables[0]
 	switch {
@@ -175,7 +186,8 @@ func (s *stream) abandon(cause error) {
 		s.emitter.Repairs.Abandon(r.Repair, cause)
 	case !r.Required:
 		s.warn(r.Abandoned(cause))
-	case s.catalog.Table(r.ID()) != nil && s.captures(r.ID()): // an earlier release has truncated its topic
+	case s.catalog.Table(r.ID()) != nil && s.captures(r.ID()):
+		// An earlier release queued this request after it had truncated the topic, so the topic lacks rows.
 		message := fmt.Sprintf("cannot read the rows that the topic of %s lacks: %v", r.ID(), cause)
 		s.emitter.Warnings.Add(cdc.Warning{Fault: cdc.MissingRows, Table: r.ID(), Message: message, Customary: true})
 	}

@@ -16,12 +16,20 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// storage is the form of a column's values in row events.
+// This file decodes the values in row events, which are in MySQL's internal binary formats.
+//
+// Decoding needs two sources. The table map event gives each column's encoding (storage), which is enough to find where
+// a value ends. The table's definition (field) gives its meaning: the byte 0xff is -1 in a TINYINT, but 255 in a
+// TINYINT UNSIGNED. table.matches checks that both agree, so that an outdated definition is noticed before it yields
+// wrong values.
+
+// storage is the encoding of a column's values in row events.
 type storage struct {
 	code     byte // a MYSQL_TYPE
-	size     int  // the bytes of a value, or with prefixed, of its length
+	size     int  // the size of a value in bytes; if prefixed is set, the size of its length prefix
 	prefixed bool
-	// digits is the precision of a decimal or the fractional one of a time, or the bytes of a BINARY.
+	// digits is the precision of a DECIMAL, the number of fractional digits of a time, or the length in bytes of a CHAR
+	// or BINARY. scale is the scale of a DECIMAL.
 	digits, scale int
 	compressed    bool // a column of MariaDB with the attribute COMPRESSED
 }
@@ -43,6 +51,8 @@ func parseStorage(b *buffer) ([]storage, error) {
 	return columns, errors.Join(b.err, meta.err)
 }
 
+// readStorage returns the encoding for a type code, and consumes the type's metadata from meta. The size is 0 if the
+// type is not supported.
 func readStorage(code byte, meta *buffer) storage {
 	s := storage{code: code}
 	switch code {
@@ -65,8 +75,10 @@ func readStorage(code byte, meta *buffer) storage {
 			s.size = decimalBytes(s.digits-s.scale) + decimalBytes(s.scale)
 		}
 	case mysql.MYSQL_TYPE_BIT:
+		// The metadata is the number of remaining bits, and then the number of whole bytes.
 		s.size = (int(meta.uint(1))+7)/8 + int(meta.uint(1))
 	case mysql.MYSQL_TYPE_TIME2, mysql.MYSQL_TYPE_TIMESTAMP2, mysql.MYSQL_TYPE_DATETIME2:
+		// These types take 3, 4 and 5 bytes, and one more for every two fractional digits.
 		s.digits = min(int(meta.uint(1)), 6)
 		s.size = 3 +
 			slices.Index(
@@ -77,6 +89,7 @@ func readStorage(code byte, meta *buffer) storage {
 		s.size = int(meta.uint(1))
 		s.prefixed = true
 	case mysql.MYSQL_TYPE_VARCHAR:
+		// The length prefix has two bytes if the column can hold more than 255.
 		s.size = 1 + min(int(meta.uint(2)>>8), 1)
 		s.prefixed = true
 	case mysql.MYSQL_TYPE_STRING:
@@ -93,7 +106,7 @@ func readStorage(code byte, meta *buffer) storage {
 	return s
 }
 
-// holds reports whether values of this form can belong to a field.
+// holds reports whether s is a possible encoding of the field's type.
 func (s storage) holds(f *field) bool {
 	switch s.code {
 	case mysql.MYSQL_TYPE_TINY:
@@ -167,14 +180,15 @@ func (s *storage) read(b *buffer) []byte {
 	return b.bytes(size)
 }
 
-// readRow reads a row image that has the columns in the bitmap present. failed decides about a value
-// that cannot be converted. If that rejects the row, readRow still consumes all of it.
+// readRow reads a row image that has the columns in the bitmap present. It calls failed for a value that cannot be
+// converted. If failed returns nil, the value becomes null, and otherwise the row is rejected. readRow consumes all of
+// a rejected row too, so that the caller can continue with the next row.
 func (t *table) readRow(
 	b *buffer, columns []storage, present []byte, failed func(*field, error) error,
 ) (row []any, rejected error) {
 	row = make([]any, len(columns))
 	nulls := readNulls(b, len(columns), present)
-	n := 0
+	n := 0 // the index in nulls, which has bits only for the present columns
 	for i, s := range columns {
 		f := t.fields[i]
 		if !isSet(present, i) {
@@ -269,6 +283,7 @@ func (f *field) labelled(n uint64) (any, error) {
 		return nil, errors.New("the value is not among the known labels")
 	}
 	var members []string
+	// Visit the set bits from the lowest upwards, which is the order of the labels.
 	for ; n != 0; n &= n - 1 {
 		label, err := f.label(bits.TrailingZeros64(n))
 		if err != nil {
@@ -280,7 +295,8 @@ func (f *field) labelled(n uint64) (any, error) {
 }
 
 func (f *field) storedTemporal(s storage, b *buffer) (any, error) {
-	// A table from before MySQL 5.6 keeps its formats until it is rebuilt. Two of them are decimal digits.
+	// A table from before MySQL 5.6 keeps the old formats until it is rebuilt. TIME and DATETIME are the decimal
+	// numbers HHMMSS and YYYYMMDDHHMMSS. TIMESTAMP differs from the new format only in its byte order.
 	switch s.code {
 	case mysql.MYSQL_TYPE_TIME:
 		n := b.int(3)
@@ -291,6 +307,8 @@ func (f *field) storedTemporal(s storage, b *buffer) (any, error) {
 	case mysql.MYSQL_TYPE_TIMESTAMP:
 		b = &buffer{data: binary.BigEndian.AppendUint32(nil, uint32(b.uint(4)))}
 	}
+
+	// Each byte of the fraction adds two decimal digits. unit converts the fraction to microseconds.
 	fractionBytes := (s.digits + 1) / 2
 	unit := [...]int64{0, 10_000, 100, 1}[fractionBytes]
 	switch f.kind {
@@ -298,17 +316,17 @@ func (f *field) storedTemporal(s storage, b *buffer) (any, error) {
 		n := int(b.uint(3))
 		return f.civil(civil{year: n >> 9, month: n >> 5 & 15, day: n & 31})
 	case kindDateTime:
-		whole := b.big(5) - 1<<39
+		whole := b.big(5) - 1<<39 // without the sign bit, which is always set
 		return f.civil(unpackCivil(whole, b.big(fractionBytes)*unit))
 	case kindTimestamp:
 		seconds := b.big(4)
 		micros := b.big(fractionBytes) * unit
-		if seconds == 0 && micros == 0 {
+		if seconds == 0 && micros == 0 { // stands for 0000-00-00, not for 1970
 			return f.civil(civil{})
 		}
 		return f.timestamp(time.Unix(seconds, micros*1000).UTC(), s.digits), nil
 	default:
-		// The whole value, with its fraction, is one number with a bias.
+		// A TIME can be negative. With its fraction it forms one number, which is stored with half its range added.
 		n := b.big(s.size) - 1<<(8*s.size-1)
 		sign := int64(1)
 		if n < 0 {
@@ -323,18 +341,20 @@ func (f *field) storedTemporal(s storage, b *buffer) (any, error) {
 // unpackCivil decodes the bit fields of a DATETIME.
 func unpackCivil(whole, micros int64) civil {
 	n := int(whole)
-	months := n >> 22
+	months := n >> 22 // year*13 + month, because the month can be 0
 	return civil{months / 13, months % 13, n >> 17 & 31, n >> 12 & 31, n >> 6 & 63, n & 63, int(micros)}
 }
 
 // unpackSeconds decodes the bit fields of a TIME.
 func unpackSeconds(n int64) int64 { return n>>12&1023*3600 + n>>6&63*60 + n&63 }
 
-// decimalBytes returns the size of this many digits: four bytes for each nine, and what the rest needs.
+// decimalBytes returns the encoded size of a number of digits: four bytes for each group of nine, and one byte for
+// every two remaining digits.
 func decimalBytes(digits int) int { return digits/9*4 + (digits%9+1)/2 }
 
 // decimalText decodes a DECIMAL. data must have the size that the precision and scale imply.
 func decimalText(data []byte, precision, scale int) string {
+	// The highest bit is set for a positive number. A negative number has all its bits inverted.
 	var mask byte
 	text := append(make([]byte, 0, 72), '+', '0')
 	if len(data) > 0 && data[0]&0x80 == 0 {
@@ -342,6 +362,7 @@ func decimalText(data []byte, precision, scale int) string {
 		text[0] = '-'
 	}
 	at := 0
+	// group decodes the next big-endian group, and appends its digits with leading zeros.
 	group := func(digits int) {
 		n := 0
 		for range decimalBytes(digits) {
@@ -356,6 +377,7 @@ func decimalText(data []byte, precision, scale int) string {
 			text[i] += byte(n % 10)
 		}
 	}
+	// The incomplete groups are at the outer ends: first in the integer part, and last in the fraction.
 	group((precision - scale) % 9)
 	for range (precision - scale) / 9 {
 		group(9)

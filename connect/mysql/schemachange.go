@@ -13,6 +13,14 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
+// This file handles the SQL statements in the binary log, most of which are DDL.
+//
+// After ALTER TABLE orders ADD note text, the row events of orders have one more column. The stream applies the
+// statement to the catalog, its own copy of the table definitions, and checks whether the statement has changed
+// existing rows (unlogged.go). It then writes to two topics. The schema history is the connector's own, and restores
+// the catalog after a restart. The optional schema change topic tells consumers about the statement, in Debezium's
+// format.
+
 // statement handles a query event that neither begins nor ends a transaction.
 func (s *stream) statement(ctx context.Context, e event, q query) error {
 	if !s.inTransaction {
@@ -24,13 +32,15 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	}
 	var changes []ddl.Change
 	var truncated []cdc.TableID
+	// A statement that matches ddl.filter is ignored, except for TRUNCATE, which removes rows.
 	switch class := statement.Class(); {
 	case s.ddlFilter.Match(strings.ReplaceAll(statement.SQL, "\n", " ")) &&
 		!strings.HasPrefix(strings.ToUpper(statement.SQL), "TRUNCATE"):
 	case class == ddl.Data && !writesRDSTable(statement) && !s.writesOnlyBuiltin(statement):
 		err = s.dataStatement(ctx, statement)
 	case class == ddl.Definition && s.resumesIn(e.end):
-		// After snapshot.mode=recovery, the catalog has the statement that precedes Debezium's offset.
+		// Debezium's offset after a statement lacks the statement's GTID, so the server sends it again. An error is
+		// ignored, because after snapshot.mode=recovery the catalog already reflects the statement.
 		changes, _ = s.apply(ctx, statement)
 		s.noteChanges(changes)
 	case class == ddl.Definition:
@@ -45,9 +55,12 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	if s.gtid.number != 0 {
 		note.GTID = s.gtid.String()
 	}
-	// The history must have a statement before an offset after it can be stored.
+	// Write the history before the position moves on. A task that resumed after an unrecorded statement would decode
+	// rows with the old definition.
 	at := s.boundary(e)
 	at.snapshot = false
+	// A restart reads a transaction from its start, so a statement within it is located by that start and an event
+	// count.
 	if s.inTransaction {
 		at.pos = s.start.pos
 		at.event = s.start.event
@@ -64,9 +77,8 @@ func (s *stream) statement(ctx context.Context, e event, q query) error {
 	return s.publish(ctx, e, changes)
 }
 
-// dataStatement handles a change to rows that was logged as a statement. Through a view or a trigger it can change
-// other tables than it names, and the documented privileges do not show triggers. So all tables of the databases that
-// it writes to are suspect. Those of other databases are not, or a monitor's heartbeat would have them read for ever.
+// dataStatement handles an INSERT, UPDATE or similar change that was logged as SQL, without row events. It marks all
+// tables in the databases that the statement writes to as stale, so that they are read again.
 func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) error {
 	if s.excluded {
 		return nil
@@ -75,6 +87,9 @@ func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) err
 		return err
 	}
 	s.warn(statementWarning)
+	// Through a view or a trigger, a statement can change tables that it does not name, and the connector's documented
+	// privileges do not show triggers. Other databases are exempt, or the heartbeat statements of a monitoring tool
+	// would cause endless repairs.
 	written := map[string]bool{}
 	for _, name := range s.catalog.WrittenNames(statement) {
 		written[s.catalog.Key(name).Namespace] = true
@@ -92,9 +107,10 @@ func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) err
 	return nil
 }
 
-// definitionStatement applies a DDL statement to all that the stream knows about tables.
+// definitionStatement applies a DDL statement to the catalog, and to the state that the stream derives from it.
 func (s *stream) definitionStatement(ctx context.Context, statement ddl.Statement) ([]ddl.Change, error) {
 	changes, err := s.apply(ctx, statement)
+	// If the statement cannot be applied, the definitions of its tables are read from the server (redefine.go).
 	if failure, ok := errors.AsType[*ddl.Error](err); ok && !s.failsAtStatement() {
 		changes = s.forget(statement, failure)
 		err = s.skipAfterFailure(ctx, failure)
@@ -144,8 +160,8 @@ func (s *stream) writesOnlyBuiltin(statement ddl.Statement) bool {
 	return len(names) > 0 && !slices.ContainsFunc(names, isUsers)
 }
 
-// isRDSUpkeep reports whether a statement changes one of the tables mysql.rds_*. Amazon RDS logs its
-// own heartbeats as statements.
+// writesRDSTable reports whether a statement changes one of the tables mysql.rds_*. Amazon RDS logs its own heartbeats
+// as statements.
 func writesRDSTable(s ddl.Statement) bool {
 	start := strings.ToLower(strings.ReplaceAll(s.SQL[:min(len(s.SQL), 100)], "`", ""))
 	return strings.Contains(start, " mysql.rds_") || s.Database == "mysql" && strings.Contains(start, " rds_")
@@ -156,14 +172,16 @@ func (s *stream) rewind(change ddl.Change) {
 	c := s.position.cursor
 	switch {
 	case c == nil || change.Kind != ddl.Alter || !s.captures(change.ID):
-	case change.Previous.Name != "": // a table that has not been read can now precede the cursor
+	case change.Previous.Name != "": // after a rename, an unread table can sort before the cursor
 		s.position.cursor = &cursor{filters: c.filters}
 	default:
+		// The statement may have changed the order of the table's keys.
 		s.position.cursor = c.restarting(change.ID)
 	}
 }
 
-// apply changes the catalog by a statement.
+// apply applies a statement to the catalog, and returns its changes as Debezium would report them. A statement that
+// cannot be applied is an error only if it concerns a captured table, and skip.unparseable.ddl is off.
 func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change, error) {
 	changes, failure := t.catalog.Apply(statement)
 	switch {
@@ -171,9 +189,12 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 		t.skipChanged(changes)
 		if c := changes[0]; c.Like.Name != "" && t.captures(c.ID) && t.cfg.Bool("resolve.create.table.like.schema") {
 			return t.resolveLike(ctx, c)
-		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && !t.captures(c.ID) { // Debezium does not follow the indexes of other tables
+		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && !t.captures(c.ID) {
+			// This is CREATE UNIQUE INDEX, whose first word package ddl omits as Debezium does. Debezium does not
+			// follow the indexes of tables that are not captured, and reports only the statement.
 			changes[0] = ddl.Change{ID: cdc.TableID{Namespace: statement.Database}, SQL: statement.SQL}
-		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && t.mariaDB { // there it keeps the first word
+		} else if strings.HasPrefix(strings.ToUpper(c.SQL), "UNIQUE") && t.mariaDB {
+			// Debezium's MariaDB connector keeps the word CREATE.
 			changes[0].SQL = statement.SQL
 		}
 		return changes, nil
@@ -187,8 +208,8 @@ func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change
 	return nil, nil
 }
 
-// forget removes the tables of a statement that cannot be applied. The change that it returns takes the statement
-// to the history, so that a restart forgets them too.
+// forget removes the tables of a statement that cannot be applied from the catalog. It returns a change that puts the
+// statement into the history, so that a restarted task forgets the tables too.
 func (t *task) forget(statement ddl.Statement, failure *ddl.Error) []ddl.Change {
 	t.env.Log.Warn("cannot apply a DDL statement", "tables", failure.Tables, "error", failure.Cause)
 	t.catalog.Remove(failure.Tables...)
@@ -201,7 +222,7 @@ func (t *task) forget(statement ddl.Statement, failure *ddl.Error) []ddl.Change 
 	return []ddl.Change{change}
 }
 
-// resolveLike creates a table from the current definition of its model.
+// resolveLike handles CREATE TABLE a LIKE b where the catalog lacks b, by using the server's current definition of b.
 func (t *task) resolveLike(ctx context.Context, change ddl.Change) ([]ddl.Change, error) {
 	c, err := t.session(ctx)
 	if err != nil {
@@ -239,10 +260,13 @@ func (s *settings) publishes(c ddl.Change) bool {
 	return c.Kind != ddl.Unknown && s.captures(c.ID)
 }
 
-// record writes changes to the history: those that are published, and others that a restart needs.
+// record writes changes to the schema history.
 func (t *task) record(ctx context.Context, at offset, changes []ddl.Change, note annotation) error {
 	var records []historyRecord
 	for _, c := range changes {
+		// Besides the published changes, a restart needs every change that can affect a captured table later: the
+		// character set of its database, its indexes, the copy that will replace it, and the loss of its definition or
+		// its name.
 		upper := strings.ToUpper(c.SQL)
 		altersDatabase := c.Kind == ddl.Unknown &&
 			(strings.Contains(upper, "ALTER DATABASE") || strings.Contains(upper, "ALTER SCHEMA"))
@@ -273,6 +297,8 @@ func (s *stream) publish(ctx context.Context, e event, changes []ddl.Change) err
 		}
 		return !s.publishes(c) || !s.cfg.Bool("include.schema.changes")
 	})
+
+	// A statement can have several records, as DROP TABLE a, b has. Skip the records that an earlier run has emitted.
 	done := s.skip.step
 	if s.inTransaction && s.start.event != s.skip.event {
 		done = 0
@@ -283,6 +309,7 @@ func (s *stream) publish(ctx context.Context, e event, changes []ddl.Change) err
 	}
 	for i := done; i < int64(len(published)); i++ {
 		var p connect.Position
+		// Only the last record's offset moves past the statement.
 		switch {
 		case i < int64(len(published))-1:
 			p = s.within(progress{event: s.start.event, step: i + 1})
@@ -296,6 +323,7 @@ func (s *stream) publish(ctx context.Context, e event, changes []ddl.Change) err
 			return err
 		}
 	}
+	// If no record was emitted, advance the offset without a record.
 	if !s.inTransaction && done >= int64(len(published)) {
 		s.advance(s.close(e))
 	}
@@ -317,6 +345,7 @@ func tableNames(c ddl.Change, all []ddl.Change) any {
 			ids = append(ids, other.ID)
 		}
 	}
+	// Debezium lists the tables in the iteration order of a Java hash table.
 	java.HashOrder(ids, java.DefaultCapacity, func(id cdc.TableID) int32 { return java.HashCode(id.String()) })
 	names := make([]string, len(ids))
 	for i, id := range ids {
@@ -332,7 +361,7 @@ func (t *task) emitChange(ctx context.Context, c ddl.Change, source *connect.Str
 		r.Headers = t.emitter.Headers()
 		return t.emitter.Emit(ctx, r, p)
 	}
-	return t.emitTruncate(ctx, c.ID, source) // p is the task's position
+	return t.emitTruncate(ctx, c.ID, source) // which uses the task's position, the same as p
 }
 
 // emitTruncate emits a truncate event at the task's position.

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file has the queries for the server's state: its variables, the end of its binary log, and its tables. It also
+// checks that an offset is valid on this server. After a long outage the log file may have been purged, and after a
+// failover the same file name and position denote unrelated events. conn.locate detects both before the stream starts,
+// so that the task can name the cause or take a new snapshot.
+
 // variables are the server's global variables by name.
 type variables map[string]string
 
@@ -32,7 +37,7 @@ func (c *conn) variables() (variables, error) {
 	return v, err
 }
 
-// either runs a statement, or on a server that does not know it yet, its former spelling.
+// either runs a statement, and falls back to its former spelling if the server is too old to parse it.
 func (c *conn) either(statement, former string) ([][]string, error) {
 	rows, err := c.query(statement)
 	if hasCode(err, mysql.ER_PARSE_ERROR) {
@@ -53,7 +58,7 @@ func (c *conn) logStatus() ([]string, error) {
 	return rows[0], nil
 }
 
-// logWritten returns the end of the binary log. It has MySQL's GTIDs, but not MariaDB's.
+// logWritten returns the position up to which the binary log has been written. The result has GTIDs only for MySQL.
 func (c *conn) logWritten() (o offset, err error) {
 	const gtidColumn = 4
 	status, err := c.logStatus()
@@ -68,7 +73,7 @@ func (c *conn) logWritten() (o offset, err error) {
 	return o, err
 }
 
-// logEnd returns the position after the last transaction.
+// logEnd returns the position after the last transaction, with the GTIDs and the server's ID, for use as an offset.
 func (c *conn) logEnd(v variables) (o offset, err error) {
 	if v.isMariaDB() {
 		o, err = c.mariaDBLogEnd()
@@ -79,7 +84,8 @@ func (c *conn) logEnd(v variables) (o offset, err error) {
 	return o, err
 }
 
-// account returns the session's account as GRANT names it.
+// account returns the session's account as GRANT names it. It is used only in messages, so an error yields a
+// placeholder.
 func (c *conn) account() string {
 	rows, err := c.query("SELECT CURRENT_USER()")
 	if err != nil || len(rows) == 0 {
@@ -93,8 +99,8 @@ func (c *conn) account() string {
 type listedTable struct {
 	id      cdc.TableID
 	engine  string
-	rows    int64 // an estimate
-	created string
+	rows    int64  // an estimate
+	created string // create_time; see stillHas
 }
 
 // listTables returns the tables that the user can see and that keep selects, sorted by name.
@@ -112,24 +118,26 @@ func (c *conn) listTables(keep func(cdc.TableID) bool) (tables []listedTable, er
 	return tables, err
 }
 
-// stillHas reports whether a table's name has not passed to another table since it was listed. Some
-// ALTER TABLE statements count as that too.
+// stillHas reports whether a name still belongs to the table that was listed, by comparing creation times. Some ALTER
+// TABLE statements change that time too.
 func (c *conn) stillHas(l listedTable) (bool, error) {
 	rows, err := c.query("SELECT create_time FROM information_schema.tables WHERE " + namesTable(l.id))
 	return slices.ContainsFunc(rows, func(row []string) bool { return row[0] == l.created }), err
 }
 
-// namesTable returns the condition that selects a table's rows in the information schema.
+// namesTable returns the condition that selects a table's rows in the information schema. The names are written in
+// hexadecimal, which needs no escaping.
 func namesTable(id cdc.TableID) string {
 	return fmt.Sprintf("table_schema = _utf8mb4 X'%x' AND table_name = _utf8mb4 X'%x'", id.Namespace, id.Name)
 }
 
-// compareTables defines the order in which a snapshot reads tables.
+// compareTables defines the order in which a snapshot reads tables: by the patterns of table.include.list, and then by
+// name.
 func (s *settings) compareTables(a, b cdc.TableID) int {
 	return cmp.Or(
 		cmp.Compare(s.Tables.Include.Index(a.String()), s.Tables.Include.Index(b.String())),
 		strings.Compare(a.String(), b.String()),
-		strings.Compare(a.Name, b.Name),
+		strings.Compare(a.Name, b.Name), // names with dots can have the same qualified name
 	)
 }
 
@@ -148,8 +156,8 @@ func (c *conn) showCreate(id cdc.TableID) (ddl.Statement, error) {
 	return ddl.Statement{SQL: strings.ToValidUTF8(rows[0][1], "\uFFFD"), Database: id.Namespace}, nil
 }
 
-// locate checks that the server has everything after an offset, and otherwise describes the gap. It
-// adds the transactions of servers that are not captured to the offset, unless it lists that server.
+// locate checks that the server has everything after an offset, and otherwise describes the gap. With byGTID, it may
+// add transactions that the gtid.source filters exclude to the offset's GTID set.
 func (c *conn) locate(o *offset, byGTID bool, v variables, sources cdc.Filter) (gap string, err error) {
 	if byGTID && v.isMariaDB() {
 		return c.locateMariaDB(o, sources)
@@ -180,6 +188,7 @@ func (c *conn) locate(o *offset, byGTID bool, v variables, sources cdc.Filter) (
 	return fmt.Sprintf("the binary log %s has been purged", o.file), nil
 }
 
+// locateGTIDs implements locate for an offset with MySQL's GTIDs.
 func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error) {
 	rows, err := c.query("SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
@@ -191,6 +200,9 @@ func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return "", err
 	}
+
+	// The transactions of an excluded source must not count as a gap. If the offset does not list the source, treat all
+	// of them as done, and otherwise only the purged transactions.
 	for id, all := range executed.intervals {
 		if sources.Match(id.String()) {
 			continue
@@ -204,6 +216,8 @@ func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error
 		}
 	}
 	o.gtids = done.String()
+
+	// The offset must contain every purged transaction, and no captured transaction that the server lacks.
 	if !done.Contain(purged) {
 		return fmt.Sprintf("the server has purged the transactions %s, and the offset has only %s", purged, done), nil
 	}

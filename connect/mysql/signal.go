@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file implements Debezium's signaling table. To start an incremental snapshot, a user inserts a row with the type
+// execute-snapshot and the data {"data-collections": ["shop.orders"]} into the table that signal.data.collection names.
+// The task does not poll that table. The insert arrives through the binary log like any other, so a signal has a
+// definite position in the stream. incremental.Receiver interprets the row.
+
 const (
 	signalProperty    = "signal.data.collection"
 	watermarkProperty = "incremental.snapshot.watermarking.strategy"
@@ -57,7 +62,7 @@ func (s *settings) parseSignalTables() (problems []connect.Problem) {
 
 func (s *settings) isSignalTable(id cdc.TableID) bool { return slices.Contains(s.signalTables, id) }
 
-// checkSignals reports what keeps signals from arriving.
+// checkSignals warns about each signaling table that does not exist, or that the user cannot see.
 func (in *inspection) checkSignals() {
 	if len(in.signalTables) == 0 {
 		return
@@ -98,14 +103,16 @@ func (s *stream) signal(ctx context.Context, t *table, row []any, at progress) e
 	if !valid {
 		return err
 	}
-	// The signal's offset has its effect, so that a restart neither loses nor repeats it.
+	// Store the new requests together with a position after the signal's row. Every offset then has either both or
+	// neither, so a restart neither loses nor repeats the signal.
 	s.requests = next
 	s.within(progress{event: at.event, row: at.row + 1})
-	s.chunks.held = nil
-	s.reported = time.Time{}
+	s.chunks.held = nil      // the signal may have stopped the chunk's snapshot
+	s.reported = time.Time{} // update the status at the next tick
 	return nil
 }
 
+// capturedTables lists the captured tables that currently exist on the server.
 func (t *task) capturedTables(ctx context.Context) (ids []cdc.TableID, err error) {
 	c, err := t.session(ctx)
 	if err != nil {

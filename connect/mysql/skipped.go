@@ -11,14 +11,19 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// This file applies ottla.skip.unfit.tables. The task follows the definition of a skipped table, but drops its rows.
-// A table is skipped at once, before a row without a key can reach its topic. It is taken up by a periodic review,
-// and a repair then reads its rows, so the exact moment does not matter.
+// This file implements ottla.skip.unfit.tables, which lets a connector capture a whole database although some of its
+// tables are "unfit": they have no key, the user may not read them, or they are the scratch tables of a migration tool.
+// A single row without a key, for example, would be rejected by a compacted topic.
+//
+// The task follows the definition of a skipped table, but drops its rows. A table is skipped as soon as it becomes
+// unfit, before its next row can reach the topic. The way back needs no such precision: a periodic review notices that
+// a table has become fit, and a repair then reads all its rows.
 
 const (
-	// reviewInterval is the least time between two reviews.
+	// reviewInterval is the minimum time between two reviews.
 	reviewInterval = 3 * time.Second
-	// reviewShare is the least ratio of that time to the time that a review takes.
+	// reviewShare makes the pause after a review at least this many times as long as the review, so that reviews block
+	// the stream for at most 2% of the time.
 	reviewShare = 50
 )
 
@@ -28,7 +33,8 @@ func isScratch(name string) bool {
 		strings.HasPrefix(name, "lhma_")
 }
 
-// unfitness returns why a table is skipped for its name or definition, with the remedy, or "". definition may be nil.
+// skipReason returns why a table must be skipped because of its name or definition, with the remedy, or else "".
+// definition may be nil.
 func (s *settings) skipReason(id cdc.TableID, definition *ddl.Table) string {
 	switch {
 	case !s.SkipsUnfit || !s.captures(id) || s.isSignalTable(id):
@@ -38,6 +44,8 @@ func (s *settings) skipReason(id cdc.TableID, definition *ddl.Table) string {
 	case definition == nil, len(definition.Key) > 0:
 		return ""
 	}
+
+	// The table has no key of its own, but message.key.columns may specify a key.
 	var columns []string
 	for _, c := range definition.Columns {
 		columns = append(columns, c.Name)
@@ -53,7 +61,8 @@ func unreadable(id cdc.TableID, account string) string {
 	return fmt.Sprintf("the user may not read it; run: GRANT SELECT ON %s TO %s;", ddl.QuoteTable(id), account)
 }
 
-// skipIfUnfit skips a table if its known definition is unfit. It reports whether the table is skipped for any reason.
+// skipIfUnfit skips a table if its known definition is unfit, and reports whether the table is skipped for any reason.
+// wasCaptured is set if the table's topic may have records, which will now become outdated.
 func (t *task) skipIfUnfit(id cdc.TableID, wasCaptured bool) bool {
 	if reason := t.skipReason(id, t.catalog.Table(id)); reason != "" {
 		t.emitter.Repairs.Skip(id, reason, wasCaptured)
@@ -85,9 +94,11 @@ func (s *stream) unskipDropped(c ddl.Change) {
 	}
 }
 
-// reviewTables takes up the tables that have become fit, if that is due. It is called between transactions.
+// reviewTables resumes capturing the skipped tables that have become fit, if a review is due. It is called between
+// transactions.
 func (s *stream) reviewTables(ctx context.Context) error {
-	if !s.SkipsUnfit && !s.nextReview.IsZero() { // one review takes up what an earlier configuration has skipped
+	// Even with the property off, one review runs, to resume the tables that an earlier configuration has skipped.
+	if !s.SkipsUnfit && !s.nextReview.IsZero() {
 		return nil
 	}
 	start := time.Now()
@@ -132,7 +143,7 @@ func (s *stream) skipVersioned(ctx context.Context) ([]cdc.TableID, error) {
 	return versioned, err
 }
 
-// reviewSkipped takes a skipped table up if its definition is fit, and the user may read it.
+// reviewSkipped resumes capturing a skipped table if its definition is fit, and the user may read it.
 func (s *stream) reviewSkipped(ctx context.Context, id cdc.TableID) error {
 	repairs := s.emitter.Repairs
 	if reason := s.skipReason(id, s.catalog.Table(id)); reason != "" {
@@ -157,6 +168,7 @@ func (s *stream) reviewSkipped(ctx context.Context, id cdc.TableID) error {
 	}
 	repairs.Unskip(id)
 	s.refreshForeignKeys(id)
+	// This warning starts the repair.
 	if s.snapshots(id) {
 		s.emitter.Warnings.Add(cdc.Warning{
 			Fault:     cdc.StaleRows,

@@ -16,13 +16,20 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file sets up the initial snapshot; reader.go emits its rows.
+//
+// The stream must start exactly where the snapshot's state ends. If a transaction committed after the snapshot's
+// transaction began but before the log position was read, neither the snapshot nor the stream would contain it. So the
+// task blocks writes for a moment, reads the position, starts a REPEATABLE READ transaction and reads the table
+// definitions. It then releases the lock, and reads the rows in that transaction while the application continues.
+
 // view is a consistent state of the server, with its position in the binary log.
 type view struct {
 	conn   *conn   // in a transaction
 	others []*conn // in transactions that see the same state
 	locker *conn   // blocks writes; nil if nothing does
 	at     offset
-	tables []listedTable // the tracked ones
+	tables []listedTable // the tables whose definitions the history stores
 }
 
 func (v *view) unlock() {
@@ -66,11 +73,13 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 			return nil, err
 		}
 	}
-	// Without a lock, this order repeats changes instead of losing them.
+	// Read the position before the transaction starts. Without a lock, a change in between is then emitted twice
+	// instead of being lost.
 	if v.at, err = v.conn.logEnd(t.variables); err != nil {
 		return nil, err
 	}
-	// MariaDB's position and MySQL's GTIDs have only the committed transactions, and a lock waits for the others.
+	// MySQL's file position can include transactions that are logged but not yet committed, which the snapshot would
+	// not see. A lock waits for them, and MariaDB's position and MySQL's GTIDs include only committed transactions.
 	if v.locker == nil && !t.mariaDB && !t.usesGTIDs() {
 		if err := t.awaitCommits(ctx, v.conn); err != nil {
 			return nil, err
@@ -87,6 +96,7 @@ func (t *task) openView(ctx context.Context) (_ *view, err error) {
 	if v.tables, err = v.conn.listTables(t.tracks); err != nil {
 		return nil, err
 	}
+	// Table locks cover only the tables that were listed before.
 	captured := slices.DeleteFunc(slices.Clone(v.tables), func(l listedTable) bool { return !t.captures(l.id) })
 	if !slices.EqualFunc(before, captured, func(a, b listedTable) bool { return a.id == b.id }) {
 		return nil, errors.New("a captured table was created or dropped while the snapshot started; it starts again when the task restarts")
@@ -112,10 +122,10 @@ func (t *task) openReader(ctx context.Context, timeout string) (*conn, error) {
 	return c, nil
 }
 
-// openOtherReaders opens the further sessions of snapshot.max.threads, as far as the server grants them.
+// openOtherReaders opens the additional sessions for snapshot.max.threads, or as many as the server allows.
 func (t *task) openOtherReaders(ctx context.Context, timeout string, tables []listedTable) (conns []*conn) {
-	// The task may yet need a session for the binary log, and one for its dictionary. They are opened as readers and
-	// closed again, so that the readers leave room for them.
+	// The task may later need a session for the binary log and another for its dictionary. Open two extra sessions and
+	// close them again, so that the readers do not use up the user's connection limit.
 	const spare = 2
 	wanted := t.SnapshotThreads(len(tables)) - 1
 	if wanted == 0 || !t.readsRows() {
@@ -137,7 +147,8 @@ func (t *task) openOtherReaders(ctx context.Context, timeout string, tables []li
 	return conns[:kept]
 }
 
-// lock blocks all writes, or if the user may not do that, those to the captured tables.
+// lock blocks all writes with the global read lock. If the user may not take that lock, as on Amazon RDS, it locks only
+// the captured tables.
 func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 	if err := t.checkServer(c); err != nil {
 		return err
@@ -165,7 +176,8 @@ func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 	return nil
 }
 
-// snapshot stores the definitions of the tables, and emits them and the rows after a cursor.
+// snapshot takes a snapshot at the current end of the log: it stores the table definitions in the history, and emits
+// them and the rows. If from is not nil, it emits only the rows after that cursor.
 func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	if err := retry.Sleep(ctx, t.cfg.Millis("snapshot.delay.ms")); err != nil {
 		return err
@@ -179,6 +191,7 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	if err != nil {
 		return err
 	}
+	// From here on, the transaction keeps the rows of InnoDB tables consistent without the lock.
 	if t.cfg.String("snapshot.locking.mode") != "extended" {
 		v.unlock()
 	}
@@ -193,7 +206,8 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	t.position = v.at
 	t.noGTIDsYet = t.usesGTIDs() && v.at.gtids == ""
 	t.position.cursor = from
-	t.prepared = nil // the stream may never get their outcomes
+	// Forget the prepared XA transactions of an earlier offset. They may have ended before the new position.
+	t.prepared = nil
 	t.tookSnapshot = true
 	r := t.newReader(v)
 	for _, c := range changes {
@@ -206,8 +220,8 @@ func (t *task) snapshot(ctx context.Context, from *cursor) error {
 	return r.finish(ctx)
 }
 
-// snapshotAfterLoss takes a new snapshot because the stream cannot resume. It has no events for the rows that have
-// been deleted since the offset, so a repair must follow.
+// snapshotAfterLoss takes a new snapshot because the stream cannot resume, for the reason in lost. A snapshot has no
+// events for the rows that were deleted since the offset, so it also adds warnings, which make repairs remove them.
 func (t *task) snapshotAfterLoss(ctx context.Context, lost string) error {
 	t.warn("took a new snapshot, which does not report rows that were deleted since the offset, because " + lost)
 	ids, err := t.capturedTables(ctx)
@@ -223,8 +237,8 @@ func (t *task) snapshotAfterLoss(ctx context.Context, lost string) error {
 	return t.snapshot(ctx, nil)
 }
 
-// anchor commits the position of a snapshot before its first row. Without an offset, a restart would
-// take another snapshot, and miss the deletion of a row that this one has written.
+// commitStart commits the position of a snapshot before its first row is emitted. Without a stored offset, a restart
+// would take a new snapshot at a later position, and miss the deletion of a row that this snapshot has emitted.
 func (r *reader) commitStart(ctx context.Context) error {
 	if r.position.cursor != nil {
 		return nil
@@ -235,8 +249,9 @@ func (r *reader) commitStart(ctx context.Context) error {
 	return r.worker.Commit(ctx)
 }
 
-// resumeSnapshot continues an interrupted snapshot. Its transaction is gone, so it opens a new view,
-// streams the changes up to that, and reads the remaining rows from it. No row's events go back in time.
+// resumeSnapshot continues an interrupted snapshot. The original transaction has ended, so it opens a new view, streams
+// the changes up to the view's position, and then reads the remaining rows from the view. In the opposite order, a
+// row's snapshot record could be followed by older changes.
 func (t *task) resumeSnapshot(ctx context.Context) error {
 	v, err := t.openView(ctx)
 	if err != nil {
@@ -269,6 +284,9 @@ func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, 
 			return t.compareTables(a.id, b.id)
 		})
 	}
+
+	// The sequence is Debezium's: set the server's character set, drop all tables, and then create each database with
+	// its tables. The restorer recognizes the start of a snapshot by this SET statement.
 	statements := []ddl.Statement{
 		{
 			SQL: fmt.Sprintf("SET character_set_server=%s, collation_server=%s",
@@ -279,7 +297,8 @@ func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, 
 	creations := map[string][]ddl.Statement{}
 	for _, l := range tables {
 		create, err := c.showCreate(l.id)
-		if (isTableError(err) || isMissing(err)) && !t.captures(l.id) { // only the global lock covers it
+		// A table that is not captured may be unreadable, or have been dropped since only the global lock covers it.
+		if (isTableError(err) || isMissing(err)) && !t.captures(l.id) {
 			continue
 		} else if err != nil {
 			if err := t.suspend(l.id, err); err != nil {
@@ -345,8 +364,8 @@ func (t *task) define(ctx context.Context, at offset, statements []ddl.Statement
 	return slices.DeleteFunc(all, func(c ddl.Change) bool { return c.Kind == ddl.Unknown }), err
 }
 
-// recoverDefinitions stores the current definitions as those at the offset: all of them, or only those
-// of captured tables that the history lacks.
+// recoverDefinitions implements snapshot.mode=recovery. It stores the server's current definitions as if they had been
+// valid at the offset. Unless all is set, it stores only the captured tables that the history lacks.
 func (t *task) recoverDefinitions(ctx context.Context, all bool) error {
 	if all {
 		t.resetCatalog()
@@ -361,6 +380,7 @@ func (t *task) recoverDefinitions(ctx context.Context, all bool) error {
 	if err != nil {
 		return err
 	}
+	// The DROP DATABASE statements would remove the definitions that the history still has.
 	if !all {
 		statements = slices.DeleteFunc(statements, func(s ddl.Statement) bool {
 			return !strings.HasPrefix(s.SQL, "CREATE TABLE ")

@@ -5,12 +5,18 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// The positions of the fields of the source block that change.
+// This file builds the "source" block of Debezium's change events, which tells consumers where a change came from: the
+// table, the time, and the position in the binary log. Every row needs its own block, but consecutive rows differ in
+// few fields. So snapshots and the stream keep a template, update its fields by index as events arrive, and copy it for
+// each record.
+
+// The indexes of the source block's fields, in the order of sourceSchema. The first three fields, the version, the
+// connector and the topic prefix, never change.
 const (
 	sourceMillis = iota + 3
 	sourceSnapshot
 	sourceDatabase
-	_
+	_ // sequence, which is always null
 	sourceMicros
 	sourceNanos
 	sourceTable
@@ -21,7 +27,7 @@ const (
 	sourceRow
 	sourceThread
 	sourceQuery
-	sourceFields
+	sourceFields // the number of fields
 )
 
 func sourceSchema(connector string) *connect.Schema {
@@ -36,7 +42,7 @@ func sourceSchema(connector string) *connect.Schema {
 		cdc.Optional("query", connect.TypeString))
 }
 
-// sourceBlock holds the values that consecutive source blocks share.
+// sourceBlock is the template from which the source blocks of consecutive records are copied.
 type sourceBlock struct {
 	schema *connect.Schema
 	values [sourceFields]any
@@ -56,9 +62,10 @@ func (b *sourceBlock) setTime(micros int64) {
 	b.values[sourceNanos] = micros * 1000
 }
 
-// of returns the source block of a table's event.
+// of returns a copy of the template for a table. The names have the type any, so that callers can convert them once and
+// not for every row.
 func (b *sourceBlock) of(database, table any) *connect.Struct {
-	// One allocation holds the struct and its values.
+	// This runs for every row, so the struct and its values share one allocation.
 	s := &struct {
 		connect.Struct
 		values [sourceFields]any

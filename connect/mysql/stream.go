@@ -14,6 +14,15 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file is the main loop of change capture. It reads the events of the binary log, tracks where transactions begin
+// and end, and passes rows to changes.go and statements to schemachange.go.
+//
+// A typical transaction is five events: GTID, BEGIN, a table map, rows, and XID, which commits it. Rows are emitted as
+// they arrive, so a transaction of any size needs little memory, but the task can stop in the middle of it. The offsets
+// within a transaction therefore point to its BEGIN, and count the events and rows that are done. A restarted stream
+// reads the transaction again, and skips that many. Incremental snapshots and repairs run between transactions, on the
+// same goroutine.
+
 // reportInterval is how often the status is brought up to date.
 const reportInterval = time.Second
 
@@ -23,35 +32,36 @@ type stream struct {
 	log        *binlog
 	collations map[string]string // character sets by the ID of a collation
 	source     sourceBlock
-	resume     offset   // where the stream started
-	done       *gtidSet // the complete transactions; nil if they are not known
-	read       offset   // the file, and the end of the last event
-	micros     int64    // the time of the current change
-	started    bool     // the server has named the first file
-	reported   time.Time
+	resume     offset    // where the stream started
+	done       *gtidSet  // the complete transactions; nil if they are not known
+	read       offset    // the file, and the end of the last event
+	micros     int64     // the time of the current change
+	started    bool      // the server has named the first file
+	reported   time.Time // when the status was last updated
 	nextReview time.Time // see reviewTables
 	chunks     chunkReader
 	cascades   cascades
-	awaited    map[cdc.TableID]*awaitedDefinition
-	adopted    map[cdc.TableID]*ddl.Table // the last definition that was read from the server
+	awaited    map[cdc.TableID]*awaitedDefinition // see redefine.go
+	adopted    map[cdc.TableID]*ddl.Table         // the last definition that was read from the server
 
-	// A group is a transaction or a single statement, from its GTID event on.
+	// The remaining fields describe the current event group: a transaction or a single statement, from its GTID event
+	// on.
 	inGroup, inTransaction bool
 	gtid                   gtid
-	excluded               bool     // its rows are not captured
-	noOp                   bool     // its statement has no effect
-	repeated               bool     // Debezium has emitted its statement
-	start                  offset   // of the transaction, with the number of its complete events
-	skip                   progress // what an earlier run has emitted of it
+	excluded               bool     // the gtid.source filters drop the group's rows
+	noOp                   bool     // see mariaDBGroup.noOp
+	repeated               bool     // Debezium has already emitted the group's statement
+	start                  offset   // the group's position, with the number of its complete events
+	skip                   progress // the part of the group that an earlier run has emitted
 	transactionID          string
-	xa                     *openXA             // nil unless it is an XA transaction that is held
-	xaRow                  *int32              // the next source.row while XA COMMIT is handled, whose rows share one position
-	numbers                map[uint64]*mapping // the tables of the current statement; nil for one that is not captured
-	parents                map[uint64]*parent  // those of them that foreign keys refer to
-	mappings               map[cdc.TableID]*mapping
+	xa                     *openXA                  // set while the events of an XA transaction are buffered
+	xaRow                  *int32                   // the next source.row during XA COMMIT, whose rows share one position
+	numbers                map[uint64]*mapping      // the current statement's tables by number; nil if rows are skipped
+	parents                map[uint64]*parent       // the statement's tables that foreign keys refer to
+	mappings               map[cdc.TableID]*mapping // a cache that lasts until the next DDL statement
 }
 
-// follow streams from the task's position up to another, or without one, until ctx ends.
+// follow streams from the task's position up to until. If until is nil, it streams until ctx ends.
 func (t *task) follow(ctx context.Context, until *offset) error {
 	c, err := dial(ctx, t.env)
 	if err != nil {
@@ -77,6 +87,7 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 		return err
 	}
 	request := subscription{mariaDB: t.mariaDB, serverID: uint32(t.cfg.Int("database.server.id")), from: t.position}
+	// Resume by GTIDs where possible, because they stay valid after a failover.
 	if t.byGTID() || t.noGTIDsYet {
 		s.done, err = t.position.gtidSet()
 		request.after = s.done
@@ -92,6 +103,7 @@ func (t *task) follow(ctx context.Context, until *offset) error {
 	}
 	defer s.log.close()
 	defer s.chunks.endSession()
+	// An idle server sends heartbeats, so from here on a long silence means that the connection is broken.
 	c.socket.timeout = t.cfg.Millis("connect.keep.alive.interval.ms")
 	c.socket.property = "connect.keep.alive.interval.ms"
 	return s.run(ctx, c, until)
@@ -118,6 +130,7 @@ func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
 	if err != nil {
 		return err
 	}
+	// Never stop inside a group.
 	for s.inGroup || !reached() {
 		e, err := s.log.next()
 		if err != nil && strings.Contains(err.Error(), "same server_uuid/server_id") {
@@ -131,7 +144,8 @@ func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
 		if err := s.tick(ctx, e); err != nil {
 			return err
 		}
-		// Incremental snapshots wait for an interrupted initial one.
+		// With until set, the stream is catching up for an interrupted initial snapshot, and incremental snapshots
+		// wait.
 		if until == nil && !s.inGroup {
 			if err := s.continueSnapshot(ctx); err != nil {
 				return err
@@ -152,7 +166,7 @@ func (s *stream) goal(until *offset) (func() bool, error) {
 	}
 	goal, err := until.gtidSet()
 	return func() bool {
-		if s.done == nil { // an anonymous transaction has come
+		if s.done == nil { // a transaction without a GTID has ended the tracking of GTIDs
 			return byPosition()
 		}
 		return s.done.Contain(goal)
@@ -167,7 +181,9 @@ func (s *stream) tick(ctx context.Context, e event) error {
 			lag = max(0, now.Sub(time.UnixMicro(s.micros)).Seconds())
 		}
 		s.reported = now
-		if s.cfg.String("heartbeat.action.query") == "" { // a session that is rarely used could be cut off meanwhile
+		// Close the query session, which is rarely used and could be cut off while it is idle. It is reopened on
+		// demand.
+		if s.cfg.String("heartbeat.action.query") == "" {
 			s.endSession()
 		}
 		details := s.describePrepared() + s.requests.Describe(s.chunks.waiting)
@@ -176,15 +192,17 @@ func (s *stream) tick(ctx context.Context, e event) error {
 			Gauges:   map[string]float64{"lag_seconds": lag},
 		})
 	}
-	if s.inGroup && !s.inTransaction { // the position is settled after the statement
+	if s.inGroup && !s.inTransaction { // a heartbeat's offset must wait for the end of the statement
 		return nil
 	}
 	return s.heartbeat(ctx)
 }
 
+// handle processes one event, and counts it in s.start.event.
 func (s *stream) handle(ctx context.Context, e event) (err error) {
 	if e.kind == eventHeartbeat || e.kind == eventHeartbeatV2 {
-		// It shows how far the server has skipped transactions that the GTID set has.
+		// The server does not send the transactions that the requested GTID set contains. A heartbeat's position shows
+		// how far it has skipped.
 		if string(e.body) == s.read.file && !s.inGroup {
 			s.read.pos = max(s.read.pos, e.end)
 		}
@@ -209,7 +227,7 @@ func (s *stream) handle(ctx context.Context, e event) (err error) {
 		err = s.beginMariaDBGroup(ctx, e)
 	case eventAnnotateRows:
 		s.annotate(e)
-		return nil
+		return nil // this event is not counted
 	case eventQuery, eventLoadQuery:
 		err = s.query(ctx, e)
 	case eventRowsQuery:
@@ -260,19 +278,22 @@ func (s *stream) rotate(e event) error {
 	s.source.values[sourceFile] = file
 	s.source.values[sourceRow] = int32(0)
 	s.started = true
+	// The first such event only names the file in which the server starts, so it must not move the offset.
 	if first {
 		return nil
 	}
-	// A transaction that the server had not written in full when it crashed never ends.
+	// If the server crashed while it wrote a transaction, the file ends without that transaction's commit.
 	s.inGroup = false
 	s.inTransaction = false
+	// Keep an offset that counts a partly emitted transaction.
 	if s.position.progress == (progress{}) {
 		s.advance(s.boundary(e))
 	}
 	return nil
 }
 
-// learnGTIDs takes the set from the start of a file, if the stream began without one.
+// learnGTIDs handles the event at the start of each file that lists all earlier GTIDs. It lets a stream that began at a
+// file position store GTIDs from there on.
 func (s *stream) learnGTIDs(e event) error {
 	if s.done != nil || !s.usesGTIDs() {
 		return nil
@@ -284,12 +305,14 @@ func (s *stream) learnGTIDs(e event) error {
 	return err
 }
 
+// beginGroup handles MySQL's GTID event.
 func (s *stream) beginGroup(e event) (err error) {
 	s.gtid, err = parseGTID(e)
 	s.inGroup = true
 	s.inTransaction = false
 	s.excluded = false
 	s.source.values[sourceGTID] = nil
+	// After a transaction without a GTID, a GTID set no longer describes the position.
 	if e.kind == eventAnonymousGTID {
 		s.gtid = gtid{}
 		s.done = nil
@@ -323,8 +346,8 @@ func (s *stream) boundary(e event) offset {
 	return o
 }
 
-// open notes the first event of a transaction or statement, and what an earlier run has emitted of it.
-// On another server the counts need not fit, so the task emits the whole transaction again there.
+// open records the start of a transaction or statement, and how much of it an earlier run has emitted. Another server
+// may have split the transaction into different events, so after a failover the whole transaction is emitted again.
 func (s *stream) open(e event) {
 	s.start = s.boundary(e)
 	s.skip = progress{}
@@ -358,11 +381,13 @@ const statementWarning = "changes were logged as statements, because a session s
 	"MIXED; they have no events, and go unnoticed if a view or a trigger makes them in another database; " +
 	"set it to ROW there"
 
+// query handles a query event, which either controls a transaction or has a statement.
 func (s *stream) query(ctx context.Context, e event) error {
 	q, err := parseQuery(e)
 	if err != nil {
 		return err
 	}
+	// Treat the stream as having resumed at the end of this statement, which keeps publish from emitting it again.
 	if s.repeated {
 		s.resume.pos = e.end
 		s.repeated = false
@@ -381,11 +406,12 @@ func (s *stream) query(ctx context.Context, e event) error {
 	case q.starts("COMMIT"), q.starts(xaCommit):
 		return s.commit(ctx, e)
 	case q.starts("ROLLBACK"), q.starts(xaRollback):
+		// The rows before a logged rollback have already been emitted, and applied to the held chunk.
 		s.chunks.invalidate()
 		if s.inTransaction {
 			s.markRolledBack(s.chunks.changed)
 		}
-		if q.starts("ROLLBACK TO") {
+		if q.starts("ROLLBACK TO") { // a savepoint; the transaction continues
 			return nil
 		}
 		return s.commit(ctx, e)
@@ -397,7 +423,7 @@ func (s *stream) query(ctx context.Context, e event) error {
 	return nil
 }
 
-// suspectRolledBack reports tables whose changes were emitted before their transaction was rolled back.
+// markRolledBack marks as stale the tables whose changes were emitted before their transaction was rolled back.
 func (s *stream) markRolledBack(ids []cdc.TableID) {
 	for _, id := range ids {
 		s.markStale(id, rollbackCause)
@@ -416,6 +442,8 @@ func (s *stream) begin(ctx context.Context, e event, thread any) error {
 	if !s.emitter.Transactions {
 		return nil
 	}
+
+	// With provide.transaction.metadata, emit a BEGIN record, unless an earlier run has done so.
 	s.transactionID = fmt.Sprintf("file=%s,pos=%d", s.start.file, s.start.pos)
 	if s.gtid.number != 0 {
 		s.transactionID = s.gtid.String()
@@ -438,7 +466,7 @@ func (s *stream) commit(ctx context.Context, e event) error {
 	return nil
 }
 
-// within returns a position in the current transaction or statement, for the next record.
+// within moves the task's position to p in the current transaction or statement, and returns it for the next record.
 func (s *stream) within(p progress) connect.Position {
 	o := s.start
 	o.progress = p

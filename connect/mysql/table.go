@@ -9,12 +9,17 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
-// table is one version of a captured table.
+// table joins the three things that are needed to emit the rows of one version of a captured table: the parsed DDL
+// definition, a converter for each column, and the cdc.Table with the topic and the record schemas. After an ALTER
+// TABLE, the task builds a new table from the new definition.
+//
+// It is built in two steps. describeTable derives the schemas, which is enough for callers that only compare keys or
+// list tables. newTable adds the parts that can query the server or add warnings, which only converting rows needs.
 type table struct {
 	*cdc.Table
 	definition     *ddl.Table
-	fields         []*field
-	database, name any // for the source block
+	fields         []*field // parallel to definition.Columns
+	database, name any      // strings, converted to any once for all source blocks
 }
 
 // newTable returns a table that can convert rows.
@@ -27,7 +32,7 @@ func (t *task) newTable(definition *ddl.Table, source *connect.Schema) (*table, 
 		f.table = table.ID
 		f.warnings = t.emitter.Warnings
 		switch {
-		case !f.used:
+		case !f.used: // an excluded column may have an unsupported character set
 		case f.kind == kindText:
 			if f.decode, err = t.dictionary.decoder(f.column.Charset); err != nil {
 				return nil, fmt.Errorf("column %s.%s: %w", table.ID, f.column.Name, err)
@@ -69,7 +74,8 @@ func (s *settings) describeTable(definition *ddl.Table, source *connect.Schema) 
 	for i, f := range t.fields {
 		f.used = t.Uses(i)
 		f.inKey = slices.Contains(t.KeyColumns, i)
-		// A struct must have the very schema of its field, which NewTable has copied.
+		// A struct value, such as a geometry, must point to the same Schema as its field in the record. NewTable has
+		// copied the schemas, so use its copies. The record has only the included columns.
 		if s.IncludesColumn(id, f.column.Name) {
 			f.schema = values[0].Schema
 			values = values[1:]

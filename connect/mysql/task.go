@@ -13,7 +13,15 @@ import (
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
-// task is a run of the connector.
+// This file is the life cycle of a task: read the stored offset, check the server, decide how to start, and then
+// stream.
+//
+// A new connector takes a snapshot. A restarted connector instead restores the table definitions at its offset from the
+// schema history topic, and continues there. That fails if, say, the server has purged the binary log during a long
+// outage. Continuing at a later position would silently lose changes, so the task then stops with a remedy, or takes a
+// new snapshot if snapshot.mode is when_needed.
+
+// task is the state of one run of the connector, which its snapshot and its stream share.
 type task struct {
 	*settings
 	env          connect.Env
@@ -28,19 +36,21 @@ type task struct {
 	account    string // as GRANT names it
 	history    *history
 	dictionary dictionary
-	catalog    *ddl.Catalog
+	catalog    *ddl.Catalog    // the table definitions at position
 	position   offset          // after everything that has been emitted
-	warnings   warnlist.Recent // until the task restarts; the emitter has the lasting ones
+	warnings   warnlist.Recent // lost at a restart, unlike emitter.Warnings, which the offset stores
 	// requests are the incremental snapshots that are not complete.
 	requests *incremental.Requests
 	// noGTIDsYet is set if the position's GTID set is empty, rather than unknown.
 	noGTIDsYet bool
-	// prepared has the XA transactions before the position that have no outcome yet, oldest first.
+	// prepared has the XA transactions that are prepared but neither committed nor rolled back at position, oldest
+	// first.
 	prepared []*xaTransaction
 	// tookSnapshot is set if this run's stream starts at its own snapshot.
 	tookSnapshot bool
 }
 
+// run implements connect.Connector.Source.
 func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err error) {
 	s, problems := newSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
@@ -58,6 +68,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	t.changeTopic = newChangeTopic(s.Prefix, s.connectorName(), t.sourceSchema)
 	defer func() {
 		t.endSession()
+		// Canceling ctx closes the connections. Report the cancellation, not the network error that it caused.
 		if ctx.Err() != nil {
 			err = ctx.Err()
 		}
@@ -66,6 +77,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err != nil {
 		return fmt.Errorf("cannot read the offset of %s: %w", t.partition, err)
 	}
+	// The task keeps this state apart from its position. moveTo adds it to every offset again.
 	t.requests = t.position.requests
 	t.position.requests = nil
 	t.prepared = t.position.prepared
@@ -73,7 +85,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	if err := t.restoreWarnings(found); err != nil {
 		return err
 	}
-	for _, p := range problems { // the errors have ended the task
+	for _, p := range problems { // only warnings are left
 		t.warn(p.Message)
 	}
 	if t.mode == "initial_only" && found && !t.position.snapshot {
@@ -96,7 +108,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	})
 }
 
-// restoreWarnings moves the lasting warnings and the repairs out of the position that was read.
+// restoreWarnings passes the warnings and repairs in the stored offset to the emitter, and removes them from the
+// position.
 func (t *task) restoreWarnings(hasOffset bool) error {
 	dismissed, err := t.emitter.Warnings.Restore(t.position.warnings)
 	if err == nil {
@@ -104,6 +117,7 @@ func (t *task) restoreWarnings(hasOffset bool) error {
 	}
 	t.position.warnings = ""
 	t.position.repairs = ""
+	// The configuration has dismissed some warnings. Store an offset without them, even if no record follows.
 	if dismissed && err == nil {
 		t.advance(t.position)
 	}
@@ -142,8 +156,8 @@ func (t *task) prepare(ctx context.Context) error {
 	return err
 }
 
-// checkServer checks that a new connection leads to the server that prepare saw. A failover can come
-// between them, and positions in one server's binary log mean nothing in another's.
+// checkServer checks that a new connection leads to the server that prepare saw. A failover can happen between two
+// connections, and positions in one server's binary log mean nothing in another's.
 func (t *task) checkServer(c *conn) error {
 	v, err := c.variables()
 	if was, is := t.variables["server_uuid"], v["server_uuid"]; err == nil && is != was {
@@ -164,6 +178,8 @@ func (t *task) resetCatalog() {
 
 // start brings the catalog and the position to where streaming starts.
 func (t *task) start(ctx context.Context, hasOffset bool) error {
+	// A snapshot's cursor implies that all earlier tables are done, which holds only for the same filters. Without the
+	// cursor, the snapshot starts again.
 	if c := t.position.cursor; c != nil && (c.filters != t.filterHash() || !t.readsRows()) {
 		t.position.cursor = nil
 	}
@@ -180,6 +196,7 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	case !hasOffset, t.mode == "always", t.position.snapshot && t.position.cursor == nil:
 		return t.snapshot(ctx, nil)
 	case t.mode == "initial_only":
+		// This mode never streams, so the rest of an interrupted snapshot needs neither the log nor the history.
 		return t.snapshot(ctx, t.position.cursor)
 	}
 	lost, remedy, err := t.restore(ctx)
@@ -196,7 +213,8 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	return nil
 }
 
-// restore checks that the stream can resume at the offset, and reads the history up to there.
+// restore checks that the stream can resume at the offset, and rebuilds the catalog from the history. If the binary log
+// or the history is incomplete, lost describes the loss, and remedy has the advice for the user.
 func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	if lost, err = t.locate(); lost != "" || err != nil {
 		return lost, "Changes may be lost. Set snapshot.mode=when_needed to take a new snapshot, " +
@@ -210,6 +228,7 @@ func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	case err != nil:
 		return "", "", err
 	case lost == "" && r.applied == 0 && t.mode != "never":
+		// Every other mode began with a snapshot, which wrote records.
 		lost = "the schema history topic " + t.history.topic + " has no records of " + t.Prefix + " before the offset"
 	}
 	if t.mode == "recovery" {
@@ -272,7 +291,8 @@ func (t *task) heartbeat(ctx context.Context) error {
 	return nil
 }
 
-// moveTo sets the position, and returns it for the record that leads there.
+// moveTo sets the task's position. It returns the offset for the next record, which also has the state that must
+// survive a restart.
 func (t *task) moveTo(o offset) connect.Position {
 	t.position = o
 	o.requests = t.requests
@@ -282,6 +302,7 @@ func (t *task) moveTo(o offset) connect.Position {
 	return connect.Position{Partition: t.partition, Offset: &o}
 }
 
+// advance moves the position, and passes it to the worker without a record.
 func (t *task) advance(o offset) { t.worker.Advance(t.moveTo(o)) }
 
 func (t *task) report(p connect.Progress) {

@@ -12,6 +12,13 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file converts DATE, TIME, DATETIME and TIMESTAMP values to the representation that time.precision.mode selects.
+// Queries, column defaults and row events all end up here.
+//
+// MySQL can store dates that do not exist, such as 0000-00-00 and 2023-02-30. Go's time.Date would silently turn the
+// latter into 2 March. Values are therefore first parsed into their separate fields, as a civil, and checked before
+// they become a time.Time.
+
 const microsPerDay = 24 * 3600 * 1_000_000
 
 // civil is a date and time as MySQL stores it. Its month and day may be 0.
@@ -23,7 +30,8 @@ func (c civil) time() time.Time {
 	return time.Date(c.year, time.Month(c.month), c.day, c.hour, c.minute, c.second, c.micros*1000, time.UTC)
 }
 
-// parseNumbers reads the groups of digits in text, of which the one after a full stop is a fraction.
+// parseNumbers stores the groups of digits in text into numbers, whatever separates them. It returns how many it found,
+// and the fraction after a full stop in microseconds.
 func parseNumbers(text string, numbers ...*int) (found, micros int) {
 	text, fraction, _ := strings.Cut(text, ".")
 	for i := range 6 {
@@ -53,6 +61,7 @@ func parseCivil(text string) (c civil, err error) {
 	return c, nil
 }
 
+// parseDuration parses a TIME, such as -100:30:00.5, into microseconds.
 func parseDuration(text string) (int64, error) {
 	var hours, minutes, seconds int
 	found, micros := parseNumbers(text[strings.LastIndexByte(text, ' ')+1:], &hours, &minutes, &seconds)
@@ -66,6 +75,7 @@ func parseDuration(text string) (int64, error) {
 	return total, nil
 }
 
+// describeTemporal returns the kind and the schema of a date or time column. A TIMESTAMP is a string in every mode.
 func (f *field) describeTemporal() (kind, *connect.Schema) {
 	k := kindDateTime
 	name := "Timestamp"
@@ -98,9 +108,10 @@ func (f *field) describeTemporal() (kind, *connect.Schema) {
 	return k, cdc.Semantic(connect.TypeInt64, "time."+name)
 }
 
+// inMicros reports whether a DATETIME is in microseconds: by the mode, or because it has over three fractional digits.
 func (f *field) inMicros() bool { return f.times == "microseconds" || f.column.Length > 3 }
 
-// year applies enable.time.adjuster.
+// year applies enable.time.adjuster, which maps two-digit years to the range from 1970 to 2069.
 func (f *field) year(y int) int {
 	switch {
 	case !f.adjust || y > 99:
@@ -114,7 +125,8 @@ func (f *field) year(y int) int {
 var errZeroDate = errors.New("a date with a zero month or day does not exist, and can only be written as null, or in " +
 	"a NOT NULL column as the default or 1970; update such rows")
 
-// civil converts a DATE, DATETIME or TIMESTAMP. If a zero date is accepted, it is null, or else the default or 1970.
+// civil converts a DATE, DATETIME or TIMESTAMP. If the configuration accepts a substitute for a zero date, the result
+// is null, or in a NOT NULL column the default, or else 1970-01-01.
 func (f *field) civil(c civil) (any, error) {
 	if c.isZero() {
 		if err := f.approximate(errZeroDate); err != nil {
@@ -136,9 +148,11 @@ func (f *field) civil(c civil) (any, error) {
 	}
 	t := c.time()
 	switch {
-	case t.Day() != c.day:
+	case t.Day() != c.day: // time.Date has moved it into the next month
 		return nil, errors.New("the date does not exist")
-	case f.kind == kindTimestamp && f.inKey: // as in the stream, or one row would have two keys
+	case f.kind == kindTimestamp && f.inKey:
+		// The stream writes all fractional digits of the column. A snapshot must do the same in a key, or one row would
+		// have two keys.
 		return f.timestamp(t, f.column.Length), nil
 	case f.kind == kindTimestamp:
 		return f.timestamp(t, 0), nil

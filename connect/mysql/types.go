@@ -19,9 +19,17 @@ import (
 	"ottla.dev/ottla/internal/data/exact"
 )
 
+// This file maps MySQL's column types to Connect schemas, following Debezium, and converts values to them.
+//
+// A value can arrive in three forms. The DECIMAL 1.50 is packed digits in a row event, text in a snapshot's result, and
+// perhaps the literal 1.5 in a column's default. All three must yield the same Connect value, so each column has a
+// single converter, a field. Its entry points are stored (rows.go), queried (reader.go) and parseDefault, which share
+// methods such as integer and decimal.
+
 // kind is a group of column types that are converted alike.
 type kind int8
 
+// The three kinds that field.integer converts come first, which field.queried relies on.
 const (
 	kindInteger kind = iota
 	kindYear
@@ -71,22 +79,23 @@ type field struct {
 	schema   *connect.Schema
 	kind     kind
 	unsigned bool
-	used     bool // the key or the value has it
+	used     bool // the column is in the record's key or value
 	inKey    bool
 	labels   []string                  // of an ENUM or SET
-	lookUp   func(int) (string, error) // returns a doubtful label; nil if there is none
+	lookUp   func(int) (string, error) // resolves an ambiguous label (labels.go); nil if the column has none
 	decode   decoder                   // of text in the column's character set
 
 	table    cdc.TableID
 	warnings *cdc.Warnings // nil without a task
-	// exactOnly is set in a copy for another goroutine than the task's, which must not add a warning.
+	// exactOnly is set in the copy that a snapshot's reading goroutine uses. Only the task's goroutine may add
+	// warnings, so the copy returns errInexact instead of approximating a value.
 	exactOnly bool
 }
 
-// errInexact marks the error of a value that could be approximated, but that the policy rejects.
+// errInexact marks the error of a value that has an approximation, which the configuration does not accept.
 var errInexact = errors.New("inexact value")
 
-// warning returns the lasting warning about values that records do not hold exactly.
+// warning returns a warning that the records do not hold the column's values exactly. It is stored in the offset.
 func (f *field) warning(problem string) cdc.Warning {
 	return cdc.Warning{
 		Fault:   cdc.ChangedValues,
@@ -96,7 +105,8 @@ func (f *field) warning(problem string) cdc.Warning {
 	}
 }
 
-// approximate returns nil if an approximation may stand for a value, and warns then.
+// approximate is called before a value is replaced with an approximation. If the configuration allows that, it adds a
+// warning and returns nil.
 func (f *field) approximate(cause error) error {
 	if f.exactOnly {
 		return errInexact
@@ -122,8 +132,10 @@ func (m *typeMapper) newField(c *ddl.Column) *field {
 
 func plain(t connect.Type) *connect.Schema { return &connect.Schema{Type: t} }
 
+// describe returns the kind and the schema of the column.
 func (f *field) describe() (kind, *connect.Schema) {
 	c := f.column
+	// These types share their JDBC type with other types, so they are recognized by name.
 	switch c.Base() {
 	case "YEAR":
 		return kindYear, cdc.Semantic(connect.TypeInt32, "time.Year")
@@ -153,7 +165,7 @@ func (f *field) describe() (kind, *connect.Schema) {
 		return kindPoint, s
 	}
 	switch c.JDBCType {
-	case ddl.Other:
+	case ddl.Other: // only the spatial types are left
 		s := cdc.Struct(
 			"io.debezium.data.geometry.Geometry",
 			cdc.Required("wkb", connect.TypeBytes),
@@ -178,7 +190,7 @@ func (f *field) describe() (kind, *connect.Schema) {
 			f.decode = decoderOf(c.Charset)
 			return kindText, plain(connect.TypeString)
 		}
-		fallthrough
+		fallthrough // text in the character set binary is bytes
 	case ddl.Binary, ddl.VarBinary, ddl.Blob:
 		if f.binaries != "bytes" {
 			return kindBinary, plain(connect.TypeString)
@@ -201,6 +213,7 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 		}
 		return kindBits, plain(connect.TypeBoolean)
 	case ddl.Float, ddl.Real, ddl.Double:
+		// FLOAT(p) is single precision up to 24 bits. As in Debezium, FLOAT(M,D) becomes a float64.
 		if c.Base() == "FLOAT" && c.Scale < 0 && c.Length <= 24 {
 			return kindFloat, plain(connect.TypeFloat32)
 		}
@@ -223,6 +236,7 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 	case ddl.Integer:
 		t = connect.TypeInt32
 	}
+	// An unsigned type needs the next wider signed type, except for MEDIUMINT, whose 24 bits fit into an int32.
 	switch base := c.Base(); {
 	case !f.unsigned, base == "MEDIUMINT", base == "MIDDLEINT", base == "INT3":
 	case t != connect.TypeInt64:
@@ -247,6 +261,7 @@ func (f *field) readLabels() string {
 	var allowed []string
 	escape := strings.NewReplacer(`\'`, `'`, `''`, `'`, `\`, `\\`, `,`, `\,`)
 	for _, literal := range f.column.Labels {
+		// The server removes trailing spaces from labels.
 		f.labels = append(f.labels, strings.TrimRight(ddl.Unquote(literal), " "))
 		if len(literal) >= 2 && literal[0] == literal[len(literal)-1] && strings.ContainsAny(literal[:1], `'"`) {
 			literal = literal[1 : len(literal)-1]
@@ -259,7 +274,7 @@ func (f *field) readLabels() string {
 var errWrapped = errors.New("a BIGINT UNSIGNED from 2^63 on is negative as an int64; set " +
 	"bigint.unsigned.handling.mode=precise to keep it, or long to accept that")
 
-// rowInteger is integer for a value of a row.
+// rowInteger converts an integer of a row. Unlike integer, it warns or fails if a BIGINT UNSIGNED overflows an int64.
 func (f *field) rowInteger(n int64) (any, error) {
 	wrapped := n < 0 && f.unsigned && f.kind == kindInteger && f.schema.Type == connect.TypeInt64
 	if wrapped && !f.acceptsWrapped {
@@ -301,11 +316,11 @@ func (f *field) float(x float64) any {
 	return x
 }
 
-// selection returns the item of a SELECT list that reads the column. The server would print only six
-// digits of a FLOAT, so that different rows could get one key. A REAL can be a FLOAT if Debezium or an earlier
-// release has stored its definition.
+// selection returns the item of a SELECT list that reads the column.
 func (f *field) selection() string {
 	name := ddl.Quote(f.column.Name)
+	// The server prints only six digits of a FLOAT, so different rows could get the same key. Adding 0e0 makes it a
+	// DOUBLE. A REAL may really be a FLOAT if Debezium or an earlier release has stored its definition.
 	if f.column.JDBCType == ddl.Float || f.column.JDBCType == ddl.Real {
 		return name + " + 0e0 AS " + name
 	}
@@ -353,6 +368,8 @@ func (f *field) structured(b []byte) (any, error) {
 		}
 		return elements, nil
 	}
+	// A geometry is a spatial reference ID followed by well-known binary (WKB). The WKB of a point has a byte for the
+	// byte order, four bytes for the type, and two doubles.
 	const (
 		sridBytes  = 4
 		pointBytes = 21
@@ -425,7 +442,7 @@ func round(d connect.Decimal, scale int) connect.Decimal {
 	return connect.Decimal{Unscaled: rounded.Unscaled(), Scale: rounded.Scale()}
 }
 
-// parseDefault returns the value of a default, or nil if it has none or cannot be converted.
+// parseDefault converts the literal of a column's default. It returns nil if the literal cannot be converted.
 func (f *field) parseDefault(text string) any {
 	if f.kind == kindText || f.kind == kindEnum || f.kind == kindSet || f.kind == kindJSON || f.kind == kindBinary {
 		value, _ := f.text([]byte(text)) // never fails
@@ -445,11 +462,13 @@ func (f *field) parseDefault(text string) any {
 		n, err = strconv.ParseUint(text, 2, 64)
 		value = f.integer(int64(n))
 	case kindDecimal:
+		// The literal can have more digits than the column, and the server rounds it.
 		var d connect.Decimal
 		if d, err = connect.ParseDecimal(text); err == nil {
 			value, err = f.decimal(round(d, max(f.column.Scale, 0)).String())
 		}
 	case kindDate, kindDateTime, kindTimestamp:
+		// An invalid date, and CURRENT_TIMESTAMP in a TIMESTAMP column, count as the zero date.
 		if value, err = f.text([]byte(text)); err != nil || f.kind == kindTimestamp && text == ddl.Now {
 			value, err = f.civil(civil{})
 		} else if c, _ := parseCivil(text); f.kind == kindTimestamp && !c.isZero() {

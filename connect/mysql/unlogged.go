@@ -15,6 +15,13 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
+// This file finds the DDL statements that make a table differ from its topic, and decides what to do about them.
+//
+// ALTER TABLE … DROP PARTITION deletes rows, RENAME TABLE can replace all rows, and a new primary key gives every row
+// another record key. The binary log has only the statement in each case, so a consumer would keep the old rows for
+// ever. Such a difference is called a divergence. By default the table gets a warning, which cdc.Repairs clears by
+// reading the table again. With ottla.divergence.handling.mode, the task can instead fail before the statement.
+
 const (
 	divergenceProperty = cdc.DivergenceProperty
 	// dismissalKey is the key of a history record after which earlier divergences are not reported. The
@@ -42,12 +49,14 @@ type severity int
 const (
 	// possible is for a statement that usually keeps the rows. It never fails the task.
 	possible severity = iota
-	// tolerable is enough of a warning for a connector that skips truncate events or reads no rows.
+	// tolerable fails the task in the mode adaptive only if the topic is meant to be a full copy of the table. For a
+	// connector that skips truncate events or reads no existing rows, a warning is enough.
 	tolerable
+	// severe has no such exception.
 	severe
 )
 
-// divergence is a way in which a statement makes a table differ from what its topic says.
+// divergence is a way in which a statement makes a table differ from the records in its topic.
 type divergence struct {
 	cdc.Warning
 	severity severity
@@ -59,8 +68,8 @@ func newDivergence(fault cdc.Fault, id cdc.TableID, level severity, format strin
 	return divergence{Warning: warning, severity: level}
 }
 
-// judge reports the divergences of a statement, or returns an error if the task must stop before it. The tables
-// that it returns need a truncate event.
+// handleDivergences adds a warning for each divergence of a statement, or returns an error if the task must stop before
+// the statement. It returns the tables that are now empty, and need only a truncate event.
 func (s *stream) handleDivergences(changes []ddl.Change) (truncated []cdc.TableID, err error) {
 	mode := s.cfg.String(divergenceProperty)
 	if mode == "ignore" {
@@ -68,7 +77,8 @@ func (s *stream) handleDivergences(changes []ddl.Change) (truncated []cdc.TableI
 	}
 	for _, change := range changes {
 		for _, d := range s.divergences(change) {
-			// A truncate event would end the warning of a table that the statement goes on to change.
+			// Cancel an earlier truncation of the table by this statement. Truncate events are emitted last, and would
+			// clear the warning that is added below.
 			truncated = slices.DeleteFunc(truncated, func(id cdc.TableID) bool { return id == d.Table })
 			if d.emptied && !s.Skips(cdc.Truncate) {
 				truncated = append(truncated, d.Table)
@@ -86,8 +96,9 @@ func (s *stream) handleDivergences(changes []ddl.Change) (truncated []cdc.TableI
 	return truncated, nil
 }
 
-// isCustomary reports whether the releases before ottla.repair.mode read a table again at a divergence. Unless it only
-// lacked rows, they did that after a truncate event.
+// isCustomary reports whether the releases before ottla.repair.mode read the table again at this divergence. A
+// connector that such a release started keeps doing so, even without automatic repairs. Unless the topic only lacked
+// rows, these releases needed a truncate event first.
 func (s *settings) isCustomary(d divergence) bool {
 	truncates := s.cfg.String(divergenceProperty) != "warn" && !s.Skips(cdc.Truncate)
 	return d.severity != possible && s.mirrors(d.Table) && (truncates || d.Fault == cdc.MissingRows)
@@ -98,6 +109,7 @@ func (s *stream) stopsAt(d divergence) (reason string) {
 	mode := s.cfg.String(divergenceProperty)
 	asksForCopy := !s.Skips(cdc.Truncate) && s.mirrors(d.Table)
 	definition := s.catalog.Table(d.Table)
+	// From the third case on, the task fails only if no repair can correct the topic.
 	switch {
 	case d.severity == possible, !s.FailsAt(d.Fault), mode == "adaptive" && d.severity == tolerable && !asksForCopy:
 		return ""
@@ -107,7 +119,7 @@ func (s *stream) stopsAt(d divergence) (reason string) {
 		return "snapshots do not read all rows of the table"
 	case !s.emitter.Repairs.Automatic() && (!s.isCustomary(d) || s.cfg.String(repair.ModeProperty) == "manual"):
 		return repair.ModeProperty + " is not auto"
-	case definition == nil: // it is read from the server
+	case definition == nil: // the definition will be read from the server
 		return ""
 	}
 	return s.obstacle(definition)
@@ -115,6 +127,7 @@ func (s *stream) stopsAt(d divergence) (reason string) {
 
 // divergences returns how a change, which the catalog already has, affects the captured tables.
 func (s *stream) divergences(c ddl.Change) (found []divergence) {
+	// First, the clauses that change rows in place. They do not matter for an empty table or an excluded column.
 	for _, u := range c.Unlogged {
 		t := s.catalog.Table(u.Table)
 		isExcluded := u.Column != "" && !s.IncludesColumn(u.Table, u.Column) && !s.isKeyColumn(t, u.Column)
@@ -122,16 +135,20 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 			found = append(found, unloggedDivergence(u))
 		}
 	}
+
+	// The rest concerns a captured name that gets a new definition, or another table.
 	if c.Kind != ddl.Create && c.Kind != ddl.Alter && c.Like.Name == "" || !s.captures(c.ID) || isRetired(c) {
 		return found
 	}
-	if c.Table != nil && s.catalog.Table(c.ID) == nil { // the statement uses the name only for an exchange
+	// The name was only temporary, like tmp in RENAME TABLE a TO tmp, b TO a, tmp TO b.
+	if c.Table != nil && s.catalog.Table(c.ID) == nil {
 		return found
 	}
 	hasRecords := c.Old != nil && !c.Old.Unwritten
 	renamed := c.Previous.Name != ""
 	bringsRows := renamed && (c.Table == nil || !c.Table.Unwritten)
 	isEmpty := c.Kind != ddl.Alter || renamed && !bringsRows
+	// A new key does not matter if a truncate event is about to remove the records with the old key.
 	if hasRecords && c.Table != nil && (!isEmpty || s.Skips(cdc.Truncate)) {
 		found = append(found, s.keyDivergence(c)...)
 	}
@@ -146,7 +163,7 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 		d = newDivergence(cdc.StaleRows, c.ID, tolerable,
 			"%s was replaced by a new table without events, so its topic keeps the old rows", c.ID)
 		d.emptied = c.Table != nil
-	case !bringsRows, s.position.cursor != nil: // an interrupted snapshot starts again, and reads them
+	case !bringsRows, s.position.cursor != nil: // an interrupted snapshot starts again, and reads the rows
 		return found
 	default:
 		d = newDivergence(cdc.MissingRows, c.ID, severe,
@@ -155,6 +172,7 @@ func (s *stream) divergences(c ddl.Change) (found []divergence) {
 			d.severity = tolerable
 		}
 	}
+	// The copy of an online migration normally has the same rows as the original, so it must not fail the task.
 	if bringsRows && slices.Contains(originalsOf(c.Previous.Name), c.ID.Name) {
 		d.severity = possible
 	}
@@ -192,14 +210,16 @@ func originalsOf(name string) []string {
 	return stems(name, "_gho", "_new")
 }
 
-// isRetired reports whether one of those tools sets a table aside. Nothing needs a topic of its rows.
+// isRetired reports whether a change is the rename with which an online migration tool sets the original table aside,
+// as from orders to _orders_del. The new name needs no topic with the old rows.
 func isRetired(c ddl.Change) bool {
 	derives := func(stem string) bool { return strings.HasPrefix(stem, c.Previous.Name) } // gh-ost can add a time
 	return c.Previous.Name != "" &&
 		(strings.HasPrefix(c.ID.Name, "lhma_") || slices.ContainsFunc(stems(c.ID.Name, "_del", "_old"), derives))
 }
 
-// stems returns what can stand between one or more underscores and one of the suffixes in a name.
+// stems returns each X for which name consists of one or more underscores, X and one of the suffixes. For __a_new and
+// the suffix _new, it returns _a and a.
 func stems(name string, suffixes ...string) (found []string) {
 	for _, suffix := range suffixes {
 		for stem, ok := strings.CutSuffix(name, suffix); ok; {
@@ -211,11 +231,12 @@ func stems(name string, suffixes ...string) (found []string) {
 	return found
 }
 
-// keyDivergence reports a change after which the records of a row have another key than its earlier
-// ones. The names and the schemas of its columns are part of a key.
+// keyDivergence reports a change after which new records of a row have another key than its earlier records, and so do
+// not replace them. The names and the schemas of the columns count, because converters can serialize them.
 func (s *stream) keyDivergence(c ddl.Change) []divergence {
 	before := s.keyFields(c.Old)
 	after := s.keyFields(c.Table)
+	// same is set if the key has the same columns with the same values, possibly under new names.
 	same := slices.EqualFunc(before, after, func(a, b *field) bool {
 		name := a.column.Name
 		if c.Names != nil {
@@ -235,7 +256,7 @@ func (s *stream) keyDivergence(c ddl.Change) []divergence {
 		return nil
 	case same && sameNames: // whether the bytes differ depends on the converter
 		level = possible
-	case same, len(before) == 0: // the values still identify a row, or none did before either
+	case same, len(before) == 0: // the values still identify a row, or there was no key before
 		level = tolerable
 	}
 	return []divergence{newDivergence(cdc.StaleRows, c.ID, level,
@@ -281,7 +302,8 @@ func describeKey(key []*field) string {
 	return "(" + strings.Join(columns, ", ") + ")"
 }
 
-// recallWarnings shows the divergences that an earlier release stored in the history, or dismisses them.
+// recallWarnings shows the divergence warnings that an earlier release stored in the schema history. In the mode
+// ignore, it writes a record that dismisses them for good.
 func (t *task) recallWarnings(ctx context.Context, warnings []string) error {
 	if len(warnings) > 0 && t.cfg.String(divergenceProperty) == "ignore" {
 		return t.history.produce(ctx, &kgo.Record{Topic: t.history.topic, Key: []byte(dismissalKey)})

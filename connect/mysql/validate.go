@@ -12,9 +12,15 @@ import (
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
 )
 
+// This file checks that a server is set up for change capture. Several mistakes would otherwise show only as missing
+// data: with binlog_format=STATEMENT or a binlog-ignore-db option, the stream runs but receives no rows. The checks run
+// when a configuration is validated, and again whenever a task starts. They change nothing on the server, and their
+// messages name the statement or setting that fixes the problem.
+
 // maxTableProblems bounds the problems that are reported about single tables.
 const maxTableProblems = 10
 
+// validate implements connect.Connector.Validate.
 func validate(ctx context.Context, env connect.Env) []connect.Problem {
 	s, problems := newSettings(env.Config)
 	if connect.Errors(problems) != nil {
@@ -67,6 +73,7 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 	case v["log_bin"] != "ON":
 		in.fail("database.hostname", "the binary log is disabled; %s", v.hosting().enableLog)
 	default:
+		// A connector that never streams does not depend on the format of the log.
 		if s.mode != "initial_only" {
 			in.checkVariables(v)
 		}
@@ -117,7 +124,8 @@ func (in *inspection) checkVariables(v variables) {
 		in.fail("database.server.id", "%s is the server's own ID; choose another", v["server_id"])
 	}
 	if cmp.Or(v["log_replica_updates"], v["log_slave_updates"]) == "OFF" {
-		if channels, _ := in.conn.either("SHOW REPLICA STATUS", "SHOW SLAVE STATUS"); len(channels) > 0 { // checkPrivileges reports a denial
+		// The error is ignored, because checkPrivileges reports a missing privilege.
+		if channels, _ := in.conn.either("SHOW REPLICA STATUS", "SHOW SLAVE STATUS"); len(channels) > 0 {
 			in.warn(
 				"database.hostname",
 				"the server is a replica with log_replica_updates=OFF, so replicated changes are not captured; "+
@@ -127,6 +135,7 @@ func (in *inspection) checkVariables(v variables) {
 	}
 }
 
+// checkPrivileges tests the replication privileges by running harmless statements that require them.
 func (in *inspection) checkPrivileges(v variables) {
 	missing := func(privilege string) {
 		in.fail("database.user", "missing privilege %s; run: GRANT %[1]s ON *.* TO %s;", privilege, in.account)
@@ -145,7 +154,8 @@ func (in *inspection) checkPrivileges(v variables) {
 	case !in.mariaDB:
 		_, err = in.conn.either("SHOW REPLICAS", "SHOW SLAVE HOSTS")
 		need("REPLICATION SLAVE", err)
-	case !in.conn.hasGrant("ALL PRIVILEGES", "REPLICATION SLAVE"): // there, those statements need another privilege
+	case !in.conn.hasGrant("ALL PRIVILEGES", "REPLICATION SLAVE"):
+		// MariaDB's SHOW SLAVE HOSTS needs another privilege, so its grants are read instead.
 		missing("REPLICATION SLAVE")
 	}
 	locking := in.cfg.String("snapshot.locking.mode")
@@ -160,6 +170,7 @@ func (in *inspection) checkPrivileges(v variables) {
 			v["version"],
 		)
 	}
+	// Trying the lock would block the application's writes, so read the grants.
 	if !in.conn.hasGrant("ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES") {
 		in.warn("database.user", "missing privilege RELOAD, without which a snapshot fails; %s", lockRemedy(in.account))
 	}
@@ -169,6 +180,7 @@ func lockRemedy(account string) string {
 	return "run: GRANT RELOAD, LOCK TABLES ON *.* TO " + account + "; or set snapshot.locking.mode=none"
 }
 
+// checkTables checks that the filters select tables, and that these tables are logged and readable.
 func (in *inspection) checkTables() {
 	tables, err := in.conn.listTables(in.captures)
 	if err != nil {
@@ -176,6 +188,7 @@ func (in *inspection) checkTables() {
 		return
 	}
 	in.problems = append(in.problems, cdc.CheckGuardrail(in.cfg, len(tables))...)
+	// The server does not list a table on which the user has no privilege, so that looks like a wrong pattern.
 	invisible := "or the user cannot see it; for that, run: GRANT SELECT ON database.table TO " + in.account + ";"
 	if len(tables) == 0 && !in.SkipsUnfit {
 		in.warn(
@@ -194,7 +207,8 @@ func (in *inspection) checkTables() {
 		}
 	}
 	var only, ignored []string
-	if status, err := in.conn.logStatus(); err == nil && in.mode != "initial_only" { // checkPrivileges reports the error
+	// Read binlog-do-db and binlog-ignore-db. checkPrivileges has reported any error of this query.
+	if status, err := in.conn.logStatus(); err == nil && in.mode != "initial_only" {
 		only = strings.FieldsFunc(status[2], isComma)
 		ignored = strings.FieldsFunc(status[3], isComma)
 	}
@@ -204,6 +218,7 @@ func (in *inspection) checkTables() {
 			return
 		}
 		db := t.id.Namespace
+		// The server uses binlog-ignore-db only if binlog-do-db is empty.
 		if len(only) > 0 && !slices.Contains(only, db) || len(only) == 0 && slices.Contains(ignored, db) {
 			in.warn(
 				"database.include.list",
@@ -220,7 +235,8 @@ func (in *inspection) checkTables() {
 
 func isComma(r rune) bool { return r == ',' }
 
-// checkReadable reports only warnings, because a task that has completed its snapshot reads no table.
+// checkReadable checks that a snapshot can read a table consistently. It reports only warnings, because a task that has
+// completed its snapshot can stream without reading the table.
 func (in *inspection) checkReadable(t listedTable) {
 	name := ddl.QuoteTable(t.id)
 	if !in.SkipsUnfit && isDenied(in.conn.exec("SHOW CREATE TABLE "+name, "SELECT 1 FROM "+name+" LIMIT 0")) {

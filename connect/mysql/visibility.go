@@ -14,19 +14,24 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// This file makes snapshots wait for transactions that are in the binary log, but not yet visible to queries.
+//
+// The server logs a transaction before it commits it, and with semisynchronous replication it waits for a replica in
+// between. The stream can therefore emit an update to v=1 while a query still returns v=0. If an incremental snapshot
+// read the row then, its record would follow the update and restore the old value for good. So before each chunk, the
+// stream waits until the server has committed everything that the stream has received.
+
 const (
-	// maxChunkWait is how long the stream stands still for a transaction to become visible.
+	// maxChunkWait is how long the stream blocks for a transaction to become visible, before it postpones the chunk.
 	maxChunkWait = 250 * time.Millisecond
-	// commitPoll is the time between two checks of that.
+	// commitPoll is the interval at which the server is polled during a wait.
 	commitPoll = 2 * time.Millisecond
 )
 
-// visibility tracks the transactions that the stream has had, but that queries may not see. A chunk without
-// them would follow their records with older values.
-//
-// The server logs a transaction before it commits it, and a semisynchronous one waits in between.
+// visibility lists the tables that the current transaction has changed. If the log ends the transaction with a
+// rollback, its emitted rows never become visible, and stream.query marks these tables as stale.
 type visibility struct {
-	changed []cdc.TableID // by the current transaction
+	changed []cdc.TableID
 }
 
 func (v *visibility) noteChange(id cdc.TableID) {
@@ -35,8 +40,8 @@ func (v *visibility) noteChange(id cdc.TableID) {
 	}
 }
 
-// awaitVisible returns "" once queries of a table see all that the stream has had. Otherwise it returns what
-// they wait for, as the end of the task's activity.
+// awaitVisible waits briefly until queries see all transactions that the stream has received, and then returns "". If a
+// chunk of the table cannot be read yet, it returns the reason, as a suffix for the task's status.
 func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting string, err error) {
 	if s.awaited[id] != nil {
 		return ", waiting for the stream to reach the table's current definition", nil
@@ -53,19 +58,23 @@ func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting stri
 	return ", waiting for a transaction that a semisynchronous replica has not confirmed", nil
 }
 
-// isVisible reports whether the server has committed the transactions that the stream has had.
+// isVisible reports whether the server has committed all transactions that the stream has received.
 func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 	c := s.chunks.conn
 	if s.mariaDB {
 		committed, err := c.mariaDBCommitted()
 		order, _ := committed.compare(s.position)
-		// With another server's position, the stream has had no transaction of this one.
+		// If the position is still from another server, the stream has not received a transaction from this server.
 		return order >= 0 || s.position.serverUUID != s.variables["server_uuid"], err
 	}
+
+	// Without GTIDs, MySQL shows only how many transactions are committing.
 	if s.done == nil || s.variables["gtid_mode"] != "ON" {
 		committing, err := c.committing()
 		return err == nil && watch.observe(committing), err
 	}
+
+	// A GTID enters gtid_executed when its transaction commits.
 	text, err := c.value("SELECT @@global.gtid_executed")
 	if err != nil {
 		return false, err
@@ -74,7 +83,8 @@ func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for id, seen := range s.done.intervals { // the server need not have those that are not captured
+	// The server need not have the transactions of sources that the gtid.source filters exclude.
+	for id, seen := range s.done.intervals {
 		if !s.sources.Match(id.String()) {
 			executed.intervals[id] = seen
 		}
@@ -82,8 +92,9 @@ func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 	return executed.Contain(s.done), nil
 }
 
-// awaitCommits waits until MySQL has committed the transactions that it has logged. The end of the binary log follows
-// them, so a snapshot that did not see them would lose them.
+// awaitCommits waits until MySQL has committed the transactions that it has logged so far. An initial snapshot without
+// a lock needs that: its stream starts after these transactions, so they would be lost if the snapshot did not see
+// them.
 func (t *task) awaitCommits(ctx context.Context, c *conn) error {
 	t.report(connect.Progress{Activity: "waiting for the transactions that are committing"})
 	watch := commitWatch{ordered: t.variables["binlog_order_commits"] == "ON"}
@@ -105,17 +116,18 @@ func (t *task) awaitCommits(ctx context.Context, c *conn) error {
 	}
 }
 
-// commitWatch finds out, without GTIDs, when MySQL has committed all transactions that it had logged at one
-// moment. The server shows only how many are between the log and their commit, and a busy one always has some.
-// But they leave in the order of the log, so each decrease of that number is due to the oldest.
+// commitWatch determines, without GTIDs, when MySQL has committed all transactions that it had logged at the first
+// observation. The server shows only how many transactions are logged but not committed, and on a busy server that
+// count never reaches zero. But they commit in the order of the log, so every decrease is due to the oldest. With the
+// counts 2, 9, 8, 7, the first two transactions have committed by the last observation.
 type commitWatch struct {
-	ordered bool // binlog_order_commits
+	ordered bool // binlog_order_commits; without it, only a count of zero is proof
 	started bool
-	last    int // the previous number
-	left    int // at most this many of the first ones have not been committed
+	last    int // the previous count
+	left    int // an upper bound on the awaited transactions that are still uncommitted
 }
 
-// observe takes the current number, and reports whether the first transactions have been committed.
+// observe takes the current count, and reports whether the awaited transactions have all committed.
 func (w *commitWatch) observe(committing int) bool {
 	switch {
 	case !w.started, !w.ordered:
@@ -141,5 +153,5 @@ func (c *conn) committing() (int, error) {
 		return 0, fmt.Errorf("the server has no valid status variable %s; set gtid_mode=ON", name)
 	}
 	owned, err := c.value("SELECT @@global.gtid_owned")
-	return anonymous + strings.Count(owned, "#"), err // each is followed by # and its thread
+	return anonymous + strings.Count(owned, "#"), err // each GTID is followed by # and its thread
 }

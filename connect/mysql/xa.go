@@ -12,12 +12,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file postpones the rows of an XA transaction until it commits.
+// This file postpones the rows of an XA (two-phase) transaction until it commits.
 //
-// The server logs those rows when the transaction is prepared, and its outcome later, as a statement of its own. The
-// stream holds the events meanwhile, and then handles them as a transaction that starts at XA COMMIT, so that an
-// offset counts them like any others. Memory is only a cache: the offset has the place of each prepared transaction,
-// from which the events are read again after a restart, or if they were too large.
+// The server logs the rows at XA PREPARE. The outcome follows later as a separate statement, possibly after many other
+// transactions. If the stream emitted an insert when it read it, a later XA ROLLBACK would leave a row in the topic
+// that never existed. So the stream buffers the events, and at XA COMMIT handles them as a transaction that starts
+// there. Offsets then count them like the events of any other transaction.
+//
+// The buffer is only a cache. The offset has the position of each prepared transaction (xa_offset.go), from which the
+// events are read again after a restart, or if they were too large to keep.
 
 const (
 	// maxHeldBytes bounds the events of all XA transactions in memory.
@@ -26,7 +29,7 @@ const (
 	heldEventBytes = 80
 )
 
-// The starts of the statements that end an XA transaction. Its ID follows.
+// The prefixes of the statements that end an XA transaction. The transaction's ID follows them.
 const (
 	xaCommit   = "XA COMMIT "
 	xaRollback = "XA ROLLBACK "
@@ -35,13 +38,14 @@ const (
 // errNotInLog means that the server cannot send a transaction again.
 var errNotInLog = errors.New("the binary log no longer has the XA transaction")
 
-// xaTransaction is an XA transaction without an outcome. It does not change once it is prepared.
+// xaTransaction is an XA transaction that is neither committed nor rolled back. It is immutable once it is prepared,
+// because offsets refer to it.
 type xaTransaction struct {
 	xid   string // as the server writes it in statements
 	start offset // the position of its first event, with its GTID in open
 
-	cached bool    // events has all between the first and the last
-	events []event // with bodies of their own
+	cached bool    // events is complete; otherwise the events must be read again
+	events []event // copies of the events, without the transaction's first and last
 	bytes  int
 }
 
@@ -50,14 +54,14 @@ type openXA struct {
 	xaTransaction
 	first  event // without its body
 	thread any
-	budget int // of bytes
+	budget int // the bytes of maxHeldBytes that other transactions leave
 }
 
-// beginXA is begin for an XA transaction.
+// beginXA starts buffering an XA transaction.
 func (s *stream) beginXA(ctx context.Context, e event, thread any) error {
 	s.open(e)
-	// An offset is within the transaction itself only after a commit in one phase, or if Debezium or an earlier
-	// release has emitted some of it.
+	// An excluded transaction emits nothing, and a partly emitted transaction must continue, so neither is buffered.
+	// The latter happens only after a one-phase commit, or if Debezium or an earlier release wrote the offset.
 	if s.excluded || s.skip != (progress{}) {
 		return s.begin(ctx, e, thread)
 	}
@@ -75,11 +79,11 @@ func (s *stream) beginXA(ctx context.Context, e event, thread any) error {
 	return nil
 }
 
-// holdXA takes an event of the open XA transaction. It reports false if the stream must handle the event as usual.
+// holdXA buffers an event of the open XA transaction. It returns false if the stream must handle the event as usual.
 func (s *stream) holdXA(ctx context.Context, e event) (held bool, _ error) {
 	x := s.xa
 	switch {
-	case e.kind == eventRotate: // the server crashed before it had written all
+	case e.kind == eventRotate: // the server crashed before it had logged the whole transaction
 		s.xa = nil
 		return false, nil
 	case !endsTransaction(e):
@@ -88,18 +92,23 @@ func (s *stream) holdXA(ctx context.Context, e event) (held bool, _ error) {
 	}
 	s.xa = nil
 	if onePhase := len(e.body) > 0 && e.body[0] != 0; e.kind == eventXAPrepare && !onePhase {
-		s.takePrepared(x.xid) // the outcome of an earlier one with this ID was not logged
+		// The server reuses an ID only after its transaction has ended, so drop an entry whose outcome was not logged.
+		s.takePrepared(x.xid)
+		// Clip makes append copy the slice, which earlier offsets share.
 		s.prepared = append(slices.Clip(s.prepared), &x.xaTransaction)
 		s.advance(s.close(e))
 		return true, nil
 	}
+
+	// The transaction ends without a second phase. Emit its rows now, and let the caller handle the final event.
 	return false, s.replayXA(ctx, &x.xaTransaction, x.first, x.thread, func(held event) event {
-		held.end = 0 // the stream has read further
+		held.end = 0 // keeps the stream's read position from moving back
 		return held
 	})
 }
 
 func (x *openXA) add(e event) {
+	// Take the ID from XA END, because MariaDB does not log XA START.
 	if xid, ok := cutStatement(e, "XA END "); ok {
 		x.xid = xid
 	}
@@ -117,7 +126,7 @@ func (x *openXA) add(e event) {
 	x.events = append(x.events, e)
 }
 
-// cutStatement returns the rest of an event's statement, if it has one with this start.
+// cutStatement returns the text after prefix, if the event is a statement that starts with prefix.
 func cutStatement(e event, prefix string) (rest string, ok bool) {
 	if e.kind != eventQuery {
 		return "", false
@@ -144,7 +153,8 @@ func (t *task) findPrepared(xid string) int {
 	return slices.IndexFunc(t.prepared, func(x *xaTransaction) bool { return x.xid == xid })
 }
 
-// takePrepared removes a transaction, and reports whether it was there. Offsets share the earlier slice.
+// takePrepared removes a transaction from prepared, and reports whether it was there. It builds a new slice, because
+// earlier offsets share the old slice.
 func (t *task) takePrepared(xid string) bool {
 	i := t.findPrepared(xid)
 	if i >= 0 {
@@ -156,16 +166,17 @@ func (t *task) takePrepared(xid string) bool {
 // commitXA handles the statement XA COMMIT.
 func (s *stream) commitXA(ctx context.Context, e event, xid string, thread any) error {
 	i := s.findPrepared(xid)
+	// The stream has never seen the transaction's rows, so any table may have changed.
 	if i < 0 {
 		if !s.excluded {
 			s.markAllStale("an XA transaction that was prepared before the snapshot or the stored offset")
 		}
 		return s.commit(ctx, e)
 	}
-	if s.mariaDB { // its other transactions have none
+	if s.mariaDB { // MariaDB's other transactions have no source.thread either
 		thread = nil
 	}
-	// The rows get the position and the time of the commit, so that those rise from record to record.
+	// The rows get the position and the time of the commit, so that source.pos and the timestamp do not go backwards.
 	s.xaRow = new(int32)
 	defer func() { s.xaRow = nil }()
 	err := s.replayXA(ctx, s.prepared[i], e, thread, func(held event) event {
@@ -180,21 +191,23 @@ func (s *stream) commitXA(ctx context.Context, e event, xid string, thread any) 
 
 // rollBackXA handles the statement XA ROLLBACK.
 func (s *stream) rollBackXA(ctx context.Context, e event, xid string) error {
-	// Debezium and earlier releases emit the rows when the transaction is prepared.
+	// Debezium and earlier releases emit the rows at XA PREPARE. So the rows of an unknown transaction may be in the
+	// topics, unless this run started from its own snapshot.
 	if held := s.takePrepared(xid); !held && !s.tookSnapshot && !s.excluded {
 		s.markAllStale(rollbackCause)
 	}
 	return s.commit(ctx, e)
 }
 
-// replayXA begins a transaction at the event first, and handles the events of x as relocate returns them.
+// replayXA begins a transaction at the event first, and handles the events of x, each after relocate has adjusted its
+// position. The caller ends the transaction.
 func (s *stream) replayXA(
 	ctx context.Context, x *xaTransaction, first event, thread any, relocate func(event) event,
 ) error {
 	if err := s.begin(ctx, first, thread); err != nil {
 		return err
 	}
-	s.start.event++
+	s.start.event++ // counts first, like a BEGIN
 	handle := func(e event) error { return s.handle(ctx, relocate(e)) }
 	if x.cached {
 		for _, e := range x.events {
@@ -215,8 +228,10 @@ func (s *stream) replayXA(
 
 // rereadXA passes the events between the first and the last of a transaction to handle, from a second connection.
 func (s *stream) rereadXA(ctx context.Context, x *xaTransaction, handle func(event) error) (err error) {
-	// With the server ID 0, the server keeps the stream's connection, and ends this one at the end of the log.
+	// The request has the server ID 0. With the connector's own ID, the server would disconnect the main stream. With
+	// 0, it also ends this connection at the end of the log instead of waiting.
 	request := subscription{mariaDB: s.mariaDB, from: x.start, heartbeat: s.heartbeatPeriod()}
+	// After a failover the file position is meaningless, and only GTIDs can locate the transaction.
 	if x.start.serverUUID != s.variables["server_uuid"] {
 		if !s.usesGTIDs() || x.start.open == "" || x.start.stale {
 			return errNotInLog
@@ -268,7 +283,7 @@ func (x *xaTransaction) startsWith(e event) bool {
 	return ok && xid == x.xid
 }
 
-// describePrepared returns the prepared transactions as a part of the task's activity.
+// describePrepared returns the number of prepared transactions, as a suffix for the task's status.
 func (t *task) describePrepared() string {
 	if len(t.prepared) == 0 {
 		return ""

@@ -6,13 +6,15 @@ import (
 	"fmt"
 )
 
-// This file stores the prepared XA transactions in an offset.
+// This file stores the prepared XA transactions, whose rows xa.go holds back until they commit, in an offset.
 //
-// Debezium and earlier releases emit a transaction's rows where it is prepared, so they would lose those of one that
-// the offset has passed. Its usual members therefore stay at the oldest prepared transaction, from where they repeat
-// records instead, and the member ottla_xa has the actual position.
+// Say a transaction was prepared at position 100, and the stream is now at 900. Debezium and earlier releases emit the
+// rows where the transaction is prepared, so if either took over at 900, the rows would be lost. The offset's standard
+// members therefore stay at 100, from where such a reader only repeats records. The member ottla_xa has the actual
+// position, 900, and the list of prepared transactions.
 
-// maxStoredXABytes bounds the transactions in an offset. After a restart, the outcome of another causes a repair.
+// maxStoredXABytes bounds the list of transactions in an offset. A restarted task does not know the transactions that
+// did not fit, and marks all tables as stale when such a transaction ends.
 const maxStoredXABytes = 64 << 10
 
 // storedXA is the member ottla_xa.
@@ -29,7 +31,7 @@ type storedPrepared struct {
 // place returns the part of an offset that locates it in the binary log.
 func (o offset) place() offset { return offset{}.movedTo(o) }
 
-// movedTo returns the offset at another place, without prepared transactions.
+// movedTo returns an offset with the log position of place and the remaining state of o, but no prepared transactions.
 func (o offset) movedTo(place offset) offset {
 	place.snapshot = o.snapshot
 	place.cursor = o.cursor
@@ -40,12 +42,12 @@ func (o offset) movedTo(place offset) offset {
 	return place
 }
 
-// encodeXA returns the offset that the usual members have, and the member ottla_xa.
+// encodeXA returns the offset to write to the standard members, and the value of the member ottla_xa.
 func (o offset) encodeXA() (_ offset, member string, _ error) {
 	if len(o.prepared) == 0 {
 		return o, "", nil
 	}
-	const otherBytes = 300 // of a transaction's entry
+	const otherBytes = 300 // an estimate for the rest of a transaction's entry
 	stored := storedXA{Position: o.place()}
 	size := 0
 	for _, x := range o.prepared {
@@ -59,7 +61,7 @@ func (o offset) encodeXA() (_ offset, member string, _ error) {
 	return o.movedTo(o.prepared[0].start), string(text), err
 }
 
-// decodeXA reverses encodeXA. It ignores the member if a user has changed the position in the others.
+// decodeXA reverses encodeXA.
 func (o *offset) decodeXA(member string) error {
 	if member == "" {
 		return nil
@@ -71,6 +73,7 @@ func (o *offset) decodeXA(member string) error {
 	if len(stored.Prepared) == 0 || stored.Position.file == "" {
 		return errors.New(`invalid ottla_xa in the offset: it needs "position" and "prepared"`)
 	}
+	// If the standard members do not point to the oldest transaction, a user has edited them, and that position wins.
 	oldest := stored.Prepared[0].Start
 	if oldest.String() != o.String() || oldest.gtids != o.gtids || oldest.serverUUID != o.serverUUID {
 		return nil

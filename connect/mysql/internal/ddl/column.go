@@ -8,10 +8,15 @@ import (
 	"strings"
 )
 
-// Now is the default of a column whose default is the current time.
+// This file parses a column definition, such as "price DECIMAL(6,2) NOT NULL DEFAULT 0 AFTER name", for CREATE TABLE
+// and ALTER TABLE. The resulting Column determines the schema of records and is stored in the schema history, and both
+// must match Debezium's. The parser therefore keeps the spelling of types and defaults, and reproduces Debezium's
+// oddities, such as treating ON UPDATE like AUTO_INCREMENT. It skips attributes that do not affect records.
+
+// Now is the value of Column.Default that stands for CURRENT_TIMESTAMP, as in Debezium.
 const Now = "1970-01-01 00:00:00"
 
-// definition is a column with the clauses that concern its table.
+// definition is a parsed column, with the clauses that matter only while its statement is applied.
 type definition struct {
 	Column
 	primary, unique bool
@@ -23,12 +28,13 @@ type definition struct {
 	after           string
 }
 
-// oldValue returns what the rows of a table get when the column is added.
+// oldValue returns the value that a table's existing rows get when the column is added.
 func (d *definition) oldValue() *OldValue {
 	switch {
 	case d.generated, d.AutoIncrement && !d.HasDefault, d.bitsDefault != (d.JDBCType == Bit) && d.Default != nil:
+		// The value is computed for each row, or the literal is not in the notation of the column's type.
 		return &OldValue{}
-	case d.JDBCType == Timestamp && !d.declaredNull && !d.HasDefault: // see explicit_defaults_for_timestamp
+	case d.JDBCType == Timestamp && !d.declaredNull && !d.HasDefault: // depends on explicit_defaults_for_timestamp
 		return &OldValue{}
 	case d.nullDefault, !d.HasDefault:
 		return &OldValue{Null: d.Optional}
@@ -36,7 +42,8 @@ func (d *definition) oldValue() *OldValue {
 	return &OldValue{Literal: d.Default}
 }
 
-// oldValueAs returns Added for a new definition of the column, which may convert its values.
+// oldValueAs returns the value of Added after the column is redefined as d. The value becomes unknown if the new
+// definition may convert it.
 func (c *Column) oldValueAs(d definition) *OldValue {
 	if c.Added == nil {
 		return nil
@@ -60,7 +67,7 @@ func (p *parser) column() (d definition) {
 		case p.accept("REFERENCES"):
 			references = true
 			p.tableID()
-		case references: // its actions contain NULL and DEFAULT
+		case references: // SET NULL and SET DEFAULT in its actions are not attributes of the column
 			p.skip()
 		default:
 			p.attribute(&d)
@@ -93,9 +100,10 @@ func (p *parser) attribute(d *definition) {
 	case p.accept("AS"):
 		d.generated = true
 	case p.accept("KEY"):
+		// KEY alone means PRIMARY KEY. The default case has skipped the word PRIMARY.
 		d.primary = true
 	case p.accept("COLUMN_FORMAT"), p.accept("STORAGE"), p.accept("CONSTRAINT"):
-		p.next()
+		p.next() // the argument can be the word DEFAULT
 	case p.charsetOption(&d.Charset, ""):
 		if !d.HasCharacters() {
 			d.Charset = ""
@@ -105,7 +113,7 @@ func (p *parser) attribute(d *definition) {
 	}
 }
 
-// jdbcType returns the constant of a type's name, or 0.
+// jdbcType returns the java.sql.Types constant for the name of a type, or 0 if the name is unknown.
 func jdbcType(name string) int32 {
 	switch name {
 	case "TINYINT", "INT1":
@@ -162,7 +170,7 @@ func jdbcType(name string) int32 {
 }
 
 func (p *parser) dataType(d *definition) {
-	// The name is the longest sequence of words that is a type.
+	// A type's name has up to three words, as in NATIONAL CHARACTER VARYING. Take the longest sequence that is a type.
 	name := ""
 	end := p.at
 	for start := p.at; p.at < start+3 && p.word() != ""; {
@@ -178,6 +186,8 @@ func (p *parser) dataType(d *definition) {
 	if d.Type == "" {
 		p.fail("unknown type of column %s at %.40q", d.Name, p.rest())
 	}
+
+	// Set the length and the character set that the type implies. Explicit values replace them below.
 	switch d.JDBCType {
 	case Decimal, Numeric:
 		d.Length = 10
@@ -203,6 +213,7 @@ func (p *parser) dataType(d *definition) {
 		d.unique = true
 	case d.Type == "ENUM" || d.Type == "SET":
 		p.list(func() { d.Labels = append(d.Labels, p.label()) })
+		// These lengths are Debezium's: one for each member of a value, and one for each comma.
 		d.Length = 1
 		if d.Type == "SET" {
 			d.Length = 2*len(d.Labels) - 1
@@ -230,6 +241,7 @@ func (p *parser) dimensions(d *definition) {
 	}
 }
 
+// modifiers reads the words that can follow a type in any order, and appends the sign and BINARY to the type's name.
 func (p *parser) modifiers(d *definition) {
 	sign := ""
 	binary := ""
@@ -261,7 +273,7 @@ func (p *parser) modifiers(d *definition) {
 // label reads a label of an ENUM or SET and returns it in single quotes, with backslash escapes.
 func (p *parser) label() string {
 	if p.done() {
-		return p.next().text
+		return p.next().text // fails the parser
 	}
 	t := p.tokens[p.at]
 	text := t.text
@@ -320,6 +332,7 @@ func (p *parser) seesName() bool {
 // literal reads a default. As in Debezium, a string keeps its escapes, and bits are their digits.
 // It returns nil for NULL, an expression and a hexadecimal number.
 func (p *parser) literal() *string {
+	// Skip a prefix, as in _utf8mb4'a', N'a' or DATE '2020-01-01'.
 	if word := p.word(); strings.HasPrefix(word, "_") || p.sees("N", "DATE", "TIME", "TIMESTAMP") {
 		p.next()
 	}
@@ -340,6 +353,7 @@ func (p *parser) literal() *string {
 		p.next()
 		return nil
 	case p.word() == "":
+		// Adjacent strings are concatenated.
 		for !p.done() && p.tokens[p.at].quote != 0 {
 			t := p.next()
 			text += p.SQL[t.start+1 : t.end-1]

@@ -6,12 +6,16 @@ import (
 	"strings"
 )
 
-// edit collects the clauses of CREATE TABLE or ALTER TABLE. As in the server, all clauses refer to
-// the old columns by their old names, so that one statement can swap two names.
+// edit collects the clauses of ALTER TABLE, and computes the new definition from them. CREATE TABLE is an edit of an
+// empty table.
+//
+// The clauses cannot simply be applied in order. "CHANGE a b int, CHANGE b a text" swaps two names, because in the
+// server every clause refers to the columns as they were before the statement. So clauses look columns up in old, and
+// modify the column at the same index in table. Only at the end does change remove, add and move columns.
 type edit struct {
 	*parser
 	old       *Table
-	table     *Table       // its columns are parallel to the old ones; a dropped one has no name
+	table     *Table       // the new version; until change runs, a dropped column remains with an empty name
 	placed    []definition // added and moved columns, in the order of their clauses
 	charset   string
 	converted string // the character set of CONVERT TO
@@ -25,18 +29,22 @@ func newEdit(p *parser, old *Table) *edit {
 	return &edit{parser: p, old: old, table: old.copyAs(old.ID), indexNames: map[string]string{}}
 }
 
-// alterTable reads ALTER TABLE. With ignore, the server deletes the rows that violate a new unique key.
+// alterTable parses ALTER TABLE. ignore is set for ALTER IGNORE TABLE, with which the server deletes the rows that
+// violate a new unique key.
 func (p *parser) alterTable(ignore bool) []Change {
 	p.accept("IF", "EXISTS")
 	id := p.tableID()
 	p.skipWait()
+	// A first pass finds the effects on rows, which matter even if the catalog lacks the table.
 	unlogged, dropsConstraint := p.ahead().classifyClauses(id)
 	old := p.catalog.Table(id)
 	if old != nil {
 		p.rejectVersioning()
 	}
 	e := newEdit(p, cmp.Or(old, &Table{ID: id}))
-	for !p.done() && !p.sees("PARTITION", "ORDER") && p.rowClause(id) == nil { // lists of names follow these
+	// The second pass applies the clauses. Of an unknown table, it follows only a rename. It stops at partitioning and
+	// ORDER BY, whose lists of names could be mistaken for clauses.
+	for !p.done() && !p.sees("PARTITION", "ORDER") && p.rowClause(id) == nil {
 		start := p.at
 		if p.accept("RENAME") && !p.sees("COLUMN", "INDEX", "KEY") {
 			_ = p.accept("TO") || p.accept("AS") || p.accept("=")
@@ -52,6 +60,7 @@ func (p *parser) alterTable(ignore bool) []Change {
 	if old != nil {
 		change = e.change()
 	}
+	// After a rename, Change.Old is the table that had the new name, so Names does not apply.
 	if p.catalog.Key(change.ID) != p.catalog.Key(id) {
 		change.Previous = id
 		change.Names = nil
@@ -133,8 +142,8 @@ func (e *edit) drop() {
 	}
 }
 
-// existing reads the name of an old column and returns its new version. With IF EXISTS, that of a
-// missing column is not part of the table.
+// existing reads the name of an old column, and returns its new version for the caller to modify. For a missing column,
+// which is an error without IF EXISTS, it returns a dummy that is not part of the table.
 func (e *edit) existing() *Column {
 	conditional := e.accept("IF", "EXISTS")
 	name := e.name()
@@ -147,16 +156,18 @@ func (e *edit) existing() *Column {
 	return &Column{}
 }
 
+// redefine reads a CHANGE or MODIFY clause.
 func (e *edit) redefine() {
 	renames := e.word() == "CHANGE"
 	e.next()
 	e.accept("COLUMN")
 	c := e.existing()
+	// MODIFY has the name only once, so step back and read it again as part of the definition.
 	if !renames && e.err == nil {
 		e.at--
 	}
 	d := e.column()
-	if c.Type == "" { // it does not exist
+	if c.Type == "" { // the column does not exist
 		return
 	}
 	d.AutoIncrement = d.AutoIncrement || renames && c.AutoIncrement // as in Debezium
@@ -221,7 +232,7 @@ func (e *edit) element() {
 		e.skipItemOptions()
 	default:
 		d := e.column()
-		if len(e.old.Columns) > 0 {
+		if len(e.old.Columns) > 0 { // ALTER TABLE, so the table may have rows
 			d.Added = d.oldValue()
 		}
 		e.placed = append(e.placed, d)
@@ -229,9 +240,10 @@ func (e *edit) element() {
 	}
 }
 
-// change returns the change from the old definition to the new one.
+// change completes the new definition after the last clause, and returns it as a Change.
 func (e *edit) change() Change {
 	t := e.table
+	// Record the new name of each old column while both lists are still parallel.
 	names := make([]string, len(t.Columns))
 	for i, c := range t.Columns {
 		names[i] = c.Name
@@ -240,6 +252,7 @@ func (e *edit) change() Change {
 	for _, d := range e.placed {
 		e.place(d)
 	}
+	// CONVERT TO changes every text column. A new default applies only to columns that have no character set yet.
 	t.Charset = cmp.Or(e.charset, e.converted, t.Charset)
 	for i := range t.Columns {
 		if c := &t.Columns[i]; c.HasCharacters() && !strings.EqualFold(c.Charset, "binary") {
@@ -253,6 +266,7 @@ func (e *edit) change() Change {
 	return change
 }
 
+// place inserts an added or moved column where FIRST or AFTER specifies, or else at the end.
 func (e *edit) place(d definition) {
 	t := e.table
 	if i := t.Index(d.Name); i >= 0 {

@@ -7,11 +7,19 @@ import (
 	"strings"
 )
 
+// This file tracks a table's indexes in order to choose the key of its records. Without a primary key, that is a unique
+// index on NOT NULL columns. When the index is dropped, the key must change too, or different rows could share a record
+// key.
+//
+// DROP INDEX names the index, but the server may have chosen that name. With "KEY (a), UNIQUE (a)", the indexes are
+// called a and a_2, and only dropping a_2 affects the key. So this file reproduces the server's rules for naming
+// indexes, and for creating and dropping the indexes of foreign keys.
+
 // Primary is the name of the index of a primary key.
 const Primary = "PRIMARY"
 
-// Index is an index of a table. Those that are not unique matter only for their names, which the
-// server avoids when it names another index.
+// Index is an index of a table. A non-unique index matters only for its name, which the server avoids when it names
+// another index.
 type Index struct {
 	Name     string   // empty if it is not known
 	Columns  []string // an expression is an empty name
@@ -52,6 +60,7 @@ func (e *edit) index(index Index) {
 	conditional := e.accept("IF", "NOT", "EXISTS")
 	if !e.sees("(", "USING") {
 		name := e.name()
+		// A primary key is always named PRIMARY, and a foreign key's index prefers the name of the constraint.
 		if index.Name != Primary && (!index.Implicit || index.Name == "") {
 			index.Name = name
 		}
@@ -85,9 +94,10 @@ func (p *parser) indexColumns() (names []string) {
 	return names
 }
 
-// dropIndex drops an index. A name that is not known can be that of an index without a known name.
+// dropIndex drops an index by name.
 func (e *edit) dropIndex(name string) {
 	i := e.table.findIndex(name)
+	// RecoverIndexes may have added an index without knowing its name. Assume that the statement means that index.
 	if i < 0 {
 		i = e.table.findIndex("")
 	}
@@ -96,7 +106,7 @@ func (e *edit) dropIndex(name string) {
 	}
 }
 
-// dropConstraint drops a unique key. The other constraints leave their indexes.
+// dropConstraint handles DROP CONSTRAINT, which drops an index only if the constraint is a unique key.
 func (e *edit) dropConstraint(name string) {
 	if i := e.table.findIndex(name); i < 0 || e.table.Indexes[i].Unique {
 		e.dropIndex(name)
@@ -107,6 +117,7 @@ func (e *edit) dropConstraint(name string) {
 // the old columns.
 func (e *edit) resolveIndexes(names []string) {
 	t := e.table
+	// Existing indexes follow renames, and disappear with their last column.
 	for i := range t.Indexes {
 		index := &t.Indexes[i]
 		index.Columns = e.renamed(index.Columns, names)
@@ -119,6 +130,8 @@ func (e *edit) resolveIndexes(names []string) {
 			e.addIndex(added.Index)
 		}
 	}
+
+	// Drop redundant foreign key indexes before naming the new indexes, which may take over their names.
 	for i := len(t.Indexes) - 1; i >= 0; i-- {
 		if t.isRedundant(i) {
 			t.Indexes = slices.Delete(t.Indexes, i, i+1)
@@ -134,7 +147,7 @@ func (e *edit) resolveIndexes(names []string) {
 	}
 }
 
-// renamed returns the new names of old columns, without those that were dropped.
+// renamed returns the new names of old columns. It omits dropped columns, and keeps the empty name of an expression.
 func (e *edit) renamed(columns, names []string) (result []string) {
 	for _, name := range columns {
 		if i := e.old.Index(name); i < 0 {
@@ -170,7 +183,8 @@ func (t *Table) isRedundant(i int) bool {
 	return false
 }
 
-// freeName returns the name that the server gives to an index without one.
+// freeName returns the name that the server gives to an unnamed index: its first column, with a number if that is
+// taken.
 func (t *Table) freeName(index Index) string {
 	stem := index.Columns[0]
 	if slices.Contains(index.Columns, "") {
@@ -190,6 +204,7 @@ func (e *edit) chooseKey(names []string) {
 	if i := t.findIndex(Primary); i >= 0 {
 		isMissing := func(name string) bool { return t.Index(name) < 0 }
 		t.Key = slices.DeleteFunc(slices.Clone(t.Indexes[i].Columns), isMissing)
+		// A primary key makes its columns NOT NULL.
 		for _, name := range t.Key {
 			if c := &t.Columns[t.Index(name)]; c.Optional {
 				c.Optional = false
@@ -198,13 +213,17 @@ func (e *edit) chooseKey(names []string) {
 		}
 		return
 	}
+
+	// Prefer the old key, because new records with another key would not replace the earlier records.
 	t.Key = e.renamed(e.old.Key, names)
 	if t.HasUniqueKey() {
 		return
 	}
 	if i := slices.IndexFunc(t.Indexes, t.identifies); i >= 0 {
 		t.Key = slices.Clone(t.Indexes[i].Columns)
-	} else if e.old.HasUniqueKey() { // otherwise the key is from an older history, and this statement is not the cause
+	} else if e.old.HasUniqueKey() {
+		// This statement has removed the last usable index. A key that was not unique before either comes from an older
+		// schema history, and is kept, so that an unrelated statement does not change the records' keys.
 		t.Key = nil
 	}
 }
@@ -233,6 +252,7 @@ func (p *parser) createIndex(replaces bool) []Change {
 	return e.indexChange(p.text(start, len(p.tokens))) // Debezium leaves out the first word
 }
 
+// dropIndexOn parses the rest of DROP INDEX name ON table.
 func (p *parser) dropIndexOn() []Change {
 	p.accept("IF", "EXISTS")
 	name := p.name()
@@ -260,10 +280,11 @@ func (e *edit) indexChange(sql string) []Change {
 	return []Change{change}
 }
 
-// RecoverIndexes sets the indexes of a table that was stored without them, from the statement that
-// was stored with it. Call it before Replay.
+// RecoverIndexes sets the indexes of a definition that Debezium or an earlier release stored without them, by parsing
+// the statement that was stored with it. Call it before Replay, while the catalog has the table's previous version.
 func (c *Catalog) RecoverIndexes(s Statement, change Change) {
 	t := change.Table
+	// Debezium stores CREATE UNIQUE INDEX without its first word.
 	if strings.HasPrefix(strings.ToUpper(s.SQL), "UNIQUE") {
 		s.SQL = "CREATE " + s.SQL
 	}
@@ -273,6 +294,7 @@ func (c *Catalog) RecoverIndexes(s Statement, change Change) {
 	}
 	derived = cmp.Or(derived, c.Table(change.Previous))
 	sameName := func(a, b Column) bool { return strings.EqualFold(a.Name, b.Name) }
+	// Trust the result only if it has the stored columns. Otherwise assume an unnamed unique index on the key.
 	if derived != nil && slices.EqualFunc(derived.Columns, t.Columns, sameName) {
 		t.Indexes = derived.Indexes
 	} else if len(t.Key) > 0 {

@@ -7,19 +7,25 @@ import (
 	"strings"
 )
 
+// This file splits a statement into tokens, and has the primitives from which the other files build the parser.
+//
+// The server has already accepted every statement, so there is no full grammar. The parser recognizes the clauses that
+// it needs, and skips the rest by tokens and balanced parentheses. Quoting must be exact for that: in COMMENT 'a, NOT
+// NULL', neither the comma nor the keywords count.
+
 // token is a word, a quoted name, a string or a symbol.
 type token struct {
-	quote      byte   // 0 unless it is quoted
+	quote      byte   // the quote character, or 0
 	text       string // without quotes and escapes
-	start, end int    // in the statement
+	start, end int    // byte offsets in the statement
 }
 
 func isWordByte(b byte) bool {
 	return b >= 'a' && b <= 'z' || b >= 'A' && b <= 'Z' || b >= '0' && b <= '9' || b == '_' || b == '$' || b >= 0x80
 }
 
-// scan returns at most limit tokens. The content of a versioned comment counts as code: the server
-// turns those that it did not execute into plain comments before it logs a statement.
+// scan returns the first tokens of a statement, at most limit. backslashes is set if a backslash in a string starts an
+// escape sequence.
 func scan(sql string, backslashes bool, limit int) (tokens []token, err error) {
 	versioned := false
 	for i := 0; i < len(sql) && len(tokens) < limit; {
@@ -31,6 +37,8 @@ func scan(sql string, backslashes bool, limit int) (tokens []token, err error) {
 			line, _, _ := strings.Cut(rest, "\n")
 			n = len(line)
 		case strings.HasPrefix(rest, "/*!"), strings.HasPrefix(rest, "/*M!"):
+			// The content of a versioned comment, such as /*!80000 INVISIBLE */, counts as code whatever its version.
+			// If the server did not execute it, it turned it into a plain comment before logging the statement.
 			versioned = true
 			_, content, _ := strings.Cut(rest, "!")
 			n = len(rest) - len(strings.TrimLeft(content, "0123456789"))
@@ -57,7 +65,7 @@ func scan(sql string, backslashes bool, limit int) (tokens []token, err error) {
 	return tokens, nil
 }
 
-// unquote decodes the quotation at the start of s and returns its length in s, or -1.
+// unquote decodes the quoted string or name at the start of s. n is its length in s, or -1 if it is not terminated.
 func unquote(s string, backslashes bool) (text string, n int) {
 	var out []byte
 	for i := 1; i < len(s); i++ {
@@ -65,10 +73,11 @@ func unquote(s string, backslashes bool) (text string, n int) {
 		switch {
 		case b == s[0] && (i+1 == len(s) || s[i+1] != b):
 			return string(out), i + 1
-		case b == s[0]:
+		case b == s[0]: // a doubled quote stands for one
 			i++
 		case b == '\\' && backslashes && i+1 < len(s):
 			i++
+			// MySQL keeps the backslash before the wildcards of LIKE.
 			if b = s[i]; b == '%' || b == '_' {
 				out = append(out, '\\')
 			} else if k := strings.IndexByte("0bnrtZ", b); k >= 0 {
@@ -89,18 +98,19 @@ func Unquote(literal string) string {
 	return text
 }
 
-// parser reads the tokens of one statement. After an error it is at the end.
+// parser reads the tokens of one statement. After the first error it behaves as if it were at the end, so loops
+// terminate, and callers need to check err only once.
 type parser struct {
 	Statement
 	catalog *Catalog
 	tokens  []token
-	at      int
+	at      int // the index of the next token
 	err     error
 }
 
 func (p *parser) done() bool { return p.err != nil || p.at >= len(p.tokens) }
 
-// ahead returns a copy, which can read on without moving the parser.
+// ahead returns a copy of the parser for lookahead.
 func (p *parser) ahead() *parser { return new(*p) }
 
 func (p *parser) fail(format string, args ...any) {
@@ -120,7 +130,8 @@ func (p *parser) word() string {
 // sees reports whether the next token is one of these keywords or symbols.
 func (p *parser) sees(words ...string) bool { return slices.Contains(words, p.word()) }
 
-// accept consumes a sequence of keywords or symbols, or nothing.
+// accept consumes a sequence of keywords or symbols, and reports whether all of it matched. If not, it consumes
+// nothing.
 func (p *parser) accept(sequence ...string) bool {
 	start := p.at
 	for _, word := range sequence {
@@ -195,7 +206,8 @@ func (p *parser) skipItem() {
 	}
 }
 
-// list calls item for each element of a list in parentheses, and skips what item leaves.
+// list calls item for each element of a list in parentheses, and skips any tokens of the element that item leaves
+// unread.
 func (p *parser) list(item func()) {
 	p.expect("(")
 	for more := true; more; more = p.accept(",") {

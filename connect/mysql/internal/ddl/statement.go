@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file is the entry point for a statement from the binary log or the schema history. Statement.Class tells whether
+// it is DDL, and Catalog.Apply turns it into a list of changes. RENAME TABLE a TO old, b TO a, for example, yields two
+// changes, and the second has the replaced table a in Change.Old.
+//
+// Parsing and applying are separate steps. That keeps a statement that fails halfway from leaving half a table
+// definition, and lets Replay apply the stored changes of the history without parsing them.
+
 // Statement is a statement with the state of its session.
 type Statement struct {
 	SQL                string
@@ -44,9 +51,10 @@ func (s Statement) Class() Class {
 		return Data
 	case p.done(), p.sees("GRANT", "REVOKE", "SAVEPOINT", "ANALYZE", "OPTIMIZE", "REPAIR"),
 		p.accept("FLUSH", "RELAY"), p.accept("FLUSH", "PRIVILEGES"),
-		p.accept("SET", "PASSWORD"): // it has the hash
+		p.accept("SET", "PASSWORD"): // must not be published, because it has the password's hash
 		return Irrelevant
 	case p.sees("CREATE", "ALTER", "DROP"):
+		// Clauses such as DEFINER can precede the type of the object, so search for the first word that names a type.
 		for ; !p.done() &&
 			!p.sees("TABLE", "TABLES", "DATABASE", "SCHEMA", "INDEX", "EVENT", "TABLESPACE", "SERVER"); p.at++ {
 			if p.sees("USER", "ROLE", "VIEW", "FUNCTION", "PROCEDURE", "TRIGGER", "TEMPORARY") {
@@ -81,17 +89,17 @@ type Change struct {
 	Table *Table
 	// SQL is the part of the statement that concerns the change.
 	SQL string
-	// Like is the model of a table that was not created, because the model is not known.
+	// Like is set for CREATE TABLE a LIKE b if the catalog lacks b. It names b, and a gets no definition.
 	Like cdc.TableID
 	// Indexed is the new definition after a statement of the kind Unknown that changes only indexes.
 	Indexed *Table
 
-	// Old is the table that had the name ID before: an earlier version of Table, or one that it replaces.
+	// Old is the table that had the name ID before: an earlier version of Table, or another table that Table replaces.
 	Old *Table
 	// Names has the new name of each column of Old, or "" if it was dropped. It is nil unless Table is
 	// a new version of Old.
 	Names []string
-	// Unlogged are the effects on rows.
+	// Unlogged are the statement's effects on rows, for which the binary log has no row events.
 	Unlogged []Unlogged
 	// Altered is the table that ALTER TABLE names, even if it is not known.
 	Altered cdc.TableID
@@ -114,7 +122,7 @@ func (c Change) Concerns(id cdc.TableID) bool {
 
 // Error is a statement that cannot be parsed, or that contradicts the catalog.
 type Error struct {
-	// Tables are those whose definitions it may change.
+	// Tables are the tables whose definitions the statement may have changed.
 	Tables []cdc.TableID
 	Cause  error
 }
@@ -130,10 +138,12 @@ func (c *Catalog) Apply(s Statement) ([]Change, *Error) {
 	}
 	for i := range changes {
 		change := &changes[i]
+		// A renamed table is looked up only now, because an earlier rename in the statement may have given it its name.
 		if old := c.Table(change.Previous); old != nil && change.Table == nil {
 			change.Table = old.copyAs(change.ID)
 		}
 		change.Old = c.Replay(*change)
+		// Unwritten describes the name, whose topic keeps the records of a replaced table.
 		if change.Old != nil && !change.Old.Unwritten {
 			c.MarkWritten(change.ID)
 		}
@@ -146,7 +156,8 @@ func (c *Catalog) Apply(s Statement) ([]Change, *Error) {
 	return changes, nil
 }
 
-// parse returns the changes of a statement. It applies only those to databases.
+// parse returns the changes of a statement. Changes to databases take effect at once, while the caller must apply the
+// changes to tables with Replay.
 func (c *Catalog) parse(s Statement) ([]Change, *Error) {
 	p := &parser{Statement: s, catalog: c}
 	p.tokens, p.err = scan(s.SQL, !s.NoBackslashEscapes, math.MaxInt)
@@ -156,6 +167,7 @@ func (c *Catalog) parse(s Statement) ([]Change, *Error) {
 	p.skipVariables()
 	changes := p.statement()
 	if p.err != nil {
+		// Report the tables that the parser had identified, or else every known table that the statement mentions.
 		e := &Error{Cause: p.err}
 		for _, change := range changes {
 			for _, id := range []cdc.TableID{change.Altered, change.Previous, change.ID} {
@@ -169,6 +181,7 @@ func (c *Catalog) parse(s Statement) ([]Change, *Error) {
 		}
 		return nil, e
 	}
+	// A statement without an effect still yields a change of the kind Unknown, so that the caller can publish it.
 	if len(changes) == 0 {
 		changes = []Change{{}}
 	}
@@ -196,6 +209,7 @@ func (c *Catalog) Replay(change Change) (old *Table) {
 		old = c.Table(change.ID)
 		c.releaseName(change.ID)
 	case change.Kind == Alter, change.Like.Name != "":
+		// An unknown table has taken the name, so the name's old definition must not be used any longer.
 		old = c.takeName(change.ID)
 		c.Remove(change.ID)
 	}
@@ -256,6 +270,7 @@ func (p *parser) statement() []Change {
 	case p.accept("DROP", "INDEX"):
 		return p.dropIndexOn()
 	case p.accept("ALTER", "DATABASE"), p.accept("ALTER", "SCHEMA"):
+		// The name is optional, and defaults to the session's database.
 		name := p.Database
 		if !p.sees("DEFAULT", "CHARACTER", "CHARSET", "COLLATE", "ENCRYPTION", "READ") {
 			name = p.name()
@@ -300,6 +315,7 @@ func (c *Catalog) dropDatabase(name string) {
 	}
 }
 
+// tableID reads a table's name in the form table, .table or database.table.
 func (p *parser) tableID() cdc.TableID {
 	p.accept(".")
 	id := cdc.TableID{Namespace: p.Database, Name: p.name()}
@@ -351,7 +367,9 @@ func (p *parser) charsetOption(charset *string, inherited string) bool {
 		name := p.name()
 		if !collation {
 			*charset = name
-		} else if *charset == "" && !strings.HasPrefix(strings.ToLower(name), "uca1400") { // MariaDB's fit any Unicode set
+		} else if *charset == "" && !strings.HasPrefix(strings.ToLower(name), "uca1400") {
+			// A collation's name starts with its character set, as in latin1_bin. MariaDB's uca1400 collations are the
+			// exception, and fit any Unicode character set.
 			*charset, _, _ = strings.Cut(name, "_")
 		}
 	}
@@ -377,6 +395,7 @@ func (p *parser) createTable() []Change {
 	}
 	p.rejectVersioning()
 	inherited := p.catalog.charsetOf(id.Namespace)
+	// A definition that the server has printed can belong to a table that already has rows.
 	e := newEdit(p, &Table{ID: id, Charset: inherited, Unwritten: !p.Printed})
 	p.list(e.element)
 	e.charset = p.options(inherited)

@@ -1,5 +1,9 @@
 // Package ddl tracks the definitions of a MySQL server's tables through its DDL statements.
 //
+// Row events in the binary log have no column names, and the server knows only a table's current definition. A
+// connector that is an hour behind needs the definition of an hour ago, so it keeps its own copy, and applies each
+// CREATE, ALTER and DROP when it reaches the statement in the log.
+//
 // A [Catalog] holds a [Table] for each known table, and [Catalog.Apply] changes it by one statement.
 // The parser reads only statements that a server has accepted, so it validates nothing, and skips
 // the clauses that do not affect columns, keys or character sets. It keeps the spelling of types and
@@ -26,7 +30,8 @@ type Table struct {
 	Key     []string
 	Columns []Column
 	Indexes []Index
-	// Unwritten is set if no row has been written under this name since a statement created the table.
+	// Unwritten is set if no row has been written under this name since a statement created the table. Altering such a
+	// table cannot make its topic outdated.
 	Unwritten bool
 	// FormerColumns are the names of dropped and renamed columns, under which older records have values.
 	FormerColumns []string
@@ -46,20 +51,20 @@ type Column struct {
 	HasDefault    bool
 	Default       *string  // the literal without its quotes; nil for NULL or an expression
 	Labels        []string // of an ENUM or SET, with their quotes
-	// ExactLabels is set unless the labels are as the server prints them, with a question mark for
-	// each character beyond U+FFFF.
+	// ExactLabels is set if Labels is known to be exact. In a definition that the server has printed, a question mark
+	// replaces each character beyond U+FFFF.
 	ExactLabels bool
-	// Added is set if ALTER TABLE has added the column.
+	// Added is the column's value in the rows that existed when ALTER TABLE added it. It is nil for an original column.
 	Added *OldValue
 }
 
-// An OldValue is what ADD COLUMN has given the rows that a table had. The zero value is unknown.
+// An OldValue is the value that ADD COLUMN gave to a table's existing rows. The zero value means that it is unknown.
 type OldValue struct {
 	Null    bool
 	Literal *string // as in Column.Default
 }
 
-// The constants of java.sql.Types that columns have.
+// The values of Column.JDBCType. They are the numbers of java.sql.Types, which Debezium's schema history stores.
 const (
 	Bit       = -7
 	TinyInt   = -6
@@ -121,9 +126,9 @@ type Catalog struct {
 	// column auto-incremented.
 	MariaDB bool
 
-	nameCase      int
+	nameCase      int // lower_case_table_names; names are case-sensitive only with 0
 	serverCharset string
-	databases     map[string]string // their character sets
+	databases     map[string]string // the default character set of each database
 	tables        map[cdc.TableID]*Table
 	former        []*Table // dropped or renamed, oldest first
 }

@@ -7,8 +7,12 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// This file finds what ALTER TABLE does to rows, for which the binary log has no row events. It lists what is
-// known to keep the rows, and reports everything else.
+// This file finds the effects of ALTER TABLE on existing rows, for which the binary log has no row events. Changing
+// DECIMAL(6,2) to DECIMAL(6,1) rounds every value, so the connector must read the table again. Widening INT to BIGINT
+// changes nothing, and must not cause a large table to be read.
+//
+// The code lists the changes that are known to keep the rows, and reports everything else. An unknown clause of a
+// future server version then costs a needless read, instead of leaving wrong data in a topic.
 
 // Unlogged is a part of a statement that may have changed the rows of a table.
 type Unlogged struct {
@@ -22,7 +26,8 @@ type Unlogged struct {
 	Certain bool
 }
 
-// surveyClauses reads the clauses of ALTER TABLE. It leaves the columns to changedValues.
+// classifyClauses returns the effects of ALTER TABLE on whole rows, and reports whether the statement may drop a
+// foreign key. changedValues finds the effects on single columns.
 func (p *parser) classifyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint bool) {
 	for startsClause := true; !p.done() && !p.sees("ORDER"); {
 		start := p.at
@@ -35,6 +40,7 @@ func (p *parser) classifyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint 
 		case p.ahead().partitionMaintenance():
 			return nil, dropsConstraint
 		case p.ahead().otherEngine(), startsClause && !p.seesKnownClause():
+			// Assume the worst of such a clause. Its first two tokens name it in the warning.
 			cause := "ALTER TABLE … " + p.text(start, min(start+2, len(p.tokens)))
 			return []Unlogged{{Table: id, Cause: cause}}, true
 		}
@@ -45,13 +51,14 @@ func (p *parser) classifyClauses(id cdc.TableID) (_ []Unlogged, dropsConstraint 
 	return nil, dropsConstraint
 }
 
-// partitionUpkeep reports whether the rest of the statement only moves rows between partitions, or
-// checks them. Reorganizing lists, unlike ranges, deletes the rows that no new one has a place for.
+// partitionMaintenance reports whether the rest of the statement only moves rows between partitions, or checks them.
 func (p *parser) partitionMaintenance() bool {
 	if p.accept("REORGANIZE", "PARTITION") {
 		for !p.done() && !p.accept("VALUES") {
 			p.next()
 		}
+		// Reorganizing LIST partitions (VALUES IN), unlike RANGE partitions, deletes the rows that fit no new
+		// partition.
 		return !p.sees("IN")
 	}
 	if p.sees("ADD", "COALESCE", "REBUILD", "ANALYZE", "CHECK", "OPTIMIZE") {
@@ -74,7 +81,7 @@ func (p *parser) otherEngine() bool {
 	case "BLACKHOLE", "FEDERATED", "MERGE", "MRG_MYISAM", "MEMORY":
 		return true
 	}
-	return hasSign // otherwise it is a column with the name engine
+	return hasSign // without "=", this may be a column that is named engine
 }
 
 // seesKnownClause reports whether the next clause changes at most the definitions of columns and indexes.
@@ -103,6 +110,7 @@ func (p *parser) rowClause(id cdc.TableID) []Unlogged {
 	}
 	effect.Cause = p.text(start, p.at)
 	effects := []Unlogged{effect}
+	// Exchanging or converting a partition also moves rows into a second table.
 	for !p.done() {
 		if p.accept("WITH", "TABLE") || p.accept("TO", "TABLE") {
 			effects = append(effects, Unlogged{Table: p.tableID(), Cause: effect.Cause, AddsRows: true, Certain: true})
@@ -123,6 +131,7 @@ func (e *edit) changedValues(names []string) (found []Unlogged) {
 		c := &e.table.Columns[i]
 		named := func(name string) bool { return strings.EqualFold(name, c.Name) }
 		u := Unlogged{Table: e.table.ID, Column: c.Name}
+		// was is the column's index in the old table, or -1 if the statement adds the column.
 		switch was := slices.IndexFunc(names, named); {
 		case slices.ContainsFunc(e.recomputed, named), was < 0 && e.old.Index(c.Name) >= 0:
 			u.Cause = "a new definition of column " + c.Name
@@ -145,8 +154,8 @@ func (e *edit) changedValues(names []string) (found []Unlogged) {
 	return found
 }
 
-// gainsDefault reports whether the records from before a column was added stop standing for NULL, because readers
-// now fill in a default.
+// gainsDefault reports whether a column that was added as NULL gets its first default. Records from before the column
+// was added lack the field. Consumers then fill in the default, although the rows still have NULL.
 func (c *Column) gainsDefault(old *Column) bool {
 	return old.Added != nil && old.Added.Null && old.Default == nil && c.Default != nil
 }
@@ -155,6 +164,7 @@ func (c *Column) gainsDefault(old *Column) bool {
 // strict mode, the server rejects the statement rather than replace a NULL or clip an integer.
 func (c *Column) keepsValuesOf(old *Column, strict bool) bool {
 	replacesNull := old.Optional && !c.Optional && (!strict || c.JDBCType == Timestamp)
+	// A new AUTO_INCREMENT can renumber rows. In a time column, the flag stands only for ON UPDATE.
 	numbersRows := c.AutoIncrement && !old.AutoIncrement && c.JDBCType != Timestamp && c.JDBCType != DateTime
 	switch {
 	case replacesNull, numbersRows:
@@ -176,7 +186,8 @@ func (c *Column) isUnsigned() bool { return strings.Contains(c.Type, "UNSIGNED")
 
 func (c *Column) isDecimal() bool { return c.JDBCType == Decimal || c.JDBCType == Numeric }
 
-// integerBytes returns the size of an integer type, or 0 for another. BOOLEAN is another type in records.
+// integerBytes returns the size of an integer type, or 0 for any other type. BOOLEAN does not count as an integer,
+// because records have it as a boolean.
 func (c *Column) integerBytes() int {
 	switch c.Base() {
 	case "TINYINT", "INT1":
@@ -193,6 +204,7 @@ func (c *Column) integerBytes() int {
 	return 0
 }
 
+// keepsCharactersOf reports whether the new character set is the same, or widens utf8mb3 to utf8mb4.
 func (c *Column) keepsCharactersOf(old *Column) bool {
 	from := strings.ToLower(old.Charset)
 	to := strings.ToLower(c.Charset)
@@ -205,6 +217,7 @@ func (c *Column) keepsCharactersOf(old *Column) bool {
 func (c *Column) keepsTextOf(old *Column) bool {
 	switch {
 	case len(c.Labels) > 0 || len(old.Labels) > 0:
+		// Of the changes to an ENUM or SET, only appending labels is known to be safe.
 		extends := len(c.Labels) >= len(old.Labels) && slices.Equal(c.Labels[:len(old.Labels)], old.Labels)
 		return c.Base() == old.Base() && extends
 	case c.JDBCType != old.JDBCType:
@@ -215,7 +228,8 @@ func (c *Column) keepsTextOf(old *Column) bool {
 	return least >= oldMost || least >= oldLeast && most >= oldMost
 }
 
-// capacity returns the bounds of the number of characters that fit a column. The TEXT types count bytes.
+// capacity returns the bounds of the number of characters that fit a column. They differ for the TEXT types, whose
+// limit is in bytes.
 func (c *Column) capacity() (least, most int64) {
 	const maxCharacterBytes = 4
 	switch c.Base() {
