@@ -1,8 +1,10 @@
-// Package mongodb has the connectors for MongoDB: change capture with Debezium's class name and
-// formats, and the source and the sink with those of MongoDB's own Kafka connector.
+// Package mongodb has three connectors for MongoDB. Change capture replaces Debezium's connector, and the source and
+// the sink replace MongoDB's own Kafka connector. Each has the Java class name and the formats of the connector that it
+// replaces, so existing configurations and consumers keep working. That is why there are two sources: one writes
+// Debezium's envelopes, and the other MongoDB's raw change events.
 //
-// This package holds their classes and manuals. Both sources are built on one reader of snapshots
-// and change streams, and all three connect through one package that checks connection strings.
+// This package only registers the connectors and embeds their manuals. Both sources read snapshots and change streams
+// with internal/reader, and all three connect through internal/client, which checks connection strings.
 package mongodb
 
 import (

@@ -15,8 +15,15 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// The limits of a window. The stream can take a second to show that it has passed one, and ten in a sharded cluster
-// with an idle shard, so a single chunk at a time would be too slow.
+// This file reads the documents of an incremental snapshot, which copies a collection in the order of _id while the
+// change stream continues. incremental.go decides when they are read and emitted.
+//
+// A query can be ahead of the stream. Say it returns a document with n=2, while the stream has yet to deliver the
+// update to n=1. Emitting the document at once would make it go back in time. So the results are held in a window until
+// the stream has passed the time of the query, and the events that arrive meanwhile are applied to them.
+
+// The limits of a window. The stream can take a second to show that it has passed a query's time, and ten seconds in a
+// sharded cluster with an idle shard. Waiting that long for every single chunk would be too slow.
 const (
 	maxWindowChunks = 64
 	maxWindowBytes  = 32 << 20
@@ -24,20 +31,18 @@ const (
 
 var errRepeatedID = errors.New("several shards have a document with the same _id, which is the key of its records")
 
-// chunk is a range of documents. The only value of a row is its document, which is nil while that is deleted.
+// chunk is a range of documents. Each row has one value, its document, which is nil while it is deleted or outdated.
 type chunk struct {
 	incremental.Chunk[bson.Raw]
-	// outdated are the IDs, by identity, of the documents that have had an update without the whole document.
+	// outdated has the IDs of the documents whose last update event lacked the full document, keyed by identity.
 	outdated map[string]bson.RawValue
 }
 
-// window is consecutive chunks of a collection, read by one query. It is held until the stream has passed the time
-// of that query, and the events that arrive meanwhile are applied to it. So no document is older than a record
-// before it, or newer than the stream's position.
+// window is a series of consecutive chunks of a collection that one query has read.
 type window struct {
 	name   reader.Namespace
 	chunks []*chunk
-	until  bson.Timestamp
+	until  bson.Timestamp // the cluster time of the query
 }
 
 // identity returns an ID as an offset stores it: its BSON type and value, in base64.
@@ -45,7 +50,7 @@ func identity(id bson.RawValue) string {
 	return base64.StdEncoding.EncodeToString(append([]byte{byte(id.Type)}, id.Value...))
 }
 
-// matchKey returns a stage that compares _id with a key of incremental.Requests.
+// matchKey returns a pipeline stage that compares _id with a bound from the offset, which identity has encoded.
 func matchKey(operator string, key []string) (bson.D, error) {
 	stored, err := reader.CopyOffset{After: key[0]}.Copy()
 	if err != nil || stored.After.IsZero() {
@@ -85,7 +90,9 @@ type invalidRequest struct{ error }
 // readWindow reads the documents after q.After. The window has at least one chunk, which may be empty.
 func readWindow(ctx context.Context, r *reader.Reader, q incremental.Requests, size int) (_ *window, err error) {
 	w := &window{name: reader.Namespace{Database: q.Tables[0].Schema, Collection: q.Tables[0].Table}}
-	if len(q.Last) == 0 { // the stream has the documents that are inserted from now on
+	// The first window fixes the highest _id to read, so that the snapshot ends even if inserts continue. The stream
+	// delivers the documents that are inserted from now on.
+	if len(q.Last) == 0 {
 		highest := []bson.D{
 			bsondoc.Of("$sort", bsondoc.Of("_id", -1)),
 			bsondoc.Of("$limit", 1),
@@ -105,6 +112,7 @@ func readWindow(ctx context.Context, r *reader.Reader, q incremental.Requests, s
 		return nil, invalidRequest{err}
 	}
 	total := 0
+	// One extra document shows whether the collection continues after the last chunk.
 	stages = append(stages, bsondoc.Of("$limit", maxWindowChunks*size+1))
 	w.until, err = r.Scan(ctx, w.name, stages, func(doc bson.Raw) bool {
 		id := identity(doc.Lookup("_id"))
@@ -113,6 +121,7 @@ func readWindow(ctx context.Context, r *reader.Reader, q incremental.Requests, s
 		if c.Add(id, row, len(doc)) {
 			return true
 		}
+		// The chunk is full, or already has this _id. Start the next chunk, unless the window is full too.
 		if c.Err() != nil || len(w.chunks) == maxWindowChunks || total > maxWindowBytes {
 			return false
 		}
@@ -133,8 +142,8 @@ func (w *window) add(progress incremental.Requests, size int) *chunk {
 	return c
 }
 
-// apply applies an event of the window's collection. An event that the query has seen already does no harm,
-// because all later ones up to the query's time follow.
+// apply applies an event of the window's collection. Applying an event that the query has already seen does no harm,
+// because all later events up to the query's time follow before the window is emitted.
 func (w *window) apply(id bson.RawValue, e *reader.Event) {
 	key := identity(id)
 	for _, c := range w.chunks {
@@ -144,14 +153,16 @@ func (w *window) apply(id bson.RawValue, e *reader.Event) {
 		}
 		values[0] = bytes.Clone(e.Document("fullDocument"))
 		delete(c.outdated, key)
+		// Depending on capture.mode, an update has only the changed fields. refresh then fetches the document.
 		if values[0] == nil && e.Operation != "delete" {
 			c.outdated[key] = bson.RawValue{Type: id.Type, Value: slices.Clone(id.Value)}
 		}
 	}
 }
 
-// refresh reads the outdated documents again. They are not held a second time, because a busy document would then
-// never be written. One that is ahead of the stream does no lasting harm, as in the initial snapshot.
+// refresh reads the outdated documents again, just before the window is emitted. It does not wait for the stream a
+// second time, because a frequently updated document would then never be emitted. A document can thus be ahead of the
+// stream, as in the initial snapshot, until the stream's later events catch up.
 func (w *window) refresh(ctx context.Context, r *reader.Reader) error {
 	for _, c := range w.chunks {
 		var ids bson.A

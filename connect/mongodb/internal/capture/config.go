@@ -18,6 +18,13 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
+// This file parses Debezium's properties, and translates them into the options of the client and the reader.
+//
+// It also builds the aggregation pipeline of the change stream. A stream on a whole deployment reports every
+// collection, even if only shop.orders is captured, so the include lists are passed to the server as a $match stage.
+// That is only an optimization: the task applies all filters again, because the server's regular expressions differ
+// from Go's.
+
 const (
 	uriProperty       = "mongodb.connection.string"
 	filterOverrides   = "snapshot.collection.filter.overrides"
@@ -43,13 +50,15 @@ type settings struct {
 
 func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	s := &settings{cfg: cfg, selection: selectionOf(cfg), snapshotFilters: map[string]bson.D{}}
+	// Let package cdc parse the properties that this connector shares with the relational connectors.
 	shared := map[string]string{}
 	for _, p := range sharedProperties() {
 		if value := cfg.String(p.Name); value != "" || p.Default != "" {
 			shared[p.Name] = value
 		}
 	}
-	// Whether the user has set these decides whether a fault suspends its collection, so they must have no default.
+	// Pass these two on only if the user has set them. An explicit value, unlike the same default, changes whether an
+	// error suspends its collection.
 	original := cfg.Original()
 	for _, name := range []string{toleranceProperty, cdc.DivergenceProperty} {
 		delete(shared, name)
@@ -97,6 +106,7 @@ func parseSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	return s, problems
 }
 
+// parseFilter parses the include and exclude lists of a kind, which is "database" or "collection".
 func parseFilter(cfg connect.Config, kind string) (f cdc.Filter, err error) {
 	parse := func(property string) (cdc.Patterns, error) {
 		if cfg.String("filters.match.mode") == "regex" {
@@ -149,7 +159,8 @@ func (s *settings) isSignal(name reader.Namespace) bool {
 	return slices.Contains(s.cfg.List(signalProperty), name.String())
 }
 
-// uri returns the connection string. Early versions of Debezium have [SET/]HOST,HOST in its place.
+// uri returns the connection string. Configurations for early versions of Debezium have mongodb.hosts instead, in the
+// form [SET/]HOST,HOST.
 func (s *settings) uri() string {
 	hosts := s.cfg.String("mongodb.hosts")
 	if uri := s.cfg.String(uriProperty); uri != "" || hosts == "" {
@@ -218,13 +229,16 @@ func (s *settings) readerOptions(c *client.Client) reader.Options {
 		AllowDiskUse: true,
 		SnapshotOnly: cfg.String("snapshot.mode") == "initial_only",
 	}
-	// Without deletes, the topics are not meant to show removals.
+	// A connector that skips deletes is meant to keep removed documents in its topics, so a drop needs no handling,
+	// unless the user has explicitly chosen warn or truncate.
 	if s.Skips(cdc.Delete) && (o.OnDrop == reader.DropFail || !cfg.IsSet(reader.DropProperty)) {
 		o.OnDrop = ""
 	}
 	return o
 }
 
+// query returns how to copy a collection, or nil to leave it out. A collection that was renamed to a captured name is
+// always copied, because the stream has no events for its documents.
 func (s *settings) query(collection reader.Namespace, renamed bool) *reader.Query {
 	if !renamed && (!s.SnapshotTables.Match(collection.String()) || s.isComplete(collection)) {
 		return nil
@@ -256,8 +270,8 @@ func (s *settings) stages() []bson.D {
 	return slices.Concat(size, s.ownStages(), s.pipeline)
 }
 
-// ownStages spares the server and the network most events that are not captured. The task applies
-// the filters again, so a list that the server cannot be trusted to read alike is left out here.
+// ownStages returns the $match stage that drops most uncaptured events on the server. It omits an include list whose
+// patterns the server might interpret differently.
 func (s *settings) ownStages() []bson.D {
 	changes := bsondoc.Of("operationType", bsondoc.Of("$in", bson.A{"insert", "update", "replace", "delete"}))
 	var conditions bson.A
@@ -276,6 +290,9 @@ func (s *settings) ownStages() []bson.D {
 	if conditions != nil {
 		changes = bsondoc.Set(changes, "$expr", bsondoc.Of("$and", conditions))
 	}
+
+	// These events pass for all collections, because an uncaptured collection can be renamed to a captured name.
+	// Signals pass too, whatever the filters are.
 	structure := bsondoc.Of("operationType", bsondoc.Of("$in", bson.A{"create", "drop", "rename", "invalidate"}))
 	wanted := bson.A{structure, changes}
 	for _, text := range s.cfg.List(signalProperty) {
@@ -285,8 +302,8 @@ func (s *settings) ownStages() []bson.D {
 	return []bson.D{bsondoc.Of("$match", bsondoc.Of("$or", wanted))}
 }
 
-// serverPattern joins patterns, or returns "" unless they are short and use only the syntax that
-// Go and PCRE share.
+// serverPattern joins patterns into one regular expression for the server. It returns "" if the result is too long, or
+// has an escape sequence that is not known to mean the same in Go and in PCRE.
 func serverPattern(patterns cdc.Patterns) string {
 	const maxLength = 8000
 	var alternatives []string

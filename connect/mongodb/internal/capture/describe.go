@@ -9,7 +9,9 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// Describe is connect.Connector.Describe.
+// Describe implements connect.Connector.Describe. It lists the collections that a configuration would capture, with
+// their topics and estimated sizes, without starting a task. Collections have no schema, so it reports only the schema
+// of the record key, which always holds the _id as a string.
 func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable, _ error) {
 	s, problems := parseSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
@@ -37,6 +39,9 @@ func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable
 	if err != nil {
 		return nil, err
 	}
+
+	// EachCollection omits time series collections, whose changes MongoDB does not report. With
+	// ottla.skip.unfit.tables, list them with that reason, so that the user sees why they get no records.
 	collections, err := r.Collections(ctx, s.scope)
 	if err != nil {
 		return nil, err
@@ -46,5 +51,6 @@ func Describe(ctx context.Context, env connect.Env) (all []connect.CapturedTable
 			add(collection.Namespace, connect.CapturedTable{Skipped: reason})
 		}
 	}
+	// Different collections, such as "a b" and "a_b", can map to the same topic name.
 	return all, s.AssignTopics(ctx, env, ids, all)
 }

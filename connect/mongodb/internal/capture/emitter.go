@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
+// This file turns the documents and change events from package reader into Debezium's records. An insert into
+// shop.orders becomes a record in PREFIX.shop.orders, with the _id as its key, and an envelope with op "c" and the
+// document in "after" as its value. Documents are strings of Extended JSON, so the schema stays the same whatever
+// fields they have. Each record's offset has the stream's position, and all other state that a restart needs.
+
 const connectorName = "mongodb"
 
 // emitter is the reader.Handler that writes Debezium's records.
@@ -27,9 +32,10 @@ type emitter struct {
 
 	snapshots snapshots
 	known     knownCollections
-	// lostPosition is set once the task has started again from the present.
+	// lostPosition is set if the oplog no longer had the stored position, and the task has started again from the
+	// present.
 	lostPosition bool
-	// leftToRepair are the collections that the snapshot of this run leaves out.
+	// leftToRepair has the collections that this run's snapshot omits, because a repair will read them (repair.go).
 	leftToRepair map[reader.Namespace]bool
 
 	documents, updatedFields            bsondoc.Format
@@ -37,11 +43,11 @@ type emitter struct {
 	collections                         cache.Cache[reader.Namespace, *collection]
 }
 
-// collection is what the records of one collection share.
+// collection holds the topic, schemas and field rules of one collection.
 type collection struct {
 	reader.Namespace
 	captured      bool
-	signals       bool
+	signals       bool // it is in signal.data.collection
 	topic         string
 	key, envelope *connect.Schema
 	rules         fieldRules
@@ -91,6 +97,7 @@ func newEmitter(s *settings, env connect.Env, task connect.SourceTask) *emitter 
 	return e
 }
 
+// collection returns the cached description of a collection, and builds it if needed.
 func (e *emitter) collection(name reader.Namespace) *collection {
 	const approximateBytes = 2048
 	if c, ok := e.collections.Entries[name]; ok {
@@ -130,6 +137,7 @@ func (e *emitter) collection(name reader.Namespace) *collection {
 	return c
 }
 
+// position returns the offset for a position of the reader.
 func (e *emitter) position(at reader.Position) connect.Position {
 	p := position{
 		Position:    at,
@@ -139,6 +147,7 @@ func (e *emitter) position(at reader.Position) connect.Position {
 		requests:    e.snapshots.requests,
 		collections: e.known.stored(),
 	}
+	// While a snapshot reads only newly added collections, a restart must know which collections it omits.
 	if complete := e.settings.complete; complete != nil && at.Copy != nil && !at.Copy.Only {
 		p.complete = complete.selection
 	}
@@ -166,7 +175,8 @@ func (e *emitter) Change(ctx context.Context, event *reader.Event, before, after
 	case "":
 		return errors.New("a change event has no operationType; cursor.pipeline must keep it")
 	default:
-		if event.Operation == "drop" || event.Operation == "rename" { // the reader has dealt with its documents
+		// The reader has already applied the drop handling mode to the collection's documents.
+		if event.Operation == "drop" || event.Operation == "rename" {
 			e.known.remove(event.Namespace)
 		}
 		e.snapshots.correct(event, bson.RawValue{})
@@ -176,6 +186,7 @@ func (e *emitter) Change(ctx context.Context, event *reader.Event, before, after
 	if id.IsZero() || event.Namespace.Collection == "" {
 		return errors.New("a change event lacks ns or documentKey; cursor.pipeline must keep them")
 	}
+	// An incremental snapshot needs every change, including the operations that skipped.operations omits.
 	e.snapshots.correct(event, id)
 	c := e.collection(event.Namespace)
 	if c.signals && op == cdc.Create {
@@ -197,6 +208,9 @@ func (e *emitter) Change(ctx context.Context, event *reader.Event, before, after
 	if op != cdc.Delete || !e.settings.cfg.Bool("tombstones.on.delete") {
 		return e.emit(ctx, c, content, after)
 	}
+
+	// A delete is followed by a tombstone. The delete has the position before the event, so a task that stops between
+	// the two records writes both again, instead of losing the tombstone.
 	if err := e.emit(ctx, c, content, before); err != nil {
 		return err
 	}
@@ -213,7 +227,7 @@ func (e *emitter) Advance(ctx context.Context, at reader.Position) error {
 	return err
 }
 
-// keyed returns a record without a value.
+// keyed returns a record with the key for an _id and no value. A zero id, as in a truncate event, yields no key.
 func (e *emitter) keyed(c *collection, id bson.RawValue) connect.Record {
 	r := connect.Record{Topic: c.topic, Headers: e.out.Headers()}
 	if !id.IsZero() {
@@ -225,7 +239,9 @@ func (e *emitter) keyed(c *collection, id bson.RawValue) connect.Record {
 }
 
 func (e *emitter) emit(ctx context.Context, c *collection, content change, at reader.Position) error {
-	if e.out.Repairs.Skipped(c.Table()) { // only its drop, or an ordinary collection of its name, has events
+	// Only time series collections are skipped, and they have no change events. A record for the name therefore means
+	// that the collection was dropped, or replaced by an ordinary collection.
+	if e.out.Repairs.Skipped(c.Table()) {
 		e.out.Repairs.Unskip(c.Table())
 	}
 	r := e.keyed(c, content.id)
@@ -249,8 +265,8 @@ func (e *emitter) emit(ctx context.Context, c *collection, content change, at re
 	return e.out.EmitRow(ctx, c.Table(), r, func() connect.Position { return e.position(at) })
 }
 
-// reject handles a document that the field rules cannot be applied to. Unless errors.tolerance decides that, only
-// its collection stops.
+// reject handles a document that the field rules cannot be applied to. If errors.tolerance is not set and repairs are
+// automatic, it suspends only the document's collection. Otherwise the worker skips the document or fails the task.
 func (e *emitter) reject(c *collection, id bson.RawValue, cause error) error {
 	e.out.Repairs.SkipRow()
 	if _, decided := e.settings.cfg.Original()[toleranceProperty]; !decided && e.out.Repairs.Automatic() {
@@ -271,6 +287,8 @@ func (e *emitter) image(c *collection, doc bson.Raw) (any, error) {
 	return e.documents.Document(doc), nil
 }
 
+// updateDescription converts the list of an update's changed fields. The field rules apply here too, or an excluded
+// field would appear whenever it is updated.
 func (e *emitter) updateDescription(c *collection, raw bson.Raw) (any, error) {
 	if raw == nil {
 		return nil, nil
@@ -321,6 +339,7 @@ func (e *emitter) sourceBlock(name reader.Namespace, at time.Time, snapshot stri
 func (e *emitter) eventSource(name reader.Namespace, event *reader.Event) *connect.Struct {
 	seconds, order, _ := event.Lookup("clusterTime").TimestampOK()
 	at := time.Unix(int64(seconds), 0)
+	// The cluster time has whole seconds. Prefer wallTime, which has milliseconds, if the server sends it.
 	wallTime, hasWallTime := event.Lookup("wallTime").DateTimeOK()
 	if hasWallTime {
 		at = time.UnixMilli(wallTime)

@@ -11,6 +11,12 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
+// This file applies field.exclude.list and field.renames to documents and to update descriptions.
+//
+// A field can appear in several forms. If cards.pin is excluded, pin must be removed from every element of the array
+// cards in a whole document. An update event can instead name the path "cards.0.pin", which must be dropped, or set
+// "cards.1" to a document that contains pin. Missing any of these forms would leak the value into Kafka.
+
 // fieldRule is an element of field.exclude.list or field.renames.
 type fieldRule struct {
 	collections *regexp.Regexp
@@ -30,6 +36,7 @@ func parseFieldRules(list []string, renames bool) (rules []fieldRule, err error)
 		if len(parts) <= namespaceParts || slices.Contains(parts, "") || renames != (newName != "") {
 			return nil, fmt.Errorf("invalid field %q: it must have the form %s", element, form)
 		}
+		// The database and the collection can contain the wildcard *, and ignore case.
 		namespace := regexp.QuoteMeta(strings.Join(parts[:namespaceParts], "."))
 		collections, err := regexp.Compile("(?i)^" + strings.ReplaceAll(namespace, `\*`, ".*") + "$")
 		if err != nil {
@@ -40,7 +47,8 @@ func parseFieldRules(list []string, renames bool) (rules []fieldRule, err error)
 	return rules, nil
 }
 
-// apply changes the fields at path within a value, and within all elements of arrays on the way.
+// apply removes or renames the field at path within a value. Where the path crosses an array, it applies to every
+// element.
 func (r fieldRule) apply(value any, path []string) (_ any, err error) {
 	switch v := value.(type) {
 	case bson.A:
@@ -67,9 +75,10 @@ func (r fieldRule) apply(value any, path []string) (_ any, err error) {
 	return value, err
 }
 
-// follow compares the rule with a dotted path of an update description, which may contain array
-// indexes. If the path leads to the rule's field or into it, follow returns its new form, or "" if
-// it is removed. If it leads to a value that can contain the field, below is the rest of the way.
+// follow applies the rule to a dotted path of an update description, which may contain array indexes. If the path names
+// the rule's field or something inside it, newPath is the renamed path, or "" if the field is removed. Otherwise
+// newPath is unchanged. If the path names an ancestor of the field, below is the remaining path within the updated
+// value.
 func (r fieldRule) follow(dotted string) (newPath string, below []string) {
 	parts := strings.Split(dotted, ".")
 	rest := r.path
@@ -83,6 +92,7 @@ func (r fieldRule) follow(dotted string) (newPath string, below []string) {
 			parts[i] = r.newName
 			return strings.Join(parts, "."), nil
 		case i == 0 || strings.Trim(part, "0123456789") != "":
+			// The path leads elsewhere. A number after the first part is an array index, and is skipped instead.
 			return dotted, nil
 		}
 	}
@@ -121,6 +131,7 @@ func (rules fieldRules) updatedFields(raw bson.Raw) (bson.Raw, error) {
 	})
 }
 
+// edit decodes a document, calls apply for each rule, and encodes the result. Without rules, it decodes nothing.
 func (rules fieldRules) edit(raw bson.Raw, apply func(fieldRule, bson.D) (bson.D, error)) (bson.Raw, error) {
 	if len(rules) == 0 {
 		return raw, nil

@@ -15,29 +15,37 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// This file runs the incremental snapshots that repairs and signals request, between the responses of the stream.
+// This file schedules incremental snapshots, which read a collection again without stopping the change stream. A user
+// requests one by inserting an execute-snapshot document into the signaling collection. A repair requests one when a
+// topic no longer matches its collection, as after mongorestore --drop.
+//
+// The reader calls Between after each batch of events. Between reads a window of documents (chunks.go), and emits it
+// once the stream has passed the time of the query, so that no older event follows a document. Each record's offset has
+// its _id, and a restart continues after that document.
 
 const (
-	// maxAttempts is how often the server may reject a read before its collection is given up.
+	// maxAttempts is how often the server may reject a read before the snapshot of its collection is abandoned.
 	maxAttempts = 5
-	// attemptPause lets an election or a migration of chunks end.
+	// attemptPause is the delay between attempts, in which an election or a migration between shards can end.
 	attemptPause = 2 * time.Second
 )
 
 // snapshots is the state of the incremental snapshots.
 type snapshots struct {
 	requests *incremental.Requests
-	window   *window // of the first request, or nil
+	window   *window // read for the first request but not yet emitted, or nil
 	failures int
 	retryAt  time.Time
 }
 
-// setRequests drops the window, which may belong to another request.
+// setRequests replaces the requests. It also discards the window and the failure count, which may belong to another
+// request.
 func (s *snapshots) setRequests(q *incremental.Requests) { *s = snapshots{requests: q} }
 
-// Between implements reader.Interlude.
+// Between implements reader.BatchHook.
 func (e *emitter) Between(ctx context.Context, at reader.Position, reached bson.Timestamp) error {
 	s := &e.snapshots
+	// Let the repairs proceed, and queue the collection that they need.
 	if err := e.out.Repairs.Poll(ctx, database{e, at}); err != nil {
 		return err
 	}
@@ -58,13 +66,15 @@ func (e *emitter) Between(ctx context.Context, at reader.Position, reached bson.
 		return e.readFailed(err)
 	}
 	s.window = w
-	return e.emitWindow(ctx, at, reached) // it is due at once if nothing has been written since the last response
+	// If nothing was written since the last batch, the stream has already reached the query's time.
+	return e.emitWindow(ctx, at, reached)
 }
 
-// Describe implements reader.Interlude.
+// Describe implements reader.BatchHook.
 func (e *emitter) Describe() string { return e.snapshots.requests.Describe("") }
 
-// readFailed tries again later, or gives up the collection. It returns the errors that concern all collections.
+// readFailed schedules another attempt, or abandons the collection's snapshot. It returns an error only if the cause
+// concerns all collections, as a network failure does.
 func (e *emitter) readFailed(cause error) error {
 	s := &e.snapshots
 	s.window = nil
@@ -73,6 +83,7 @@ func (e *emitter) readFailed(cause error) error {
 	_, rejected := errors.AsType[mongo.ServerError](cause)
 	switch {
 	case reader.Vanished(cause):
+		// The collection was dropped or replaced during the query. The next call reads whatever has its name.
 		return nil
 	case !invalid && (!rejected || mongo.IsNetworkError(cause)):
 		return fmt.Errorf("incremental snapshot of %s: %w", request.ID(), cause)
@@ -111,9 +122,10 @@ func (e *emitter) emitChunk(ctx context.Context, name reader.Namespace, c *chunk
 	c.Progress.BeginRead(e.out.Warnings)
 	e.out.Repairs.BeginChunk(c.Progress.Tables[0].Repair, c.Final())
 	for i, row := range c.Rows {
+		// Update the progress first, so that the offset of the document's record resumes after the document.
 		s.setRequests(c.After(i))
 		doc := row.Values[0]
-		if doc == nil {
+		if doc == nil { // deleted while the window was held
 			continue
 		}
 		source := e.sourceBlock(name, time.Now(), "incremental")
@@ -127,11 +139,13 @@ func (e *emitter) emitChunk(ctx context.Context, name reader.Namespace, c *chunk
 		c.Progress.EndRead(e.out.Warnings)
 		s.setRequests(c.Progress.Next())
 	}
+	// Store the progress even if the chunk had no record to carry it.
 	e.task.Advance(e.position(at))
 	return nil
 }
 
-// correct applies an event to the window. id is zero unless the event concerns one document.
+// correct applies an event to the held window. id is zero unless the event concerns one document. If the window's
+// collection is dropped, renamed or replaced, the window is discarded and read again.
 func (s *snapshots) correct(event *reader.Event, id bson.RawValue) {
 	switch w := s.window; {
 	case w == nil:
@@ -148,6 +162,7 @@ func (s *snapshots) correct(event *reader.Event, id bson.RawValue) {
 // signal acts on a new document of the signaling collection.
 func (e *emitter) signal(ctx context.Context, event *reader.Event) error {
 	doc := event.Document("fullDocument")
+	// The receiver expects text, as in a relational signaling table, so a nested document becomes JSON.
 	text := func(field string) string {
 		v := doc.Lookup(field)
 		if s, ok := v.StringValueOK(); ok || v.IsZero() {

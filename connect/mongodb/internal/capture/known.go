@@ -13,14 +13,20 @@ import (
 // maxKnownBytes bounds the names of the known collections, because they are part of each offset.
 const maxKnownBytes = 64 << 10
 
-// knownCollections are the collections whose topics may have documents. If the oplog has lost the event of a drop,
-// nothing else shows that the collection existed. The zero value has none.
+// knownCollections lists the collections whose topics may contain documents. The list is stored in the offset.
+//
+// Say shop.old is dropped while the connector is down, and the oplog, MongoDB's log of changes, discards the drop event
+// before the connector returns. A new snapshot sees only the collections that exist, so the topic of shop.old would
+// keep its documents for ever. noteMissedDrops finds such a collection by comparing this list with the server's.
+//
+// The zero value is an empty list.
 type knownCollections struct {
 	names map[reader.Namespace]bool
-	bytes int // of the names
-	// partial is set if there may be others: they did not fit, or the offset is from Debezium or an earlier release.
+	bytes int // the total length of the names
+	// partial is set if the list may be incomplete: names exceeded maxKnownBytes, or the offset is from Debezium or an
+	// earlier release, which store no list.
 	partial bool
-	encoded string // empty if it is outdated
+	encoded string // the cached result of stored; empty after a change
 }
 
 // storedCollections is the member ottla_collections of an offset.
@@ -29,7 +35,7 @@ type storedCollections struct {
 	Partial bool     `json:"partial,omitempty"`
 }
 
-// restore takes over the names in an offset that are still captured.
+// restore loads the list from an offset, without the collections that are no longer captured.
 func (k *knownCollections) restore(text string, isCaptured func(reader.Namespace) bool) error {
 	if text == "" {
 		k.partial = true
@@ -48,7 +54,7 @@ func (k *knownCollections) restore(text string, isCaptured func(reader.Namespace
 	return nil
 }
 
-// complete adds all collections that exist.
+// complete adds all captured collections that exist, after which the list is complete unless they do not fit.
 func (k *knownCollections) complete(existing []reader.Collection) {
 	k.partial = false
 	k.encoded = ""
@@ -89,7 +95,7 @@ func (k *knownCollections) sorted() []reader.Namespace {
 	return slices.SortedFunc(maps.Keys(k.names), byName)
 }
 
-// stored returns the collections as an offset has them.
+// stored returns the list in JSON. It is called for every record, so the result is cached.
 func (k *knownCollections) stored() string {
 	if k.encoded != "" {
 		return k.encoded

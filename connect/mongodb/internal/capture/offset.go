@@ -15,10 +15,16 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
+// This file converts between the reader's position and the stored source offset. The offset has Debezium's format, so
+// that a user can switch between the two connectors without a new snapshot. Further state goes into members with the
+// prefix ottla_, which Debezium ignores. An interrupted snapshot, for example, sets initsync, which makes Debezium
+// start the snapshot again, while this connector continues after the _id in ottla_copy_after.
+
 // noTime is the value of sec and ord where only the token is known.
 const noTime = -1
 
-// offset is Debezium's offset. If Snapshot is set, Debezium starts a new snapshot.
+// offset is the JSON form. The stream resumes after Token, or without a token, at the cluster time in Seconds and
+// Order.
 type offset struct {
 	Seconds  int64  `json:"sec"`
 	Order    int64  `json:"ord"`
@@ -34,7 +40,8 @@ type offset struct {
 	Collections string `json:"ottla_collections,omitempty"` // see knownCollections
 }
 
-// position encodes a position as an offset, which happens only when it is committed.
+// position is the offset that goes with a record. Most offsets are never committed, so the encoding is deferred to
+// MarshalJSON.
 type position struct {
 	reader.Position
 	selection, complete, warnings, repairs string
@@ -72,7 +79,7 @@ func (o offset) position() (p reader.Position, err error) {
 		p.Token, err = parseToken(o.Token)
 	case o.Seconds > 0:
 		p.Time = bson.Timestamp{T: uint32(o.Seconds), I: uint32(max(0, o.Order))}
-	case !o.Snapshot:
+	case !o.Snapshot: // only a snapshot may start from the present
 		err = errors.New("it needs resume_token, or sec and ord")
 	}
 	if err == nil && o.Snapshot {

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
+// This file declares the connector's properties, and config.go parses them. The Doc strings become the manual's
+// reference. The names are Debezium's, so that an existing configuration works unchanged. A property that only tunes
+// Debezium's implementation, such as max.queue.size, is accepted and ignored. A property that would change the records,
+// such as a custom Java class, is rejected, because ignoring it would silently give the user other results.
+
 // Properties returns the definition of the connector's properties.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
@@ -31,7 +36,8 @@ func Properties() connect.ConfigDef {
 	)
 }
 
-// sharedProperties returns those of the relational connectors' properties that apply here.
+// sharedProperties returns the properties that this connector has in common with the relational connectors, with their
+// aliases and descriptions adapted to MongoDB.
 func sharedProperties() (def connect.ConfigDef) {
 	all := cdc.Properties()
 	for _, name := range []string{
@@ -58,7 +64,8 @@ func connectionProperties() connect.ConfigDef {
 	const password = connect.PropertyPassword
 	return connect.ConfigDef{
 		{
-			Name:  uriProperty,
+			Name: uriProperty,
+			// A connection string can contain credentials.
 			Type:  password,
 			Check: client.CheckURI,
 			Doc:   "The [connection string](#connection-strings). Its options take precedence over the properties below.",
@@ -205,6 +212,7 @@ func signalProperties() connect.ConfigDef {
 	return def
 }
 
+// unsupportedProperties returns the properties that are accepted only with their default values.
 func unsupportedProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		{Name: "provide.transaction.metadata", Default: "false", Unsupported: "use source.lsid and source.txnNumber"},

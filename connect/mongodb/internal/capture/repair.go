@@ -10,9 +10,16 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// This file connects the task to cdc.Repairs, which decides when a collection is read again.
+// This file connects the task to cdc.Repairs. A repair reads a collection again while the stream continues, and deletes
+// the keys that only its topic has.
+//
+// Say a collection is removed from the filters, loses a document, and is added again. The stream never reported the
+// delete, and a plain snapshot would leave the document in the topic. The same happens if the oplog has lost the
+// connector's position. At the task's start, found detects these cases and adds a warning for each collection.
+// cdc.Repairs schedules a repair for the warning, and accesses MongoDB through the type database.
 
-// database is the cdc.Database of a task whose stream is at a position.
+// database implements cdc.Database. at is the stream's current position, which the repair's records get as their
+// offset.
 type database struct {
 	*emitter
 	at reader.Position
@@ -72,8 +79,10 @@ func (e *emitter) repairs(name reader.Namespace) bool {
 	return warns && e.out.Repairs.Automatic() && e.settings.readsWhole(name)
 }
 
-// found is called at the start with the captured collections. It finds those whose changes the topic has missed.
+// found is called at the task's start with the captured collections that exist. It adds a warning for each collection
+// whose topic has missed changes.
 func (e *emitter) found(collections []reader.Collection) error {
+	// Decide again which collections are skipped, because they or the configuration may have changed.
 	for _, id := range e.out.Repairs.SkippedTables() {
 		e.out.Repairs.Unskip(id)
 	}
@@ -114,10 +123,11 @@ func (e *emitter) noteMissedDrops(exists map[reader.Namespace]bool) {
 	}
 }
 
-// noteMissedChanges warns of a collection that exists, if the stream lacks changes of it.
+// noteMissedChanges adds a warning for an existing collection if the stream has missed changes to it.
 func (e *emitter) noteMissedChanges(name reader.Namespace) {
 	s := e.settings
 	warning := cdc.Warning{Fault: cdc.StaleRows, Table: name.Table()}
+	// With deletes skipped, the topic is meant to keep deleted documents, so the repair must not remove keys.
 	if s.Skips(cdc.Delete) {
 		warning.Fault = cdc.MissingRows
 	}
@@ -127,7 +137,8 @@ func (e *emitter) noteMissedChanges(name reader.Namespace) {
 		warning.Message = fmt.Sprintf("the oplog had lost the connector's position, so the topic of %s may lack "+
 			"changes, and have documents that were deleted meanwhile", name)
 	case s.complete != nil && !s.isComplete(name) && e.repairs(name):
-		// Its topic may also have documents from an earlier time of capture, so a snapshot is not enough.
+		// The filters have added the collection. Its topic may have documents from an earlier period of capture, so a
+		// snapshot is not enough.
 		warning.Message = fmt.Sprintf("%s was added to the captured collections, so its topic differs from it", name)
 	}
 	if warning.Message != "" {
@@ -136,7 +147,8 @@ func (e *emitter) noteMissedChanges(name reader.Namespace) {
 	}
 }
 
-// query leaves the collections that a repair will read out of a snapshot.
+// query implements reader.Options.Query. A snapshot omits signaling collections, skipped collections, and the
+// collections that a repair will read anyway.
 func (e *emitter) query(name reader.Namespace, renamed bool) *reader.Query {
 	if !renamed && (e.leftToRepair[name] || e.settings.isSignal(name) || e.out.Repairs.Skipped(name.Table())) {
 		return nil
@@ -144,8 +156,8 @@ func (e *emitter) query(name reader.Namespace, renamed bool) *reader.Query {
 	return e.settings.query(name, renamed)
 }
 
-// skipped handles an event that is too large for the server to send. A document always fits, so reading the
-// collection again repairs that.
+// skipped handles an event that is too large for the server to send. The document itself always fits into a response,
+// so reading the collection again restores the lost change.
 func (e *emitter) skipped(name reader.Namespace, cause error) error {
 	warning := cdc.Warning{
 		Fault:   cdc.OutdatedRows,

@@ -10,8 +10,10 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// This file finds the collections that a change of the configuration has added. An offset has the
-// selection with which it was written, and a start with another one reads what that left out.
+// This file detects collections that the user has added to the filters. Say collection.include.list grows from shop.b
+// to shop.a,shop.b. Resuming the stream would miss the existing documents of shop.a, and a full snapshot would repeat
+// all of shop.b. So each offset stores the "selection", the properties that select collections. If it differs at a
+// start, the task takes a snapshot that omits the collections of the old selection.
 
 // selectionOf returns the properties that select collections, as JSON.
 func selectionOf(cfg connect.Config) string {
@@ -22,7 +24,7 @@ func selectionOf(cfg connect.Config) string {
 	} {
 		values[name] = cfg.String(name)
 	}
-	// An empty member would make the selection differ from that in existing offsets.
+	// Add this member only if it is set. Offsets of earlier releases lack it, and selections are compared as text.
 	if removed := cfg.String(cdc.ExcludeProperty); removed != "" {
 		values[cdc.ExcludeProperty] = removed
 	}
@@ -30,13 +32,14 @@ func selectionOf(cfg connect.Config) string {
 	return string(text)
 }
 
-// withSelection returns the settings with an earlier selection.
+// withSelection returns a copy of the settings in which a stored selection replaces the current filters.
 func (s *settings) withSelection(selection string) (*settings, error) {
 	var values map[string]string
 	if err := json.Unmarshal([]byte(selection), &values); err != nil {
 		return nil, fmt.Errorf("invalid selection in the offset: %w", err)
 	}
 	properties := s.cfg.Original()
+	// A selection omits this property if it was empty, so the current value must not remain.
 	delete(properties, cdc.ExcludeProperty)
 	maps.Copy(properties, values)
 	cfg, problems := Properties().Parse(properties)
@@ -47,11 +50,13 @@ func (s *settings) withSelection(selection string) (*settings, error) {
 	return earlier, nil
 }
 
-// planAdded starts a snapshot of the added collections, if the selection has changed since an offset.
+// planAdded adds a snapshot to from if the selection has changed since the stored offset. It sets s.complete to the
+// earlier selection, also when it resumes such a snapshot.
 func (s *settings) planAdded(stored offset, from *reader.Position) (err error) {
 	complete := stored.Complete
 	if stored.Selection != "" && stored.Selection != s.selection && s.readsData() {
-		// An interrupted copy starts again, because an added collection can precede its position.
+		// The old selection counts as complete only if no copy was in progress. An interrupted copy starts again,
+		// because an added collection can sort before its position.
 		if from.Copy == nil {
 			complete = stored.Selection
 		}
@@ -68,7 +73,7 @@ func (s *settings) isComplete(name reader.Namespace) bool {
 	return s.complete != nil && s.complete.scope.Contains(name) && s.complete.captures(name)
 }
 
-// unfitness returns why a collection is skipped, with the remedy, or "".
+// skipReason returns why ottla.skip.unfit.tables skips a collection, with the remedy, or else "".
 func (s *settings) skipReason(c reader.Collection) string {
 	if !s.SkipsUnfit || !c.TimeSeries {
 		return ""

@@ -19,7 +19,8 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// Run runs a task.
+// Run runs a task until ctx ends, or with snapshot.mode=initial_only until the snapshot is complete. A new connector
+// normally takes a snapshot and then streams, and a restarted connector continues from its offset.
 func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	s, problems := parseSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
@@ -46,12 +47,15 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 		Found:     e.found,
 	}
 	r.Query = e.query
+	// fail is the default, as in Debezium, but only an explicit fail lets one oversized event stop all collections.
 	const oversizeProperty = "cursor.oversize.handling.mode"
 	if !env.Config.IsSet(oversizeProperty) || env.Config.String(oversizeProperty) != "fail" {
 		r.Skipped = e.skipped
 	}
 	e.reader = r
 	err = r.Run(ctx, from)
+	// The oplog has a limited size, and after a long outage it may no longer reach back to the offset. Changes are lost
+	// then, so the task starts again with a snapshot only if the mode allows that, and otherwise fails.
 	mode := env.Config.String("snapshot.mode")
 	if errors.Is(err, reader.ErrPositionLost) && (mode == "when_needed" || mode == "always") {
 		r.Warn("the oplog had lost the connector's position, so the collections are read again")
@@ -67,7 +71,8 @@ func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	return err
 }
 
-// startPosition returns where the reader starts, and restores the warnings of the offset.
+// startPosition returns where the reader starts, and restores the remaining state in the offset. set is the name of the
+// replica set, or empty for a sharded cluster.
 func (e *emitter) startPosition(ctx context.Context, set string) (reader.Position, error) {
 	s := e.settings
 	// Earlier versions of Debezium also have the name of the replica set in the partition.
@@ -81,7 +86,8 @@ func (e *emitter) startPosition(ctx context.Context, set string) (reader.Positio
 		if !found {
 			continue
 		}
-		// The reader stores its position at the start, and with it any dismissal.
+		// If the configuration dismisses stored warnings, the offset must be written again. The reader does that at its
+		// start.
 		if err := e.restore(stored); err != nil {
 			return reader.Position{}, err
 		}
@@ -91,23 +97,27 @@ func (e *emitter) startPosition(ctx context.Context, set string) (reader.Positio
 		case s.cfg.String("snapshot.mode") == "always":
 			from.Copy = &reader.Copy{}
 		case !s.readsData() && from.Copy != nil && !from.Copy.Only:
+			// The mode no longer asks for the interrupted snapshot. The copy of a renamed collection would continue.
 			from.Copy = nil
 		default:
 			err = s.planAdded(stored, &from)
 		}
 		return from, err
 	}
+
+	// There is no offset, so the connector is new.
 	if err := e.out.Repairs.Restore("", false); err != nil {
 		return reader.Position{}, err
 	}
 	if s.readsData() {
 		return reader.Position{Copy: &reader.Copy{}}, nil
 	}
+	// A BSON timestamp has the seconds in its high 32 bits. The default becomes zero, which means the present.
 	start := uint64(max(0, s.cfg.Int("capture.start.op.time")))
 	return reader.Position{Time: bson.Timestamp{T: uint32(start >> 32), I: uint32(start)}}, nil
 }
 
-// restore takes over the members of an offset that do not concern the stream's position.
+// restore loads the warnings, repairs, known collections and incremental snapshots from an offset.
 func (e *emitter) restore(stored offset) (err error) {
 	if _, err := e.out.Warnings.Restore(stored.Warnings); err != nil {
 		return err

@@ -31,7 +31,7 @@ const (
 // Store is a file of keys or certificates.
 type Store struct{ Path, Password keystore.Setting }
 
-// StoreOf returns the store that two properties name.
+// StoreOf returns the store that a configuration specifies. path and password are the names of its two properties.
 func StoreOf(cfg connect.Config, path, password string) Store {
 	return Store{Path: keystore.Property(cfg, path), Password: keystore.Property(cfg, password)}
 }
@@ -43,7 +43,7 @@ type Settings struct {
 	Base *options.ClientOptions
 
 	TLS         bool
-	AnyHostName bool
+	AnyHostName bool // verify the certificate's chain, but not its host name
 	Truststore  Store
 	Keystore    Store
 }
@@ -71,12 +71,15 @@ func Open(ctx context.Context, host connect.Host, s Settings) (*Client, error) {
 		return nil, err
 	}
 	opts.SetDialer(d)
+	// The dialer performs the TLS handshake, so the driver must not add a second layer of TLS.
 	opts.TLSConfig = nil
 	driver, err := mongo.Connect(opts)
 	if err != nil {
 		return nil, fmt.Errorf("invalid connection settings for %s: %w", uri.Servers(), err)
 	}
 	c := &Client{Client: driver}
+	// Connect does not wait for a server, so this first command reveals a wrong address or password. Errors name only
+	// the hosts, because the connection string can contain a password.
 	if err := c.describe(ctx); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("cannot connect to %s: %w", uri.Servers(), err)
@@ -84,6 +87,7 @@ func Open(ctx context.Context, host connect.Host, s Settings) (*Client, error) {
 	return c, nil
 }
 
+// describe queries the server's topology and version.
 func (c *Client) describe(ctx context.Context) error {
 	var server struct {
 		SetName string  `bson:"setName"`
@@ -97,12 +101,12 @@ func (c *Client) describe(ctx context.Context) error {
 	// The strict Stable API lacks this command. The version is then unknown, and treated as old.
 	_ = admin.RunCommand(ctx, bsondoc.Of("buildInfo", 1)).Decode(&server)
 	c.SetName = server.SetName
-	c.Sharded = server.Message == "isdbgrid"
+	c.Sharded = server.Message == "isdbgrid" // how mongos identifies itself
 	c.version = server.Version
 	return ctx.Err()
 }
 
-// AtLeast reports whether the server has this version or a later one.
+// AtLeast reports whether the server's version is at least the given version, as in AtLeast(6, 0, 9).
 func (c *Client) AtLeast(version ...int32) bool { return slices.Compare(c.version, version) >= 0 }
 
 // Close disconnects.

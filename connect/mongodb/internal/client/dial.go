@@ -17,7 +17,13 @@ import (
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
-// tlsOptions combines the properties with the options of the connection string.
+// This file opens the network connections for the MongoDB driver, for two reasons. First, the driver would keep its
+// initial TLS configuration for ever, so after a certificate rotation a long-running task could no longer reconnect.
+// The dialer reads the files again for each connection. Second, the driver also connects to hosts that it learns from
+// DNS or from the replica set, so forbidden addresses can be rejected only here, and not when the configuration is
+// parsed.
+
+// tlsOptions combines the TLS properties with the options of the connection string, which take precedence.
 func (s Settings) tlsOptions(uri *URI) keystore.Database {
 	d := keystore.Database{
 		Mode:          keystore.VerifyFull,
@@ -47,7 +53,8 @@ func (s Settings) tlsOptions(uri *URI) keystore.Database {
 	return d
 }
 
-// Warnings returns those about TLS, as problems of the property with the connection string.
+// Warnings returns the warnings about the TLS settings. They are attributed to property, which has the connection
+// string.
 func (s Settings) Warnings(property string) []connect.Problem {
 	uri, err := ParseURI(s.URI)
 	if err != nil { // Open reports it
@@ -56,11 +63,11 @@ func (s Settings) Warnings(property string) []connect.Problem {
 	return s.tlsOptions(uri).Warnings(property, "tls=true in the connection string")
 }
 
-// dialer also performs the TLS handshake, because the driver would keep the first certificates for all connections.
+// dialer opens a connection and performs the TLS handshake. The driver calls it from several goroutines.
 type dialer struct {
 	host    connect.Host
 	secure  keystore.Database
-	reading sync.Mutex
+	reading sync.Mutex                 // held while the TLS files are read
 	latest  atomic.Pointer[tls.Config] // from the last valid state of the files; nil without TLS
 	revoked ocsp.Cache
 }
@@ -73,8 +80,9 @@ func newDialer(host connect.Host, secure keystore.Database) (*dialer, error) {
 	return d, nil
 }
 
+// reload reads the TLS files into latest. After an error, latest keeps its previous value.
 func (d *dialer) reload() error {
-	// If another connection is reading the files, this one does not wait: their file system may hang.
+	// If another connection is reading the files, do not wait for it, because their file system may hang.
 	if !d.reading.TryLock() {
 		return nil
 	}
@@ -94,7 +102,8 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 		return checked.DialContext(ctx, network, address)
 	}
 
-	// The driver opens connections at any time, also while the files are being replaced.
+	// The driver opens connections at any time, also while the files are being replaced. If they are invalid, try the
+	// last valid configuration, and mention the error only if the connection fails.
 	stale := d.reload()
 	// The dialer takes the server's name from the address.
 	conn, err := (&tls.Dialer{NetDialer: checked, Config: d.latest.Load()}).DialContext(ctx, network, address)
@@ -106,11 +115,13 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	}
 
 	state := conn.(*tls.Conn).ConnectionState()
-	if len(state.VerifiedChains) == 0 { // the host name check is off, and with it the driver's check of revocation
+	// Without the host name check, crypto/tls reports no verified chain. The driver skips the revocation check then
+	// too.
+	if len(state.VerifiedChains) == 0 {
 		return conn, nil
 	}
-	// Only a stapled response counts: a certificate could name any address as its OCSP responder. Java does not
-	// contact one either.
+	// Check for revocation only with a stapled OCSP response, because a certificate could name any address as its
+	// responder. Java does not contact the responder either.
 	stapled := &ocsp.VerifyOptions{Cache: d.revoked, DisableEndpointChecking: true}
 	if err := ocsp.Verify(ctx, state, stapled); err != nil {
 		_ = conn.Close()
@@ -119,7 +130,8 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	return conn, nil
 }
 
-// checkAddress runs for each resolved address, also for those that a server or an SRV record names.
+// checkAddress rejects Unix sockets, and the addresses at which clouds serve the credentials of the worker's machine.
+// It runs after name resolution, so it also covers the hosts that a server or an SRV record names.
 func checkAddress(network, address string) error {
 	const awsMetadataIPv6 = "fd00:ec2::254"
 	parsed, err := netip.ParseAddrPort(address)

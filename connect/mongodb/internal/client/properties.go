@@ -7,17 +7,22 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file defines the connection properties of the source and the sink that follow MongoDB's own Kafka connector, and
+// converts them to Settings. Change capture uses Debezium's names instead, and builds its Settings itself. The small
+// helpers for declaring properties serve all three connectors.
+
 // NoClasses is the reason for which a property that names a Java class is not supported.
 const NoClasses = "Java classes cannot be loaded"
 
-// URIProperty is the connection string of MongoDB's source and sink.
+// URIProperty is the name of the property with the connection string.
 const URIProperty = "connection.uri"
 
 // Properties returns the connection properties that MongoDB's source and sink share.
 func Properties() connect.ConfigDef {
 	return cdc.Group("Connection", connect.ConfigDef{
 		{
-			Name:     URIProperty,
+			Name: URIProperty,
+			// A connection string can contain credentials, so it is hidden like a password.
 			Type:     connect.PropertyPassword,
 			Required: true,
 			Check:    CheckURI,
@@ -63,6 +68,7 @@ func Count(name, byDefault, doc string) connect.Property {
 // FromProperties returns the settings of a configuration whose definition includes Properties.
 func FromProperties(cfg connect.Config) Settings {
 	base := options.Client()
+	// The property's definition allows only version 1.
 	if cfg.String("server.api.version") != "" {
 		base.SetServerAPIOptions(options.ServerAPI(options.ServerAPIVersion1).
 			SetStrict(cfg.Bool("server.api.strict")).

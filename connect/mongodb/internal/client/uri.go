@@ -10,6 +10,11 @@ import (
 	"strings"
 )
 
+// This file checks a connection string before the driver sees it. Any user who may create a connector can set the
+// string, and the driver would act on it with the worker's rights: tlsCAFile would open any file, and
+// authMechanism=MONGODB-AWS would use the machine's cloud credentials. So ParseURI accepts only the options that it
+// knows, and forDriver builds a new string from the harmless options.
+
 const (
 	plainScheme = "mongodb"
 	srvScheme   = "mongodb+srv"
@@ -21,10 +26,10 @@ type URI struct {
 	userInfo string // escaped, with its @, or empty
 	hosts    []string
 	database string     // escaped
-	options  url.Values // those that the driver receives
+	options  url.Values // the options that the driver receives
 
-	// These options are applied here, because the driver would open files by itself, and would
-	// skip more of the verification than Java's does.
+	// The dialer applies the TLS options. The driver would open files outside the worker's allowed paths, and with
+	// tlsInsecure it would skip more of the verification than the Java driver does.
 	tls             string // "true", "false" or empty
 	anyHostName     bool
 	caFile          string
@@ -38,8 +43,8 @@ func CheckURI(text string) error {
 	return err
 }
 
-// ParseURI checks a connection string without resolving any name. Its errors contain no part of
-// the text except the name of an option.
+// ParseURI checks a connection string without resolving any name. The string can contain a password, so errors quote
+// nothing of it but the name of an option.
 func ParseURI(text string) (*URI, error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme != plainScheme && scheme != srvScheme {
@@ -52,6 +57,8 @@ func ParseURI(text string) (*URI, error) {
 	u.userInfo = authority[:hostsAt]
 	u.hosts = strings.Split(authority[hostsAt:], ",")
 	u.database = database
+	// An unescaped delimiter in a password would move part of the password into the hosts or the database, which can
+	// appear in messages.
 	_, err := url.PathUnescape(u.userInfo + database)
 	ambiguous := strings.Count(u.userInfo, ":") > 1 || strings.Count(u.userInfo, "@") > 1
 	if err != nil || ambiguous || strings.Contains(database, "@") || slices.ContainsFunc(u.hosts, isInvalidHost) {
@@ -61,6 +68,7 @@ func ParseURI(text string) (*URI, error) {
 	for option := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' || r == ';' }) {
 		name, escaped, ok := strings.Cut(option, "=")
 		value, err := url.QueryUnescape(escaped)
+		// Only a name that consists of letters may be quoted in the error below.
 		if !ok || err != nil || strings.TrimFunc(name, isLetter) != "" {
 			return nil, errors.New("the options of a connection string must have the form NAME=VALUE")
 		}
@@ -73,6 +81,8 @@ func ParseURI(text string) (*URI, error) {
 
 func isLetter(r rune) bool { return r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' }
 
+// isInvalidHost reports whether host is anything but a host name or an IP address with an optional port. The driver
+// would take a name that ends in .sock for a Unix socket.
 func isInvalidHost(host string) bool {
 	if name, port, err := net.SplitHostPort(host); err == nil {
 		n, err := strconv.ParseUint(port, 10, 16)
@@ -90,7 +100,7 @@ func isInvalidHost(host string) bool {
 		})
 }
 
-// setOption applies an option, whose name is in lower case. An error continues "the option NAME".
+// setOption applies an option, whose name is in lower case. The caller puts "the option NAME" before an error's text.
 func (u *URI) setOption(name, value string) error {
 	lower := strings.ToLower(value)
 	switch name {
@@ -133,7 +143,7 @@ func (u *URI) setOption(name, value string) error {
 		u.options.Add(name, value)
 	case "sockettimeoutms", "timeoutms", "wtimeoutms", "waitqueuetimeoutms", "waitqueuemultiple", "maxlifetimems",
 		"uuidrepresentation", "streamtype", "tlsdisableocspendpointcheck":
-		// These affect neither the data nor its protection.
+		// These options are accepted and ignored. They affect neither the data nor its protection.
 	default:
 		return errors.New("is not supported; remove it")
 	}

@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
+// This file copies existing documents: all captured collections in a snapshot, or a single collection that was renamed
+// to a captured name.
+//
+// Collections are read in a fixed order, and normally sorted by _id, so that a name and an _id describe the progress.
+// If the task stops after _id 2 of shop.b, the next run skips shop.a, and reads shop.b from _id > 2. The stream's
+// resume token does not move during the copy, so the stream afterwards delivers every change that was made meanwhile.
+
 // Collection is a collection that exists.
 type Collection struct {
 	Namespace
@@ -36,6 +43,7 @@ func (r *Reader) Collections(ctx context.Context, scope Namespace) (found []Coll
 	// These two options make the command work without the privilege listCollections.
 	authorized := options.ListCollections().SetNameOnly(true).SetAuthorizedCollections(true)
 	for _, database := range databases {
+		// A deployment's scope omits the internal databases admin, config and local.
 		if scope.Database == "" && !scope.Contains(Namespace{Database: database}) {
 			continue
 		}
@@ -60,16 +68,17 @@ func (r *Reader) Collections(ctx context.Context, scope Namespace) (found []Coll
 
 func (r *Reader) captures(name Namespace) bool { return r.Scope.Contains(name) && r.Captures(name) }
 
-// copier holds back one document, so that the last one of a copy can complete it.
+// copier is the state of one copy. It holds each document back until it has the next, so that the last document can
+// carry the position that marks the copy as complete.
 type copier struct {
 	*Reader
-	from   Copy
+	from   Copy // where the copy resumes
 	held   bson.Raw
-	heldAt *Copy
+	heldAt *Copy           // the progress after the held document
 	within context.Context // see Reader.session
 }
 
-// copy completes the copy of the position.
+// copy runs the copy in r.at to its end, and removes it from the position.
 func (r *Reader) copy(ctx context.Context) error {
 	session, end, err := r.session(ctx)
 	if err != nil {
@@ -98,9 +107,11 @@ func (r *Reader) copy(ctx context.Context) error {
 	if err := c.flush(ctx, r.at); err != nil {
 		return err
 	}
+	// Store the completion even if there was no document to carry it.
 	return r.Handler.Advance(ctx, r.at)
 }
 
+// flush passes the held document, if there is one, to the handler.
 func (c *copier) flush(ctx context.Context, at Position) error {
 	if c.held == nil {
 		return nil
@@ -123,7 +134,8 @@ func (c *copier) readAll(ctx context.Context, from Collection, query Query) erro
 }
 
 func (c *copier) read(ctx context.Context, from Collection, query Query) error {
-	if from.TimeSeries { // it has no index on _id
+	// A time series collection has no index on _id, so it is read unsorted and cannot resume.
+	if from.TimeSeries {
 		query.IDPath = nil
 	}
 	progress := connect.Progress{Activity: "snapshot of " + from.String(), Unit: "documents"}
@@ -140,6 +152,7 @@ func (c *copier) read(ctx context.Context, from Collection, query Query) error {
 		if err := c.flush(ctx, Position{Token: c.at.Token, Time: c.at.Time, Copy: c.heldAt}); err != nil {
 			return err
 		}
+		// cursor.Current is valid only until the next call of Next.
 		c.held = append(c.held[:0], cursor.Current...)
 		c.heldAt = &Copy{Namespace: from.Namespace, Only: c.from.Only}
 		if query.IDPath != nil {

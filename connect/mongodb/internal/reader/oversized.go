@@ -12,18 +12,27 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 )
 
-// This file gets past an event that the server cannot send, because it or one of its fields is above 16 MiB.
+// This file skips an event that the server cannot send, because the event or one of its fields exceeds 16 MiB. Even a
+// small document can cause that, since an update lists each changed field with its full path. The stream would fail at
+// the same event after every restart, and block all collections.
 //
-// The error names no event, and takes the earlier ones of its response with it. The stream therefore goes on with one
-// event in each response. If it fails again, a stream without the events' contents finds the next one, and later
-// streams leave that out. Nothing of this is stored: after a restart, the same error leads to the same steps.
+// The server's error does not identify the event, and the earlier events of the same batch are not delivered either. So
+// the reader takes three steps:
+//
+//  1. It reopens the stream with one event in each batch, which delivers everything before the oversized event.
+//  2. When that stream fails too, it opens a stream without the events' contents, to learn the next event's token.
+//  3. It reports the collection to Reader.Skipped, and continues with a pipeline that filters out that token.
+//
+// None of this is stored. After a restart, the same error leads to the same steps.
 
-// oversized is the state of those steps.
+// oversized is the state of these steps. Events are identified by the _data string of their resume tokens, which sorts
+// in the order of the stream.
 type oversized struct {
-	stepwise bool
-	// received is the _data of the last split event's token, which can be later than the position.
+	stepwise bool // the stream has one event in each batch
+	// received identifies the last event that arrived in fragments. The position does not advance to such an event, so
+	// nextEvent could otherwise mistake it for the oversized event.
 	received string
-	// skipped are the _data of the events that are left out.
+	// skipped identifies the events that the pipeline filters out.
 	skipped []string
 }
 
@@ -31,7 +40,7 @@ func isOversized(err error) bool {
 	return client.HasCode(err, codeObjectTooLarge, codeFieldTooLarge)
 }
 
-// pipeline returns the stages of the stream that follows the position.
+// pipeline returns the configured stages, preceded by a filter for the skipped events that the position has not passed.
 func (r *Reader) pipeline() []bson.D {
 	o := &r.oversized
 	o.skipped = slices.DeleteFunc(o.skipped, func(data string) bool { return data < tokenData(r.at.Token) })
@@ -42,9 +51,11 @@ func (r *Reader) pipeline() []bson.D {
 	return append([]bson.D{others}, r.Pipeline...)
 }
 
-// passOversized takes the next step after a stream has failed with the cause.
+// passOversized takes the next step after a stream has failed at an oversized event. If it returns nil, the caller
+// opens a new stream.
 func (r *Reader) passOversized(ctx context.Context, cause error) error {
 	o := &r.oversized
+	// The first failure turns single-event batches on. The second turns them off, and skips the event.
 	o.stepwise = !o.stepwise
 	if o.stepwise {
 		return nil
@@ -66,7 +77,8 @@ func (r *Reader) passOversized(ctx context.Context, cause error) error {
 func (r *Reader) nextEvent(ctx context.Context) (*Event, error) {
 	stages := slices.DeleteFunc(slices.Clone(r.pipeline()), func(s bson.D) bool { return bsondoc.Has(s, SplitStage) })
 	stages = append(stages, bsondoc.Of("$project", bsondoc.Of("ns", 1)))
-	// The position's own event may be one that is left out, so the stream starts at its time.
+	// The pipeline may filter out the position's own event, and the server would then not find its token. Start at its
+	// time instead, and pass over the events that have been handled.
 	at := r.at.Time
 	if r.at.Token != nil {
 		at, _ = tokenTime(r.at.Token)

@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// This file defines the names of collections, and the position from which a reader resumes. A position has two parts:
+// the change stream's resume token, and the progress of an unfinished copy of existing documents. A task that stops in
+// the middle of a snapshot needs both. It continues the copy after the last _id, and then starts the stream at the
+// token from before the snapshot. Each source connector stores a position in its own offset format.
+
 // Namespace names a collection. Without Collection it names a database, and the zero value names
 // the whole deployment.
 type Namespace struct{ Database, Collection string }
@@ -29,10 +34,11 @@ func (n Namespace) String() string {
 	return n.Database + "." + n.Collection
 }
 
-// Table returns the collection's name in the warnings of change capture.
+// Table returns the name as package cdc represents it, which treats a collection as a table.
 func (n Namespace) Table() cdc.TableID { return cdc.TableID{Namespace: n.Database, Name: n.Collection} }
 
-// Contains reports whether a collection is a user's collection within n.
+// Contains reports whether a collection is within n. System and temporary collections never are, and the whole
+// deployment does not include MongoDB's internal databases.
 func (n Namespace) Contains(collection Namespace) bool {
 	switch {
 	case strings.HasPrefix(collection.Collection, "system."), collection.Temporary():
@@ -43,7 +49,8 @@ func (n Namespace) Contains(collection Namespace) bool {
 	return n.Database == collection.Database && (n.Collection == "" || n.Collection == collection.Collection)
 }
 
-// Position is where a reader resumes. The zero value is the present. Its parts never change.
+// Position is where a reader resumes. The zero value means the present. Token and Copy must not be modified, because
+// the offsets of earlier records share them, and are encoded later.
 type Position struct {
 	// Token is the resume token after which the stream continues.
 	Token bson.Raw
@@ -55,7 +62,7 @@ type Position struct {
 
 // Copy is the progress of a copy. The zero value is the start of a snapshot.
 type Copy struct {
-	// Namespace is the collection that is being read. Those before it are complete.
+	// Namespace is the collection that is being read. The collections that sort before it are complete.
 	Namespace Namespace
 	// Only is set if the copy has no other collection, as after a rename.
 	Only bool
@@ -77,6 +84,7 @@ func (c *Copy) Offset() CopyOffset {
 	}
 	o := CopyOffset{Namespace: c.Namespace.String(), Only: c.Only}
 	if !c.After.IsZero() {
+		// An _id can have almost any BSON type, which determines its place in the order, so the type is stored too.
 		o.After = base64.StdEncoding.EncodeToString(append([]byte{byte(c.After.Type)}, c.After.Value...))
 	}
 	return o
@@ -96,6 +104,7 @@ func (o CopyOffset) Copy() (*Copy, error) {
 	return c, nil
 }
 
+// tokenData returns the hexadecimal _data string of a resume token. These strings sort in the order of the stream.
 func tokenData(token bson.Raw) string {
 	data, _ := token.Lookup("_data").StringValueOK()
 	return data

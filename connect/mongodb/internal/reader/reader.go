@@ -1,14 +1,14 @@
 // Package reader reads the documents of a MongoDB deployment and then its change stream, for both
 // source connectors. A Handler turns what it reads into records.
 //
-// A snapshot first takes a resume token, then reads each collection in the order of _id with the
-// read concern majority, and then starts the stream at that token. The stream repeats the changes
-// made meanwhile, so the last record of each key is right. An interrupted snapshot keeps its token:
-// a new one would miss the deletion of documents that were already written.
+// A snapshot first takes a resume token, then reads each collection in the order of _id with the read concern majority,
+// and then starts the stream at that token. The stream repeats the changes made meanwhile, so the last record of each
+// key is right. An interrupted snapshot keeps its token. Say document 1 is emitted, the task stops, and the document is
+// deleted: a stream from a new token would miss that delete.
 //
-// A stream has no events for the documents that a drop removes or that a rename moves. The reader
-// copies a collection that is renamed to a captured name, and applies DropProperty to one that
-// disappears. That also covers $out and other commands that rename a temporary collection.
+// A stream has no events for the documents that a drop removes or that a rename moves. The reader copies a collection
+// that is renamed to a captured name, and applies DropProperty to a collection that disappears. That also covers $out
+// and other commands that rename a temporary collection.
 package reader
 
 import (
@@ -40,14 +40,14 @@ const (
 )
 
 const (
-	// DefaultBatchSize is the number of documents or events in a response. The server also ends one at 16 MiB.
+	// DefaultBatchSize is the maximum number of documents or events in a response. The server also limits it to 16 MiB.
 	DefaultBatchSize = 2000
 )
 
 // ErrPositionLost is returned if the oplog no longer has the changes after the position.
 var ErrPositionLost = errors.New("the oplog no longer contains the connector's position, so changes were missed")
 
-// Options are what a reader reads.
+// Options select the collections that a reader reads, and how it reads them.
 type Options struct {
 	Scope Namespace
 	// Captures selects the collections within Scope.
@@ -77,12 +77,12 @@ type Query struct {
 	IDPath []string
 }
 
-// Handler receives what a reader reads. Documents are valid only during a call.
+// Handler turns the documents and events of a reader into records. Documents are valid only during a call.
 type Handler interface {
-	// Document receives a result of a Query. After the last one of a copy, at has no Copy.
+	// Document receives a result of a Query. For the last document of a copy, at.Copy is nil.
 	Document(ctx context.Context, collection Namespace, doc bson.Raw, at Position) error
-	// Change receives any event. A record that is followed by another of the same event has the
-	// position before.
+	// Change receives every event, with the positions before and after it. If an event yields several records, only the
+	// last may have the position after, so that a restart between them repeats the event.
 	Change(ctx context.Context, e *Event, before, after Position) error
 	// Truncate reports that a collection has lost all its documents. It is called only for DropTruncate.
 	Truncate(ctx context.Context, collection Namespace, e *Event, at Position) error
@@ -90,12 +90,12 @@ type Handler interface {
 	Advance(ctx context.Context, at Position) error
 }
 
-// Interlude works between the responses of the stream.
+// BatchHook runs other work, such as incremental snapshots, between the responses of the stream.
 type BatchHook interface {
 	// Between is called after each response, before Handler.Advance. The Handler has received the events that
 	// precede the time reached.
 	Between(ctx context.Context, at Position, reached bson.Timestamp) error
-	// Describe returns the end of the task's activity.
+	// Describe returns a suffix for the activity in the task's status.
 	Describe() string
 }
 
@@ -105,11 +105,11 @@ type Reader struct {
 	Env     connect.Env
 	Client  *client.Client
 	Handler Handler
-	// Lasting are the warnings that the handler keeps in its offsets. It is nil if it keeps none.
+	// Lasting has the warnings that the handler stores in its offsets, so that they survive a restart. It may be nil.
 	Lasting *cdc.Warnings
 	// Found, if set, is called at the start with the captured collections that exist.
 	Found func([]Collection) error
-	// Interlude may be nil.
+	// BatchHook may be nil.
 	BatchHook BatchHook
 	// Skipped, if set, is called for an event that the server cannot send. The stream continues if it returns nil.
 	Skipped func(collection Namespace, cause error) error
@@ -126,6 +126,7 @@ func (r *Reader) Run(ctx context.Context, from Position) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
+	// follow returns nil when a rename requires a copy, or when the stream must be opened again.
 	for {
 		if r.at.Copy != nil {
 			if err := r.copy(ctx); err != nil {
@@ -151,7 +152,8 @@ func (r *Reader) Check(ctx context.Context) error {
 	return err
 }
 
-// start fixes the position, and stores it so that a restart before the first record skips nothing.
+// start checks a stored position, or resolves "the present" to a token. It passes the position to the handler at once,
+// so that a restart before the first record does not start from a later present and skip changes.
 func (r *Reader) start(ctx context.Context) (err error) {
 	switch {
 	case r.at.Token != nil && !r.SnapshotOnly:
@@ -168,9 +170,10 @@ func (r *Reader) start(ctx context.Context) (err error) {
 	return r.Handler.Advance(ctx, r.at)
 }
 
-// survey reports the collections that exist at the start.
+// reportCollections passes the captured collections that exist to Found, and warns about time series collections.
 func (r *Reader) reportCollections(ctx context.Context) error {
 	collections, err := r.Collections(ctx, r.Scope)
+	// Only a snapshot depends on the list. Streaming must work without the privilege to list collections.
 	if takesSnapshot := r.at.Copy != nil && !r.at.Copy.Only; err != nil && takesSnapshot {
 		return err
 	}
@@ -179,7 +182,7 @@ func (r *Reader) reportCollections(ctx context.Context) error {
 			r.warnOfTimeSeries(c.Namespace)
 		}
 	}
-	if listed := err == nil; !listed || r.Found == nil { // a stream must not need the privilege to list them
+	if listed := err == nil; !listed || r.Found == nil {
 		return nil
 	}
 	return r.Found(collections)
@@ -190,7 +193,7 @@ func (r *Reader) warnOfTimeSeries(name Namespace) {
 		"leave it out of the connector's collections", name))
 }
 
-// present returns the resume token of the present.
+// currentToken returns a resume token for the present moment.
 func (r *Reader) currentToken(ctx context.Context) (bson.Raw, error) {
 	if r.Client.SetName == "" && !r.Client.Sharded {
 		return nil, errors.New("the server is not a member of a replica set, so it has no change streams; " +
@@ -208,8 +211,9 @@ func (r *Reader) currentToken(ctx context.Context) (bson.Raw, error) {
 	return slices.Clone(stream.ResumeToken()), nil
 }
 
-// checkOplog finds a position that is older than the replica set, as after a restore from files.
-// The server would accept it. The check is skipped if the user may not read the oplog.
+// checkOplog returns ErrPositionLost if the position is older than the oplog's first entry. The server itself would
+// accept a position from before the replica set was created, as after a restore from files. The check is skipped if the
+// user may not read the oplog.
 func (r *Reader) checkOplog(ctx context.Context) error {
 	position, ok := tokenTime(r.at.Token)
 	var oldest struct {

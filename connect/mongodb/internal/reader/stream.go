@@ -19,6 +19,14 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 )
 
+// This file follows the change stream, and passes its events to the Handler. Three things need more than forwarding:
+//
+//   - The position must advance without events. If the captured collections are idle for a week while others are busy,
+//     the last event's token drops out of the oplog. So the token at the end of every batch becomes the position.
+//   - An event above 16 MiB arrives in fragments, which are joined here.
+//   - A drop or rename is a single event, without any events for the documents. The reader applies DropProperty to the
+//     old name, and interrupts the stream to copy the collection under a new, captured name.
+
 // The error codes of the server.
 const (
 	codeUnauthorized       = 13
@@ -40,7 +48,7 @@ type Event struct {
 	Namespace Namespace
 }
 
-// NewEvent returns the event of a document.
+// NewEvent wraps the BSON document of a change event.
 func NewEvent(raw bson.Raw) *Event {
 	e := &Event{Raw: raw, Namespace: namespaceAt(raw, "ns")}
 	e.Operation, _ = raw.Lookup("operationType").StringValueOK()
@@ -77,6 +85,7 @@ func (r *Reader) watch(
 ) (*mongo.ChangeStream, error) {
 	pipeline := append([]bson.D{}, stages...)
 	splits := slices.ContainsFunc(pipeline, func(stage bson.D) bool { return bsondoc.Has(stage, SplitStage) })
+	// The stage exists since 7.0, and was backported to 6.0.9 but not to the releases in between.
 	canSplit := r.Client.AtLeast(7) || r.Client.AtLeast(6, 0, 9) && !r.Client.AtLeast(6, 1)
 	if canSplit && !splits {
 		pipeline = append(pipeline, bsondoc.Of(SplitStage, bson.D{}))
@@ -113,21 +122,19 @@ func (r *Reader) explain(err error) error {
 	return fmt.Errorf("the change stream failed: %w", err)
 }
 
-// follower reads one stream.
+// follower holds the state of one open change stream.
 type follower struct {
 	*Reader
-	// passed is the _data of the last token that an earlier stream has handled. Tokens sort by it.
+	// passed is set if the stream starts at a time, and so repeats events. It is the _data of the last token that has
+	// been handled, and events up to that token are dropped.
 	passed    string
-	fragments []bson.Raw
-	// unsafeToken is the token of the last fragment. It is never stored: a stream cannot resume there
-	// if the document that is looked up has become too small to be split.
+	fragments []bson.Raw // of the split event that is arriving
+	// unsafeToken is the token of the latest fragment, which must never become the position. A resumed stream looks the
+	// document up again. If the document has shrunk, the event is no longer split, and the token does not exist.
 	unsafeToken bson.Raw
 }
 
-// follow reads the stream until it fails. It returns nil if a copy or a new stream must follow.
-//
-// The server also fails to find a token if the pipeline leaves out its event, because the filters or
-// the document that is looked up have changed. Nothing is lost then: the stream starts at the token's time.
+// follow reads the stream until it fails. It returns nil if the caller must run a copy or open a new stream.
 func (r *Reader) follow(ctx context.Context) error {
 	start := options.ChangeStream()
 	if r.at.Token != nil {
@@ -136,6 +143,10 @@ func (r *Reader) follow(ctx context.Context) error {
 		start.SetStartAtOperationTime(new(r.at.Time))
 	}
 	err := (&follower{Reader: r}).read(ctx, start)
+
+	// The server also fails to find a token if the pipeline now filters out its event, because the filters or the
+	// looked-up document have changed. If an unfiltered stream finds the token, nothing is lost, and the stream can
+	// start at the token's time. Each token gets one such attempt.
 	var tried bson.Raw
 	for client.HasCode(err, codeChangeStreamFatal) && !bytes.Equal(tried, r.at.Token) {
 		tried = r.at.Token
@@ -151,7 +162,7 @@ func (r *Reader) follow(ctx context.Context) error {
 	return err
 }
 
-// findToken resumes a stream that has all events at the position.
+// findToken checks that the oplog still has the position's event, by resuming a stream without filters there.
 func (r *Reader) findToken(ctx context.Context) error {
 	tokensOnly := []bson.D{bsondoc.Of("$project", bsondoc.Of("_id", 1))}
 	stream, err := r.watch(ctx, tokensOnly, options.ChangeStream().SetStartAfter(r.at.Token).SetBatchSize(1))
@@ -163,6 +174,7 @@ func (r *Reader) findToken(ctx context.Context) error {
 	return stream.Err()
 }
 
+// read opens a stream, and handles its events. It returns nil in the same cases as follow.
 func (f *follower) read(ctx context.Context, start *options.ChangeStreamOptionsBuilder) error {
 	if f.oversized.stepwise {
 		start.SetBatchSize(1)
@@ -188,7 +200,9 @@ func (f *follower) read(ctx context.Context, start *options.ChangeStreamOptionsB
 		if err := f.endBatch(ctx, stream.ResumeToken(), received); err != nil || stream.ID() == 0 {
 			return err // the server closes a stream after an invalidate event
 		}
-		if f.oversized.stepwise && !received { // the event has become smaller, because its document has
+		// The search for an oversized event has reached the end of the stream, because the looked-up document has
+		// shrunk meanwhile. Reopen the stream with normal batches.
+		if f.oversized.stepwise && !received {
 			f.oversized.stepwise = false
 			return nil
 		}
@@ -200,7 +214,8 @@ func (f *follower) repeats(token bson.Raw) bool {
 	return f.passed != "" && tokenData(token) <= f.passed
 }
 
-// endBatch moves the position over the changes that the pipeline has left out.
+// endBatch runs after the last event of a response, and after an empty response. It advances the position to the
+// batch's token, past the changes that the pipeline has filtered out.
 func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) error {
 	if token != nil && !f.repeats(token) && len(f.fragments) == 0 && !bytes.Equal(token, f.unsafeToken) {
 		f.at = Position{Token: slices.Clone(token)}
@@ -211,6 +226,7 @@ func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) 
 		lag = float64(max(0, time.Now().Unix()-int64(reached.T)))
 	}
 	activity := "streaming"
+	// While an event is incomplete, the handler has not received everything up to the time reached.
 	if f.BatchHook != nil && len(f.fragments) == 0 {
 		if err := f.BatchHook.Between(ctx, f.at, reached); err != nil {
 			return err
@@ -221,6 +237,7 @@ func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) 
 	return f.Handler.Advance(ctx, f.at)
 }
 
+// receive handles an event, or a fragment of an event.
 func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 	token := slices.Clone(raw.Lookup("_id").Document()) // the driver has checked it
 	if f.repeats(token) {
@@ -233,12 +250,15 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 		if count, _ := split.Lookup("of").AsInt64OK(); int64(len(f.fragments)) < count {
 			return nil
 		}
+		// Keep the position before the event; see unsafeToken.
 		after = f.at
 		f.oversized.received = tokenData(token)
 		raw = merge(f.fragments)
 		f.fragments = nil
 	}
 	e := NewEvent(raw)
+
+	// Find the names whose documents disappear without delete events.
 	var vanished []Namespace
 	switch e.Operation {
 	case "create":
@@ -250,7 +270,7 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 	case "rename":
 		vanished = []Namespace{e.Namespace}
 		target := e.Target()
-		// Only an expanded event shows that no collection was replaced.
+		// Only an expanded event shows whether the rename replaced a collection. Without it, assume that it did.
 		description := e.Document("operationDescription")
 		if description == nil || !description.Lookup("dropTarget").IsZero() {
 			vanished = append(vanished, target)
@@ -271,7 +291,7 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 	return nil
 }
 
-// vanish handles a collection that has lost its documents without delete events.
+// handleDrop applies OnDrop to a collection that has lost its documents without delete events.
 func (f *follower) handleDrop(ctx context.Context, name Namespace, e *Event) error {
 	if f.OnDrop == "" || !f.captures(name) {
 		return nil
@@ -295,14 +315,15 @@ func (f *follower) handleDrop(ctx context.Context, name Namespace, e *Event) err
 	return nil
 }
 
-// fate describes how a collection has lost its documents.
+// describeDrop returns how a collection has lost its documents, for a message.
 func describeDrop(name Namespace, e *Event) string {
 	switch {
 	case e.Operation != "rename":
 		return "dropped"
 	case name == e.Namespace:
 		return "renamed to " + e.Target().String()
-	case e.Namespace.Temporary(): // its name is random, so each run would add another lasting warning
+	case e.Namespace.Temporary():
+		// Omit the random name, or every run of the command would add another warning to the offset.
 		return "replaced by the result of a command such as $out"
 	}
 	return "replaced by " + e.Namespace.String()

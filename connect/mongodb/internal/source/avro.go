@@ -15,6 +15,10 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
+// This file parses output.schema.key and output.schema.value into Connect schemas. As in MongoDB's Java connector,
+// users write these schemas in Avro's JSON notation, but no data is encoded as Avro here. A schema selects the fields
+// of an event that go into the record, and a name such as "fullDocument.price" selects a nested field (output.go).
+
 const defaultKeySchema = `{"type": "record", "name": "keySchema", "fields": [{"name": "_id", "type": "string"}]}`
 
 const defaultValueSchema = `{"type": "record", "name": "ChangeStream", "fields": [
@@ -38,7 +42,7 @@ const defaultValueSchema = `{"type": "record", "name": "ChangeStream", "fields":
 	{"name": "lsid", "type": [{"type": "record", "name": "lsid", "fields": [
 		{"name": "id", "type": "string"}, {"name": "uid", "type": "string"}]}, "null"]}]}`
 
-// avroType is a type of Avro that is written as an object.
+// avroType is an Avro type that is written as a JSON object, such as a record, an array or a map.
 type avroType struct {
 	Type, Items, Values json.RawMessage
 	Name, Namespace     string
@@ -48,8 +52,8 @@ type avroType struct {
 	}
 }
 
-// avroParser reads the subset of Avro that the Java connector accepts. An Avro library would reject
-// the dotted field names with which these schemas select nested fields.
+// avroParser reads the subset of Avro that the Java connector accepts. An Avro library would reject the dotted field
+// names. records has the record types that have been defined so far, by their full names.
 type avroParser struct{ records map[string]*connect.Schema }
 
 func parseAvro(text string) (*connect.Schema, error) {
@@ -64,6 +68,7 @@ func parseAvro(text string) (*connect.Schema, error) {
 	return s, nil
 }
 
+// parse parses a type, which is a name, a union or an object. namespace is that of the enclosing record.
 func (p avroParser) parse(text json.RawMessage, namespace string) (*connect.Schema, error) {
 	var name string
 	if json.Unmarshal(text, &name) == nil {
@@ -71,6 +76,7 @@ func (p avroParser) parse(text json.RawMessage, namespace string) (*connect.Sche
 	}
 	var union []json.RawMessage
 	if json.Unmarshal(text, &union) == nil {
+		// Connect has no unions, so only a union with null is accepted, and becomes an optional schema.
 		null := slices.IndexFunc(union, func(branch json.RawMessage) bool { return string(branch) == `"null"` })
 		if len(union) != 2 || null < 0 {
 			return nil, errors.New("a union must have null and one other type")
@@ -130,7 +136,7 @@ func (p avroParser) record(t avroType, namespace string) (*connect.Schema, error
 		schema, err := p.parse(f.Type, namespace)
 		// As in Java, an optional field has no default.
 		if err == nil && !schema.Optional && f.Default != nil && string(f.Default) != "null" {
-			schema = schema.Clone()
+			schema = schema.Clone() // a named record's schema can be shared with other fields
 			schema.Default, err = parseDefault(schema, string(f.Default))
 		}
 		if err != nil {
@@ -138,10 +144,12 @@ func (p avroParser) record(t avroType, namespace string) (*connect.Schema, error
 		}
 		s.Fields = append(s.Fields, connect.Field{Name: f.Name, Schema: schema})
 	}
+	// The record is registered only after its fields, so it cannot refer to itself.
 	p.records[s.Name] = s
 	return s, nil
 }
 
+// parseDefault converts a default from JSON by way of BSON, so that the same rules apply as to a document's values.
 func parseDefault(s *connect.Schema, text string) (any, error) {
 	v, err := bsondoc.ParseValue(text)
 	if err != nil {

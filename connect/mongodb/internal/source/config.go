@@ -19,6 +19,12 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
+// This file parses the source's properties, and translates them into the options of package reader.
+//
+// The same connector serves two uses. By default it publishes raw change events, and a consumer sees a drop or a rename
+// as an event. With publish.full.document.only it publishes only documents, so the consumer would never learn of
+// either. The reader must then copy a renamed collection, and if deletes become tombstones, also report a drop.
+
 // settings are the parsed properties.
 type settings struct {
 	cfg   connect.Config
@@ -71,7 +77,7 @@ func parseCollation(text string) (*options.Collation, error) {
 		return nil, err
 	}
 	for i := range doc {
-		doc[i].Key = strings.ToLower(doc[i].Key) // as the fields of the struct are decoded
+		doc[i].Key = strings.ToLower(doc[i].Key) // the driver matches struct fields by lower-case names
 	}
 	raw, err := bson.Marshal(doc)
 	if err != nil {
@@ -81,6 +87,7 @@ func parseCollation(text string) (*options.Collation, error) {
 	return collation, bson.Unmarshal(raw, collation)
 }
 
+// parseTime parses a start time: seconds since 1970, an RFC 3339 time, or a BSON timestamp in JSON.
 func parseTime(text string) (bson.Timestamp, error) {
 	if text == "" {
 		return bson.Timestamp{}, nil
@@ -100,6 +107,7 @@ func parseTime(text string) (bson.Timestamp, error) {
 	return timestamp, nil
 }
 
+// copies reports whether the connector starts by copying the existing documents.
 func (s *settings) copies() bool {
 	mode := s.cfg.String("startup.mode")
 	return mode == "copy_existing" || mode == "" && s.cfg.Bool("copy.existing")
@@ -108,18 +116,19 @@ func (s *settings) copies() bool {
 // mirrors reports whether the last record of each key is meant to be the state of its document.
 func (s *settings) mirrors() bool { return s.cfg.Bool(documentsOnly) && s.cfg.Bool(tombstones) }
 
+// partition returns the source partition, which is named as in the Java connector so that either finds the offset.
 func (s *settings) partition() connect.SourcePartition {
 	uri, _ := client.ParseURI(s.cfg.String(client.URIProperty)) // it has passed its Check
 	name := cmp.Or(s.cfg.String("offset.partition.name"), uri.Servers()+"/"+s.scope.String())
 	return connect.NewSourcePartition(map[string]any{"ns": name})
 }
 
-// copiesRenamed reports whether a collection is copied after a rename. Otherwise the consumer gets the
-// rename event, and has asked for no existing documents.
+// copiesRenamed reports whether a collection is copied after a rename. That is unnecessary if the consumer receives the
+// rename event, and has not asked for existing documents.
 func (s *settings) copiesRenamed() bool { return s.copies() || s.cfg.Bool(documentsOnly) }
 
-// hidesTemporary reports whether the events of the server's temporary collections are left out. That
-// needs a copy of the target in their place, and a pipeline could remove the event that starts it.
+// hidesTemporary reports whether the events of the server's temporary collections, as for $out, are dropped. That is
+// safe only if the target is copied after the rename. A user's pipeline could filter out the rename event.
 func (s *settings) hidesTemporary() bool { return s.copiesRenamed() && len(s.pipeline) == 0 }
 
 func (s *settings) readerOptions() reader.Options {
@@ -156,7 +165,8 @@ func (s *settings) readerOptions() reader.Options {
 	return o
 }
 
-// query makes an insert event of each document on the server, so that the pipeline applies to it.
+// query returns the aggregation that copies a collection. It wraps each document in an insert event on the server, so
+// that the user's pipeline, which is written for change events, applies to copied documents too.
 func (s *settings) query(collection reader.Namespace, _ bool) *reader.Query {
 	if !s.copyNames.MatchString(collection.String()) {
 		return nil
@@ -169,12 +179,14 @@ func (s *settings) query(collection reader.Namespace, _ bool) *reader.Query {
 		{Key: "documentKey", Value: bsondoc.Of("_id", "$_id")},
 		{Key: "fullDocument", Value: "$$ROOT"},
 	}
-	// Only a change stream has this stage.
+	// The server accepts the stage that splits large events only in a change stream.
 	shared := slices.DeleteFunc(slices.Clone(s.pipeline), func(stage bson.D) bool {
 		return bsondoc.Has(stage, reader.SplitStage)
 	})
 	wrap := bsondoc.Of("$replaceRoot", bsondoc.Of("newRoot", event))
 	query := &reader.Query{Stages: slices.Concat(s.copyPipeline, []bson.D{wrap}, shared)}
+	// A copy can resume after an _id only if its pipeline just filters. Any other stage could change the IDs or their
+	// order.
 	if !slices.ContainsFunc(s.copyPipeline, func(stage bson.D) bool { return !bsondoc.Has(stage, "$match") }) {
 		query.IDPath = []string{"_id", "_id"}
 	}

@@ -9,13 +9,20 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// rootName is the name of an inferred schema. Nested ones are named by their paths.
+// This file implements output.schema.infer.value, which derives a Connect schema from each single document.
+//
+// Arrays are the hard part, because Connect needs one schema for all elements. [{a: 1}, {b: "x"}] becomes an array of
+// structs with the optional fields a and b. [1, "x"] has no common type, and becomes an array of strings. Fields are
+// sorted, so that documents that differ only in the order of their fields get the same schema.
+
+// rootName is the name of an inferred schema. Nested schemas are named by their paths.
 const rootName = "default"
 
 // inference infers schemas as the Java connector does.
 type inference struct {
-	// Both are optional strings. null fits any other schema, and mixed stands for values of
-	// different types, which become JSON.
+	// Both are optional strings, and are told apart by their addresses. null is the schema of a null value or of an
+	// empty array's elements, and gives way to any other schema. mixed is the schema of all values that are written as
+	// text.
 	null, mixed *connect.Schema
 }
 
@@ -101,6 +108,8 @@ func (in inference) combine(a, b *connect.Schema) *connect.Schema {
 	case a.Type != connect.TypeStruct || b.Type != connect.TypeStruct:
 		return in.mixed
 	}
+
+	// Two structs combine into the union of their fields.
 	for _, f := range b.Fields {
 		if i := a.Index(f.Name); i >= 0 {
 			a.Fields[i].Schema = in.combine(a.Fields[i].Schema, f.Schema)

@@ -12,7 +12,12 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// offset is the offset of the Java connector, which starts a new copy if Copying is set.
+// This file converts between the reader's position and the offset format of MongoDB's Java connector, so that either
+// connector can continue the other's stream. They differ during the initial copy. The Java connector stores a
+// document's ID, and starts an interrupted copy again. This connector keeps the resume token from before the copy, and
+// stores its progress in extra members, so that it can continue the copy without missing a change.
+
+// offset is the JSON form. Copying is "true" while a copy is incomplete.
 type offset struct {
 	// ID is the resume token in JSON. During a copy, Java has the ID of a document here instead.
 	ID      string `json:"_id"`
@@ -20,7 +25,8 @@ type offset struct {
 	reader.CopyOffset
 }
 
-// position encodes a position with a token as an offset, which happens only when it is committed.
+// position is the offset that goes with a record, and must have a token. Most offsets are never committed, so the
+// encoding is deferred to MarshalJSON.
 type position reader.Position
 
 func (p position) MarshalJSON() ([]byte, error) {
@@ -33,6 +39,8 @@ func (p position) MarshalJSON() ([]byte, error) {
 
 func (o offset) position() (p reader.Position, err error) {
 	id, err := bsondoc.Parse(o.ID)
+	// An ID that is no token is valid only during a copy by the Java connector. The copy then starts again from the
+	// present.
 	switch {
 	case err != nil:
 	case bsondoc.Has(id, "_data"):

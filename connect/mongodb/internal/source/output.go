@@ -15,14 +15,20 @@ import (
 	"ottla.dev/ottla/connect/internal/bsondoc"
 )
 
+// This file converts a BSON document to a record's key or value, in the format that output.format.key or
+// output.format.value selects. All three formats are handled as a conversion to a schema: json to a string, bson to
+// bytes, and schema to a struct that is configured or inferred. Documents need not fit a configured schema. A field
+// that the schema lacks is dropped, but 1.5 in an int field is an error, so that the value is not silently changed.
+
 // output turns a document into a key or a value.
 type output struct {
 	converter
 	format   string          // json, bson or schema
 	schema   *connect.Schema // nil if it is inferred
-	inferred bsondoc.Schemas
+	inferred bsondoc.Schemas // lets documents of the same shape share one schema
 }
 
+// newOutput returns the output for part, which is "key" or "value".
 func newOutput(cfg connect.Config, part, defaultSchema string) (_ *output, err error) {
 	o := &output{format: cfg.String("output.format." + part)}
 	o.json.Mode = map[string]bsondoc.Mode{
@@ -50,7 +56,7 @@ func (o *output) convert(doc bson.Raw) (*connect.Schema, any, error) {
 	return schema, v, err
 }
 
-// converter fits BSON values to schemas. Any value fits a string, as JSON.
+// converter converts BSON values to the types of a schema. Any value can become a string, as JSON.
 type converter struct{ json bsondoc.Format }
 
 func (c converter) value(s *connect.Schema, v bson.RawValue) (any, error) {
@@ -84,6 +90,7 @@ func (c converter) text(v bson.RawValue) string {
 	case bson.TypeEmbeddedDocument:
 		return c.json.Document(v.Value)
 	}
+	// If the JSON form is itself a string, as for an ObjectId in simplified JSON, remove its quotes.
 	return strings.TrimSuffix(strings.TrimPrefix(c.json.Value(v), `"`), `"`)
 }
 
@@ -103,7 +110,7 @@ func bytesOf(s *connect.Schema, v bson.RawValue) (any, error) {
 	return nil, mismatch(s, v)
 }
 
-// number converts a number or a time. Unlike Java, it does not cut off a fraction or the high bits.
+// number converts a number or a time. It fails where the Java connector would cut off a fraction or the high bits.
 func number(s *connect.Schema, v bson.RawValue) (any, error) {
 	var whole int64
 	exact := true
@@ -117,6 +124,7 @@ func number(s *connect.Schema, v bson.RawValue) (any, error) {
 		whole = time.Unix(int64(seconds), 0).UnixMilli()
 	case bson.TypeDouble:
 		whole = int64(v.Double())
+		// 2^63 can survive the round trip although it overflows an int64, so it needs its own test.
 		exact = float64(whole) == v.Double() && v.Double() < math.MaxInt64
 	default:
 		return nil, mismatch(s, v)
@@ -178,7 +186,8 @@ func (c converter) fields(s *connect.Schema, doc bson.Raw) (any, error) {
 	return out, nil
 }
 
-// lookup returns the field with a name, or else the nested field to which its dotted parts lead.
+// lookup returns the field whose name is path. If there is none, it treats the dots in path as steps into nested
+// documents.
 func lookup(doc bson.Raw, path string) bson.RawValue {
 	v := doc.Lookup(path)
 	if first, rest, dotted := strings.Cut(path, "."); dotted && v.IsZero() {

@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
+// This file declares the source's properties, and config.go parses them. The Doc strings become the manual's reference.
+// The names are the same as in MongoDB's Java connector, so that an existing configuration works unchanged. Properties
+// that only tune that connector's threads and queues are accepted and ignored. Its built-in JSON formatters are
+// recognized by their class names, but a custom Java class is rejected, because it cannot be loaded.
+
 const (
 	formatterPackage = "com.mongodb.kafka.connect.source.json.formatter."
 	copyPrefix       = "startup.mode.copy.existing."
@@ -73,6 +78,7 @@ func streamProperties() connect.ConfigDef {
 }
 
 func startProperties() connect.ConfigDef {
+	// Each property of the copy also has an older name, from before startup.mode replaced copy.existing.
 	copying := func(p connect.Property) connect.Property {
 		p.Aliases = []string{"copy.existing." + p.Name}
 		p.Name = copyPrefix + p.Name

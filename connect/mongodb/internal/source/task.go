@@ -23,7 +23,8 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
 
-// Run runs a task.
+// Run runs a task until ctx ends. If the oplog no longer reaches back to the stored offset, it fails instead of
+// silently skipping the lost changes.
 func Run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	s, problems := parseSettings(env.Config)
 	if err := connect.Errors(problems); err != nil {
@@ -81,6 +82,7 @@ type publisher struct {
 	heartbeatToken bson.Raw
 }
 
+// startPosition returns the stored position, or for a new connector the position that startup.mode selects.
 func (p *publisher) startPosition(ctx context.Context) (reader.Position, error) {
 	var stored offset
 	found, err := p.task.Offset(ctx, p.partition, &stored)
@@ -89,6 +91,8 @@ func (p *publisher) startPosition(ctx context.Context) (reader.Position, error) 
 		return reader.Position{}, err
 	case found:
 		from, err := stored.position()
+		// Abandon an interrupted initial copy if the configuration no longer asks for it. The copy of a renamed
+		// collection continues.
 		if from.Copy != nil && !from.Copy.Only && !p.copies() {
 			from.Copy = nil
 		}
@@ -101,7 +105,8 @@ func (p *publisher) startPosition(ctx context.Context) (reader.Position, error) 
 	return reader.Position{}, nil
 }
 
-// position returns none for a start time, which the properties still have after a restart.
+// position returns the offset for a position. A start time without a token yields no offset, because the format cannot
+// hold it, and a restart finds the time in the configuration again.
 func (p *publisher) position(at reader.Position) connect.Position {
 	if at.Token == nil {
 		return connect.Position{}
@@ -109,8 +114,9 @@ func (p *publisher) position(at reader.Position) connect.Position {
 	return connect.Position{Partition: p.partition, Offset: position(at)}
 }
 
+// Document publishes a copied document, which settings.query has already wrapped in an insert event.
 func (p *publisher) Document(ctx context.Context, _ reader.Namespace, doc bson.Raw, at reader.Position) error {
-	// The Java connector has ns last in the events of a copy.
+	// Move ns to the end, where the Java connector has it, so that both produce the same JSON.
 	elements, err := doc.Elements()
 	if err != nil {
 		return err
@@ -134,6 +140,8 @@ func (p *publisher) Change(ctx context.Context, e *reader.Event, _, at reader.Po
 		return errors.New("an event has no ns.db, which names its topic; the pipeline must keep that field")
 	}
 	collection := e.Namespace
+	// A command such as $out fills a temporary collection with a random name, which should get no topic. Only the final
+	// rename is published, in the topic of its target.
 	if collection.Temporary() && p.hidesTemporary() {
 		if e.Operation != "rename" {
 			return nil
@@ -143,7 +151,9 @@ func (p *publisher) Change(ctx context.Context, e *reader.Event, _, at reader.Po
 	value := e.Raw
 	if p.cfg.Bool(documentsOnly) {
 		value = e.Document("fullDocument")
-		// An update whose document has gone has a null there, and its delete event follows.
+		// Of the events without a document, only a delete can become a tombstone. An update has a null fullDocument if
+		// the document was deleted before the lookup, and its delete event follows. The operation is empty if the
+		// pipeline has removed it.
 		deleted := e.Lookup("fullDocument").IsZero() && (e.Operation == "delete" || e.Operation == "")
 		if value == nil && (!deleted || !p.mirrors()) {
 			return nil
@@ -162,6 +172,8 @@ func (p *publisher) Change(ctx context.Context, e *reader.Event, _, at reader.Po
 	return p.task.Emit(ctx, &r)
 }
 
+// keyDocument returns the document from which the record's key is made: the whole event if a schema selects the fields,
+// or else the document's key or the resume token.
 func (p *publisher) keyDocument(e *reader.Event) bson.Raw {
 	if p.key.format == "schema" {
 		return e.Raw
@@ -183,6 +195,7 @@ func (p *publisher) reject(
 		return bsondoc.Format{}.Document(doc)
 	}
 	where := fmt.Sprintf("document %.200s of %s", asJSON(e.Document("documentKey")), e.Namespace)
+	// mongo.errors.tolerance overrides the worker's errors.tolerance.
 	own := p.cfg.String("mongo.errors.tolerance")
 	tolerant := strings.EqualFold(cmp.Or(own, strings.TrimSpace(p.cfg.Original()["errors.tolerance"])), "all")
 	deadLetters := p.cfg.String("mongo.errors.deadletterqueue.topic.name")
@@ -206,10 +219,12 @@ func (p *publisher) reject(
 	return fmt.Errorf("%s: %w", where, cause)
 }
 
+// Truncate is never called, because this connector's properties do not allow reader.DropTruncate.
 func (p *publisher) Truncate(context.Context, reader.Namespace, *reader.Event, reader.Position) error {
 	return errors.New("this connector's format has no truncate event")
 }
 
+// Advance stores the position. It also writes a heartbeat, if one is due and the position has moved.
 func (p *publisher) Advance(ctx context.Context, at reader.Position) error {
 	if at.Token == nil {
 		return nil

@@ -14,15 +14,19 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// topicMapper names the topic of each namespace.
+// topicMapper chooses the topic for a database and collection, by the rules of MongoDB's Java connector. By default,
+// the events of shop.orders go to the topic shop.orders, between the optional prefix and suffix. topic.namespace.map
+// can replace that middle part: with {"shop": "store"}, the topic is store.orders. Every event needs its topic, and the
+// map can contain regular expressions, so the results are cached.
 type topicMapper struct {
 	prefix, separator, suffix string
 
 	names    map[string]string // by namespace, database or "*"
-	patterns []topicPattern
+	patterns []topicPattern    // in the order of the configuration
 	known    cache.Cache[reader.Namespace, string]
 }
 
+// topicPattern is an entry of topic.namespace.map whose key is a slash followed by a regular expression.
 type topicPattern struct {
 	namespace *regexp.Regexp
 	template  string
@@ -48,7 +52,7 @@ func newTopicMapper(cfg connect.Config) (*topicMapper, error) {
 		case topic == "":
 		case !isPattern:
 			m.names[pair.Key] = topic
-		case strings.ContainsAny(m.expand(topic, reader.Namespace{}), "{}"):
+		case strings.ContainsAny(m.expand(topic, reader.Namespace{}), "{}"): // braces remain after a trial expansion
 			return nil, fmt.Errorf("unknown variable or unmatched brace in %q", topic)
 		default:
 			pattern, err := java.Pattern(expression)
@@ -61,8 +65,10 @@ func newTopicMapper(cfg connect.Config) (*topicMapper, error) {
 	return m, nil
 }
 
+// expand replaces the variables in a pattern's template.
 func (m *topicMapper) expand(template string, n reader.Namespace) string {
-	around := m.separator // the separator next to the collection, if there is one
+	// An event of a whole database, such as dropDatabase, has no collection, and needs no separator next to it.
+	around := m.separator
 	if n.Collection == "" {
 		around = ""
 	}
@@ -85,6 +91,8 @@ func (m *topicMapper) topic(n reader.Namespace) string {
 	return topic
 }
 
+// middle returns the part of the topic between the prefix and the suffix. The most specific entry wins: the full
+// namespace, the database, the first matching pattern, and then "*".
 func (m *topicMapper) middle(n reader.Namespace) string {
 	if name, ok := m.names[n.String()]; ok {
 		return name
