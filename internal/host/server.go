@@ -155,7 +155,7 @@ func (s *Server) URL() string {
 	return ""
 }
 
-// reportedURL is url with the host name that the listener was given, because a certificate has the name and not the
+// reportedURL is URL with the host name that the listener was given, because a certificate has the name and not the
 // address. Commands get it from the node's report.
 func (s *Server) reportedURL() string {
 	if s.postgres == nil && s.http != nil {

@@ -166,7 +166,7 @@ func (c *Cluster) selectedProfile() Profile {
 	if namesCluster && !c.isSet("profile") {
 		return Profile{}
 	}
-	found, _ := FindProfile(c.profile) // resolve reports the error
+	found, _ := FindProfile(c.profile) // Resolve reports the error
 	return found
 }
 

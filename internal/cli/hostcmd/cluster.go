@@ -64,7 +64,7 @@ func (f *Flags) Reach(ctx context.Context, h command.Host, props host.Properties
 	}
 }
 
-// Endpoint is that of the connection flags, for the cluster that reach has checked. The flags alone lack the
+// Endpoint is that of the connection flags, for the cluster that Reach has checked. The flags alone lack the
 // credentials in the service's own file.
 func (f *Flags) Endpoint(url, variable string) command.Endpoint {
 	e := f.Connection.Endpoint(url, variable)

@@ -23,7 +23,7 @@ type Flags struct {
 	*command.Connection
 	set   []string
 	Level slog.Level
-	kafka []kgo.Opt // set by reach
+	kafka []kgo.Opt // set by Reach
 }
 
 // AddFlags adds the connection flags, --set and --log-level to cmd. level is the default log level.

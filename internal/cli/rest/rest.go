@@ -70,11 +70,11 @@ type Client struct {
 	URL, user, config string // the flags
 	Timeout           time.Duration
 	Peer              Peer
-	Endpoint          func() command.Endpoint // called after the flags are parsed; nil if url is all that there is
+	Endpoint          func() command.Endpoint // called after the flags are parsed; nil if URL is all that there is
 	ClusterTimeout    time.Duration           // for a cluster from clusterFlags
 	checked           atomic.Bool             // CheckDefault has accepted the server
 
-	// locate sets the fields below, once.
+	// Locate sets the fields below, once.
 	locating sync.Mutex
 	connection
 	URLs    []string            // all servers among which it has chosen; nil for the default address
@@ -185,7 +185,7 @@ func (c *Client) Do(ctx context.Context, method, path string, body, result any) 
 	return c.exchange(ctx, method, path, body, result)
 }
 
-// exchange is do for a server that has been located, and may be of any cluster.
+// exchange is Do for a server that has been located, and may be of any cluster.
 func (c *Client) exchange(ctx context.Context, method, path string, body, result any) (http.Header, error) {
 	server := restclient.Endpoint{URL: c.Base.String(), Transport: c.Transport, Timeout: c.Timeout, Login: c.Login}
 	header, err := server.Call(ctx, method, path, body, result)

@@ -35,7 +35,7 @@ type SettingsSource struct {
 	offline  bool // no listener will be opened
 	services bool // the program has services to offer
 
-	// load sets these fields.
+	// Load sets these fields.
 	referenced  command.ReadFiles   // the files that were read for secrets
 	Environment *config.Environment // empty without env
 	BackupKey   string              // as written, with its references

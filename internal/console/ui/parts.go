@@ -104,7 +104,7 @@ func Command(line string) Node {
 	)
 }
 
-// Prose shows a message in which `backticks` enclose code, as in the findings of package admin.
+// Prose shows a message in which `backticks` enclose code, as in the findings of package explain.
 func Prose(text string) (nodes []Node) {
 	parts := strings.Split(text, "`")
 	if len(parts)%2 == 0 { // a backtick has no partner

@@ -1,5 +1,5 @@
 // Package migrate holds the decisions of an in-place migration between Apache Kafka and Ottla. It is
-// pure: package node performs the hand-over of the metadata quorum, and package cli the other steps.
+// pure: package node performs the hand-over of the metadata quorum, and package migratecmd the other steps.
 //
 // Nodes change their program one at a time, and keep their properties and directories. The voters of
 // the quorum never change, so static quorums (kraft.version 0) and dynamic ones migrate alike:
