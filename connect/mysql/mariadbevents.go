@@ -196,7 +196,7 @@ func inflate(out, data []byte, bare bool) ([]byte, error) {
 	return content.Bytes(), err
 }
 
-// isSequence reports whether a table map event is that of a sequence, which MariaDB logs as a table.
+// isSequence reports whether a table map event describes a sequence, which MariaDB logs as a table.
 func (s *stream) isSequence(ctx context.Context, id cdc.TableID, b buffer) (bool, error) {
 	// A sequence has eight columns, so most tables are ruled out without a query. The types of the first columns can
 	// vary. The last four are the increment, the size of the cache, whether it cycles, and the number of cycles.
@@ -211,7 +211,7 @@ func (s *stream) isSequence(ctx context.Context, id cdc.TableID, b buffer) (bool
 	if err != nil {
 		return false, err
 	}
-	// A sequence that has been dropped since is not listed at all, so check that the name is not that of a table.
+	// A sequence that has been dropped since is not listed at all, so check that no table has the name.
 	rows, err := c.query("SELECT 1 FROM information_schema.tables WHERE table_type <> 'SEQUENCE' AND " + namesTable(id))
 	return len(rows) == 0, err
 }

@@ -393,7 +393,7 @@ func (f *field) queried(v *mysql.FieldValue) (any, error) {
 	return f.text([]byte(textOf(v))) // an expression in snapshot.select.statement.overrides has another type
 }
 
-// bind matches the columns of the result to those of the table, by name.
+// bind matches the result's columns to the table's columns by name, because a custom SELECT can have any order.
 func (s *scan) bind(fields []*mysql.Field) error {
 	for _, field := range fields {
 		i := s.table.definition.Index(string(field.Name))

@@ -54,8 +54,8 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 			invalid.cause))
 	}
 
-	// Unless the user has chosen how errors are handled, a strict connector suspends the table rather than lose the
-	// row.
+	// Unless the user has chosen how errors are handled, suspend the table rather than lose the row. IsStrict is false
+	// for a connector that Debezium or an earlier release started, which skips the row with a warning.
 	explicit := t.cfg.IsSet(processingProperty) || t.cfg.IsSet("errors.tolerance") || t.FailsAt(warning.Fault)
 	losesRow := isValue && !explicit && !errors.Is(cause, errLookup)
 	if cdc.IsTableError(cause) || losesRow && t.emitter.Repairs.IsStrict(cdc.ChangedValues) {

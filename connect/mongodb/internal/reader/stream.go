@@ -70,8 +70,8 @@ func (e *Event) Document(path ...string) bson.Raw {
 	return doc
 }
 
-// createsTimeSeries reports whether a create event is that of a time series collection. Servers that have no nsType
-// show it as a view of its buckets.
+// createsTimeSeries reports whether a create event is for a time series collection. A server whose events lack nsType
+// reports such a collection as a view on its internal buckets collection.
 func (e *Event) createsTimeSeries() bool {
 	kind, _ := e.Lookup("nsType").StringValueOK()
 	viewOn, _ := e.Lookup("operationDescription", "viewOn").StringValueOK()

@@ -9,9 +9,10 @@ import (
 
 // This file estimates which tables a statement writes to, without parsing it fully. The connector needs that for a
 // change that was logged as SQL instead of rows, and for DDL that the parser cannot apply, because it must then read
-// the tables again. A name too many costs only a needless read, so every word counts that stands where a target could.
-// Tables that are only read are left out where that is easy: REPLACE INTO checksums SELECT … FROM orders does not
-// affect orders.
+// the tables again.
+//
+// A false match costs only a needless read, so any word in the part of the statement that names its targets counts. The
+// rest of the statement is ignored: REPLACE INTO checksums SELECT … FROM orders does not affect orders.
 
 // Targets returns the tables of WrittenNames that the catalog knows. It does not find tables that the statement changes
 // through a view or a trigger.
