@@ -8,15 +8,21 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file finds a table that has records which its topic has lost. That marks the table and does not fail the task:
-// the table may now be the only copy of those records, and new ones should still reach it.
+// A table can have records that its topic has lost. Say the sink has written offsets 0 to 2, and then the cluster is
+// restored from a backup that ends after offset 0. The table keeps two rows that no other consumer will see. An unclean
+// leader election has the same effect.
+//
+// The checks in this file detect that, and mark the table with a property that the task's status shows as a warning.
+// They do not fail the task: the table may be the only copy of the lost records, and new records should still reach it.
 
-// checkAhead compares a table's mark in a partition with the log.
+// checkAhead compares the offset that a table stores for a newly assigned partition with the partition's log. If the
+// leader epoch of the table's last record ends before that offset, the log has been truncated.
 func (s *sink) checkAhead(ctx context.Context, t *table, p *resumption) error {
 	log, hasEpochs := s.task.(connect.EpochReader)
 	stored, written := t.offsets.Partitions[p.key]
-	// A restore turns the group's receipts back with the topic. Once they have caught up, the table has been checked,
-	// and a user who has accepted it is not asked again.
+	// A restore sets the consumer group's offsets back together with the topic. If the group's offset is newer than the
+	// table's last commit, there was no restore, or an earlier task has checked the table. Skipping the check then
+	// ensures that a mark which the user has removed does not return.
 	if !hasEpochs || !written || stored.RolledBack || p.knowsLastCommit(t) {
 		return nil
 	}
@@ -25,21 +31,23 @@ func (s *sink) checkAhead(ctx context.Context, t *table, p *resumption) error {
 	if err != nil {
 		return fmt.Errorf("cannot compare table %s with %s: %w", t.settings.name, p.TopicPartition, err)
 	}
+	// end is negative if the broker does not know the epoch.
 	if end >= 0 && end < stored.Next {
 		t.markAhead(p.TopicPartition, end, stored)
 	}
 	return nil
 }
 
-// knowsLastCommit reports whether the group's offset was committed after the connector's last commit to a table.
+// knowsLastCommit reports whether the group's offset was committed after the connector's last commit to a table. The
+// metadata of the offset shows this, because it has a receipt with the sequence number of each table.
 func (p *resumption) knowsLastCommit(t *table) bool {
 	last := t.receipt()
 	last.Sequence = uint32(t.offsets.Sequence)
 	return slices.ContainsFunc(p.receipts, func(r receipt) bool { return r.hasSameName(last) && r.continues(last) })
 }
 
-// checkReuse notices a truncation that has left the group's offsets alone: a new record has an offset that the table
-// or the buffer has passed.
+// checkReuse detects a truncation of the log that has not changed the group's offsets. The record at the given position
+// is no duplicate, so if the table or the buffer has already passed its offset, the log is using the offset again.
 func (t *table) checkReuse(src *source, at position) {
 	passed := src.stored
 	if src.seen.compare(passed) > 0 {

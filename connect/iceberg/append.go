@@ -7,13 +7,16 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// An appender is the mode in which each record becomes a row.
+// An appender is the sink's default mode, in which each record becomes a new row. (The other mode is upserter.) It
+// encodes a record on arrival, so that an invalid record can be rejected on its own, and keeps the row in the table's
+// spool, a buffer that overflows to disk. A commit turns the spool into Parquet files.
 type appender struct {
 	table *table
-	files []iceberg.DataFile // of the last prepare
+	files []iceberg.DataFile // written by the last call of prepare
 }
 
 func (a *appender) add(ctx context.Context, r *connect.SinkRecord, at position) error {
+	// A tombstone has no row, and appends never delete.
 	if r.Value == nil {
 		return nil
 	}
@@ -24,6 +27,7 @@ func (a *appender) add(ctx context.Context, r *connect.SinkRecord, at position) 
 	if err := a.table.rows.add(a.table.layout, row, at, nil); err != nil {
 		return err
 	}
+	// A schemaless [] or {} had no column and was left out. A later record may add the column before the commit.
 	if field := a.table.omittedField(); field != "" {
 		a.table.awaitColumn(untypedRow{at: at, value: r.Value, field: field}, len(row))
 	}
@@ -31,8 +35,10 @@ func (a *appender) add(ctx context.Context, r *connect.SinkRecord, at position) 
 }
 
 func (a *appender) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
+	// After a conflict, the files of the previous attempt are reused if they still contain the right records.
 	if !same {
-		// Earlier files are left to the removal of orphans: a commit whose reply was lost may have added them.
+		// The files of earlier attempts must not be deleted here, because a commit whose response was lost may have
+		// added them to the table. Otherwise, maintenance removes them as orphans.
 		keep := func(at position, tag []byte) bool { return live(at) && a.table.untyped.isCurrent(at, tag) }
 		files, err := a.table.writeRows(ctx, keep, nil)
 		if err != nil {

@@ -12,6 +12,9 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore/s3"
 )
 
+// The iceberg.catalog.* properties select the catalog that holds the sink's tables. With any of them set, the sink
+// connects to an external REST catalog. With none, it uses the catalog that is built into the cluster.
+
 const defaultRegion = "us-east-1"
 
 func catalogProperties() connect.ConfigDef {
@@ -52,7 +55,8 @@ type catalogHost interface {
 
 func openCatalog(ctx context.Context, env connect.Env) (iceberg.Catalog, error) {
 	properties := env.Config.WithPrefix(catalogPrefix)
-	// A property without a URI was meant for some other catalog, and the client's error names what it lacks.
+	// Any property selects an external catalog, even if the URI is missing. The REST client then reports the missing
+	// URI, which is better than silently writing to the cluster's own catalog.
 	if len(properties) > 0 {
 		return openRESTCatalog(env.Host, properties)
 	}
@@ -64,6 +68,8 @@ func openCatalog(ctx context.Context, env connect.Env) (iceberg.Catalog, error) 
 }
 
 func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.Catalog, error) {
+	// Environment variables and files are accessed through the host, which limits a connector to the variables and
+	// paths that the worker's configuration allows.
 	machine := awskeys.Machine{
 		Getenv: func(name string) string {
 			value, _ := host.LookupEnv(name)
@@ -76,6 +82,7 @@ func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.C
 		return machine.ConnectorChain(prefix + "access-key-id and " + prefix + "secret-access-key")
 	}
 	store := s3.Options{Getenv: machine.Getenv, Credentials: credentials(catalogPrefix + "s3.")}
+	// The same limit applies to tables with a file:// location.
 	allowLocal := func(path string) error {
 		_, err := host.Path(path)
 		return err

@@ -14,7 +14,11 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// The headers of Debezium's two events for a row whose key changes.
+// Upserts accept records in several formats. The deletion of a row, for example, can arrive as a tombstone, as a
+// Debezium envelope with op=d, or as a plain row with a field such as __deleted. parseChange reduces all formats to a
+// change, so that the rest of the sink deals with one operation, key and row.
+
+// Debezium writes a change of a row's primary key as a delete event and a create event, which have these headers.
 const (
 	newKeyHeader = rowchange.NewKeyHeader // of the delete
 	oldKeyHeader = rowchange.OldKeyHeader // of the create
@@ -26,7 +30,7 @@ const (
 	documentColumn   = "document"
 )
 
-// What a record does to an upsert table.
+// The operations that a record can apply to an upsert table. opPartial is a MongoDB update without the whole document.
 const (
 	opUpsert   = rowchange.Upsert
 	opDelete   = rowchange.Delete
@@ -51,11 +55,12 @@ type change struct {
 	time int64
 
 	tombstone bool
-	// leaves is set while the change is added to the tables that its row has moved out of.
+	// leaves is set while the change is applied to the tables that had the row before its route changed. These tables
+	// delete the row, whatever op is.
 	leaves bool
-	// envelope marks a change event of Debezium, which has the fields that follow.
+	// envelope is set for a Debezium change event. Only such an event sets the fields below.
 	envelope bool
-	document bool // of MongoDB
+	document bool // the event is from MongoDB
 	code     rowchange.Code
 	source   rowchange.Source
 }
@@ -84,13 +89,15 @@ func parseChange(r *connect.SinkRecord, cdcField []string) (change, error) {
 	}
 	var err error
 	c.op, err = fields.RowOp()
+	// In an unwrapped delete, the value is the old row.
 	if c.op == opDelete {
 		c.before = c.row
 	}
 	return c, err
 }
 
-// parseKey also reads the JSON object of a key that has passed a converter of strings or bytes.
+// parseKey returns a record key. If the key is a JSON object that a string or bytes converter has left as text,
+// parseKey parses the object, so that its fields can serve as ID columns.
 func parseKey(schema *connect.Schema, key any) datum {
 	var text []byte
 	switch k := key.(type) {
@@ -108,8 +115,10 @@ func parseKey(schema *connect.Schema, key any) datum {
 	}
 	parsed, err := convert.ParseJSON(text)
 	if err != nil {
+		// The key only starts like JSON, and is an ordinary string or byte array.
 		return datum{schema, key}
 	}
+	// JsonConverter wraps the key in this way if schemas are enabled.
 	if payload := member(parsed, "payload"); payload != nil && member(parsed, "schema") != nil {
 		parsed = payload
 	}
@@ -124,7 +133,7 @@ func isObject(value any) bool {
 	return false
 }
 
-// field returns a field of a struct or an object, and reports whether it has one of that name.
+// field returns a field of a struct or a schemaless object, and reports whether the field exists.
 func field(object any, name string) (_ datum, found bool) {
 	switch v := object.(type) {
 	case *connect.Struct:
@@ -169,6 +178,7 @@ func scanChange(value any) rowchange.Fields[any] {
 	return rowchange.Scan(cdc.Values{}, cdc.Values{}.Items(value))
 }
 
+// isNotice reports whether a value is a message of change capture that changes no row, such as a heartbeat.
 func isNotice(value any) bool {
 	s, isStruct := value.(*connect.Struct)
 	return isStruct && rowchange.IsNoticeSchema(s.Schema.Name)
@@ -179,6 +189,7 @@ func timeOf(r *connect.SinkRecord, fields *rowchange.Fields[any]) int64 {
 	if fields.IsEnvelope() && fields.Time != 0 {
 		return fields.Time
 	}
+	// Clamp the timestamp, so that it does not overflow in nanoseconds.
 	const maxMillis = math.MaxInt64/int64(time.Millisecond) - 1
 	return min(max(r.Timestamp.UnixMilli(), 0), maxMillis) * int64(time.Millisecond)
 }
@@ -198,7 +209,8 @@ func (c *change) readEnvelope(value any, fields *rowchange.Fields[any]) error {
 	return c.readDocument()
 }
 
-// readDocument makes a row of a document's ID and text. Documents need not share their fields or types.
+// readDocument turns a MongoDB document into a row with two columns, the ID and the JSON text. It makes no column per
+// field, because the documents of a collection need not share their fields or types.
 func (c *change) readDocument() error {
 	text, isText := c.row.value.(string)
 	if !isText {
@@ -213,8 +225,9 @@ func (c *change) readDocument() error {
 	return nil
 }
 
-// A sourcePosition is the place of a change event in its database: the time of its transaction, and its
-// position in the log. An event that is not beyond all earlier ones is a repetition after a restart.
+// A sourcePosition is the place of a change event in its database: the time of its transaction, and its position in the
+// log. A source connector sends events again after a restart. The sink recognizes them by a position that is not beyond
+// the highest position so far.
 type sourcePosition [2]int64
 
 func (c *change) sourcePosition() sourcePosition {
@@ -223,8 +236,9 @@ func (c *change) sourcePosition() sourcePosition {
 
 func (p sourcePosition) isAfter(other sourcePosition) bool { return slices.Compare(p[:], other[:]) > 0 }
 
-// hasOnlyKey reports whether the old row of a change may stand for the key alone. PostgreSQL sends no
-// other columns without REPLICA IDENTITY FULL, and they become nulls, defaults or zero values.
+// hasOnlyKey reports whether the old row of a change may have real values only in its key columns. PostgreSQL sends no
+// other columns without REPLICA IDENTITY FULL, and the event then has nulls, defaults or zero values in them. The sink
+// must not find or route a row by such values.
 func (c *change) hasOnlyKey() bool {
 	if !isObject(c.key.value) || (c.envelope && !c.source.IsPostgres()) {
 		return c.before.value == nil

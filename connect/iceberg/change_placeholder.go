@@ -11,6 +11,11 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
+// Not every value in a change event is real. If an update leaves a large (TOAST) value unchanged, PostgreSQL does not
+// send it, and the event has a placeholder text instead. And the old row of a delete may have 0 or "" in the required
+// columns that the database did not send. These helpers recognize both kinds, so that the sink does not take them for
+// data.
+
 // unchangedFields returns the names of a row's fields that have the placeholder.
 func unchangedFields(p *rowchange.Placeholder, row any) (names []string) {
 	eachField(row, func(name string, d datum) {
@@ -23,7 +28,8 @@ func unchangedFields(p *rowchange.Placeholder, row any) (names []string) {
 
 const zeroUUID = "00000000-0000-0000-0000-000000000000"
 
-// isFiller reports whether a value is one that change capture writes for a column that it lacks.
+// isFiller reports whether change capture may have made up a value for a column that the database did not send: a null,
+// the field's default, or the zero value of its type. A real value can look the same.
 func isFiller(d datum) bool {
 	switch v := d.value.(type) {
 	case nil:
@@ -41,7 +47,8 @@ func isFiller(d datum) bool {
 	return isDefault || isEpochOrZeroUUID(d) || d.value == "{}" || reflect.ValueOf(d.value).IsZero()
 }
 
-// isEpochOrZeroUUID reports whether a value is what change capture makes of a default such as now().
+// isEpochOrZeroUUID reports whether a value is the start of 1970 or the zero UUID. Change capture puts these values in
+// place of a default that is a function, such as now().
 func isEpochOrZeroUUID(d datum) bool {
 	switch v := d.value.(type) {
 	case time.Time:

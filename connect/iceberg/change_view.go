@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
 )
 
+// Ottla's SQL writes the rows of a materialized view as JSON without a schema, which loses their types. If the first
+// price is 2, the sink would create a long column, although the next price is 2.50. Such records therefore have a
+// header with the SQL types ("kinds"), by which the sink restores the values before it infers any column.
+
 const (
 	// kindsHeader has the SQL types of the fields of a query's result that its JSON does not show.
 	kindsHeader = "ottla.kinds"
@@ -21,8 +25,8 @@ const (
 	floatDigits = 15
 )
 
-// recordKey returns the key of a record. That of a view with one row, such as a total, is an object without
-// fields. It counts as text, so that it gets a column.
+// recordKey returns the key of a record. A view with a single row, such as a total, has the key {}, which has no field
+// that could identify the row. recordKey returns that key as a string, so that it gets the column _key.
 func recordKey(r *connect.SinkRecord) datum {
 	key := parseKey(r.KeySchema, r.Key)
 	if fields, isMap := key.value.(connect.Map); !isMap || len(fields) > 0 {
@@ -34,8 +38,7 @@ func recordKey(r *connect.SinkRecord) datum {
 	return key
 }
 
-// restoreKinds gives the values of a record of Ottla's SQL their types, so that a column is not inferred as
-// a long from a sum that happens to be whole.
+// restoreKinds converts the fields of r.Value to the types in the record's kindsHeader, if it has that header.
 func restoreKinds(r *connect.SinkRecord) error {
 	row, isMap := r.Value.(connect.Map)
 	if !isMap || r.ValueSchema != nil {
@@ -59,6 +62,8 @@ func restoreKinds(r *connect.SinkRecord) error {
 	return nil
 }
 
+// restoreKind converts one value. The kind "numeric:2" is a decimal with scale 2, and "numeric~0" is a numeric without
+// a fixed scale, which becomes a double.
 func restoreKind(value any, kind string) (any, error) {
 	whole, isInteger := rows.IntegerOf(value)
 	_, isFloat := value.(float64)
@@ -68,6 +73,7 @@ func restoreKind(value any, kind string) (any, error) {
 	case hasScale && (isInteger || isFloat):
 		return restoreDecimal(value, scale)
 	case isInteger && (kind == "double" || kind == "real" || strings.HasPrefix(kind, "numeric~")):
+		// An integer that a double would round stays an integer.
 		if int64(float64(whole)) == whole {
 			return float64(whole), nil
 		}
@@ -93,6 +99,9 @@ func restoreDecimal(value any, scaleText string) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid scale in the header %s: %w", kindsHeader, err)
 	}
+
+	// The converter has parsed a fraction as a double. More digits than a double guarantees may already be wrong, so
+	// the record is rejected.
 	significant := strings.Trim(d.Unscaled.String(), "-0")
 	d, exact := d.Rescale(int(scale))
 	if !exact || isFloat && len(significant) > floatDigits {

@@ -10,6 +10,14 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// A commit can fail without a known outcome, and another task can commit the same records first. Say a task has
+// buffered offsets 0 to 8 and loses its partition, whose new owner commits 0 to 5. Simply sending the commit would
+// duplicate six rows.
+//
+// So each attempt loads the table, leaves out the records that the table's stored offsets cover, and commits the
+// remaining ("live") records together with the new offsets. The catalog accepts the commit only if the branch has not
+// moved since that load.
+
 // A commit is the state of the attempts to commit one buffer.
 type commit struct {
 	*table
@@ -24,12 +32,15 @@ func (e attemptError) Unwrap() error { return e.error }
 
 // commit writes the buffered records that the table lacks. After an error they are still buffered.
 func (t *table) commit(ctx context.Context) error {
+	// Encoding the rows with [] or {} again can record a loss, and losses must be stored before the offsets pass them.
 	if err := t.retype(ctx); err != nil {
 		return err
 	}
 	if err := t.storeLosses(ctx); err != nil {
 		return err
 	}
+
+	// Records may have been added since an earlier, failed commit, so the first attempt always writes new files.
 	c := commit{table: t}
 	t.liveChanged = true
 	if err := t.retry(ctx, func() error { return c.attempt(ctx) }); err != nil && !c.committed {
@@ -44,8 +55,9 @@ func (t *table) commit(ctx context.Context) error {
 	return t.convertLateFiles(ctx)
 }
 
-// attempt starts from the table as it is now, so it is safe whatever became of earlier attempts. One
-// that is still under way asserts the same head or an older one, so at most one of them succeeds.
+// attempt tries once to commit the buffer. It starts from the current state of the table, so it is safe whatever became
+// of earlier attempts. An earlier request that is still in flight asserts the same or an older head of the branch, so
+// at most one of the two succeeds.
 func (c *commit) attempt(ctx context.Context) error {
 	if err := c.loadOnce(ctx); err != nil {
 		return err
@@ -53,10 +65,12 @@ func (c *commit) attempt(ctx context.Context) error {
 	if c.meta == nil {
 		return nil // tombstones do not create a table
 	}
+	// The previous attempt has succeeded, although its response was lost.
 	if c.snapshotID != 0 && c.meta.Metadata.SnapshotByID(c.snapshotID) != nil {
 		c.committed = true
 		return nil
 	}
+	// Another task has committed all buffered records, or their partitions were revoked.
 	if !slices.ContainsFunc(c.sources, (*source).hasLiveRecords) {
 		return nil
 	}
@@ -68,6 +82,9 @@ func (c *commit) attempt(ctx context.Context) error {
 	if len(change.Add) == 0 && len(change.Remove) == 0 && change.Operation == "" {
 		return nil
 	}
+
+	// The offsets go into a table property, which outlives the snapshot, and into the snapshot's summary, which shows
+	// what the table still has after a rollback.
 	stored, err := json.Marshal(c.nextOffsets())
 	if err != nil {
 		return err

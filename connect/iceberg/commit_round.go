@@ -18,17 +18,18 @@ import (
 // parallelTables is how many tables of a database wait for the catalog or the object store at a time.
 const parallelTables = 8
 
-// A round commits the tables that have records.
+// A round commits all tables of the task that have buffered records.
 //
-// A commit takes several requests, so hundreds of tables in turn would take minutes. But the tables share the task's
-// temporary store and status. So each commit runs on its own goroutine with mu held, and releases mu only in
+// A commit takes several requests, so a sink that copies a database with hundreds of tables would need minutes to
+// commit them one after the other. But the tables share the task's temporary store and status, which are not safe for
+// concurrent use. So in such a sink, each commit runs on its own goroutine with mu held, and releases mu only in
 // table.unlocked, while it waits for a response.
 type round struct {
 	sink      *sink
 	mu        sync.Mutex
 	committed []*table
 	failures  []error
-	stopped   bool
+	stopped   bool // no further table starts its commit
 }
 
 func (r *round) commit(ctx context.Context, t *table) {
@@ -46,13 +47,15 @@ func (r *round) commit(ctx context.Context, t *table) {
 		r.committed = append(r.committed, t)
 		return
 	}
-	// A table that the sink may not write keeps its buffer, and so the offsets of its topic, while the others go on.
-	// The records of a revoked partition cannot stay, because they are delivered again.
+	// If the error concerns only this table, as a denied access does, the table keeps its changes for a later attempt.
+	// That holds back the group's offsets of its topic, while the other tables continue. The records of a revoked
+	// partition cannot be kept, because they are delivered again.
 	isRevoked := slices.ContainsFunc(t.sources, func(src *source) bool { return src.revoked })
 	if errors.As(err, new(attemptError)) && r.sink.concernsOneTable(err) && !isRevoked {
 		t.commitErr = err
 		t.commitFailedAt = time.Now()
 		t.warn(warnCommit, iceberg.WarnCommit+err.Error())
+		// This path is only for upserts, whose next attempt fills the spool again from the staged changes.
 		t.rows.reset()
 		return
 	}
@@ -61,7 +64,8 @@ func (r *round) commit(ctx context.Context, t *table) {
 	r.stopped = r.stopped || errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil
 }
 
-// commitInParallel passes a panic on to the caller's goroutine, where the worker recovers from it.
+// commitInParallel commits up to parallelTables tables at a time. It passes a panic on to the caller's goroutine, where
+// the worker recovers from it.
 func (r *round) commitInParallel(ctx context.Context, tables []*table) {
 	var group errgroup.Group
 	group.SetLimit(parallelTables)
@@ -96,7 +100,8 @@ func (t *table) unlocked(wait func() error) error {
 	return wait()
 }
 
-// commit commits each table that has records, even after another has failed, and then calls after for them.
+// commit commits each table that has records, even after another table has failed. Unless a failure ends the task, it
+// then calls after for each committed table.
 func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
 	if err := s.markUnopened(ctx); err != nil {
 		return err

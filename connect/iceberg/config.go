@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// The sink's properties have the names of Apache's Iceberg sink, so that an existing config keeps working. This file
+// defines them, and resolves the settings of a table: iceberg.table.db.t.id-columns, for example, overrides
+// iceberg.tables.default-id-columns for the table db.t.
+
 const (
 	tablesProperty        = "iceberg.tables"
 	dynamicProperty       = "iceberg.tables.dynamic-enabled"
@@ -143,7 +147,8 @@ func commitProperties() connect.ConfigDef {
 	}
 }
 
-// ignoredProperties are those of the control topic, the coordinator and Hadoop.
+// ignoredProperties returns the properties with which Apache's sink configures its control topic, its coordinator and
+// Hadoop. This sink needs none of these, and accepts the properties only for compatibility.
 func ignoredProperties() connect.ConfigDef {
 	def := connect.ConfigDef{
 		{Name: "iceberg.control.commit.timeout-ms", Type: connect.PropertyInt},
@@ -166,7 +171,9 @@ func ignoredProperties() connect.ConfigDef {
 	return def
 }
 
+// compileRouteRegex returns an expression that must match the whole value of the route field.
 func compileRouteRegex(text string) (*regexp.Regexp, error) {
+	// Check the text on its own first. An invalid text such as "a)(b" would compile inside the added group.
 	if _, err := regexp.Compile(text); err != nil {
 		return nil, err
 	}
@@ -218,7 +225,7 @@ func settingsOf(cfg connect.Config, name string) (settings, error) {
 	return s, err
 }
 
-// splitTerms splits a list at the commas that are not in parentheses.
+// splitTerms splits a list at the commas that are not in parentheses, so that "bucket(id, 8)" remains one term.
 func splitTerms(text string) (terms []string) {
 	depth := 0
 	for _, term := range strings.FieldsFunc(text, func(r rune) bool {
@@ -242,7 +249,7 @@ func tableNames(cfg connect.Config) []string {
 	return slices.Compact(slices.Sorted(slices.Values(cfg.List(tablesProperty))))
 }
 
-// problem returns err as a problem of a property, unless it already names one.
+// problem returns err as a problem of a property. If err wraps a connect.Problem, it returns that problem instead.
 func problem(property string, err error) connect.Problem {
 	p := connect.Problem{Property: property, Message: err.Error()}
 	errors.As(err, &p)

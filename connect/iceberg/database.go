@@ -11,8 +11,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// With a name format, one sink keeps a table for each table of a database. This file finds the table of a record, and
-// keeps the error of one table from stopping the others.
+// With a name format such as "lake.${source.table}", one sink copies a whole database: it keeps an Iceberg table for
+// each source table. This file finds the table of a record, and keeps the error of one table from stopping the others.
+// If the catalog denies access to lake.orders, only the topic of that table waits.
+//
+// The initial load of a table (its "first copy") is committed as soon as the sink has caught up, so that the user does
+// not wait a whole commit interval for the first rows.
 
 const (
 	// maxCachedNames bounds database.names, whose keys come from records.
@@ -25,12 +29,12 @@ const (
 // A database is the state of a sink with a name format.
 type database struct {
 	format *nameFormat
-	names  map[origin]string
+	names  map[origin]string // caches format.expand
 	// unopened has, by topic, the tables that have records of the topic but could not be opened.
 	unopened map[string][]string
 
 	copiedAt time.Time // when the last row of a first copy arrived; zero after a commit
-	caughtUp bool      // since then
+	caughtUp bool      // the task has reached the end of its partitions since copiedAt
 }
 
 // newDatabase returns nil if the config has no name format.
@@ -67,7 +71,9 @@ func (d *database) hasCopied() bool {
 func (k *upsertTask) routeByName(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
 	s := k.sink
 	c := &k.change
-	// Compaction keeps a tombstone without its delete event, and a repair writes such tombstones too.
+	// A tombstone has no source field that could name its table, so the table is found by the topic. A tombstone gets
+	// here only without its delete event: compaction has removed the event, or the source has written the tombstone on
+	// its own to repair the topic.
 	if c.tombstone && s.database.format.needsSource() {
 		tables, err := k.tablesWith(ctx, r.Origin.Topic, nil)
 		if err != nil || len(tables) < 2 {
@@ -84,6 +90,7 @@ func (k *upsertTask) routeByName(ctx context.Context, r *connect.SinkRecord) ([]
 	if err != nil {
 		return nil, err
 	}
+	// Keep the cache current, so that a tombstone later in this Put finds the table.
 	if tables, cached := k.tablesByTopic[r.Origin.Topic]; cached && !slices.Contains(tables, t) {
 		k.tablesByTopic[r.Origin.Topic] = append(tables, t)
 	}
@@ -95,8 +102,9 @@ func (k *upsertTask) routeByName(ctx context.Context, r *connect.SinkRecord) ([]
 	return s.router.matched, nil
 }
 
-// concernsOneTable reports whether the other tables can go on after an error of a table, while a restart of the task
-// would not help.
+// concernsOneTable reports whether an error affects only one table of a database, so that the other tables can
+// continue. It is false for errors that a restart of the task may resolve, and for a failure of the temporary store
+// that all tables share.
 func (s *sink) concernsOneTable(err error) bool {
 	ofTask := []error{
 		iceberg.ErrUnavailable, iceberg.ErrCommitUnknown, iceberg.ErrConflict, errOtherWriter, errNoDiscovery,
@@ -116,8 +124,8 @@ func (s *sink) isRead(t *table) bool {
 	return len(t.sources) > 0
 }
 
-// noteUnopened postpones the error of a table until a record needs the table. The user may have removed its topic
-// from the sink.
+// noteUnopened remembers a table that could not be opened, under the topics in its offsets. The error is postponed
+// until a record needs the table, because the user may have removed the table's topic from the sink.
 func (d *database) noteUnopened(name string, o offsets) {
 	for key := range o.Partitions {
 		if topic := partitionOfKey(key).Topic; !slices.Contains(d.unopened[topic], name) {

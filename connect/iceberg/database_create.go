@@ -14,8 +14,13 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// originProperty has the origin of a table that was created before its first row. Until a commit stores offsets,
-// nothing else connects the table with its topic.
+// The sink normally creates a table from its first record. A source table without rows produces no record, so a query
+// of its copy would fail with "no such table". When the copy of a database is set up, createTables therefore creates
+// the empty tables from the source's definitions. It also checks the other tables, and reports problems such as a
+// missing primary key before any record is written.
+
+// originProperty is the table property with the topic and the source table of a table that was created before its first
+// row. Until a commit stores offsets, nothing else connects the table with its topic.
 const originProperty = "ottla.origin"
 
 // createTables implements connect.Connector.CreateTables.
@@ -28,6 +33,8 @@ func createTables(ctx context.Context, env connect.Env, captured []connect.Captu
 	return createTablesIn(ctx, env, catalog, captured)
 }
 
+// createTablesIn returns an error or nil for each captured table. Its second result is an error that ends the whole
+// call.
 func createTablesIn(
 	ctx context.Context, env connect.Env, catalog iceberg.Catalog, captured []connect.CapturedTable,
 ) ([]error, error) {
@@ -51,6 +58,7 @@ func createTablesIn(
 			owners[name] = c.Name
 			group.Go(func() error {
 				failures[i] = createTable(ctx, env, catalog, name, c)
+				// Only an unavailable catalog cancels the work on the other tables.
 				if errors.Is(failures[i], iceberg.ErrUnavailable) {
 					return failures[i]
 				}
@@ -90,6 +98,8 @@ func originOf(c connect.CapturedTable) origin {
 	return origin{Topic: c.Topic, TableID: rowchange.TableID{Database: c.Database, Schema: c.Schema, Table: c.Table}}
 }
 
+// createTable checks that the sink can copy a captured table, and creates its Iceberg table if the source table is
+// empty.
 func createTable(
 	ctx context.Context, env connect.Env, catalog iceberg.Catalog, name string, c connect.CapturedTable,
 ) error {
@@ -136,6 +146,7 @@ func createTable(
 // capturedColumns returns the schema of the rows that the sink makes from the events of a table, and the fields of
 // its key if Iceberg allows them as identifiers.
 func capturedColumns(c connect.CapturedTable) (row *connect.Schema, identifiers []string) {
+	// A MongoDB collection has no row schema. Its documents are stored as text.
 	if c.Row == nil {
 		text := &connect.Schema{Type: connect.TypeString, Optional: true}
 		fields := []connect.Field{{Name: documentIDColumn, Schema: text}, {Name: documentColumn, Schema: text}}
@@ -147,7 +158,8 @@ func capturedColumns(c connect.CapturedTable) (row *connect.Schema, identifiers 
 	row = c.Row.Clone()
 	allowed := true
 	for _, f := range slices.Backward(c.Key.Fields) {
-		if row.Index(f.Name) < 0 { // as in rowWithIDs
+		// A key field that the row lacks becomes a leading column, as upserter.rowWithIDs does for records.
+		if row.Index(f.Name) < 0 {
 			row.Fields = slices.Insert(row.Fields, 0, f)
 		}
 		column := row.Fields[row.Index(f.Name)].Schema

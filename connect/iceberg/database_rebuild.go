@@ -11,10 +11,13 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// A migration can give a table another primary key. The source then writes rows with the new key, deletes the old keys,
-// and reads the table again. The old rows may lack the new key or be gone from the source, so the sink deletes them at
-// the first row with the new key, and gives the empty table a whole new schema. It also does the latter if the types
-// change in an empty table, which the source does not announce.
+// A migration can give a source table another primary key, say code instead of id. The source connector then writes
+// rows with the new key, deletes the old keys, and reads the table again. The rows in the Iceberg table may have no
+// code, or may no longer exist in the source, so the new records cannot replace them one by one.
+//
+// A sink that copies a database therefore rebuilds the table at the first row with the new key: it deletes all rows,
+// and gives the empty table a whole new schema. A table that is already empty also gets a new schema if only column
+// types have changed, which the source does not announce for an empty table.
 
 // followDefinition gives the table the key and the types of the current record, as far as it can. It may commit, so
 // it must be called before the table gets the record.
@@ -26,6 +29,7 @@ func (u *upserter) followDefinition(ctx context.Context, r *connect.SinkRecord) 
 	if wasChecked || !isStruct || c.op != opUpsert || !c.envelope || !isObject(c.key.value) || t.meta == nil {
 		return nil
 	}
+	// A record that the table has, or that the source sends again, may have an outdated definition.
 	if err := u.start(); err != nil || u.hasPassed() || u.isRepeated(c) || u.isObsolete(c) {
 		return err
 	}
@@ -36,8 +40,9 @@ func (u *upserter) followDefinition(ctx context.Context, r *connect.SinkRecord) 
 			return fmt.Errorf("table %s: %w", t.settings.name, err)
 		}
 	}
-	// The identifier fields of a table from createTables are the record key's. rowWithIDs must know that, because
-	// the rows of a longer key would replace each other.
+	// A table from createTables has the fields of the record key as identifier fields, but no state that says so.
+	// Record that here, so that rowWithIDs rejects a key with more fields, whose distinct rows would otherwise replace
+	// each other.
 	if u.state.KeyColumns == nil && len(t.settings.idColumns) == 0 && haveSameNames(names, u.idColumns()) {
 		u.state.KeyColumns = u.idColumns()
 	}
@@ -50,7 +55,9 @@ func haveSameNames(a, b []string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
-// mayRebuild reports whether the table is the sink's own, has only the source of a change, and nothing refers to its field IDs.
+// mayRebuild reports whether the sink may delete the table's rows and replace its schema. The sink must have created
+// the table, all rows must come from the source table of c, and no partition spec, sort order or other branch may
+// depend on the field IDs.
 func (u *upserter) mayRebuild(c *change) bool {
 	id := c.source.TableID()
 	if known := u.state.Writers.Tables; c.tombstone && len(known) > 0 { // a tombstone names no source
@@ -87,7 +94,7 @@ func (u *upserter) changedTypes(row *connect.Schema) (names []string) {
 	return names
 }
 
-// hasFormerKey reports whether a record has a key that the table had before its current key.
+// hasFormerKey reports whether a record's key has the fields that identified the table's rows before a rebuild.
 func (u *upserter) hasFormerKey(c *change) bool {
 	return slices.ContainsFunc(u.state.FormerKeys, func(key []string) bool { return haveSameNames(key, keyColumns(c)) })
 }
@@ -101,8 +108,8 @@ func (u *upserter) isObsolete(c *change) bool {
 	return c.op == opDelete || (!c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position))
 }
 
-// hasOtherKey reports whether a record's key has other fields or types than the key of a table that follows its source.
-// The source reads the table again in between, so such a record need not match a row.
+// hasOtherKey reports whether a record's key has other fields or types than the key of a table that may be rebuilt. It
+// is no error if such a record matches no row, because the source reads the table again after a change of the key.
 func (u *upserter) hasOtherKey(c *change) bool {
 	if u.task.sink.database == nil || u.table.meta == nil || c.key.schema == nil || !u.state.Events {
 		return false
@@ -111,8 +118,10 @@ func (u *upserter) hasOtherKey(c *change) bool {
 	return differs && u.mayRebuild(c)
 }
 
+// rebuild gives the table the schema of the current record, with key as the ID columns, if prepareSchema allows that.
 func (u *upserter) rebuild(ctx context.Context, r *connect.SinkRecord, key []string) error {
 	t := u.table
+	// A rebuild must be able to commit the staged changes, and needs a row that has all new key columns.
 	if u.delaysCommit() || t.commitErr != nil || !u.hasIDs(u.task.change.row.value, key) {
 		return nil
 	}
@@ -145,6 +154,8 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 	t := u.table
 	row := u.task.change.row
 	if !t.hasNoRows() {
+		// RepairHeader promises that the source sends all rows again. Only then is another type of a key column a
+		// reason to delete the rows.
 		_, repairing := header(r, rowchange.RepairHeader)
 		keySchema := u.task.change.key.schema
 		retypesKey := repairing && keySchema != nil && len(u.changedTypes(keySchema)) > 0
@@ -155,6 +166,7 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 			return nil, err
 		}
 	}
+	// Iceberg allows no optional or floating-point identifier fields. Such a key is stored only in the sink's state.
 	if !u.areIdentifiers(row, key) {
 		key = nil
 	}
@@ -165,6 +177,7 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 	return new(renumbered(fresh, t.meta.Metadata.LastColumnID)), nil
 }
 
+// adoptKey switches the state to new key columns, and forgets everything that refers to the old schema.
 func (u *upserter) adoptKey(key []string) {
 	s := &u.state
 	s.FormerKeys = slices.DeleteFunc(append(s.FormerKeys, s.KeyColumns), func(former []string) bool {
@@ -180,7 +193,8 @@ func (u *upserter) adoptKey(key []string) {
 
 func (t *table) rekeyedProperty() string { return iceberg.IncompleteProperty(lossRekeyed, t.writer()) }
 
-// deleteAllRows marks the table until the source starts to read it again, which not every source does by itself.
+// deleteAllRows removes all files of the table. The same commit marks the table as incomplete until the source starts
+// to read it again, which not every source does by itself.
 func (t *table) deleteAllRows(ctx context.Context) error {
 	change := iceberg.Change{Operation: iceberg.OpDelete, Branch: t.settings.branch}
 	change.Properties = map[string]string{

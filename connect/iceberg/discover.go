@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// In dynamic routing, records name their tables, so a new task does not know which tables earlier tasks have written.
+// But a tombstone names no table, and neither does a gap in a topic. To find the tables that they affect, the task
+// lists the catalog once, on first need, and opens each table in which this connector has stored offsets.
+
 // reads reports whether a table has had records of a topic.
 func (t *table) reads(topic string) bool {
 	for key := range t.offsets.Partitions {
@@ -57,6 +61,9 @@ func (s *sink) discover(ctx context.Context) error {
 		if !s.concernsOneTable(err) {
 			return err
 		}
+
+		// A sink for a database continues without a table that it cannot open, until a record of the table's topic
+		// arrives.
 		if stored == "" {
 			return nil
 		}
@@ -76,6 +83,7 @@ func (s *sink) eachTable(ctx context.Context, visit tableVisitor) error {
 		return errors.New("it cannot list tables")
 	}
 	namespaces, err := lister.ListNamespaces(ctx, nil)
+	// The loop appends nested namespaces to the list that it walks.
 	for i := 0; i < len(namespaces) && err == nil; i++ {
 		var children [][]string
 		if children, err = lister.ListNamespaces(ctx, namespaces[i]); err != nil {
@@ -98,7 +106,7 @@ func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []
 	for _, name := range names {
 		settings, err := settingsOf(s.env.Config, name.String())
 		if err != nil {
-			continue // no record can name it
+			continue // no record can name this table
 		}
 		loaded, err := s.catalog.LoadTable(ctx, name)
 		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {

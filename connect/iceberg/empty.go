@@ -7,8 +7,12 @@ import (
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
 )
 
-// Without a schema, [] and {} show no type, so they cannot give their field a column, and their row has null there.
-// If another value adds the column before the commit, an appended row is encoded again. Otherwise the table is marked.
+// The schemaless record {"tags":[]} does not show the type of the list's elements, so the sink cannot add a column for
+// tags, and the row would read as null there. The same goes for {}.
+//
+// In append mode, the sink keeps the values of such records until the commit. If {"tags":["a"]} has added the column by
+// then, the first row is encoded again, and keeps its empty list. Otherwise the table is marked as incomplete, so that
+// the difference is not silent.
 
 const (
 	// maxUntypedBytes bounds the memory for the values of the rows that wait for a column, in each table.
@@ -17,7 +21,8 @@ const (
 	valueBytesPerRowByte = 4
 	valueBaseBytes       = 256
 
-	// retypedTag distinguishes a spooled row from the one that it replaces.
+	// retypedTag marks a row that was encoded again. The spool, which buffers the rows until the commit, is
+	// append-only, so it also still has the row's first encoding.
 	retypedTag = "r"
 )
 
@@ -39,7 +44,7 @@ func (u *untypedRows) isCurrent(at position, tag []byte) bool {
 	return string(tag) == retypedTag || !u.replaced[at]
 }
 
-// omittedField returns a field whose empty value the last row of encode lacks, or "".
+// omittedField returns a field whose [] or {} the last call of encode has left out, or "".
 func (t *table) omittedField() string { return t.layout.root.Omitted() }
 
 // awaitColumn keeps the value of a spooled row for retype.
@@ -52,7 +57,8 @@ func (t *table) awaitColumn(row untypedRow, rowBytes int) {
 	t.untyped.waiting = append(t.untyped.waiting, row)
 }
 
-// retype replaces the waiting rows whose fields have columns by now, and marks the table if others remain.
+// retype runs before a commit. It encodes the waiting rows again with the current schema, and marks the table as
+// incomplete if a field still has no suitable column.
 func (t *table) retype(ctx context.Context) error {
 	u := &t.untyped
 	if len(u.waiting) == 0 {
@@ -69,7 +75,8 @@ func (t *table) retype(ctx context.Context) error {
 			continue
 		}
 		row, err := t.encodeWith(t.layout.root, nil, w.value)
-		if err != nil || t.layout.checkPartition(row) != nil { // the new column may be for numbers
+		// The new column may have another type, as when {"a":7} follows {"a":[]}. The first encoding then stays.
+		if err != nil || t.layout.checkPartition(row) != nil {
 			t.markOmitted(w.field)
 			continue
 		}

@@ -15,6 +15,11 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// A commit turns the table's spool, its buffer of encoded rows, into Parquet files. An open Parquet writer buffers
+// every column, so a writer for each of 1,000 table partitions would take too much memory. The spool has already
+// grouped the rows into streams, one per schema and table partition, so writeRows needs only one writer at a time.
+// Finished files are uploaded while the next file is written.
+
 const (
 	targetSizeProperty = "write.target-file-size-bytes"
 	defaultTargetBytes = 512 << 20
@@ -87,8 +92,8 @@ type fileSet struct {
 	buffer *fileBuffer      // of writer
 }
 
-// writeRows stores the spooled rows that keep accepts as data files. If placed is not nil, it learns the
-// file of each, as an index of the result, and the position in that file.
+// writeRows writes the spooled rows that keep accepts to data files, and uploads the files. If placed is not nil, it is
+// called for each row with the index of the row's file in the result and the row's position in that file.
 func (t *table) writeRows(
 	ctx context.Context, keep func(at position, tag []byte) bool, placed func(tag []byte, file int, row int64),
 ) ([]iceberg.DataFile, error) {
@@ -118,6 +123,7 @@ func (t *table) writeRows(
 			}
 			return set.writer.Write(row)
 		})
+		// A data file belongs to one table partition, so it ends with its stream.
 		if err == nil {
 			err = set.endFile(ctx, st)
 		}
@@ -125,16 +131,19 @@ func (t *table) writeRows(
 			break
 		}
 	}
+
+	// After an error, a file may still be open.
 	set.buffer.close()
-	// A failed upload is the cause if it has canceled the writing.
+	// A failed upload cancels ctx and so makes the writing fail too. The upload's error is the cause, and comes first.
 	if err := cmp.Or(t.unlocked(set.uploads.Wait), err); err != nil {
 		return nil, err
 	}
 	return set.files, nil
 }
 
-// outputOf returns the layout and the partition of a stream's files. That is the stream itself, unless one of its
-// columns has been replaced, whose values no reader would find.
+// outputOf returns a stream with the layout and the partition for the files of st. This is st itself, unless a long
+// column has been replaced by a double since the rows were encoded. Readers would not find values under the old field
+// ID, so the rows must then be converted to the current schema.
 func (t *table) outputOf(st *stream) *stream {
 	if st.layout == t.layout || !hasWidened(st.layout.schema.Fields, t.layout.schema.Fields) {
 		return st
@@ -176,6 +185,7 @@ func (s *fileSet) endFile(ctx context.Context, st *stream) error {
 	file.Partition = st.partition
 	s.files = append(s.files, file)
 
+	// The upload takes over the buffer. Go blocks at parallelUploads, which bounds the number of waiting files.
 	buffer := s.buffer
 	s.buffer = nil
 	s.writer = nil

@@ -5,12 +5,14 @@
 // Once per commit interval, it turns the spool of a table into Parquet files, one at a time, and
 // commits them. Memory therefore does not depend on the number of open table partitions.
 //
-// Exactly-once delivery rests on three rules. A commit also stores, for each Kafka partition, the
-// position of its last record. It succeeds only if the table's branch has not moved since those
-// positions were read. And records up to a stored position are left out, both when they arrive and
-// when their files are written. Tasks thus need no coordinator, and a zombie can only commit records
-// that the table lacks. The consumer group's offsets follow the commits, and only decide where
+// Exactly-once delivery rests on three rules. First, a commit also stores in the table, for each Kafka partition, the
+// position of the last record. Second, a commit succeeds only if the table's branch has not moved since the stored
+// positions were read. Third, records up to a stored position are left out, both when they arrive and when their files
+// are written. Tasks thus need no coordinator, and a zombie (a task that has lost its partitions without noticing) can
+// only commit records that the table lacks. The consumer group's offsets follow the commits, and only decide where
 // reading starts.
+//
+// By default each record becomes a row. In upsert mode, a table has the latest row of each key; see upsert.go.
 //
 // A sink belongs to one goroutine, except that finished files are uploaded in parallel, and that the tables of
 // a round of commits can wait for the catalog at the same time.
@@ -54,7 +56,8 @@ func Plugins() connect.Plugins {
 	}}}
 }
 
-// tasks gives upserts one task, because one key index must see all changes of a table.
+// tasks returns the configs of the tasks. Upserts get a single task, because the index that finds a key's row must see
+// all changes of its table.
 func tasks(_ context.Context, env connect.Env, maxTasks int) ([]map[string]string, error) {
 	if isUpsert(env.Config) {
 		maxTasks = 1

@@ -10,8 +10,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// The kinds of reasons for which a table may differ from its topics. The table stores the first of each kind,
-// so that it outlasts the task. docs/formats/iceberg-offsets.md lists them.
+// If retention deletes records before the sink has read them, the table lacks rows for good. A log line or a warning in
+// memory would be gone after the next restart, and the table would look healthy. So the sink records such a loss in the
+// table itself, as the property ottla.incomplete.KIND.CONNECTOR, and every later task shows the property as a warning.
+
+// The kinds of losses, which are the reasons for which a table may differ from its topics. A table stores only the
+// first loss of each kind. docs/formats/iceberg-offsets.md describes them.
 const (
 	lossDeleted     = "deleted"
 	lossDropped     = "dropped"
@@ -27,10 +31,12 @@ const (
 	lossWidened     = "widened"
 )
 
-// writer returns the connector and its branch, as the names of table properties have them.
+// writer returns the suffix of the connector's table properties: CONNECTOR, or CONNECTOR/BRANCH outside the main
+// branch.
 func (t *table) writer() string { return strings.TrimPrefix(t.offsetsProperty, offsetsPrefix) }
 
-// lose is markIncomplete for a loss that fails the task unless the configuration accepts it.
+// failOrMark handles a loss that needs the user's decision. It returns an error that fails the task, unless the
+// configuration accepts lost records; then it marks the table as incomplete.
 func (t *table) failOrMark(kind, cause string) error {
 	if t.env.Config.String(lostRecordsProperty) == failSetting {
 		return fmt.Errorf("table %s %s: %s; to load it again, stop the connector, drop the table and reset the "+
@@ -41,7 +47,7 @@ func (t *table) failOrMark(kind, cause string) error {
 	return nil
 }
 
-// markIncomplete notes a loss for storeLosses.
+// markIncomplete notes a loss in memory, unless the table has a loss of that kind. storeLosses writes it to the table.
 func (t *table) markIncomplete(kind, cause string) {
 	property := iceberg.IncompleteProperty(kind, t.writer())
 	if t.losses[property] != "" || t.meta != nil && t.meta.Metadata.Properties[property] != "" {
@@ -56,8 +62,9 @@ func (t *table) markSkipped(record connect.Origin) {
 		"`ottla connect skip` or errors.tolerance has skipped %s, and perhaps later records", record))
 }
 
-// storeLosses must succeed before the offsets of the table or of the group pass a loss, because nothing shows
-// it afterwards. A table that does not exist keeps its losses until it does.
+// storeLosses sets the table properties for the noted losses. It must succeed before the offsets of the table or of the
+// group pass the lost records, because no task could detect the loss afterwards. If the table does not exist yet, the
+// losses stay in memory until it is created.
 func (t *table) storeLosses(ctx context.Context) error {
 	if len(t.losses) == 0 || t.meta == nil {
 		return nil

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
+// table.encode turns a record's value into a row, and changes the table if the record needs that. The first record
+// {"id":1} creates the table, and a later {"id":2,"note":"x"} adds a column, if the configuration allows these changes.
+// The record is always encoded with the planned schema before the catalog is changed, so that an invalid record leaves
+// no table or column behind. Package rows has the rules for types and values.
+
 // A layout encodes and partitions rows for one schema and partition spec of a table.
 type layout struct {
 	schema      *iceberg.Schema
@@ -24,10 +29,10 @@ type layout struct {
 	partitioner *iceberg.Partitioner
 	accessors   map[int]*datafile.Accessor // of the partitions' source columns, by field ID
 	checks      []partitionCheck
-	// settled has the schemas of records for which the table needs no evolution.
+	// settled caches the record schemas for which the table needs no evolution.
 	settled     cache.Cache[*connect.Schema, bool]
 	lastSettled *connect.Schema
-	// failedWidenings has the errors of the columns that could not become doubles, by the field IDs that they were to lose.
+	// failedWidenings caches why long columns could not be replaced by doubles. The key lists their field IDs.
 	failedWidenings map[string]error
 }
 
@@ -97,6 +102,8 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 			return nil, err
 		}
 	}
+	// A new record schema is compared with the table even if this value would fit, so that a field gets its column
+	// while it is still null. A schemaless record changes the table only after it has failed to encode.
 	if t.rules.Evolve && schema != nil && !t.layout.isSettled(schema) {
 		if err := t.evolve(ctx, schema, value); err != nil {
 			return nil, err
@@ -106,7 +113,7 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 	if err == nil {
 		return row, t.layout.checkPartition(row)
 	}
-	// The table may have been altered for this record.
+	// The record does not fit the cached schema, but another task or the user may have altered the table for it.
 	if err := t.refresh(ctx); err != nil {
 		return nil, err
 	}
@@ -121,8 +128,8 @@ func (t *table) encode(ctx context.Context, schema *connect.Schema, value any) (
 	return row, t.layout.checkPartition(row)
 }
 
-// encodeAs returns the fields of a value that are in a projection of the table's schema, such as its
-// ID columns. The row is valid until the next call of it or of encode.
+// encodeAs encodes only the fields of a value that are in a projection of the table's schema, such as its ID columns.
+// The row is valid until the next call of encodeAs or encode.
 func (t *table) encodeAs(projection *iceberg.Schema, schema *connect.Schema, value any) (datafile.Row, error) {
 	if t.projection != projection {
 		rules := t.rules
@@ -162,7 +169,8 @@ func (t *table) createAs(ctx context.Context, req iceberg.CreateRequest) error {
 	namespace := t.settings.name.Namespace
 	return t.retry(ctx, func() error {
 		created, err := t.catalog.CreateTable(ctx, namespace, req)
-		// The namespace comes second, because a user may lack the right to create one that exists.
+		// The namespace is created only on demand, because the connector may be allowed to create tables in an existing
+		// namespace, but not to create namespaces.
 		if errors.Is(err, iceberg.ErrNoSuchNamespace) {
 			if err := t.catalog.CreateNamespace(ctx, namespace); err != nil {
 				return fmt.Errorf("cannot create the table's namespace: %w", err)
@@ -197,14 +205,16 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 		return iceberg.CreateRequest{}, err
 	}
 	req, err := t.requestFor(tableSchema)
-	// Only a record without a schema can lack a column of the partitioning that the next record has.
+	// The record does not fit the configured partitioning. Without a schema, the next record may have the missing
+	// column, so only this record is rejected. With a schema, the task fails.
 	if err != nil && schema == nil {
 		err = badRecord(err)
 	}
 	return req, err
 }
 
-// requestFor fails only if the configured partitioning does not fit the schema.
+// requestFor returns the request that creates the table. It fails only if the configured partitioning does not fit the
+// schema.
 func (t *table) requestFor(tableSchema iceberg.Schema) (iceberg.CreateRequest, error) {
 	spec, err := iceberg.ParsePartitionBy(tableSchema, t.settings.partitionBy)
 	if err != nil {
@@ -222,7 +232,7 @@ func (t *table) requestFor(tableSchema iceberg.Schema) (iceberg.CreateRequest, e
 	}, nil
 }
 
-// newLocation returns "" if the catalog chooses the location.
+// newLocation returns the location for a new table, or "" if the catalog chooses it.
 func (t *table) newLocation() string {
 	dir := t.env.Config.String(locationProperty)
 	if dir == "" {
@@ -237,6 +247,8 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 	stale := false
 	widening := widening{table: t}
 	return t.retry(ctx, func() error {
+		// The first attempt uses the cached table. A retry loads it, because another task may have made the same
+		// change.
 		if stale {
 			if err := t.loadOnce(ctx); err != nil {
 				return err
@@ -248,6 +260,7 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 		if err != nil {
 			return badRecord(err)
 		}
+		// A schemaless number with a fraction may need a double in place of a column that was inferred as a long.
 		if schema == nil {
 			if next, err = widening.plan(next, value); err != nil {
 				return badRecord(err)

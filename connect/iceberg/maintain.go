@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
+// Each commit adds files and a snapshot, so a table that is committed every minute soon has thousands of both, and its
+// queries slow down. The task therefore runs package maintain, which merges files and expires snapshots, after its
+// commits and while a table is idle. A failure of maintenance is only a warning in the status.
+
 const (
 	// A table without commits is loaded and maintained once per commit interval, within these bounds.
 	minIdleInterval = 5 * time.Second
@@ -51,7 +55,8 @@ func (t *table) warnOfHistory() {
 		manySnapshots, maintain.PropertyMaxSnapshots))
 }
 
-// tick notices what other writers have done to a table without commits, and maintains it.
+// tick periodically loads an idle table, to notice a drop, a rollback or the commits of other writers, and maintains
+// it.
 func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	if t.meta == nil || time.Since(t.maintainedAt) < min(max(commitInterval, minIdleInterval), maxIdleInterval) {
 		return nil
@@ -68,7 +73,8 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	if err := t.convertLateFiles(ctx); err != nil {
 		return err
 	}
-	// Only the task that committed last continues, so that tasks do not rewrite the same files.
+	// Only the task that committed last maintains an idle table, so that several tasks do not rewrite the same files.
+	// The other tasks only finish their removal of files.
 	if t.offsets.Sequence > 0 && t.offsets.Task == t.env.Task {
 		t.maintain(ctx)
 	} else {
@@ -87,7 +93,8 @@ func (t *table) runMaintenance(
 		return
 	}
 	next, _ := step(ctx, t.meta)
-	err := t.maintainer.Err() // includes earlier failures that wait for another attempt
+	// Err includes the error of this step, and earlier failures that wait for another attempt.
+	err := t.maintainer.Err()
 	t.maintainedAt = time.Now()
 	if next != t.meta {
 		err = errors.Join(err, t.adopt(next))

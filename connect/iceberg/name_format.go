@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// A sink that copies a whole database derives the names of its tables from a template. With "lake.${source.table}", the
+// change events of public.orders go to lake.orders. The names must be stable across releases, because another name
+// would start a new table.
+
 const nameFormatProperty = "ottla.table.name.format"
 
 // The variables of a name format.
@@ -24,7 +28,8 @@ const (
 	collectionVariable = "source.collection"
 )
 
-// An origin is what the name of a table is made from. createTables stores it in the table, as JSON.
+// An origin is the topic and the source table of a record, which supply the variables of a name format. createTables
+// stores it in the table, as JSON.
 type origin struct {
 	Topic string `json:"topic"`
 	rowchange.TableID
@@ -34,11 +39,13 @@ type origin struct {
 func (o origin) value(variable string) (_ string, known bool) {
 	switch variable {
 	case topicVariable:
-		// Kafka has no two topics that differ only in dots and underscores.
+		// A dot would start a namespace. Replacing it is unambiguous, because Kafka does not allow two topics whose
+		// names differ only in dots and underscores.
 		return strings.ReplaceAll(o.Topic, ".", "_"), true
 	case databaseVariable:
 		return o.Database, true
 	case schemaVariable:
+		// MySQL and MongoDB have no schemas within a database.
 		return cmp.Or(o.Schema, o.Database), true
 	case tableVariable, collectionVariable:
 		return o.Table, true
@@ -84,13 +91,14 @@ func parseNameFormat(text string) (*nameFormat, error) {
 		f.variables = append(f.variables, variable)
 		f.texts = append(f.texts, after)
 	}
+	// Values never add a dot, so any sample value shows whether the result has a namespace.
 	if _, err := iceberg.ParseIdentifier(strings.Join(f.texts, "x")); err != nil {
 		return nil, errors.New("it must have a namespace and a name, such as lake.${source.table}")
 	}
 	return f, nil
 }
 
-// needsSource reports whether only a change event can name its table.
+// needsSource reports whether the format has a source.* variable, whose value only a change event has.
 func (f *nameFormat) needsSource() bool {
 	return slices.ContainsFunc(f.variables, func(variable string) bool { return variable != topicVariable })
 }
@@ -108,8 +116,8 @@ func (f *nameFormat) expand(o origin) (string, error) {
 	return name, nil
 }
 
-// escape returns a source's name as part of a table's. A dot would start another namespace, and catalogs put names
-// into URLs and paths. A name that has to change gets a hash, so that "a.b" and "a_b" remain two tables.
+// escape makes a name from the source safe as part of a table's name. A dot would start another namespace, and catalogs
+// put names into URLs and paths. A name that has to change gets a hash, so that "a.b" and "a_b" remain two tables.
 func (f *nameFormat) escape(name string) string {
 	escaped := strings.Map(func(r rune) rune {
 		isPlain := r <= unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r))

@@ -12,11 +12,16 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// A task can crash after it has committed rows to a table, and before it has committed the consumer group's offsets.
+// The next task then reads the same records. To write them only once, each commit stores the Kafka offsets in the
+// table, atomically with the rows. This file defines these offsets, and works out which of them still hold after a user
+// has rolled the table back to an earlier snapshot.
+
 const offsetsPrefix = "ottla.offsets."
 
-// offsets is what a commit stores about the records that one connector has written to a branch. It is
-// a table property, which outlives the snapshot, and is also in the snapshot's summary, which follows
-// a rollback. docs/formats/iceberg-offsets.md describes it.
+// offsets describes the records that one connector has written to a branch. A commit stores it twice: in a table
+// property, which remains when the snapshot expires, and in the snapshot's summary, which is still right after a
+// rollback. docs/formats/iceberg-offsets.md has the format.
 type offsets struct {
 	Sequence   int64                      `json:"sequence"` // of the commit's snapshot
 	TimeMs     int64                      `json:"time-ms"`
@@ -24,8 +29,8 @@ type offsets struct {
 	Partitions map[string]partitionOffset `json:"partitions"` // by partitionKey
 }
 
-// A mark is the position in a partition up to which the table has the records. The zero value
-// precedes every record that has a leader epoch.
+// A partitionOffset is the position in a partition up to which the table has the records. The zero value precedes every
+// record that has a leader epoch.
 type partitionOffset struct {
 	Next  int64 `json:"next"`
 	Epoch int32 `json:"epoch"` // the leader epoch of the record before Next
@@ -34,13 +39,13 @@ type partitionOffset struct {
 	RolledBack bool `json:"rolled-back,omitempty"`
 }
 
-// compare orders marks by epoch first, because a log that was truncated or restored uses its offsets
-// again, for other records, in a later epoch.
+// compare orders positions by leader epoch first, because a log that was truncated or restored uses its offsets again,
+// for other records, in a later epoch.
 func (m partitionOffset) compare(other partitionOffset) int {
 	return cmp.Or(cmp.Compare(m.Epoch, other.Epoch), cmp.Compare(m.Next, other.Next))
 }
 
-// covers reports whether the record at a position precedes the mark.
+// covers reports whether the record at a position precedes m.
 func (m partitionOffset) covers(at position) bool {
 	return at.epoch < m.Epoch || at.epoch == m.Epoch && at.offset < m.Next
 }
@@ -53,7 +58,8 @@ func offsetsProperty(connector, branch string) string {
 	return offsetsPrefix + connector + "/" + branch
 }
 
-// partitionKey has the topic's ID, so that a topic that is created again starts without a mark.
+// partitionKey returns the key of a partition in offsets.Partitions. It includes the topic's ID, so that the records of
+// a recreated topic are not taken for duplicates.
 func partitionKey(tp connect.TopicPartition, topicID [16]byte) string {
 	return fmt.Sprintf("%s/%s/%d", tp.Topic, base64.RawURLEncoding.EncodeToString(topicID[:]), tp.Partition)
 }
@@ -73,7 +79,7 @@ func parseOffsets(property, text string) (offsets, error) {
 	return o, nil
 }
 
-// readOffsets returns the marks that are true for the head of a branch.
+// readOffsets returns the offsets of the records that the head of a branch has.
 func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) {
 	text, stored := m.Properties[property]
 	if !stored {
@@ -87,6 +93,9 @@ func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) 
 	if !rolledBack(m, head, latest.Sequence) {
 		return latest, nil
 	}
+
+	// A rollback does not reset table properties, so latest claims records that the table has lost. Use the offsets of
+	// the last surviving commit, and flag each partition that has moved back.
 	earlier, err := offsetsInHistory(m, head, property)
 	if err != nil {
 		return offsets{}, err
@@ -94,6 +103,7 @@ func readOffsets(m *iceberg.Metadata, property, branch string) (offsets, error) 
 	for key, lost := range latest.Partitions {
 		kept, found := earlier.Partitions[key]
 		if !found {
+			// All records that the connector wrote from this partition are lost.
 			kept = partitionOffset{Next: lost.From, From: lost.From}
 		}
 		if kept.compare(lost) != 0 {
@@ -120,8 +130,8 @@ func rolledBack(m *iceberg.Metadata, head *iceberg.Snapshot, sequence int64) boo
 	if oldest.SequenceNumber <= sequence {
 		return oldest.SequenceNumber < sequence
 	}
-	// The history starts later. Either the table was replaced, or an engine has removed the reference to
-	// an expired parent.
+	// The history of head starts after the snapshot. If the snapshot still exists, the table's content was replaced.
+	// Otherwise it may just have expired, since some engines remove the reference to an expired parent.
 	for i := range m.Snapshots {
 		if m.Snapshots[i].SequenceNumber == sequence {
 			return true

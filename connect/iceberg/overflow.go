@@ -12,28 +12,35 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// The metadata of an offset has no space for a receipt of every table. The names of the others go into a Bloom filter,
-// which never misses one, but can also match the name of a new table. A sum of the names of all tables settles that:
-// if the catalog's tables add up to it, none was dropped.
+// To detect a dropped table, the sink commits a receipt for each table in the metadata of the group's offset (see
+// receipt.go). That metadata has space for 250 receipts, but dynamic routing can spread a partition over thousands of
+// tables. The names of the tables that do not fit go into a Bloom filter.
+//
+// If a table matches the filter but has no offsets of the partition, it was either dropped, or it is new and a false
+// positive. A checksum, the tally, decides: it is the sum of the name hashes of all tables with records. If the tables
+// in the catalog still add up to the tally, no table was dropped. If exactly this table's hash is missing, it was
+// dropped.
 
 const (
-	// With an overflow, these fit into the default of the brokers' offset.metadata.max.bytes.
+	// This many receipts and the filter together fit into the default of the brokers' offset.metadata.max.bytes.
 	maxRecentReceipts = 100
 	filterBytes       = 1792
 
 	filterHashes = 7
 )
 
-// A tally identifies the tables whose first record of a partition is before an offset.
+// A tally is the checksum of the tables whose first record of a partition precedes the offset Before. The bound keeps
+// the sum comparable if a task creates another table and crashes before it commits the group's offset.
 type tally struct {
 	Before int64
 	Sum    uint32 // of the hashes of their names; it wraps around
 }
 
-// An overflow stands for the tables that have lost their receipts.
+// An overflow summarizes the tables whose receipts no longer fit into the metadata.
 type overflow struct {
 	Tally tally // of all tables, with or without a receipt
-	// Untallied means that the filter also has a table that lost records before it existed.
+	// Untallied means that the filter also has a table that lost records before it existed. The tally does not include
+	// such a table, so an equal sum does not prove a false positive.
 	Untallied bool
 	Filter    [filterBytes]byte
 }
@@ -79,6 +86,7 @@ func tallyOf(receipts []receipt, offset int64) tally {
 // noteRead records how far the partitions have been read.
 func (s *sink) noteRead(records []*connect.SinkRecord) {
 	for i, r := range records {
+		// Only the last of several consecutive records of a partition matters.
 		if i+1 < len(records) && records[i+1].Origin.TopicPartition == r.Origin.TopicPartition {
 			continue
 		}
@@ -88,7 +96,7 @@ func (s *sink) noteRead(records []*connect.SinkRecord) {
 	}
 }
 
-// advanceTally adds the tables of the records that have been committed since its last call.
+// advanceTally extends a partition's tally to the records that have been committed to tables since the last call.
 func (s *sink) advanceTally(p *resumption) {
 	committed := p.read
 	for _, t := range s.tables {
@@ -104,7 +112,8 @@ func (s *sink) advanceTally(p *resumption) {
 			continue
 		}
 		r := t.receipt()
-		// An earlier table is unknown after a tool has set the offset. It is known once it has a receipt.
+		// A table whose first record precedes all.Before is normally in the sum already. But a tool that sets the
+		// group's offset erases the metadata, and the table must then be added again, once, when it gets its receipt.
 		known := p.overflow.mayHave(r.Name) || slices.ContainsFunc(p.receipts, r.hasSameName)
 		if m.From >= all.Before || !known && len(t.losses) == 0 {
 			all.Sum += r.Name
@@ -113,7 +122,7 @@ func (s *sink) advanceTally(p *resumption) {
 	all.Before = end
 }
 
-// checkOverflow is checkReceipt for a table without a receipt.
+// checkOverflow checks whether a table without a receipt replaces a dropped table.
 func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error {
 	name := t.receipt().Name
 	if _, written := t.offsets.Partitions[p.key]; written || !p.overflow.mayHave(name) {
@@ -123,17 +132,20 @@ func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error
 	if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
 		return errors.Join(err, ctx.Err())
 	}
+	// Any other error, such as a denied listing, leaves the question open, and ends in a mark on the table.
 	reason := "at least one of those is no longer in the catalog"
 	if err != nil {
 		reason = "the catalog cannot be searched for those: " + err.Error()
 	}
 
+	// Subtract the tables that still exist. The remainder is the sum of the dropped tables.
 	missing := p.resumedTally.Sum
 	for other, marks := range s.allOffsets {
 		if m, written := marks[p.key]; written && m.From < p.resumedTally.Before {
 			missing -= shortHash(other)
 		}
 	}
+	// wasWritten also catches a table that was dropped after allOffsets was cached.
 	_, wasWritten := s.allOffsets[t.settings.name.String()][p.key]
 	if err == nil && missing == 0 && !wasWritten && !p.overflow.Untallied {
 		return nil
@@ -155,7 +167,8 @@ func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error
 	return nil
 }
 
-// loadAllOffsets reads the marks of all tables of the connector, unless it has since the last assignment.
+// loadAllOffsets fills s.allOffsets with the stored offsets of all tables of the connector. The result is cached until
+// the next partition is assigned.
 func (s *sink) loadAllOffsets(ctx context.Context) error {
 	if s.allOffsets != nil {
 		return nil

@@ -12,8 +12,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
-// A partitionCheck finds the values whose partition value would overflow. Readers would skip the file of
-// such a row, or its commit would fail.
+// A partitionCheck rejects values that fit their column, but overflow in the table's partition transform. For example,
+// truncate(10) rounds the lowest int32 down to a number that no int32 holds, and hour() of an infinite timestamp
+// exceeds 32 bits. Readers would skip the file of such a row, or the whole commit would fail. The check runs when a
+// record is encoded, so that only this record is rejected.
 type partitionCheck struct {
 	field    iceberg.PartitionField
 	source   iceberg.Field
@@ -36,8 +38,10 @@ func partitionRange(transform iceberg.Transform, source iceberg.Type) func(value
 	}
 	switch source.Kind {
 	case iceberg.Int, iceberg.Long:
+		// Truncation rounds down, so a greater result has wrapped around.
 		return func(value any) bool { return iceberg.Compare(truncate(value), value) <= 0 }
 	case iceberg.Decimal:
+		// Rounding a negative number down can add a digit: -99 becomes -100.
 		limit := rows.DecimalLimit(source.Precision)
 		return func(value any) bool {
 			truncated, _ := truncate(value).(*big.Int)

@@ -8,6 +8,11 @@ import (
 	"strings"
 )
 
+// The offsets that the sink stores in a table disappear with the table. If a user drops it while the consumer group is
+// at offset 100, the next task could not tell that from a table that never had records, and would recreate it without
+// the first 100. So the sink also keeps evidence outside the tables, in the metadata string of each group offset. This
+// file encodes that string, and audit.go checks it.
+
 const (
 	receiptsPrefix = "iceberg1:"
 	overflowPrefix = "iceberg2:"
@@ -16,8 +21,8 @@ const (
 	maxReceipts = 250
 )
 
-// A receipt says that a table had records of a partition. The receipts are the metadata of the group's offset,
-// so they outlast a dropped table, and a reset of the offsets removes them.
+// A receipt records that a table had records of a partition. It outlasts a dropped table, and a reset of the group's
+// offsets removes it, so the user can then load the table again.
 type receipt struct {
 	Name, UUID uint32 // hashes
 	Sequence   uint32 // the table's last sequence number; it wraps around
@@ -43,30 +48,32 @@ func (r receipt) hasSameName(other receipt) bool { return r.Name == other.Name }
 // precedesTable reports whether the receipt records a loss of a table that did not exist yet.
 func (r receipt) precedesTable() bool { return r == receipt{Name: r.Name} }
 
-// continues reports whether r is the same table as earlier, in the same state or a later one.
+// continues reports whether r describes the same table as earlier, in the same or a later state.
 func (r receipt) continues(earlier receipt) bool {
+	// The signed difference stays right when the 32-bit sequence number wraps around.
 	return r.UUID == earlier.UUID && int32(r.Sequence-earlier.Sequence) >= 0
 }
 
-// A offsetMetadata is the metadata of a group's offset.
+// offsetMetadata is the parsed metadata of a group's offset. Receipts that do not fit are summarized in overflow.
 type offsetMetadata struct {
 	receipts []receipt
 	overflow overflow
 }
 
-// format uses the first version while that has space, because earlier releases read it.
+// format encodes the metadata. It uses receiptsPrefix as long as all receipts fit, because earlier releases can read
+// only that version.
 func (l *offsetMetadata) format() string {
 	prefix := receiptsPrefix
 	var data []byte
 	if l.overflow.isUsed() {
 		prefix = overflowPrefix
-		data, _ = binary.Append(data, binary.BigEndian, &l.overflow) // it has a fixed size
+		data, _ = binary.Append(data, binary.BigEndian, &l.overflow) // cannot fail for a type of fixed size
 	}
-	data, _ = binary.Append(data, binary.BigEndian, l.receipts) // so have they
+	data, _ = binary.Append(data, binary.BigEndian, l.receipts) // cannot fail for a type of fixed size
 	return prefix + base64.RawURLEncoding.EncodeToString(data)
 }
 
-// parseOffsetMetadata returns false for the metadata of any other program.
+// parseOffsetMetadata decodes the result of format. It returns false for the metadata of any other program.
 func parseOffsetMetadata(metadata string, offset int64) (l offsetMetadata, ok bool) {
 	none := offsetMetadata{overflow: overflow{Tally: tallyOf(nil, offset)}}
 	text, found := strings.CutPrefix(metadata, overflowPrefix)
@@ -93,7 +100,7 @@ func parseOffsetMetadata(metadata string, offset int64) (l offsetMetadata, ok bo
 	return l, true
 }
 
-// put replaces or adds the receipt of a table. At the limit, the oldest go into the overflow.
+// put replaces or adds the receipt of a table. At the limit, the oldest receipts move into the overflow.
 func (l *offsetMetadata) put(r receipt) {
 	if i := slices.IndexFunc(l.receipts, r.hasSameName); i >= 0 {
 		l.receipts[i] = r
@@ -103,6 +110,7 @@ func (l *offsetMetadata) put(r receipt) {
 	if len(l.receipts) <= maxReceipts && !l.overflow.isUsed() {
 		return
 	}
+	// The overflow's filter takes space, so fewer receipts fit beside it.
 	for len(l.receipts) > maxRecentReceipts {
 		l.overflow.add(l.receipts[0])
 		l.receipts = l.receipts[1:]

@@ -9,11 +9,13 @@ import (
 	"ottla.dev/ottla/connect/convert"
 )
 
-// A router holds what selects the tables of a record.
+// A router selects the tables of a record, in one of three ways. Without a route field, every configured table gets the
+// record. With a route field, the tables whose route-regex matches the field's value get it. In dynamic routing, the
+// record names its table, as {"to":"db.eu"} does. Upserts add rules for deletes in upsertTask.route.
 type router struct {
 	field   []string // the path of the route field, or nil
 	dynamic bool     // records name their tables
-	static  []*table
+	static  []*table // the configured tables; empty in dynamic routing
 	matched []*table // reused for each record
 }
 
@@ -41,6 +43,7 @@ func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, erro
 	if router.field == nil {
 		return router.static, nil
 	}
+	// A tombstone has no route field, but is no error, because appends ignore it.
 	if r.Value == nil {
 		return nil, nil
 	}
@@ -67,6 +70,7 @@ func (s *sink) tablesFor(ctx context.Context, value string) ([]*table, error) {
 			router.matched = append(router.matched, t)
 		}
 	}
+	// A value that matches no table is a way to filter records, so it is only counted.
 	if len(router.matched) == 0 {
 		s.unrouted++
 	}

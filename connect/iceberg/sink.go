@@ -23,7 +23,12 @@ const (
 	reportInterval = 250 * time.Millisecond
 )
 
-// sink implements connect.AuditingSink.
+// A sink is one task of the connector. The worker passes it records with Put, which routes them to tables and buffers
+// them in a spool per table, in memory and on disk. The worker also calls Flush regularly, which commits the tables
+// when the commit interval has passed.
+//
+// Records can be buffered for minutes, and a crash loses the buffers. Flush therefore returns the first uncommitted
+// offset of each partition, and the worker keeps the consumer group's offset from passing it.
 type sink struct {
 	env      connect.Env
 	task     connect.SinkTask
@@ -35,12 +40,13 @@ type sink struct {
 
 	tables     map[string]*table // by name
 	discovered bool              // all tables of the connector are open
-	// allOffsets has the marks of the connector's tables, by name, or is nil. It is not older than any resumption.
+	// allOffsets caches the stored offsets of all tables of the connector, by table name. Assigning a partition resets
+	// it to nil.
 	allOffsets map[string]map[string]partitionOffset
 	resumed    map[connect.TopicPartition]*resumption
 	unmarked   map[string]connect.Origin // by topic, the first skipped record that markUnopened has yet to handle
-	lastCommit time.Time                 // when the last round of commits started, or the task
-	commitTook time.Duration             // that round, with its maintenance
+	lastCommit time.Time                 // the start of the last round of commits, or else of the task
+	commitTook time.Duration             // the duration of that round, with its maintenance
 	lastReport time.Time
 	unrouted   int64 // records whose route field matched no table
 }
@@ -83,7 +89,8 @@ func newSink(
 	return s, nil
 }
 
-// table returns the state for a table, which need not exist.
+// table returns the task's state for a table, and opens the table on first use. The table need not exist in the
+// catalog.
 func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	if t := s.tables[name]; t != nil {
 		return t, nil
@@ -96,6 +103,7 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Resume has only checked the tables that were open when a partition was assigned.
 	for _, p := range s.resumed {
 		if err := s.checkResumed(ctx, t, p); err != nil {
 			return nil, err
@@ -111,7 +119,8 @@ func (s *sink) table(ctx context.Context, name string) (*table, error) {
 	return t, nil
 }
 
-// A badRecordError is the fault of one record, and follows errors.tolerance.
+// A badRecordError is caused by one record, such as a value that does not fit its column. Unlike other errors, it
+// follows errors.tolerance, so the record can be skipped or sent to the dead-letter topic.
 type badRecordError struct{ error }
 
 func (e badRecordError) Unwrap() error { return e.error }
@@ -131,7 +140,9 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		} else if err != nil && s.concernsOneTable(err) {
 			err = connect.TopicError{Topic: r.Origin.Topic, Err: err}
 		}
-		if err != nil && s.upserts != nil { // the worker may hold the record's topic, and go on with the others
+		// In upserts, the worker may pause the record's topic and continue with the other topics, so it must know how
+		// many records were accepted.
+		if err != nil && s.upserts != nil {
 			s.noteRead(records[:i])
 			return connect.PartialError{Written: i, Err: err}
 		}
@@ -143,7 +154,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	return s.limitMemory()
 }
 
-// A rejection is the misfit of a record in some of its tables.
+// A rejection is the error for a record that some of its tables have rejected.
 type rejection struct {
 	error
 	tables []*table
@@ -157,6 +168,7 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 		return err
 	}
 	rejected, wasRouted := errors.AsType[rejection](cause)
+	// The record failed before its tables were known, so all tables that it may belong to are marked.
 	if !wasRouted {
 		s.Skipped(r.Origin)
 	}
@@ -180,7 +192,7 @@ func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
 	return addToAll(ctx, r, tables)
 }
 
-// addToAll adds a record to tables. One that rejects it does not keep it from the others.
+// addToAll adds a record to tables. If a table rejects the record, the other tables still get it.
 func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error {
 	var rejected rejection
 	for _, t := range tables {
@@ -202,6 +214,7 @@ func addToAll(ctx context.Context, r *connect.SinkRecord, tables []*table) error
 	return rejected
 }
 
+// limitMemory moves all spools to disk once they exceed maxSpoolMemory together.
 func (s *sink) limitMemory() error {
 	memory := 0
 	for _, t := range s.tables {
@@ -218,7 +231,9 @@ func (s *sink) limitMemory() error {
 	return nil
 }
 
+// Flush commits the tables if that is due, and returns the first offset of each partition that is still only buffered.
 func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, error) {
+	// The group's offsets advance after this call, so known losses must be recorded in the tables first.
 	if err := s.storeLosses(ctx); err != nil {
 		return nil, err
 	}
@@ -231,7 +246,8 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 	for name, t := range s.tables {
 		keepsLosses := s.database != nil && len(t.losses) > 0
 		if t.meta == nil && s.router.dynamic && !keepsLosses {
-			// Names that come from records must not accumulate, and the table may exist later.
+			// Forget a table that does not exist: names that come from records must not accumulate, and the table may
+			// be created later.
 			delete(s.tables, name)
 			if err := t.close(); err != nil {
 				return nil, err
@@ -270,6 +286,7 @@ func (s *sink) tick(ctx context.Context, name string) error {
 	return t.close()
 }
 
+// commitDue reports whether the interval has passed, the buffers are full, or a table needs an early commit.
 func (s *sink) commitDue() bool {
 	var records, bytes, staged int64
 	streams := 0
@@ -288,17 +305,19 @@ func (s *sink) commitDue() bool {
 	}
 	full := bytes >= maxSpoolBytes || streams >= maxSpoolStreams || staged >= maxStagedBytes
 	due := records > 0 && (urgent || full || time.Since(s.lastCommit) >= s.currentInterval())
+	// A table may be waiting for the second event of a change, such as the create of a changed primary key.
 	return due && !slices.ContainsFunc(slices.Collect(maps.Values(s.tables)), (*table).delaysCommit)
 }
 
-// currentInterval gives a task with slow commits as much time to read as the last round took, within a limit.
-// Otherwise the next round would be due at once, and spend that time again on a few records.
+// currentInterval returns the commit interval, extended so that a task with slow commits has as much time to read as
+// the last round of commits took, within a limit. Otherwise the next round would be due at once, and spend that time
+// again on a few records.
 func (s *sink) currentInterval() time.Duration {
 	const maxIntervals = 4
 	return max(s.interval, s.commitTook+min(s.commitTook, maxIntervals*s.interval))
 }
 
-// Commit leaves out maintenance, because a rebalance or a stop is waiting.
+// Commit commits all tables at once. It leaves out maintenance, because a rebalance or a stop is waiting.
 func (s *sink) Commit(ctx context.Context) error {
 	return s.commit(ctx, func(*table, context.Context) {})
 }

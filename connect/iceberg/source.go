@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// Each table tracks the Kafka partitions that it gets records from, to write each record once. Say a table has offsets
+// 0 to 5, and the task restarts at the group's offset 3: table.add then skips 3 to 5. Another task can also commit
+// records that are already in this task's buffer. So each buffered row keeps its position, and a commit writes only the
+// records that are still "live": their partition is assigned, and the table lacks them.
+
 // position is the place of a buffered record in Kafka.
 type position struct {
 	source int // an index of table.sources
@@ -15,14 +20,15 @@ type position struct {
 	epoch  int32
 }
 
-// A source is a Kafka partition, from its assignment on, as one table sees it.
+// A source is a table's state for one assignment of a Kafka partition. A partition that is revoked and assigned again
+// gets a new source.
 type source struct {
 	partition connect.TopicPartition
 	key       string // in offsets.Partitions
 	topicID   [16]byte
 	index     int // in table.sources
 
-	stored   partitionOffset // in the table, when that was last loaded
+	stored   partitionOffset // the table's offset when the table was last loaded
 	seen     partitionOffset // after the last record that was accepted
 	first    int64           // the lowest buffered offset
 	buffered int64           // records
@@ -37,6 +43,7 @@ func (t *table) sourceOf(ctx context.Context, r *connect.SinkRecord) (*source, e
 	if src == nil || src.partition != r.Origin.TopicPartition {
 		src = t.assigned[r.Origin.TopicPartition]
 	}
+	// Another topic ID means that the topic was recreated, and its offsets start again.
 	if src == nil || src.topicID != r.Assignment.TopicID {
 		var err error
 		if src, err = t.assign(ctx, r); err != nil {
@@ -47,7 +54,8 @@ func (t *table) sourceOf(ctx context.Context, r *connect.SinkRecord) (*source, e
 	return src, nil
 }
 
-// assign starts a source. Its mark may be out of date, which the next commit corrects.
+// assign creates the source for a record's partition. The stored offset may be out of date, which is safe, because the
+// next commit loads the table again.
 func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, error) {
 	if err := t.refresh(ctx); err != nil {
 		return nil, err
@@ -60,6 +68,7 @@ func (t *table) assign(ctx context.Context, r *connect.SinkRecord) (*source, err
 	}
 	src.stored = t.offsets.Partitions[src.key]
 	start := r.Assignment.Start
+	// After a rollback of the table, the task may continue only if it reads the lost records again.
 	if src.stored.RolledBack {
 		if start > src.stored.Next {
 			return nil, t.rollbackError(src, src.stored)
@@ -81,7 +90,8 @@ func (t *table) rollbackError(src *source, kept partitionOffset) error {
 // add buffers a record, unless the table or the buffer has it.
 func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
 	if t.commitErr != nil {
-		return fmt.Errorf("%s%s", iceberg.WarnCommit, t.commitErr.Error()) // never the misfit of this record
+		// The error is not wrapped, so that it can never count as a badRecordError and get this record skipped.
+		return fmt.Errorf("%s%s", iceberg.WarnCommit, t.commitErr.Error())
 	}
 	if t.addFailed { // the record may be delivered again, after the user has altered the table for it
 		if err := t.refresh(ctx); err != nil {
@@ -111,6 +121,7 @@ func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
 }
 
 func (t *table) skipDuplicate(src *source, at position) error {
+	// Leader epochs never decrease within a log, so this record is from another log, and is no duplicate.
 	if at.epoch < src.stored.Epoch && at.offset >= src.stored.Next {
 		return fmt.Errorf(
 			"offset %d of %s has leader epoch %d, but the table has an earlier offset of epoch %d; if the "+
@@ -146,7 +157,7 @@ func (src *source) hasLiveRecords() bool {
 func (t *table) checkOffsets(o offsets) error {
 	for _, src := range t.assigned {
 		current := o.Partitions[src.key]
-		// If the mark was rolled back at the assignment, the task is writing the lost records again.
+		// If the rollback was known at the assignment, the task is writing the lost records again.
 		replaying := src.stored.RolledBack && current.compare(src.stored) >= 0
 		if current.RolledBack && !replaying {
 			return t.rollbackError(src, current)
@@ -155,11 +166,12 @@ func (t *table) checkOffsets(o offsets) error {
 	return nil
 }
 
-// adoptOffsets makes the stored marks those of a newly loaded table.
+// adoptOffsets updates the sources with the offsets of a newly loaded table.
 func (t *table) adoptOffsets(o offsets) {
 	t.offsets = o
 	for _, src := range t.sources {
 		current := o.Partitions[src.key]
+		// The table may now cover buffered records, so the files of an earlier commit attempt cannot be reused.
 		if current != src.stored && src.buffered > 0 {
 			t.liveChanged = true
 		}
@@ -167,6 +179,8 @@ func (t *table) adoptOffsets(o offsets) {
 	}
 }
 
+// revoke excludes a partition's buffered records from the next commit. The source stays in t.sources until then,
+// because buffered rows refer to it by index.
 func (t *table) revoke(tp connect.TopicPartition) {
 	delete(t.assigned, tp)
 	t.lastSource = nil
@@ -190,7 +204,8 @@ func (t *table) addPending(pending map[connect.TopicPartition]int64) {
 	}
 }
 
-// resetSources empties the buffer's accounts, and forgets the sources that are no longer assigned.
+// resetSources resets the counts of buffered records after a commit, and forgets the sources that are no longer
+// assigned.
 func (t *table) resetSources() {
 	t.sources = t.sources[:0]
 	for _, src := range t.assigned {

@@ -13,7 +13,13 @@ import (
 // extentBytes is the size from which a stream moves its entries to the file.
 const extentBytes = 128 << 10
 
-// A rowSpool holds the rows of a table until they are committed. The zero value is empty.
+// A rowSpool holds the encoded rows of a table until they are committed. The zero value is empty.
+//
+// Between two commits, a task can receive hundreds of megabytes for 1,000 table partitions in any order, and each
+// partition needs its own Parquet file. To avoid 1,000 open writers, the spool groups the rows into a stream per
+// partition. A stream collects rows in memory, and moves them in blocks (extents) to one temporary file that all
+// streams share. The commit then reads one stream at a time. The spool need not survive a crash, because the records
+// are then read from Kafka again.
 type rowSpool struct {
 	streams []*stream // in the order of their first rows
 	byKey   map[streamKey]*stream
@@ -45,7 +51,8 @@ type extent struct {
 	size   int
 }
 
-// add appends a row. The tag is returned with it, and may be nil. After an error the row is not added.
+// add appends a row. The tag, which may be nil, is stored with the row for the caller. After an error the row is not
+// added.
 func (sp *rowSpool) add(l *layout, row datafile.Row, at position, tag []byte) error {
 	st := sp.streamFor(l, l.partitionOf(row))
 	if len(st.tail) >= extentBytes {
@@ -67,6 +74,7 @@ func (sp *rowSpool) add(l *layout, row datafile.Row, at position, tag []byte) er
 }
 
 func (sp *rowSpool) streamFor(l *layout, partition iceberg.Partition) *stream {
+	// An unpartitioned table needs no lookup.
 	if sp.last != nil && sp.last.layout == l && len(partition) == 0 {
 		return sp.last
 	}
@@ -113,6 +121,7 @@ func (sp *rowSpool) spill(st *stream) error {
 	}
 	st.extents = append(st.extents, extent{offset: sp.fileSize, size: len(st.tail)})
 	sp.fileSize += int64(len(st.tail))
+	// Keep the buffer for the stream's next rows. Only spillAll releases it.
 	st.tail = st.tail[:0]
 	return nil
 }

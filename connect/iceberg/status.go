@@ -11,10 +11,13 @@ import (
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
+// The status of a task, which Connect's REST API and the console show, has gauges that cover all of its tables, and
+// warnings about conditions that need attention but do not fail the task.
+
 // maxWarnings keeps the status of a task with many tables small.
 const maxWarnings = 10
 
-// The causes of a table's warnings. Each has at most one.
+// The causes of warnings, which are the keys of table.warnings. A table has at most one warning for each cause.
 const (
 	warnRetry       = "retry"
 	warnMaintenance = "maintenance"
@@ -41,12 +44,14 @@ func (s *sink) report() {
 		}
 	}
 	progress.Warnings = warnlist.Limit(progress.Warnings, maxWarnings, warnlist.NotShown)
+	// Another engine's delete files can leave the row count of a table unknown. No gauge is better than a wrong sum.
 	if !rowsKnown {
 		delete(gauges, "table_rows")
 	}
 	s.env.Host.Report(progress)
 }
 
+// allWarnings returns the losses that the table stores, the losses that are yet to be stored, and the other warnings.
 func (t *table) allWarnings() []string {
 	warnings := slices.Clone(t.incomplete)
 	for _, cause := range slices.Sorted(maps.Values(t.losses)) {
@@ -55,7 +60,7 @@ func (t *table) allWarnings() []string {
 	return append(warnings, slices.Sorted(maps.Values(t.warnings))...)
 }
 
-// addGauges reports whether the table's metadata shows its number of rows.
+// addGauges adds the table's figures to gauges, and reports whether its metadata shows the number of rows.
 func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 	gauges["buffered_records"] += float64(t.buffered)
 	gauges["duplicate_records"] += float64(t.duplicates)
@@ -74,7 +79,8 @@ func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 	return rowsKnown
 }
 
-// warnOfRollback also covers partitions without new records, for which no task fails.
+// warnOfRollback warns while the table lacks records because it was rolled back. A task fails for that only if it reads
+// from an affected partition, so an idle partition would otherwise go unnoticed.
 func (t *table) warnOfRollback() {
 	for _, m := range t.offsets.Partitions {
 		if m.RolledBack {

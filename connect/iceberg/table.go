@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// freshFor is how long a loaded table is used before a new partition or a misfit loads it again.
+	// freshFor is how long refresh uses a loaded table, so that a series of rejected records or new partitions does not
+	// cost a request to the catalog each.
 	freshFor = time.Second
 
 	// retryTimeout is how long conflicts and an unavailable catalog are retried before the task fails.
@@ -24,22 +25,27 @@ const (
 	maxBackoff   = 2 * time.Second
 )
 
-// A mode holds the records of a table between commits, and turns them into files.
+// A mode holds the records of a table between commits, and turns them into files. It is an appender or an upserter.
 type mode interface {
-	// add buffers a record, which may be a tombstone. An error that is not a misfit fails the task.
+	// add buffers a record, which may be a tombstone. Only a badRecordError allows the record to be skipped.
 	add(ctx context.Context, r *connect.SinkRecord, at position) error
-	// prepare writes the files for the live records, as a change of t.meta. It is called again after a
-	// conflict; same then reports whether the same records are live, so that data files can be reused.
-	// A change without files is committed only if it has an Operation.
+	// prepare writes the files for the records that live accepts, and returns them as a change of t.meta. It is called
+	// again after a conflict; same then reports whether the same records are live, so that data files can be reused. A
+	// change without files is committed only if it has an Operation.
 	prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error)
-	// checkReplacement returns an error unless the buffer can follow a change to a schema that replaces columns.
+	// checkReplacement returns an error unless the buffered rows can be converted to next, a schema in which doubles
+	// replace long columns.
 	checkReplacement(next *iceberg.Schema) error
 	// finish drops the buffer. committed reports whether the last prepared change is in the table.
 	finish(ctx context.Context, committed bool) error
 	close() error
 }
 
-// A table is a task's state for one destination.
+// A table is a task's state for one Iceberg table: the last loaded metadata, and the records since the last commit.
+//
+// Other tasks, engines and users change the table at any time. They may add a column, commit records that this task has
+// buffered, or drop the table and create another with the same name. So every version that the catalog returns goes
+// through adopt, which checks that the task can continue with it, and updates all derived state together.
 type table struct {
 	env             connect.Env
 	catalog         iceberg.Catalog
@@ -51,13 +57,13 @@ type table struct {
 	mode            mode
 	maintainer      *maintain.Maintainer // nil if maintenance is off
 	report          func()               // publishes the status of the task
-	round           *round               // that is committing the table, or nil
+	round           *round               // the round that is committing the table, or nil
 
 	meta     *iceberg.Table // nil until the table exists
 	loadedAt time.Time
 	offsets  offsets // of meta
 	layout   *layout // of meta
-	widened  widened // of meta, and as far as this task has checked
+	widened  widened // the long columns that doubles have replaced
 	row      []byte  // the buffer of encode
 	// projected encodes the last projection of encodeAs.
 	projection *iceberg.Schema
@@ -65,13 +71,13 @@ type table struct {
 
 	rows        *rowSpool
 	untyped     untypedRows
-	sources     []*source // that are assigned or have buffered records
+	sources     []*source // the Kafka partitions that are assigned or have buffered records
 	assigned    map[connect.TopicPartition]*source
 	lastSource  *source
 	buffered    int64 // records
-	liveChanged bool  // since the last prepare
+	liveChanged bool  // the files of the last prepare cannot be reused
 	urgent      bool  // the next commit must not wait for the interval
-	addFailed   bool  // for the last record
+	addFailed   bool  // the last record could not be added
 	// commitErr is why the buffer of a database's table could not be committed. The table takes no further records
 	// until another attempt succeeds.
 	commitErr      error
@@ -81,7 +87,7 @@ type table struct {
 	duplicates   int64
 	warnings     map[string]string // by cause
 	losses       map[string]string // the properties that storeLosses has yet to set
-	incomplete   []string          // the warnings for those that meta has
+	incomplete   []string          // the warnings for the losses that meta already stores
 }
 
 func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s settings) (*table, error) {
@@ -135,12 +141,13 @@ func checkWritable(loaded *iceberg.Table) error {
 	return err
 }
 
-// load reads the table from the catalog. t.meta stays nil if there has never been one.
+// load reads the table from the catalog, with retries. If the table does not exist and the task has never seen it,
+// t.meta stays nil and there is no error.
 func (t *table) load(ctx context.Context) error {
 	return t.retry(ctx, func() error { return t.loadOnce(ctx) })
 }
 
-// refresh is load, unless that has just happened.
+// refresh loads the table, unless it was loaded within freshFor.
 func (t *table) refresh(ctx context.Context) error {
 	if time.Since(t.loadedAt) < freshFor {
 		return nil
@@ -166,7 +173,8 @@ func (t *table) loadOnce(ctx context.Context) error {
 	return t.adopt(loaded)
 }
 
-// classifyNameError makes an error of the catalog a misfit if it may be about a table name that a record has chosen.
+// classifyNameError turns the catalog's rejection of a request into a badRecordError if the cause may be an invalid
+// table name that a record has chosen.
 func (t *table) classifyNameError(err error) error {
 	if t.meta == nil && errors.Is(err, iceberg.ErrInvalid) && isDynamic(t.env.Config) {
 		return badRecord(err)
@@ -179,9 +187,10 @@ func errDropped() error {
 		"connector and reset its offsets")
 }
 
-// adopt makes a version of the table the current one. After an error, nothing has changed.
+// adopt makes next the task's current version of the table. After an error, nothing has changed.
 func (t *table) adopt(next *iceberg.Table) error {
 	m := next.Metadata
+	// Another UUID is a recreated table, and a lower sequence number is restored metadata. Both lack committed records.
 	if t.meta != nil && (m.UUID != t.meta.Metadata.UUID || m.LastSequenceNumber < t.meta.Metadata.LastSequenceNumber) {
 		return errDropped()
 	}
@@ -238,7 +247,8 @@ func (t *table) writeProperties() map[string]string {
 	return properties
 }
 
-// retry repeats an operation after conflicts and transient errors of the catalog.
+// retry repeats an operation after conflicts and transient errors of the catalog, for up to retryTimeout. The operation
+// must be safe to repeat after a commit whose outcome is unknown.
 func (t *table) retry(ctx context.Context, operation func() error) error {
 	defer delete(t.warnings, warnRetry)
 	var deadline time.Time
@@ -254,6 +264,7 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 		} else if time.Now().After(deadline) {
 			return fmt.Errorf("still failing after %v: %w", retryTimeout, err)
 		}
+		// Conflicts are normal if several tasks write to a table, and need no warning.
 		if !conflict {
 			t.warn(warnRetry, iceberg.WarnRetrying+err.Error())
 			t.report()

@@ -2,7 +2,11 @@ package iceberg
 
 import "context"
 
-// NeedsAllRows implements connect.TableSink. A table with rows knows which records it has, and Resume checks those.
+// NeedsAllRows implements connect.TableSink. It reports whether the sink is starting its copy of a topic from nothing.
+// If retention has already deleted the snapshot at the start of a change capture topic, such a copy would silently lack
+// every row that has not changed since, so the worker has to know.
+//
+// Appends keep no copy by key. And a table that has records of the topic stores their offsets, which Resume checks.
 func (s *sink) NeedsAllRows(ctx context.Context, topic string) (bool, error) {
 	if s.upserts == nil {
 		return false, nil
@@ -15,7 +19,8 @@ func (s *sink) NeedsAllRows(ctx context.Context, topic string) (bool, error) {
 		if err := t.refresh(ctx); err != nil {
 			return false, err
 		}
-		if t.reads(topic) || (t.offsets.Sequence == 0 && !t.isEmpty()) { // the latter is taken over from Apache's sink
+		// A table with snapshots but no stored offsets was filled by another writer, such as Apache's sink.
+		if t.reads(topic) || (t.offsets.Sequence == 0 && !t.isEmpty()) {
 			return false, nil
 		}
 	}

@@ -8,10 +8,15 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// Rows are encoded when their records arrive, and the table's schema can change before they are written. The functions
+// here convert an encoded row to a later schema. They match columns by field ID, as Iceberg does, with one exception.
+// When 12.5 follows 12 in schemaless JSON, the sink replaces the long column by a double with the same name and a new
+// field ID (a "widening"; see widen.go). Matching by ID would lose the 12, so such a column is matched by name.
+
 // maxExactInteger is the magnitude up to which a double holds every whole number.
 const maxExactInteger = 1 << 53
 
-// upgradeRow returns a row for a later schema of its table.
+// upgradeRow converts a row to a later schema of its table. It fails rather than round a value.
 func upgradeRow(row datafile.Row, from, to *iceberg.Schema) (datafile.Row, error) {
 	values := upgradeFields(datafile.Decode(from, row), from.Fields, to.Fields)
 	upgraded, err := datafile.Encode(nil, to, values)
@@ -26,6 +31,7 @@ func predecessor(from, to []iceberg.Field, i int) int {
 	if old := columnIndex(from, to[i].ID); old >= 0 {
 		return old
 	}
+	// If the old column still exists under another name, it was renamed and not replaced.
 	return slices.IndexFunc(from, func(f iceberg.Field) bool {
 		return f.Name == to[i].Name && isWidened(&f.Type, &to[i].Type) && columnIndex(to, f.ID) < 0
 	})
@@ -50,7 +56,8 @@ func hasWidened(from, to []iceberg.Field) bool {
 	return false
 }
 
-// upgradeFields rearranges the values of a struct for a later version of it. datafile.Encode widens them.
+// upgradeFields arranges the values of a struct for a later version of its type, with null in new fields. Iceberg's own
+// promotions, such as int to long, are left to datafile.Encode.
 func upgradeFields(values []any, from, to []iceberg.Field) []any {
 	upgraded := make([]any, len(to))
 	for i := range to {
@@ -68,6 +75,7 @@ func upgrade(value any, from, to *iceberg.Type) any {
 		if to.Kind == iceberg.Double && -maxExactInteger <= v && v <= maxExactInteger {
 			return float64(v)
 		}
+	// Structs and lists are both decoded as slices.
 	case []any:
 		if to.Kind == iceberg.Struct {
 			return upgradeFields(v, from.Fields, to.Fields)

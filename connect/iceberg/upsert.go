@@ -71,15 +71,19 @@ func isUpsert(cfg connect.Config) bool {
 
 // An upserter is the mode that keeps the latest row of each key.
 //
-// Between commits it stages the last change of each key on disk. A commit writes the staged rows, and
-// position deletes for the rows that the key index has for their keys. Since the positions are looked
-// up for each attempt, a conflict with a rewrite or a delete of another engine needs no special care.
+// Iceberg's data files are immutable. If key 7 is in row 40 of a file and gets an update, the sink must write the new
+// row, and a position delete for row 40 of that file. The key index, which is built from the table's files, has these
+// positions.
+//
+// Between commits, the upserter stages the last change of each key on disk. A commit writes the staged rows and the
+// position deletes. Since the positions are looked up for each attempt, a conflict with a rewrite or a delete of
+// another engine needs no special care.
 type upserter struct {
 	table *table
 	task  *upsertTask
 
 	state       upsertState
-	storedState string // the property from which state was read
+	storedState string // the text of the table property from which state was read
 
 	keys     tableKeys
 	index    *keyindex.Index
@@ -104,9 +108,10 @@ func newUpserter(t *table, task *upsertTask) (*upserter, error) {
 	return u, u.loadState()
 }
 
-// close leaves the maps to the task's store.
+// close does nothing, because the upserter's maps are closed with the task's store.
 func (u *upserter) close() error { return nil }
 
+// add stages a record, which upsertTask.route has already parsed into u.task.change.
 func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) error {
 	if err := u.start(); err != nil {
 		return err
@@ -145,7 +150,7 @@ func (u *upserter) apply(ctx context.Context, r *connect.SinkRecord, c *change, 
 	return nil
 }
 
-// start prepares for the first record after a commit, since which another task may have written.
+// start reloads the state before the first record of a batch, if another task has changed it since the last commit.
 func (u *upserter) start() error {
 	if len(u.batch.firsts) > 0 || u.stateText() == u.storedState {
 		return nil
@@ -153,7 +158,7 @@ func (u *upserter) start() error {
 	return u.loadState()
 }
 
-// noteEvent records where change events come from.
+// noteEvent records the source table and the log position of a change event in the state.
 func (u *upserter) noteEvent(c *change) {
 	s := &u.state
 	s.Events = true
@@ -168,6 +173,7 @@ func (u *upserter) noteEvent(c *change) {
 	}
 }
 
+// upsert stages the new row of a change.
 func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	row, err := u.rowWithIDs(c)
 	if err != nil {
@@ -195,6 +201,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		return err
 	}
 
+	// Ignore a change that arrives after a later change of its key from another partition.
 	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
 	}
@@ -207,7 +214,8 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err != nil {
 		return err
 	}
-	// A row without an envelope may be an update, so its placeholders always count.
+	// An update can have placeholders for unchanged large values, which must come from the previous row. A row without
+	// an envelope does not show whether it is an update, so it is always checked.
 	if !c.envelope || c.code.MayOmitValues(from.moved) {
 		err := u.inherit(ctx, &next, row.value, from)
 		if errors.Is(err, errNoPredecessor) && u.isRepeated(c) {
@@ -223,6 +231,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if from.moved {
 		u.batch.noteMoveCreate(from.oldKey)
 	}
+	// The update has changed the ID columns, so the row with the former ID must go.
 	if from.former != nil {
 		if err := u.remove(ctx, from.former, v); err != nil {
 			return err
@@ -234,6 +243,8 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 
 func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	key, err := u.deletedKey(ctx, c)
+	// Around a change of the source's primary key, a delete can have a key that does not fit the table. The source then
+	// sends all rows again, so the delete is not needed.
 	if err != nil && isBadRecord(err) && u.hasOtherKey(c) {
 		return nil
 	}
@@ -253,6 +264,7 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 	return u.remove(ctx, key, v)
 }
 
+// remove stages the delete of a key, unless another partition has had a later change of the key.
 func (u *upserter) remove(ctx context.Context, key []byte, v version) error {
 	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
@@ -265,8 +277,9 @@ func (u *upserter) stage(key []byte, e entry) error {
 	return u.batch.put(key, e)
 }
 
-// awaitDelete handles an update of MongoDB without a document. If other updates have theirs, the document
-// was deleted before the source could read it.
+// awaitDelete handles a MongoDB update without a document. If other updates have had documents, this document was
+// deleted before the source could read it, and the update can be ignored. Otherwise the source may be configured to
+// send no documents at all, so the commit waits for the key's delete, and fails if no delete arrives.
 func (u *upserter) awaitDelete(c *change) error {
 	if u.state.WholeUpdates || u.table.meta == nil {
 		return nil
@@ -288,7 +301,8 @@ func errPartialUpdates() error {
 	)
 }
 
-// truncate deletes the rows of its source, except the rows that another partition has written later.
+// truncate applies a TRUNCATE event. It deletes the rows of the event's source table, except for rows that another
+// partition has written later.
 func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
 	if u.table.meta == nil || (u.table.isEmpty() && len(u.idColumns()) == 0) {
 		return nil
@@ -304,6 +318,7 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 			return u.truncateSource(ctx, id, v)
 		}
 	}
+	// The source writes a copy of the event to every partition. The first copy has already deleted the rows.
 	if _, isCopy := header(r, connect.PartitionsHeader); isCopy && c.time == u.state.TruncatedAt {
 		return u.truncatePartition(ctx, v)
 	}
@@ -311,7 +326,7 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 	if err := u.sync(ctx); err != nil {
 		return err
 	}
-	// Each key is deleted on its own, so that remove can keep those with a later change.
+	// Each key is deleted on its own, so that remove can keep the rows that have a later change.
 	err := u.batch.entries.Scan(nil, func(key, _ []byte) error { return u.remove(ctx, key, v) })
 	if err != nil {
 		return err
@@ -326,8 +341,8 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 	return nil
 }
 
-// truncatePartition applies a further copy of a truncation. It only has work if its partition was written
-// late, so that earlier changes came after the first copy.
+// truncatePartition applies a further copy of a TRUNCATE event to the keys of the copy's partition. It only has work if
+// the partition was written late, so that changes from before the truncation arrived after the first copy.
 func (u *upserter) truncatePartition(ctx context.Context, v version) error {
 	removeIfEarlier := func(key, _ []byte) error {
 		last, found, err := u.lastVersion(key)

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
+// After ADD COLUMN n DEFAULT 5, the source connector announces in a record header that the existing rows have n=5. Only
+// one record has the header, but its topic may be routed to several tables. If that record goes to db.eu, the table
+// db.us needs the value only at its own next record, possibly after a restart. So each commit stores the last
+// announcement of a topic in the table's state, where a later task can find it for the topic's other tables.
+
 // An announcement is a cdc.OldValuesHeader, and the time of its change.
 type announcement struct {
 	Header string `json:"header"`
@@ -30,6 +35,7 @@ func (u *upserter) keepAnnouncements() {
 // announcedOldValues returns the last announcement of a topic, which an earlier task may have read, or nil.
 func (k *upsertTask) announcedOldValues(ctx context.Context, topic string) (*connect.Struct, error) {
 	last, found := k.oldValues[topic]
+	// This task has not seen the header. Use the newest announcement that any table of the topic has stored.
 	if !found {
 		tables, err := k.sink.tablesOf(ctx, topic)
 		if err != nil {

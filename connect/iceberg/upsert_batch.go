@@ -20,43 +20,49 @@ const (
 	maxHold = 30 * time.Second
 )
 
-// A batch is the changes of a table since its last commit.
+// A batch holds the changes of an upsert table since its last commit. It keeps only the last change of each key, in a
+// map on disk, so 1,000 updates of a key write one row.
+//
+// It also pairs the two events of a changed primary key (a "move"). When id 1 becomes 2, the source writes a delete of
+// 1 and a create of 2, possibly to different partitions. The create may lack large values that did not change, so the
+// batch keeps the deleted row, and delays the commit until the create has arrived.
 type batch struct {
 	entries *keyindex.Map // the last entry of each key
 	bytes   int64
-	firsts  []position // of each source; empty if there has been no record
+	firsts  []position // the first record of each element of table.sources; empty if there has been no record
 	shapes  []shape
 	fills   []fill
 	// unfilled has the added columns whose values in the earlier rows are unknown.
 	unfilled []string
 	// mustCommit is set if the offsets and the state have to be stored even if no row changes.
 	mustCommit bool
-	rereads    bool // it has a row of a snapshot, or a truncation
+	rereads    bool // the batch has a row of a snapshot, or a truncation
 
-	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the
-	// creates came first. oldRow has the rows of those deletes, and lastDeparted the newest key in it.
-	// arrived has the old keys of the creates that came first.
+	// openMoves counts the deletes of key changes whose creates have not arrived; it is negative if the creates came
+	// first. oldKeyRows has the deleted rows by their old keys, and lastOldKey is the newest of these keys.
+	// earlyCreates has the old keys of the creates that came before their deletes.
 	openMoves    int
 	oldKeyRows   map[string]entry
 	lastOldKey   []byte
 	earlyCreates map[string]bool
-	moveRepeats  bool // the source has written the last of those deletes before
+	moveRepeats  bool // the last delete of a key change was a repeated event
 	// partial has the keys of MongoDB's updates without a document, which a delete must follow.
 	partial   map[string]bool
-	heldSince time.Time
+	heldSince time.Time // when the batch started to delay the commit
 
 	overwrites map[string]overwrite // by key
 
 	buffer []byte
 }
 
-// A shape is what staged rows were encoded for.
+// A shape is the table schema with which a staged row was encoded. The schema can change within a batch.
 type shape struct {
 	schema *iceberg.Schema
-	fills  int // how many of batch.fills had been added, which the rows therefore do not need
+	fills  int // the length of batch.fills at that time; the row needs only the later fills
 }
 
-// A fill is the value of an added column in the earlier rows. It keeps the values that another writer has given them.
+// A fill is the value that existing rows get in an added column. It only replaces nulls, so a row keeps a value that
+// another writer has given it.
 type fill struct {
 	column iceberg.Field
 	value  any
@@ -68,10 +74,10 @@ type fill struct {
 type entry struct {
 	version
 	deleted bool
-	shape   int
-	// row is nil for an entry that stands for the committed row of from.
+	shape   int // an index of batch.shapes
+	// row is nil if the entry only refers to the committed row whose key is from.
 	row datafile.Row
-	// inherited has the field IDs of the columns whose values are those of the committed row of from.
+	// inherited has the field IDs of the columns that the commit must copy from the committed row whose key is from.
 	inherited []int
 	from      []byte
 }
@@ -91,7 +97,7 @@ func (e *entry) append(dst []byte) []byte {
 	return append(dst, e.row...)
 }
 
-// decodeEntry returns an entry that refers to data.
+// decodeEntry is the inverse of entry.append. The result shares memory with data.
 func decodeEntry(data []byte) entry {
 	e := entry{version: decodeVersion(data)}
 	data = data[versionBytes:]
@@ -117,7 +123,8 @@ func decodeEntry(data []byte) entry {
 func (b *batch) put(key []byte, e entry) error {
 	b.buffer = e.append(b.buffer[:0])
 	b.bytes += int64(len(key) + len(b.buffer))
-	// If the batch deletes the row again, only its offsets keep a zombie from committing it.
+	// Commit even if the batch deletes this row again and so changes no file. A zombie task may have buffered the
+	// insert alone, and only the stored offsets keep it from committing the row.
 	b.mustCommit = b.mustCommit || !e.deleted
 	return b.entries.Set(key, b.buffer)
 }
@@ -149,7 +156,7 @@ func (b *batch) shapeOf(schema *iceberg.Schema) int {
 	return len(b.shapes) - 1
 }
 
-// depart keeps the row of a key that is changing, for the large values that its create lacks.
+// noteMoveDelete records the delete of a key change. It keeps the row for the large values that the create lacks.
 func (b *batch) noteMoveDelete(key []byte, row entry, found bool) {
 	b.openMoves++
 	if b.oldKeyRows == nil || len(b.oldKeyRows) >= maxOpenChanges {
@@ -162,7 +169,7 @@ func (b *batch) noteMoveDelete(key []byte, row entry, found bool) {
 		return
 	}
 	b.lastOldKey = slices.Clone(key)
-	// A repeated delete finds no row, and must not replace the one that the first delete has kept.
+	// A repeated delete finds no row, and must not replace the row that the first delete has kept.
 	if found {
 		b.oldKeyRows[string(key)] = row
 	} else if _, repeats := b.oldKeyRows[string(key)]; !repeats {
@@ -170,7 +177,7 @@ func (b *batch) noteMoveDelete(key []byte, row entry, found bool) {
 	}
 }
 
-// arrive ends the change of a key, which is nil if it is unknown.
+// noteMoveCreate records the create of a key change. oldKey is nil if it is unknown.
 func (b *batch) noteMoveCreate(oldKey []byte) {
 	b.openMoves--
 	_, hasDelete := b.oldKeyRows[string(oldKey)]
@@ -192,7 +199,8 @@ func (b *batch) awaitDelete(key []byte) {
 	b.partial[string(key)] = true
 }
 
-// holds reports whether a commit now would separate a record from a later one that completes it.
+// delaysCommit reports whether the commit should wait, because it would separate a record from the later record that
+// completes it. The wait ends after maxHold, since that record may never arrive.
 func (u *upserter) delaysCommit() bool {
 	b := &u.batch
 	moving := b.openMoves > 0 || len(b.oldKeyRows) > 0

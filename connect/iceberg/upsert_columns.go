@@ -15,9 +15,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// A database writes no events for the old rows when a table gets a column, and Iceberg's format version 2
-// has no defaults. So the sink compares the fields of each record schema with the earlier ones, and
-// rewrites the old rows with the value that the source announces for a field that is new.
+// After ADD COLUMN state DEFAULT 'open', all existing rows of the source table have 'open', but the database writes no
+// events for them. Iceberg's format version 2 has no column defaults, so these old rows would have null in the copy.
+//
+// The sink therefore compares the fields of each record schema with the fields that it has seen. For a new field, the
+// next commit rewrites the old rows with the value that the source connector announces in a record header. The default
+// in the record's schema is not enough, because it may have changed since the column was added.
 
 // trustDefaults is the value of addedColumnsProperty that takes a field's default for the old rows' value.
 const trustDefaults = "default"
@@ -25,29 +28,30 @@ const trustDefaults = "default"
 // awaitRequired is the value of addedColumnsProperty that continues if a column cannot be null in the source.
 const awaitRequired = "auto"
 
-// unannounced is the reason for which that value is unknown without trustDefaults.
+// unannounced explains why the old rows' value is unknown if the source has not announced it.
 const unannounced = "the source does not state them, and the column may have been added with another default than " +
 	"its events show; if it was not, set " + addedColumnsProperty + "=" + trustDefaults
 
-// A columnPlan is what follows from the schema of the last record.
+// A columnPlan caches the result of comparing the last record's schema with the table.
 type columnPlan struct {
 	schema   *connect.Schema
 	layout   *layout
-	repeated bool // the record was a repetition, so its schema says nothing about the source's
+	repeated bool // the source sent the record again, so its schema may be outdated
 	// defaults are for the added columns that the schema lacks, because it is older.
 	defaults []fill
 }
 
-// A columnChange is the difference between a record's schema and the earlier ones.
+// A columnChange is the difference between a record's fields and the fields of earlier records.
 type columnChange struct {
 	added   []connect.Field
 	dropped []string
 	known   []string // the earlier fields
-	// unfilled are those of added whose old rows have null until the source writes them again.
+	// unfilled names the added fields in which the old rows have null until the source writes these rows again.
 	unfilled []string
 }
 
-// isCaptured reports whether a row is that of a relational table, whose schema has all of its columns.
+// isCaptured reports whether a row comes from change capture of a single relational table. Only the schema of such a
+// row is known to list all columns of its source.
 func (u *upserter) isCaptured(c *change) bool {
 	if c.envelope {
 		return !c.document && u.state.Source != severalSources
@@ -61,8 +65,8 @@ func (u *upserter) isRepeated(c *change) bool {
 	return c.envelope && !c.source.InSnapshot && u.state.Position.isAfter(c.sourcePosition())
 }
 
-// fieldsOf returns the schema of a row. For a change event without one, it returns one with only the names.
-// It returns nil for other rows, whose fields may come and go.
+// fieldsOf returns the schema of a row. For a schemaless change event, it builds a schema with only the field names. It
+// returns nil for other schemaless rows, whose fields may come and go.
 func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 	if s, isStruct := row.value.(*connect.Struct); isStruct {
 		return s.Schema
@@ -72,6 +76,7 @@ func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 	}
 	entries, _ := row.value.(connect.Map)
 	sameName := func(e connect.Entry, f connect.Field) bool { return rows.KeyName(e.Key) == f.Name }
+	// Return the same pointer for the same names, because addedColumns compares schemas by address.
 	if last := u.columns.schema; last != nil && slices.EqualFunc(entries, last.Fields, sameName) {
 		return last
 	}
@@ -82,8 +87,8 @@ func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 	return names
 }
 
-// addedColumns compares a row's schema with the earlier ones, before the table evolves for it. It returns
-// nil if there is nothing to compare.
+// addedColumns compares a row's schema with the earlier fields, before the table evolves for the row. It returns nil if
+// there is nothing to compare.
 func (u *upserter) addedColumns(
 	ctx context.Context, r *connect.SinkRecord, c *change, schema *connect.Schema,
 ) (*columnChange, error) {
@@ -102,7 +107,8 @@ func (u *upserter) addedColumns(
 		}
 	}
 
-	// Without a position, a field that returns may belong to a repetition and still have its values.
+	// A dropped field that reappears counts as added only in an event that is known to be new. A record without a log
+	// position may be a repetition from before the drop, and the column then still has the right values.
 	isCurrent := c.envelope && u.isCaptured(c) && !u.isRepeated(c)
 	for _, f := range schema.Fields {
 		if !slices.Contains(diff.known, f.Name) && (isCurrent || !slices.Contains(u.state.Dropped, f.Name)) {
@@ -121,8 +127,8 @@ func (u *upserter) addedColumns(
 	return diff, u.checkAdded(ctx, r, c, diff)
 }
 
-// checkAdded leaves in diff.added the fields whose values in the old rows are known, with those as their
-// defaults. For any other it fails, unless later events may have the values or the configuration accepts nulls.
+// checkAdded determines the old rows' value of each added field, and makes it the field's default in diff.added. If a
+// value is unknown, checkAdded fails, unless later events may supply the values or the configuration accepts nulls.
 func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *change, diff *columnChange) error {
 	t := u.table
 	if len(u.idColumns()) > 0 {
@@ -139,10 +145,10 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 	if err != nil {
 		return err
 	}
-	// The sink keeps the columns that the source drops. If one is missing, the user may have renamed it, and the
-	// added field's column then has its values already.
+	// The sink keeps the columns that the source drops. If such a column is missing, the user may have renamed it in
+	// the Iceberg table, and the added field's column then has its values already.
 	renamedInTable := slices.ContainsFunc(diff.dropped, func(name string) bool { return !u.hasColumns([]string{name}) })
-	_, repairing := header(r, rowchange.RepairHeader) // all old rows follow
+	_, repairing := header(r, rowchange.RepairHeader) // the source is sending all rows again
 	_, repairsRenames := header(r, rowchange.AutoRepairHeader)
 
 	var known []connect.Field
@@ -152,8 +158,8 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 		}
 		f, reason := u.withOldValue(c, f, announced)
 		mayBeFilled := reason != unannounced && u.mayBeRequired(c, f)
-		// Events show a rename as a dropped and an added column. Only a source that repairs by itself can rule
-		// that out (rowchange.AutoRepairHeader).
+		// Events show a rename as a dropped and an added column. A rename can be ruled out only if the source promises
+		// to send all rows again after a rename (rowchange.AutoRepairHeader), and is not doing so.
 		renameRuledOut := repairsRenames && !repairing
 		if len(diff.dropped) > 0 && !renamedInTable && !renameRuledOut {
 			reason = fmt.Sprintf("it may be the renamed column %q, which you can rename in the Iceberg table too",
@@ -161,6 +167,8 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 			mayBeFilled = false
 		}
 
+		// An unknown value can be left null for now in two cases: the column is NOT NULL in the source, so the
+		// remaining nulls show which rows are wrong (see upsert_unfilled.go), or the source is sending all rows again.
 		awaits := reason != "" && mayBeFilled && t.env.Config.String(addedColumnsProperty) != failSetting
 		if awaits {
 			diff.unfilled = append(diff.unfilled, f.Name)
@@ -214,6 +222,8 @@ func (u *upserter) withOldValue(
 		schema.Default = old.Value
 		return connect.Field{Name: f.Name, Schema: schema}, ""
 	}
+
+	// Nothing was announced. The cases without a reason accept the field's default as the old rows' value.
 	switch {
 	case !c.envelope && (!u.isCaptured(c) || strings.HasPrefix(f.Name, "__")):
 		// Outside a database, a field's default is by definition its value in older records.
@@ -223,7 +233,7 @@ func (u *upserter) withOldValue(
 	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}), f.Schema.Parameter(cdc.ComputedDefaultParameter) != "":
 		reason = "its default is a function"
 	case f.Schema.Default == nil && c.source.IsPostgres():
-		// Ottla's source has not always announced nulls.
+		// Earlier releases of Ottla's PostgreSQL source do not announce that the old rows have null.
 	case u.table.env.Config.String(addedColumnsProperty) != trustDefaults:
 		reason = unannounced
 	}
@@ -273,6 +283,7 @@ func (u *upserter) adoptColumns(c *change, schema *connect.Schema, diff *columnC
 	return u.planDefaults(schema)
 }
 
+// rememberFields updates the current and the dropped fields in the state.
 func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *columnChange) {
 	state := &u.state
 	fields := slices.DeleteFunc(slices.Clone(diff.known), func(name string) bool {
@@ -301,7 +312,7 @@ func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *colum
 	}
 }
 
-// fillColumn gives the earlier rows the default of a field.
+// fillColumn makes the next commit write the default of a field into the existing rows.
 func (u *upserter) fillColumn(f connect.Field) error {
 	t := u.table
 	i := t.layout.rules.Find(t.layout.schema.Fields, f.Name)
@@ -311,6 +322,7 @@ func (u *upserter) fillColumn(f connect.Field) error {
 		return nil
 	}
 
+	// Convert the default to the column's type by encoding it as a row with one column.
 	column := t.layout.schema.Fields[i]
 	projection := keyindex.Project(t.layout.schema, []int{column.ID})
 	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{f}}
@@ -334,6 +346,7 @@ func (u *upserter) fillColumn(f connect.Field) error {
 	return nil
 }
 
+// planDefaults finds the added columns that a record schema lacks, and their values for withDefaults.
 func (u *upserter) planDefaults(schema *connect.Schema) error {
 	l := u.table.layout
 	for id, encoded := range u.state.Defaults {

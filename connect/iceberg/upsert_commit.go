@@ -16,14 +16,21 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
+// This file turns the staged changes of an upsert table into an Iceberg commit. Say key 7 has a new row, and the key
+// index has its old row at position 40 of file A. The commit then adds a data file with the new row, and a position
+// delete for (A, 40). If that was the last live row of A, it removes A instead.
+//
+// Another engine may compact A into B before the commit arrives, which causes a conflict. The next attempt can usually
+// keep its data files, but always looks up the positions again and writes new delete files.
+
 // A preparedCommit is the result of the last attempt to commit a batch.
 type preparedCommit struct {
-	deletes *keyindex.Map // the location of each replaced row → its key
-	counts  map[keyindex.FileNumber]int64
+	deletes *keyindex.Map                 // the location of each replaced row → its key
+	counts  map[keyindex.FileNumber]int64 // the number of rows that the commit deletes from each file
 	// reads has the location and the key of each committed row that a new row needs values of.
 	reads *keyindex.Map
 
-	hasData     bool
+	hasData     bool // the data files have been written
 	data        []iceberg.DataFile
 	deleteFiles []iceberg.DataFile
 	state       string
@@ -35,8 +42,10 @@ type preparedCommit struct {
 var errOtherWriter = errors.New("another instance of the task has written some of the staged records, " +
 	"or has taken over their partition")
 
+// prepare writes the files for one attempt to commit the batch.
 func (u *upserter) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
-	// The entries combine records, so they cannot be committed in part.
+	// A staged entry is the result of all records of its key, so single records cannot be left out. If another task has
+	// committed some of them or has changed the state, this task must start over.
 	isStale := func(at position) bool { return at.source != noSource && !live(at) }
 	if slices.ContainsFunc(u.batch.firsts, isStale) || u.stateText() != u.storedState {
 		return iceberg.Change{}, errOtherWriter
@@ -52,7 +61,8 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 		return iceberg.Change{}, err
 	}
 	p := &u.prepared
-	// Rewritten old rows must not survive another engine's delete.
+	// To fill an added column, the data files contain copies of old rows. They cannot be reused, because they would
+	// bring back a row that another engine has deleted since the last attempt.
 	p.hasData = p.hasData && same && len(u.batch.fills) == 0
 	if err := u.locate(); err != nil {
 		return iceberg.Change{}, err
@@ -80,6 +90,9 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	if len(change.Add) == 0 && len(change.Remove) == 0 && u.batch.mustCommit {
 		change.Operation = iceberg.OpDelete
 	}
+
+	// Set or remove the properties that mark the table as incomplete, in the same commit as the rows that they
+	// describe.
 	u.markOverwritten(&change)
 	if property := u.table.rekeyedProperty(); u.batch.rereads && u.table.meta.Metadata.Properties[property] != "" {
 		change.RemoveProperties = append(change.RemoveProperties, property)
@@ -99,8 +112,8 @@ func (u *upserter) rowsAfterCommit() int64 {
 	return rows
 }
 
-// locate finds the rows that the batch replaces. Unless the data files exist, it also spools the new rows
-// that are complete, and notes what the others need.
+// locate finds the committed rows that the batch replaces or deletes. Unless the data files exist, it also calls plan
+// for each new row.
 func (u *upserter) locate() error {
 	p := &u.prepared
 	p.counts = map[keyindex.FileNumber]int64{}
@@ -114,6 +127,7 @@ func (u *upserter) locate() error {
 			if err != nil {
 				return err
 			}
+			// A key can have several rows if the table was once written by appends.
 			for _, at := range locations {
 				if err := p.delete(key, at); err != nil {
 					return err
@@ -142,6 +156,8 @@ func (p *preparedCommit) read(key []byte, at keyindex.Location) error {
 	return p.reads.Set(p.buffer, nil)
 }
 
+// plan adds a staged row to the spool, from which data files are written. If the row needs unchanged large values of a
+// committed row, plan only notes that row's location, so that spoolFrom can read each file once, in order.
 func (u *upserter) plan(finder *keyindex.Finder, key []byte, e entry) error {
 	schema := u.table.layout.schema
 	switch {
@@ -153,15 +169,19 @@ func (u *upserter) plan(finder *keyindex.Finder, key []byte, e entry) error {
 		if len(locations) == 0 {
 			return errors.New("another engine has deleted a row whose large values an update needs")
 		}
+		// The last location is the newest row of the key.
 		return u.prepared.read(key, locations[len(locations)-1])
+	// A row that was encoded for the current schema needs no conversion.
 	case u.batch.shapes[e.shape] == shape{schema: schema, fills: len(u.batch.fills)}:
 		return u.spool(key, e.row)
 	}
 	return u.spoolValues(key, u.batch.values(e, schema))
 }
 
-// locateOldRows plans the rewrite of the rows that the batch leaves alone, for the fills.
+// locateOldRows plans the rewrite of all rows that the batch does not change, to give them the value of an added
+// column.
 func (u *upserter) locateOldRows() error {
+	// The index does not apply equality deletes, so the rewrite would bring the deleted rows back.
 	for _, f := range u.index.Files() {
 		isEquality := func(d iceberg.Entry) bool { return d.File.Content == iceberg.EqualityDeletes }
 		if slices.ContainsFunc(f.Deletes, isEquality) {
@@ -211,6 +231,7 @@ func (u *upserter) spoolFrom(ctx context.Context, f *keyindex.File) error {
 		if err != nil {
 			return err
 		}
+		// An old row that is only rewritten for an added column has no staged entry.
 		if !staged {
 			return u.spoolValues(key, committed)
 		}
@@ -234,6 +255,8 @@ func (u *upserter) writeData(ctx context.Context) error {
 		}
 	}
 
+	// Forget the files of an earlier attempt. The new rows are indexed while they are written, so that the index need
+	// not read their files after the commit.
 	u.index.Abandon()
 	var numbers []keyindex.FileNumber
 	var failure error
@@ -262,10 +285,11 @@ func (p *preparedCommit) empties(f *keyindex.File) bool {
 	return p.counts[f.Number] > 0 && p.counts[f.Number] == f.Rows
 }
 
-// emptiedFiles returns the data files without rows, and the position deletes that apply only to those.
+// emptiedFiles returns the data files that lose all rows, and the position delete files that apply to no other data
+// file.
 func (u *upserter) emptiedFiles() (removed []iceberg.Entry) {
 	files := u.index.Files()
-	// One delete file can apply to several data files, and must stay while any of those does.
+	// One delete file can apply to several data files, and must stay while any of them stays.
 	skip := map[string]bool{}
 	for _, f := range files {
 		if !u.prepared.empties(f) {
@@ -340,6 +364,7 @@ func (u *upserter) writeDeleteFile(buffer *fileBuffer, files []*keyindex.File) (
 	return file, err
 }
 
+// finish ends a batch, whether or not it needed a snapshot.
 func (u *upserter) finish(ctx context.Context, committed bool) error {
 	p := &u.prepared
 	if committed {
@@ -347,6 +372,7 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 			return err
 		}
 	}
+	// Deletes of keys without rows need no snapshot, but the next task must know of them to order late changes.
 	if !committed && len(p.counts) == 0 && !u.batch.mustCommit {
 		if err := u.storeState(ctx); err != nil {
 			return err
@@ -355,7 +381,8 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 	if err := u.keepVersions(); err != nil {
 		return err
 	}
-	// The state is that of records that will be delivered again, if their partitions were revoked.
+	// The state in memory includes the effects of uncommitted records. If their partition was revoked, they are
+	// delivered again, so go back to the stored state.
 	if !committed && slices.ContainsFunc(u.table.sources, func(src *source) bool { return src.revoked }) {
 		if err := u.loadState(); err != nil {
 			return err
@@ -364,7 +391,7 @@ func (u *upserter) finish(ctx context.Context, committed bool) error {
 
 	u.index.Abandon()
 	u.table.rows.reset()
-	// Otherwise each of hundreds of tables would keep buffers of the size of its largest row.
+	// Release the buffers, or each of hundreds of tables would keep memory for its largest row.
 	u.table.row = nil
 	u.keys.row = nil
 	*p = preparedCommit{deletes: p.deletes, reads: p.reads}
@@ -376,6 +403,7 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 	p := &u.prepared
 	u.storedState = p.state
 	for _, f := range u.index.Files() {
+		// The sync below drops an emptied file as a whole.
 		if p.counts[f.Number] == 0 || p.empties(f) {
 			continue
 		}
@@ -392,6 +420,7 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 	return u.sync(ctx)
 }
 
+// keepVersions remembers when each key of the batch was last changed, to recognize older changes that arrive late.
 func (u *upserter) keepVersions() error {
 	v := &u.versions
 	err := u.batch.entries.Scan(nil, func(key, data []byte) error { return v.young.Set(key, data[:versionBytes]) })

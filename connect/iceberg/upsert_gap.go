@@ -13,8 +13,15 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
+// An upsert table that misses a change keeps a wrong row, so the worker reports every gap in the offsets that it reads.
+// Unread records that retention has deleted are always a loss. A gap from compaction is normally harmless, because a
+// later record of each key follows. But say the table has key 1, the sink is stopped, and the topic gets a tombstone
+// for 1. After delete.retention.ms, compaction removes the tombstone too, and the row would stay for ever. So such a
+// gap counts as a loss if the sink has been behind for longer than that.
+
 const describeTimeout = 30 * time.Second
 
+// CaughtUp implements connect.Merger. It records that the task has read all records that were written before a time.
 func (k *upsertTask) CaughtUp(at time.Time) {
 	k.caughtUp = at
 	if d := k.sink.database; d != nil {
@@ -22,13 +29,15 @@ func (k *upsertTask) CaughtUp(at time.Time) {
 	}
 }
 
-// Missing fails if a table may lack a change, because the offsets of a gap had not been read.
+// Missing implements connect.Merger. If a table may lack a change from the gap, it fails the task, or marks the table
+// as incomplete if the configuration accepts lost records.
 func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 	tables, err := k.sink.tablesOf(ctx, gap.Topic)
 	if err != nil {
 		return err
 	}
-	// A table without new rows has no commit that would store a later time.
+	// Use the latest time that the task or any table of the topic knows. A table without new rows has no commits, so
+	// its own stored time can be much older.
 	caughtUpMs := k.caughtUp.UnixMilli()
 	for _, t := range tables {
 		caughtUpMs = max(caughtUpMs, t.mode.(*upserter).state.CaughtUpMs)
@@ -45,13 +54,14 @@ func (k *upsertTask) Missing(ctx context.Context, gap connect.Gap) error {
 			return err
 		}
 	}
+	// The next commit stores the end of the accepted gap, so that a restart does not report the gap again.
 	if gap.Deleted {
 		k.starts[gap.TopicPartition] = gap.To
 	}
 	return k.sink.storeLosses(ctx)
 }
 
-// loss returns why a gap concerns a table, or "".
+// loss describes the changes that a table may have lost in a gap, or returns "" if it has lost nothing.
 func (k *upsertTask) loss(
 	ctx context.Context, t *table, gap connect.Gap, caughtUp time.Time,
 ) (cause string, err error) {
@@ -76,6 +86,7 @@ func (k *upsertTask) loss(
 		offsets, caughtUp.UTC().Format(time.RFC3339)), nil
 }
 
+// compactionOf returns the cleanup settings of a topic, from a cache while they are recent.
 func (k *upsertTask) compactionOf(ctx context.Context, topic string) (cleanup.Config, error) {
 	if known := k.compaction[topic]; known.IsCurrent() {
 		return known, nil

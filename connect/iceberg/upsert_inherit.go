@@ -11,9 +11,15 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
+// PostgreSQL leaves an unchanged large (TOAST) value out of an update. After an update of a post's title, the event has
+// a placeholder text in the column body, and writing the row as it is would destroy the body. The new row therefore
+// inherits such values from its predecessor, the previous version of the row. The predecessor is either staged for the
+// next commit or in a committed file, and has another key if the update has changed the key.
+
 var errNoPredecessor = errors.New("the table has no earlier row with its value")
 
-// current returns the entry of a key's row, which may stand for the committed one.
+// current returns the current row of a key. For a committed row it reads no values, and returns an entry that only has
+// the key in from.
 func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool, err error) {
 	staged, found, err := u.batch.get(key)
 	if found || err != nil {
@@ -30,7 +36,7 @@ func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool
 	return entry{from: slices.Clone(key)}, found, err
 }
 
-// A rowKeys says where the previous version of a row is.
+// rowKeys has the keys under which the previous version of a row may be found.
 type rowKeys struct {
 	key    []byte
 	former []byte // the key before an update of the ID columns, or nil
@@ -38,7 +44,7 @@ type rowKeys struct {
 	oldKey []byte // the key before that change, or nil if it is unknown
 }
 
-// rowKeysOf returns the rowKeys of the row that a change writes.
+// rowKeysOf returns the current and the earlier keys of the row that a change writes.
 func (u *upserter) rowKeysOf(r *connect.SinkRecord, c *change, key []byte) (l rowKeys, err error) {
 	l.key = key
 	if l.former, err = u.formerKey(c, key); err != nil {
@@ -49,7 +55,8 @@ func (u *upserter) rowKeysOf(r *connect.SinkRecord, c *change, key []byte) (l ro
 		return l, nil
 	}
 	l.moved = true
-	// The ID columns need not be in the record key, and not every key survives as a header.
+	// The header may not yield a key: the ID columns need not be in the record key, and not every key survives the
+	// conversion to a header. The most recent delete of a key change then supplies the old key.
 	if l.oldKey, err = u.keyOf(parseKey(old.schema, old.value)); err != nil && !isBadRecord(err) {
 		return rowKeys{}, err
 	}
@@ -59,13 +66,16 @@ func (u *upserter) rowKeysOf(r *connect.SinkRecord, c *change, key []byte) (l ro
 	return l, nil
 }
 
+// predecessor returns the previous version of a row.
 func (u *upserter) predecessor(ctx context.Context, l rowKeys) (_ entry, found bool, err error) {
 	if l.moved && u.batch.moveRepeats {
-		// The row has moved before, and the old key may have another one by now.
+		// The source is repeating the key change. The row already has its new key, and the old key may belong to
+		// another row by now.
 		if e, found, err := u.current(ctx, l.key); found || err != nil {
 			return e, found, err
 		}
 	}
+	// If the delete of the key change came first, the batch has kept the row. Otherwise the row still has its old key.
 	if l.moved {
 		if oldRow, found := u.batch.oldKeyRows[string(l.oldKey)]; found && !oldRow.deleted {
 			return oldRow, true, nil
@@ -80,8 +90,8 @@ func (u *upserter) predecessor(ctx context.Context, l rowKeys) (_ entry, found b
 	return u.current(ctx, l.key)
 }
 
-// inherit replaces the placeholders of a row with the values of its previous version. Those of a committed
-// row are only noted, so that the commit reads each file once.
+// inherit replaces the placeholders of a row with the values of its previous version. Values of a committed row are
+// only noted in next.inherited, so that the commit reads each file once.
 func (u *upserter) inherit(ctx context.Context, next *entry, row any, from rowKeys) error {
 	l := u.table.layout
 	var columns []int
@@ -111,6 +121,7 @@ func (u *upserter) inherit(ctx context.Context, next *entry, row any, from rowKe
 		staged = u.batch.values(previous, l.schema)
 	}
 	for _, i := range columns {
+		// A staged predecessor may itself still refer to a committed row for this column.
 		if id := l.schema.Fields[i].ID; staged == nil || slices.Contains(previous.inherited, id) {
 			next.inherited = append(next.inherited, id)
 			next.from = previous.from

@@ -18,13 +18,21 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// plainKeyColumn holds a record key that is the ID and has no fields.
+// An upsert replaces the row that has the same values in the table's ID columns. These columns come from the
+// configuration, or else from the table's identifier fields, or else from the fields of the first record key.
+//
+// The same ID can arrive in several forms: in the row {"id":1}, in the old row of a delete event, or as the key "1" of
+// a tombstone. All must find the same row. So the sink first converts the values to the types of the ID columns, and
+// then encodes them as bytes. In this file, "key" means these bytes, and "record key" means the key of the Kafka
+// record.
+
+// plainKeyColumn is the ID column for a plain record key, which is a single value such as a string.
 const plainKeyColumn = "_key"
 
 // tableKeys computes the keys of a table's rows. The zero value is not bound to a layout.
 type tableKeys struct {
 	layout   *layout
-	names    []string // of the ID columns, with dots for nested ones
+	names    []string // of the ID columns, with dots for nested columns
 	fieldIDs []int
 	ofRow    keyindex.KeyEncoder
 
@@ -60,7 +68,8 @@ func (u *upserter) idColumns() []string {
 	return names
 }
 
-// idColumnsProperty returns the property to advise. In a sink for a database, the default would apply to all tables.
+// idColumnsProperty returns the property that error messages recommend for setting the ID columns. In a sink for a
+// whole database it is the table's own property, because the default would apply to all tables.
 func (u *upserter) idColumnsProperty() string {
 	if u.task.sink.database != nil {
 		return tablePrefix + u.table.settings.name.String() + "." + idColumnsSetting
@@ -91,7 +100,7 @@ func columnID(rules rows.Rules, columns []iceberg.Field, path string) int {
 	return keyindex.NoField
 }
 
-// bindKeys follows a change of the table's schema or of its ID columns.
+// bindKeys rebuilds the key encoders if the table's schema or its ID columns have changed.
 func (u *upserter) bindKeys() (err error) {
 	l := u.table.layout
 	if u.keys.layout == l && len(u.keys.names) > 0 {
@@ -99,6 +108,7 @@ func (u *upserter) bindKeys() (err error) {
 	}
 	k := u.keys
 	k.names = u.idColumns()
+	// Staged entries are stored under keys of the former columns, which would match no row.
 	if len(u.batch.firsts) > 0 && len(u.keys.names) > 0 && !slices.Equal(k.names, u.keys.names) {
 		return errors.New("the table's identifier fields have changed while rows were staged; restart the task")
 	}
@@ -123,6 +133,7 @@ func (u *upserter) idField(object any, path string) (d datum, found bool) {
 	if d, found = field(object, path); found {
 		return d, true
 	}
+	// The field may match its column only through the table's name mapping, or regardless of case.
 	if l := u.table.layout; l != nil && (l.rules.IgnoreCase || l.rules.Aliases != nil) {
 		id := columnID(l.rules, l.schema.Fields, path)
 		eachField(object, func(name string, candidate datum) {
@@ -159,7 +170,7 @@ func keyColumns(c *change) (names []string) {
 		return []string{plainKeyColumn}
 	}
 	eachField(c.key.value, func(name string, _ datum) { names = append(names, name) })
-	// MongoDB's events call _id differently in their keys.
+	// The record key of a MongoDB event has the field id for the document's _id.
 	if slices.Equal(names, []string{"id"}) {
 		id := member(c.row.value, documentIDColumn)
 		if id != nil && convert.ToString(id) == convert.ToString(member(c.key.value, "id")) {
@@ -174,6 +185,7 @@ func (u *upserter) keyObject(key datum, names []string) (_ datum, ok bool) {
 	if isObject(key.value) && u.hasIDs(key.value, names) {
 		return key, true
 	}
+	// A plain record key can still be the value of a single ID column.
 	if len(names) != 1 {
 		return datum{}, false
 	}
@@ -209,7 +221,7 @@ func (u *upserter) withField(row datum, name string, added datum) datum {
 	return datum{schema, &connect.Struct{Schema: schema, Values: append([]any{added.value}, s.Values...)}}
 }
 
-// namesFor returns the ID columns for a change, which are those of its key if nothing else names them.
+// namesFor returns the ID columns for a change. If the table has none yet, they are the fields of the record key.
 func (u *upserter) namesFor(c *change) ([]string, error) {
 	names := u.idColumns()
 	if len(names) == 0 && c.key.value != nil {
@@ -228,6 +240,8 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 	if err != nil {
 		return datum{}, err
 	}
+	// If the ID columns came from a record key, all record keys must have the same fields. With one more field,
+	// distinct rows would replace each other.
 	if stored := u.state.KeyColumns; stored != nil && len(u.table.settings.idColumns) == 0 && isObject(c.key.value) {
 		if _, fits := u.keyObject(c.key, stored); !fits || countMembers(c.key.value) != len(stored) {
 			return datum{}, badRecord(fmt.Errorf("the record key has the fields %q, but the table's rows are identified "+
@@ -265,6 +279,8 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 		return nil, nil, err
 	}
 
+	// If this record creates the table, the fields of its record key become the identifier fields. table.encode takes
+	// them from the settings, so they are set there for this call only.
 	fromKey := len(u.idColumns()) == 0
 	configured := t.settings.idColumns
 	if fromKey && t.meta == nil && u.areIdentifiers(row, names) {
@@ -286,6 +302,7 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 		return nil, nil, err
 	}
 
+	// Copy the row, because keyOf below reuses the table's buffer.
 	k := &u.keys
 	k.row = append(k.row[:0], encoded...)
 	k.key = k.ofRow.Append(k.key[:0], k.row)
@@ -293,8 +310,8 @@ func (u *upserter) encodeRow(ctx context.Context, c *change, row datum) (_ dataf
 		return nil, nil, badRecord(fmt.Errorf("the table has no ID column %.200q", name))
 	}
 
-	// A tombstone has only the record key. Once a plain key has differed from its row's ID, none can be trusted
-	// to name a row.
+	// A tombstone has only the record key. Once a plain record key has differed from its row's ID, no plain record key
+	// can be trusted to name a row.
 	if c.key.value != nil && !isObject(c.key.value) && !u.state.KeyIsNotID {
 		ofKey, err := u.keyOf(c.key)
 		u.state.KeyIsNotID = err != nil || !bytes.Equal(ofKey, k.key)
@@ -318,8 +335,9 @@ func (u *upserter) checkKey(c *change, key []byte) error {
 		"or set %s to identify rows by the value", names, u.idColumnsProperty()))
 }
 
-// areIdentifiers reports whether Iceberg allows the fields of a row as identifiers. A key without a schema
-// may be null in a later record, as that of a view's group.
+// areIdentifiers reports whether Iceberg allows the named fields of a row as identifier fields, which must be required.
+// A field without a schema does not qualify, because it may be null in a later record, as a GROUP BY column of a view
+// can be.
 func (u *upserter) areIdentifiers(row datum, names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
 		id, _ := u.idField(row.value, name)
@@ -330,12 +348,14 @@ func (u *upserter) areIdentifiers(row datum, names []string) bool {
 	})
 }
 
-// canIdentify includes arrays and structs, because newSchema gives such a key a column of JSON text.
+// canIdentify reports whether a field of a type can become an identifier field. Arrays and structs can, because
+// rows.Rules.NewSchema gives them a column of JSON text.
 func canIdentify(t connect.Type) bool {
 	return t != connect.TypeMap && t != connect.TypeFloat32 && t != connect.TypeFloat64
 }
 
-// lostID returns an ID column whose value in an object has not reached its encoded row, or "".
+// lostID returns an ID column that has a value in object but is null in the encoded row, or "". This happens if the
+// table lacks the column, and would give different rows the same key.
 func (u *upserter) lostID(encoder keyindex.KeyEncoder, row datafile.Row, object any) string {
 	for i, name := range u.keys.names {
 		if !encoder.IsNull(i, row) {
@@ -370,6 +390,7 @@ func (u *upserter) keyOf(object datum) ([]byte, error) {
 // deletedKey returns the key that a delete names, or nil if there is nothing to delete.
 func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 	t := u.table
+	// A delete creates no table, but another process may have created it by now.
 	if t.meta == nil {
 		if err := t.refresh(ctx); err != nil || t.meta == nil {
 			return nil, err
@@ -404,8 +425,8 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 	return nil, badRecord(fmt.Errorf("cannot delete a row: %w %q", errKeyLacksIDs, names))
 }
 
-// changedKey returns the key of the row that a change writes or deletes, without applying the change. It
-// returns nil if no row of the table can have it.
+// changedKey returns the key of the row that a change writes or deletes, without applying the change. It returns nil if
+// no row of the table can have that key.
 func (u *upserter) changedKey(ctx context.Context, c *change) (key []byte, err error) {
 	switch {
 	case u.table.meta == nil || len(u.idColumns()) == 0:
@@ -430,8 +451,8 @@ func (u *upserter) hasColumns(names []string) bool {
 	})
 }
 
-// formerKey returns the key that an update has changed, or nil. The source announces a change of the record
-// key with a delete, but not one of other ID columns.
+// formerKey returns the key that a row had before an update, or nil if the key is unchanged or unknown. The source
+// writes a delete when the record key changes, but a plain update when other ID columns change.
 func (u *upserter) formerKey(c *change, key []byte) ([]byte, error) {
 	if c.code != rowchange.Updated || !u.hasIDs(c.before.value, u.keys.names) || c.hasOnlyKey() {
 		return nil, nil

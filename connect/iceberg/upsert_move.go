@@ -9,8 +9,13 @@ import (
 	"ottla.dev/ottla/connect/convert"
 )
 
-// If the route field is a column, a change can move a row to another table, and the former table must delete it.
-// But a topic can also have unrelated rows with one ID for different tables, which must all stay.
+// If records are routed to tables by a column, an update can move a row. When the region of customer 1 changes from eu
+// to us, the record goes to the table db.us, and db.eu would keep a stale row. So the sink looks for the ID in the
+// topic's other tables, and deletes the row there.
+//
+// But a topic can also have unrelated rows with one ID for different tables, which must all stay. By default the sink
+// moves a row only if it can tell that the row is the same, and otherwise fails and asks the user to set
+// routeChangeProperty.
 
 // The values of routeChangeProperty.
 const (
@@ -21,12 +26,12 @@ const (
 
 // A move is the effect of a record on the tables to which it is not routed.
 type move struct {
-	from []*table // have its row
+	from []*table // the tables that have the record's row and must delete it
 	// superseded is set if one of the tables has had a later change of the row.
 	superseded bool
 }
 
-// mayMove reports whether the current record can have another route than earlier ones of its row.
+// mayMove reports whether the current record can have another route than earlier records of its row.
 func (k *upsertTask) mayMove() bool {
 	c := &k.change
 	path := k.sink.router.field
@@ -52,7 +57,8 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 		return move{}, err
 	}
 	if k.sink.router.dynamic {
-		// A row is in one table, so most updates need no search.
+		// In dynamic routing a row is in only one table. If the destination has it, as for most updates, no search is
+		// needed.
 		if stays, _, err := destinations[0].mode.(*upserter).find(ctx); stays || err != nil {
 			return move{}, err
 		}
@@ -77,7 +83,7 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 	return m, nil
 }
 
-// tablesWith returns the tables that have had records of a topic, including those that are getting one.
+// tablesWith returns the tables that have had records of a topic, plus the destinations of the current record.
 func (k *upsertTask) tablesWith(ctx context.Context, topic string, destinations []*table) (_ []*table, err error) {
 	tables, cached := k.tablesByTopic[topic]
 	if !cached {
@@ -106,7 +112,8 @@ func (u *upserter) find(ctx context.Context) (hasRow, superseded bool, err error
 	if superseded, err = u.isSuperseded(ctx, key, u.task.version()); superseded || err != nil {
 		return false, superseded, err
 	}
-	// Tables are committed one by one, so after a crash the rows of this one can be ahead of the record.
+	// Tables are committed one by one, so after a crash this table can be ahead of the record. Its row may then come
+	// from a later record, and must stay.
 	if u.hasPassed() {
 		return false, false, nil
 	}
@@ -119,8 +126,9 @@ func (u *upserter) hasPassed() bool {
 	return u.table.offsets.Partitions[u.task.partition.key].covers(u.task.at)
 }
 
-// leftAllTables reports whether an earlier record has given a row of this table a route that matches no table. No
-// other table then has its version.
+// leftAllTables reports whether a record that is being read again moved its row to a route that matches no table. This
+// table must then remember the time of the change, because no other table does. Otherwise an older change that arrives
+// late would bring the row back.
 func (u *upserter) leftAllTables(ctx context.Context, r *connect.SinkRecord, c *change) bool {
 	k := u.task
 	router := &k.sink.router
@@ -150,7 +158,8 @@ func (u *upserter) isOfOtherSource() bool {
 	return u.state.sourceWith(c.source.TableID()) == severalSources
 }
 
-// checkSameRow fails unless the table's row with the ID of the current record is known to be that record's.
+// checkSameRow returns an error unless the table's row with the ID of the current record is known to be the same row,
+// and not an unrelated row with an equal ID.
 func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) error {
 	c := &u.task.change
 	if u.task.routeChange == routeChangeMove {
@@ -183,6 +192,7 @@ func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destination
 	if err != nil {
 		return err
 	}
+	// A late change must not add the row to a table from which a later change has moved it.
 	if !m.superseded {
 		if err := addToAll(ctx, r, destinations); err != nil {
 			return err

@@ -9,13 +9,18 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// The worker merges the partitions by time, so changes normally arrive in order. Versions cover the rest:
-// a change that reaches its partition only after a later change of its key has been applied.
+// A key can be in two partitions, for example after partitions were added, and offsets do not order its changes then.
+// The worker merges the partitions by time, so changes normally arrive in order. But say partition 1 deletes a key at
+// time 21, and an update of time 11 reaches partition 0 only afterwards. Applying the update would bring the row back.
+//
+// So the sink remembers a version for each recently changed key: the time and the partition of its last change.
+// isSuperseded uses it to ignore the late update. Versions that have expired, or were lost in a restart, are recalled
+// from Kafka on demand (see upsert_recall.go).
 
 // versionLifetime is the least time for which the version of a key is kept.
 const versionLifetime = time.Hour
 
-// A version is the place of a change in the order.
+// A version is the time and the partition of a change.
 type version struct {
 	time      int64
 	partition uint32 // upsertPartition.number
@@ -33,18 +38,19 @@ func decodeVersion(data []byte) version {
 	return version{time: int64(binary.BigEndian.Uint64(data)), partition: binary.BigEndian.Uint32(data[timeBytes:])}
 }
 
-// versions has the versions of the recently committed changes, including deletes, by key.
+// versions has the versions of the recently committed changes, including deletes, by key. Commits add to the generation
+// young. After versionLifetime, young becomes old and the former old is dropped, so keys expire without a scan.
 type versions struct {
 	young, old *keyindex.Map
 	youngSince time.Time
 	youngFrom  map[string]checkpoint // where young starts in each partition, by partitionKey
-	youngTime  int64                 // the time of the latest change before that
-	highest    int64                 // the time of the latest change, also of a staged one
+	youngTime  int64                 // the time of the latest change before young started
+	highest    int64                 // the time of the latest change, staged or committed
 
 	// recalled has versions from before old, which were read from Kafka again.
 	recalled *keyindex.Map
-	// forgotten has the checkpoint of each partition before which no map has its versions. None is later
-	// than forgottenTime.
+	// forgotten has, for each partition, the point before which the versions are in none of the maps. No forgotten
+	// change is later than forgottenTime.
 	forgotten     map[string]checkpoint
 	forgottenTime int64
 	// lost has the time before which a partition had changes that could not be recalled.
@@ -55,7 +61,7 @@ func newVersions(store *keyindex.Store) versions {
 	return versions{young: store.NewMap(), old: store.NewMap(), recalled: store.NewMap()}
 }
 
-// reset forgets all versions, for a table with a state.
+// reset forgets all versions, and continues after the changes that state describes.
 func (v *versions) reset(state *upsertState) error {
 	v.highest = state.Latest
 	return errors.Join(v.rotate(state), v.rotate(state)) // once for each generation
@@ -109,6 +115,7 @@ func (u *upserter) isSuperseded(ctx context.Context, key []byte, v version) (boo
 	if u.precedesTruncation(v) {
 		return true, nil
 	}
+	// The usual cases need no lookup: the change is the latest so far, or there is only one partition.
 	if v.time >= u.versions.highest || (len(u.task.partitions) == 1 && !u.hasOtherPartitions()) {
 		return false, nil
 	}
@@ -129,18 +136,20 @@ func (u *upserter) isSuperseded(ctx context.Context, key []byte, v version) (boo
 	case found && last.time > v.time:
 		return true, nil
 	}
+	// No known change supersedes this change, but Kafka may have deleted a record that does.
 	return false, u.checkRecalled(v.time)
 }
 
-// precedesTruncation reports whether another partition has had a later truncation. That has left no version for
-// the keys that had no row.
+// precedesTruncation reports whether another partition has had a later TRUNCATE event. Versions do not cover this case,
+// because a truncation leaves no version for a key that had no row yet.
 func (u *upserter) precedesTruncation(v version) bool {
 	truncatedAt := u.state.TruncatedAt
 	if v.time >= truncatedAt {
 		return false
 	}
 
-	// Only the first source of a table can have truncated all of it, which does not concern the later sources.
+	// If several source tables share the table, only the first can have truncated the whole table, while it was alone.
+	// That truncation does not concern the rows of the other source tables.
 	c := &u.task.change
 	if w := &u.state.Writers; c.envelope && !w.More && len(w.Tables) > 0 && w.Tables[0].TableID != c.source.TableID() {
 		return false

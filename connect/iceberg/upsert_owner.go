@@ -14,9 +14,13 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// This file applies rowchange.Writers to a table with several source tables. A row does not show its source, so the
-// task reads the table's records from Kafka again when it first needs an owner: at a truncation, or when an insert
-// or a snapshot meets a row. Inserts into shards with distinct keys never cause that.
+// Several source tables, such as the shards orders_1 and orders_2, can share one Iceberg table. A TRUNCATE of orders_1
+// must then delete only its own rows. And if both have a row with id 7, one overwrites the other, which the user must
+// be told. Both cases need the owner of a row: the source table that wrote it last. rowchange.Writers has the rules.
+//
+// A row does not store its owner, so the task reads the table's records from Kafka again when it first needs an owner:
+// at a truncation, or when an insert or a snapshot finds an existing row. Inserts into shards with distinct keys never
+// cause that.
 
 // owners has the source that has last written each key.
 type owners struct {
@@ -25,7 +29,8 @@ type owners struct {
 	loaded   bool
 	complete bool // Kafka still had all records of the table
 
-	// foreign has the sources that other connectors have written to the version foreignOf of the table.
+	// foreign caches the states that other connectors have stored in the table. They were parsed from the version
+	// foreignOf.
 	foreign   []upsertState
 	foreignOf *iceberg.Table
 }
@@ -66,7 +71,7 @@ func (s *upsertState) writersFor(id rowchange.TableID) *rowchange.Writers {
 	return &s.Writers
 }
 
-// foreignSource returns another source than id that another connector has written to the table.
+// foreignSource returns a source table other than id whose rows another connector has written to the table.
 func (u *upserter) foreignSource(id rowchange.TableID) (_ rowchange.TableID, found bool) {
 	o := &u.owners
 	if meta := u.table.meta; meta != o.foreignOf {
@@ -87,6 +92,7 @@ func (u *upserter) foreignSource(id rowchange.TableID) (_ rowchange.TableID, fou
 				return w.TableID, true
 			}
 		}
+		// The state may show that there are other source tables without listing them.
 		if other.writersFor(id).HasOthers(id) {
 			return rowchange.TableID{Table: other.Source}, true
 		}
@@ -94,7 +100,8 @@ func (u *upserter) foreignSource(id rowchange.TableID) (_ rowchange.TableID, fou
 	return rowchange.TableID{}, false
 }
 
-// loadOwners reads the records that the table and its batch have, unless the task has done so.
+// loadOwners finds the owners by reading the table's committed and staged records again. It does so once; claim keeps
+// the owners current afterwards.
 func (u *upserter) loadOwners(ctx context.Context) error {
 	o := &u.owners
 	t := u.table
@@ -133,6 +140,7 @@ func (u *upserter) recallOwner(ctx context.Context, r *connect.SinkRecord) error
 	if key == nil || err != nil {
 		return err
 	}
+	// Partitions are read one after the other, so a later change of the key may already be known.
 	if _, at, found, err := u.owners.get(key); err != nil || (found && at > c.time) {
 		return err
 	}
@@ -152,6 +160,7 @@ func (u *upserter) claim(ctx context.Context, c *change, key []byte) error {
 	return u.owners.set(key, c)
 }
 
+// checkOwner notes if a change replaces a row of another source table.
 func (u *upserter) checkOwner(ctx context.Context, c *change, key []byte) error {
 	id := c.source.TableID()
 	writers := u.state.writersFor(id)
@@ -171,6 +180,7 @@ func (u *upserter) checkOwner(ctx context.Context, c *change, key []byte) error 
 		return err
 	}
 	owner, _, found, err := u.owners.get(key)
+	// The row exists, but no record of this connector wrote it, so it belongs to the other connector.
 	if !found && hasForeign && u.owners.complete && c.code != rowchange.Updated {
 		owner = foreign
 		found = true
@@ -181,8 +191,10 @@ func (u *upserter) checkOwner(ctx context.Context, c *change, key []byte) error 
 
 	switch claim := writers.Claim(owner, c.code, &c.source); claim {
 	case rowchange.Succeeds:
+		// The writer may be the owner under a new name, so this is only a warning.
 		u.table.warn(warnSuccessor, claim.Warning(owner, id))
 	case rowchange.Overwrites:
+		// The table is marked only at the commit, because the owner's delete may still follow (see completesMove).
 		if u.batch.overwrites == nil {
 			u.batch.overwrites = map[string]overwrite{}
 		}
@@ -199,8 +211,9 @@ func isReplayed(writers *rowchange.Writers, s *rowchange.Source) bool {
 	})
 }
 
-// completesMove reports whether a delete is from a source whose row another has just replaced. The row has then moved
-// between two partitions or shards, and its insert has arrived first. The delete must leave the new row.
+// completesMove reports whether a delete is from a source table whose row another source table has just replaced. The
+// row has then moved between two partitions or shards of the database, and its insert has arrived first. The delete
+// must leave the new row.
 func (b *batch) completesMove(c *change, key []byte) bool {
 	o, found := b.overwrites[string(key)]
 	if !found || o.owner != c.source.TableID() {
@@ -226,7 +239,8 @@ func (u *upserter) markOverwritten(change *iceberg.Change) {
 	}
 }
 
-// truncateSource deletes the rows of one of several sources, or rejects the event if the topics do not show them.
+// truncateSource deletes the rows of one of several source tables. It rejects the event if the topics do not show the
+// owners of all rows.
 func (u *upserter) truncateSource(ctx context.Context, id rowchange.TableID, v version) error {
 	rejection := badRecord(rowchange.SharedTargetError{Truncated: id})
 	if _, hasForeign := u.foreignSource(id); hasForeign {

@@ -11,10 +11,14 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// Versions are not stored in the table, because few changes ever need them. If a change is older than versions
-// that the task does not have, the task recalls those: it reads their records from Kafka again.
+// To order the changes of a key across partitions, the task remembers each key's version, the time and partition of its
+// last change. Versions expire, and are not stored in the table, because few changes ever need them. Say a task
+// restarts at 12:00 and gets a change from 11:50 in partition 0. Partition 1 may have changed the same key at 11:55. To
+// find out, the task recalls the versions since 11:50: it reads these records from Kafka again.
+//
+// Each commit stores a short timeline per partition, which maps times to offsets and so shows where to start reading.
 
-// A checkpoint says that the table's changes before an offset of a partition are not later than a time.
+// A checkpoint records that no change before Offset in a partition is later than Time.
 type checkpoint struct {
 	Offset int64 `json:"offset"`
 	Time   int64 `json:"time"`
@@ -48,6 +52,7 @@ func (l timeline) extended(end checkpoint) timeline {
 	rest = append(rest, end)
 	for i, c := range rest[:len(rest)-1] {
 		next := rest[i+1]
+		// Drop c if its neighbors are close enough in age, or if next has the same time.
 		if c.Time < next.Time && age(kept.last())/ageRatio > age(next) {
 			kept = append(kept, c)
 		}
@@ -76,6 +81,7 @@ func (u *upserter) recall(ctx context.Context, at int64) error {
 		return nil
 	}
 
+	// Only a change in another partition can supersede the record.
 	needed := false
 	for key, forgotten := range v.forgotten {
 		needed = needed || (forgotten.Time > at && key != u.task.partition.key)
@@ -107,7 +113,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 	s := u.task.sink
 	tp := partitionOfKey(key)
 	if p := s.resumed[tp]; p != nil && p.key != key {
-		return nil // the topic was created again, and its records follow all of the former one
+		return nil // the topic was recreated, so all records of the former topic are older
 	}
 	worker, ok := s.task.(connect.Rereader)
 	if !ok {
@@ -126,7 +132,8 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		}
 		invalidKinds := restoreKinds(r)
 		c, invalid := parseChange(r, u.task.cdcField)
-		// As in follow, the tombstone after a delete is no change. For the first record, that delete is out of range.
+		// As in upsertTask.setCurrent, the tombstone after a delete event is no change of its own. If the first record
+		// is a tombstone, its delete event precedes the range.
 		afterDelete := reflect.DeepEqual(deleted, r.Key) || (u.state.Events && r.Origin.Offset == from.Offset)
 		deleted = nil
 		if c.op == opDelete && !c.tombstone {
@@ -144,6 +151,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		return err
 	}
 
+	// If the range has fewer records than offsets, work out up to which time changes may be missing.
 	offsets, err := s.countOffsets(ctx, tp, from.Offset, to.Offset)
 	// With the start of the range in place, only compaction has removed records, which harms only change events.
 	harmless := logStart <= from.Offset && !u.state.Events
@@ -151,14 +159,16 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		return err
 	}
 
-	// Without its configuration, as after its deletion, a topic counts as one that is not compacted.
+	// If the configuration cannot be read, as for a deleted topic, the topic counts as not compacted.
 	topic, _ := u.task.compactionOf(ctx, tp.Topic)
 	lost := u.versions.lost
+	// Retention has deleted the start of the range, with changes up to the time of the first remaining record.
 	if logStart > from.Offset && !topic.OnlyCompacts {
 		lost[key] = max(lost[key], firstTime)
 	}
-	// Compaction keeps the last change of each key, except for old tombstones. A key without one has a row
-	// according to the topic, but not in the database that wrote the change events.
+	// Compaction keeps the last change of each key, except for tombstones older than delete.retention.ms. For plain
+	// records that is harmless, because the topic defines the rows. But a late change event could bring back a row that
+	// the database has deleted.
 	if topic.Compacts && u.state.Events {
 		lost[key] = max(lost[key], min(to.Time, time.Now().Add(-topic.DeleteRetention).UnixNano()))
 	}
@@ -170,7 +180,9 @@ func (u *upserter) recallChange(ctx context.Context, c *change, v version) error
 	if key == nil || err != nil {
 		return err
 	}
-	if former, _ := u.formerKey(c, key); former != nil { // after an error, the record was rejected
+	// An update of the ID columns has also deleted the former key. An error means that the record was rejected when it
+	// was first read.
+	if former, _ := u.formerKey(c, key); former != nil {
 		if err := u.versions.addRecalled(former, v); err != nil {
 			return err
 		}

@@ -12,9 +12,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// A migration can give a column a type to which Iceberg has no promotion. If the source then reads the table again,
-// the sink replaces the column by an empty one with the same name, which those rows fill. The schema changes before
-// the rows are committed, so records of the old type can come again. They are written without that column.
+// A migration can change a source column from text to integer, for which Iceberg has no promotion. If the source
+// connector then sends all rows again, which rowchange.RepairHeader shows, the sink replaces the column by an empty
+// column with the same name and the new type. The resent rows fill it.
+//
+// The schema changes before the buffered rows are committed, so after a crash, records with the old type can arrive
+// again. The sink recognizes them by their time, and writes them without that column.
 
 // retypedPrefix starts the table property with the time of the change that last replaced a column, in nanoseconds.
 const retypedPrefix = "ottla.retyped."
@@ -29,11 +32,12 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 
 	property := retypedPrefix + t.writer()
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
-	// Unlike isRepeated, this includes the last event. A change of type always comes at a later position.
+	// Unlike isRepeated, this also counts an event at the highest known position. A change of type always comes at a
+	// later position.
 	mayBeRepeated := !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
 	_, repairing := header(r, rowchange.RepairHeader)
 	if !c.envelope {
-		// An unwrapped row has no position, and its time can be the same millisecond as that of the change.
+		// An unwrapped row has no log position, and its timestamp can be the same millisecond as the replacement's.
 		mayBeRepeated = c.time == retypedAt && !repairing
 	}
 	if retypedAt > 0 && (c.time < retypedAt || mayBeRepeated) {
@@ -42,6 +46,8 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 
 	wasFollowed := value.Schema == u.followed
 	u.followed = nil
+	// Unless the source sends all rows again, nothing would fill a new column. The old column then stays, and rejects
+	// the values that do not fit.
 	if !repairing || u.isRepeated(c) {
 		return row, nil
 	}
@@ -70,6 +76,8 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) {
 	t := u.table
 	m := t.meta.Metadata
+	// The sink empties a column only in its own tables. Another branch shares the schema, and would not be filled
+	// again.
 	if !maintain.Created(m, t.env.Config.WithPrefix(createPropsPrefix)) || hasOtherBranch(m, t.settings.branch) {
 		return nil
 	}
@@ -97,7 +105,7 @@ func needsReplacement(column, declared iceberg.Type) bool {
 	switch {
 	case bothAre(iceberg.List):
 		return needsReplacement(column.Element.Type, declared.Element.Type)
-	case column.Kind == iceberg.String && !declared.IsPrimitive(): // it takes them as JSON
+	case column.Kind == iceberg.String && !declared.IsPrimitive(): // a string column stores such values as JSON
 		return false
 	case bothAre(iceberg.Int, iceberg.Long), bothAre(iceberg.Float, iceberg.Double):
 		return false
@@ -107,6 +115,7 @@ func needsReplacement(column, declared iceberg.Type) bool {
 	return column.Kind != declared.Kind
 }
 
+// replaceColumns gives columns new field IDs and types. Existing files lack these IDs, so their rows read as null.
 func (u *upserter) replaceColumns(ctx context.Context, fields []iceberg.Field) error {
 	t := u.table
 	next := t.layout.schema.Clone()

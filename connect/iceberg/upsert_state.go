@@ -17,17 +17,23 @@ const statePrefix = "ottla.upserts."
 // severalSources is upsertState.Source once the events of a second table have arrived.
 const severalSources = "*"
 
-// upsertState is what a table must remember of its records, beyond their offsets. Each commit stores it
-// in a table property; docs/formats/iceberg-upserts.md describes it.
+// upsertState is what the sink must remember about an upsert table across restarts, besides its offsets. For example,
+// the table keeps a column that the source has dropped. If the source adds a column of that name again, only Dropped
+// tells a new task that the old values are stale.
+//
+// Each commit stores the state as JSON in a table property, atomically with the rows. docs/formats/iceberg-upserts.md
+// describes each member.
 type upsertState struct {
 	// KeyColumns are the ID columns if they were taken from the record key.
 	KeyColumns []string `json:"key-columns,omitempty"`
 	// FormerKeys are the earlier KeyColumns of a table that has followed a new primary key.
 	FormerKeys [][]string `json:"former-keys,omitempty"`
-	// KeyIsNotID is set once a plain record key has differed from the ID of its row.
+	// KeyIsNotID is set once a record key without fields has differed from the ID of its row. A tombstone then cannot
+	// name a row.
 	KeyIsNotID bool `json:"key-is-not-id,omitempty"`
 
-	// Events is set once there has been a change event. The next fields describe those.
+	// Events is set once there has been a Debezium change event. The next fields describe these events: their source
+	// tables, their highest log position, and the time of the last truncation.
 	Events       bool              `json:"events,omitempty"`
 	Source       string            `json:"source,omitempty"`
 	Writers      rowchange.Writers `json:"writers,omitzero"`
@@ -53,7 +59,7 @@ type upsertState struct {
 	Starts map[string]int64 `json:"starts,omitempty"`
 }
 
-// sourceWith returns Source after an event of a table.
+// sourceWith returns the value that Source has after an event of the source table id.
 func (s *upsertState) sourceWith(id rowchange.TableID) string {
 	name := strings.Join([]string{id.Server, id.Database, id.Schema, id.Table}, ".")
 	if s.Source == "" || s.Source == name {
@@ -75,7 +81,8 @@ func (u *upserter) stateText() string {
 	m := t.meta.Metadata
 	text := m.Properties[u.stateProperty()]
 	if head := m.Base(t.settings.branch); text != "" && rolledBack(m, head, t.offsets.Sequence) {
-		// The old rows may lack what the property says has been filled in.
+		// A rollback does not reset table properties. Discard the state, because it may list an added column as filled
+		// although the restored rows lack its values.
 		return ""
 	}
 	return text
@@ -84,6 +91,7 @@ func (u *upserter) stateText() string {
 // loadState replaces the state with that of the loaded table.
 func (u *upserter) loadState() error {
 	text := u.stateText()
+	// Without a stored state, the last commit or else the task's start stands in for the time of catching up.
 	state := upsertState{CaughtUpMs: u.task.startedAt.UnixMilli()}
 	if stored := u.table.offsets; stored.TimeMs > 0 {
 		state.CaughtUpMs = stored.TimeMs
@@ -96,14 +104,16 @@ func (u *upserter) loadState() error {
 	state.completeTimelines(u.table.offsets)
 	u.state = state
 	u.storedState = text
+	// Drop everything that was derived from the former state.
 	u.columns = columnPlan{}
 	u.keys = tableKeys{}
 	u.checkedRow = nil
 	return errors.Join(u.owners.reset(), u.versions.reset(&u.state))
 }
 
-// completeTimelines gives a timeline to each partition that was committed without one. It starts at the end:
-// the times of the earlier changes are unknown, so any that retention has deleted would seem to supersede a late one.
+// completeTimelines adds a timeline for each partition that has offsets but no timeline. It starts at the stored
+// offset, so the earlier changes are never read again. Their times are unknown, so any of them that retention has
+// deleted would seem to supersede a late change.
 func (s *upsertState) completeTimelines(o offsets) {
 	if s.Timelines == nil {
 		s.Timelines = map[string]timeline{}
@@ -136,8 +146,8 @@ func (u *upserter) encodeState() (string, error) {
 	return string(text), err
 }
 
-// storeState stores the state of a prepared commit that has needed no snapshot, because it only deletes keys
-// without rows. The next task must know of those deletes, in case their rows arrive late in another partition.
+// storeState stores the state of a batch that has needed no snapshot, because it only deletes keys without rows. The
+// next task must know of these deletes, in case the rows arrive late in another partition.
 func (u *upserter) storeState(ctx context.Context) error {
 	t := u.table
 	text := u.prepared.state
@@ -145,6 +155,7 @@ func (u *upserter) storeState(ctx context.Context) error {
 		return nil
 	}
 	return t.retry(ctx, func() error {
+		// If the stored state has changed, another task or an earlier attempt has written it, and it must stay.
 		if err := t.loadOnce(ctx); err != nil || u.stateText() != u.storedState {
 			return err
 		}

@@ -20,7 +20,12 @@ import (
 // sourceKeyField is what Debezium's ByLogicalTableRouter adds to the keys of the tables that share a topic.
 const sourceKeyField = "__dbz__physicalTableIdentifier"
 
-// An upsertTask is what the upsert tables of a task share. It implements connect.Merger.
+// An upsertTask holds the state that the upsert tables of a task share. It parses each record once, routes it, and
+// keeps it as the current change for the tables. It also implements connect.Merger, by which the worker merges all
+// partitions by time.
+//
+// Routing needs more care than in appends, because a delete may lack the route field. If rows are routed by region, the
+// tombstone of key 1 does not show whether the row is in db.eu or db.us, so it goes to all tables of its topic.
 type upsertTask struct {
 	sink        *sink
 	store       *keyindex.Store
@@ -33,7 +38,7 @@ type upsertTask struct {
 
 	partitions map[connect.TopicPartition]*upsertPartition
 	highest    int64 // the time of the latest record
-	// change, partition and at are those of the record that is being added.
+	// change, partition and at describe the record that is being added.
 	change    change
 	partition *upsertPartition
 	at        position
@@ -50,18 +55,18 @@ type upsertTask struct {
 	tablesByTopic map[string][]*table
 }
 
-// An upsertPartition is a Kafka partition.
+// An upsertPartition is the task's state for one Kafka partition.
 type upsertPartition struct {
 	id      connect.TopicPartition
 	topicID [16]byte
 	key     string // in offsets.Partitions
-	number  uint32
+	number  uint32 // identifies the partition in a version
 	started bool
-	resumed bool // the current record is the first, and an earlier task has had the one before it
-	late    bool // a record has been earlier than another partition's before it
+	resumed bool // the current record is this task's first, and an earlier task has read the preceding offset
+	late    bool // a record of this partition has arrived after a record with a later time
 	// deleted is the key of the previous record, if that was a delete with a value.
 	deleted any
-	// deletedAt is the time of the last record that Time has had, if that was a delete event, or 0.
+	// deletedAt is the time of the last record passed to Time if that was a delete event, or else 0.
 	deletedAt int64
 }
 
@@ -100,7 +105,7 @@ func (s *sink) Merger() connect.Merger {
 	return s.upserts
 }
 
-// schemaOfType returns a schema for a key's field that has none. A null counts as a string.
+// schemaOfType returns a schema for a schemaless field of a record key. Nulls and containers count as strings.
 func (k *upsertTask) schemaOfType(t connect.Type) *connect.Schema {
 	if t == 0 || t >= connect.TypeArray {
 		t = connect.TypeString
@@ -120,17 +125,19 @@ func (k *upsertTask) partitionOf(tp connect.TopicPartition) *upsertPartition {
 	return p
 }
 
-// Time corrects the order of records whose timestamps, in milliseconds, are too coarse.
+// Time returns the time in nanoseconds by which the worker merges a record with the other partitions. It corrects the
+// order of records whose timestamps, in milliseconds, are too coarse.
 func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
 	p := k.partitionOf(r.Origin.TopicPartition)
 	fields := scanChange(r.Value)
 	at := timeOf(r, &fields)
-	// A tombstone has no envelope with a precise time, so it takes that of the delete event before it.
+	// A tombstone has no envelope with a precise time, so it takes the time of the delete event before it.
 	if r.Value == nil && p.deletedAt != 0 {
 		at = p.deletedAt
 	}
 	if _, moved := header(r, oldKeyHeader); moved && !fields.IsEnvelope() {
-		at += int64(time.Millisecond) - 1 // after the changes of the old key
+		// The create of a changed key must follow the changes of the old key within the same millisecond.
+		at += int64(time.Millisecond) - 1
 	}
 	p.deletedAt = 0
 	if fields.Code == rowchange.Deleted {
@@ -139,7 +146,7 @@ func (k *upsertTask) Time(r *connect.SinkRecord) int64 {
 	return at
 }
 
-// holds reports whether a table waits for a record before it can be committed.
+// delaysCommit reports whether a table waits for a record before it can be committed.
 func (t *table) delaysCommit() bool {
 	u, isUpserter := t.mode.(*upserter)
 	return isUpserter && u.delaysCommit()
@@ -148,6 +155,7 @@ func (t *table) delaysCommit() bool {
 // route interprets a record, and returns its tables.
 func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table, error) {
 	c, err := parseChange(r, k.cdcField)
+	// The partition's state must advance even if the record is invalid.
 	accompanies := k.setCurrent(r, &c)
 	if err != nil {
 		return nil, badRecord(err)
@@ -169,6 +177,8 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	case c.op == opUpsert:
 		return nil, badRecord(fmt.Errorf("route field %q is missing or null", strings.Join(router.field, ".")))
 	}
+
+	// A delete or a truncation without a route goes to every table that has had records of the topic.
 	tables, err := k.sink.tablesOf(ctx, r.Origin.Topic)
 	if err != nil || !c.tombstone || len(tables) < 2 {
 		return tables, err
@@ -181,6 +191,8 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 	value := fieldAt(r.Value, path)
 	switch {
 	case c.op == opDelete && routesByColumn(c, path):
+		// Use the old row only if its values are real. PostgreSQL may send just the key, and the route column then has
+		// a filler such as "".
 		value = nil
 		if !c.hasOnlyKey() {
 			value = fieldAt(c.before.value, rowPath(path))
@@ -194,7 +206,7 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 	return value
 }
 
-// concerns reports whether an earlier record was routed to a table that reads its topic.
+// concerns reports whether a record that is being read again was routed to t, which has records of its topic.
 func (k *upsertTask) concerns(t *table, r *connect.SinkRecord, c *change) bool {
 	if d := k.sink.database; d != nil {
 		name, _ := d.nameOf(r, c)
@@ -214,13 +226,14 @@ func (k *upsertTask) concerns(t *table, r *connect.SinkRecord, c *change) bool {
 	return t.matchesRoute(convert.ToString(value))
 }
 
-// version returns that of the current record.
+// version returns the time and the partition of the current record.
 func (k *upsertTask) version() version {
 	return version{time: k.change.time, partition: k.partition.number}
 }
 
-// routeTombstone returns those of its topic's tables in which a tombstone without a route may delete its key.
-// Tables of different sources can have unrelated rows with one ID.
+// routeTombstone returns the tables in which a tombstone without a route may delete its key. If the topic is routed by
+// the name of the source table, its tables can have unrelated rows with one ID. The tombstone is then rejected, because
+// it would delete them all.
 func (k *upsertTask) routeTombstone(tables []*table, path []string) ([]*table, error) {
 	events := slices.ContainsFunc(tables, func(t *table) bool { return t.mode.(*upserter).state.Events })
 	afterDelete := (events && path[0] == "source") || path[0] == "_cdc"
@@ -253,8 +266,9 @@ func rowPath(path []string) []string {
 	return path
 }
 
-// follow makes a change the current one. It reports whether it is a tombstone that only accompanies the
-// delete before it, and must not remove a row that another partition has created since.
+// setCurrent makes c the task's current change. It reports whether the record is a tombstone that only accompanies the
+// delete event before it. Such a tombstone must be ignored, or it could remove a row that another partition has created
+// since.
 func (k *upsertTask) setCurrent(r *connect.SinkRecord, c *change) (accompanies bool) {
 	p := k.partitionOf(r.Origin.TopicPartition)
 	p.resumed = !p.started && r.Assignment.Start > 0 && r.Assignment.Start == r.Origin.Offset

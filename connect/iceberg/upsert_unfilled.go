@@ -12,13 +12,17 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// A migration often adds a nullable column, fills it, and makes it NOT NULL. A source that is behind sees only the
-// result, and cannot state what the old rows had, although the events of the fill follow. In a column that cannot be
-// null in the source, each null is a row that still lacks its value. So the sink continues, and the table is marked
-// as incomplete for as long as it has one.
+// A migration often adds a nullable column, fills it with an UPDATE, and makes it NOT NULL. A source connector that
+// lags sees only the final definition, and cannot state which value the existing rows had. The sink normally fails for
+// such an unknown value, but here the events of the UPDATE are about to supply it.
+//
+// Since the column cannot be null in the source, each null in the copy is a row that still lacks its value. So the sink
+// continues, and a table property marks the table as incomplete for as long as the column has a null. Each commit
+// checks that again.
 
 // mayBeRequired reports whether an added field is NOT NULL, as far as a change shows.
 func (u *upserter) mayBeRequired(c *change, f connect.Field) bool {
+	// Without a schema, only a null value proves that the column is nullable.
 	if f.Schema == u.task.untyped {
 		return member(c.row.value, f.Name) != nil
 	}
@@ -31,7 +35,8 @@ func (u *upserter) awaitValues(names []string) {
 	u.batch.mustCommit = u.batch.mustCommit || len(names) > 0
 }
 
-// unfilledProperty has a hash of the field's name, which may contain dots.
+// unfilledProperty returns the table property that marks a column as unfilled. It has a hash of the field's name,
+// because the name may contain dots.
 func (u *upserter) unfilledProperty(name string) string {
 	return iceberg.IncompleteProperty(fmt.Sprintf("%s-%08x", lossUnfilled, shortHash(name)), u.table.writer())
 }
@@ -42,6 +47,7 @@ func (u *upserter) markUnfilled(ctx context.Context, change *iceberg.Change) err
 	if len(u.batch.unfilled) == 0 && len(t.incomplete) == 0 {
 		return nil
 	}
+	// Dropped fields are included, so that dropping an unfilled column removes its mark.
 	for _, name := range slices.Concat(u.state.Fields, u.state.Dropped) {
 		property := u.unfilledProperty(name)
 		marked := t.meta.Metadata.Properties[property] != ""
@@ -76,6 +82,7 @@ func (u *upserter) isUnfilled(ctx context.Context, name string) (bool, error) {
 		}
 	}
 	for _, f := range u.index.Files() {
+		// The commit deletes all remaining rows of this file.
 		if f.Rows == u.prepared.counts[f.Number] {
 			continue
 		}
@@ -86,8 +93,8 @@ func (u *upserter) isUnfilled(ctx context.Context, name string) (bool, error) {
 	return false, nil
 }
 
-// hasNull reports whether a file has a row with a null in a column, other than the deleted rows of committed,
-// which is nil for a new file.
+// hasNull reports whether a live row of a file has null in a column. committed is the file's entry in the key index,
+// which shows its deletes, or nil for a new file.
 func (u *upserter) hasNull(
 	ctx context.Context, column iceberg.Field, file iceberg.DataFile, committed *keyindex.File,
 ) (bool, error) {
@@ -113,7 +120,7 @@ func (u *upserter) hasNull(
 	return false, nil
 }
 
-// deletedRows returns a bit for each row of a file, which may be nil, that is deleted after the prepared commit.
+// deletedRows returns a bit set of the rows of f that are deleted once the prepared commit succeeds. f may be nil.
 func (u *upserter) deletedRows(ctx context.Context, f *keyindex.File) (*big.Int, error) {
 	deleted := new(big.Int)
 	if f == nil {

@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// The worker validates a config before it creates or changes the connector. Properties that contradict each other are
+// errors. A setting without effect, such as a partitioning for a misspelled table, is a warning. So are an unreachable
+// catalog and a missing table, because both can be resolved without a change of the config.
+
 const validationTimeout = 15 * time.Second
 
 func validate(ctx context.Context, env connect.Env) []connect.Problem {
@@ -60,7 +64,7 @@ func checkConfig(cfg connect.Config) []connect.Problem {
 	return slices.Concat(checkRouting(cfg), checkTableSettings(cfg), checkFileProperties(cfg))
 }
 
-// checkNameFormatRouting finds the properties that do not go with a name format.
+// checkNameFormatRouting finds the properties that conflict with a name format, which selects the tables by itself.
 func checkNameFormatRouting(cfg connect.Config) (problems []connect.Problem) {
 	conflict := func(property string, isSet bool) {
 		if isSet {
@@ -110,11 +114,13 @@ func checkRouting(cfg connect.Config) (problems []connect.Problem) {
 
 // checkTableSettings finds settings of tables that the connector does not write to.
 func checkTableSettings(cfg connect.Config) (problems []connect.Problem) {
+	// If records name their tables, any name may turn up.
 	if isDynamic(cfg) {
 		return nil
 	}
 	names := tableNames(cfg)
 	for _, rest := range slices.Sorted(maps.Keys(cfg.WithPrefix(tablePrefix))) {
+		// rest is NAME.SETTING, and the name contains dots itself.
 		name := rest[:max(0, strings.LastIndex(rest, "."))]
 		if !slices.Contains(names, name) {
 			problems = append(problems, warning(tablePrefix+rest, "has no effect: %s is not in %s",
@@ -124,6 +130,8 @@ func checkTableSettings(cfg connect.Config) (problems []connect.Problem) {
 	return problems
 }
 
+// checkFileProperties checks the Iceberg table properties in the config, which would otherwise fail only when a table
+// is created or a file is written.
 func checkFileProperties(cfg connect.Config) (problems []connect.Problem) {
 	for _, prefix := range []string{createPropsPrefix, writePropsPrefix} {
 		properties := cfg.WithPrefix(prefix)

@@ -15,14 +15,21 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// This file compares upsert tables with their topics. A snapshot has the offsets of its records, so the two are
-// compared at exactly those.
+// `ottla connect verify` finds rows of an upsert table that are missing, extra or different, for example after a manual
+// DELETE. It replays the topics into a history with the expected row of each key, and compares that with the table's
+// rows.
+//
+// The connector keeps running meanwhile. A snapshot stores the offsets of its records, so the comparison is made at
+// exactly these offsets, and later records count as pending instead of as differences. A "limit" in a result is a
+// reason why the comparison is not conclusive.
 
-// repairAdvice is needed because only the task may commit: its key index and its offsets must see every change.
+// repairAdvice explains why --repair does nothing. Only the task may commit, because its key index and its offsets must
+// see every change.
 const repairAdvice = "--repair does not write to Iceberg tables. To write the rows again, run `ottla connect snapshot` " +
 	"for the connector that captures them, or produce their records again; delete extra rows with a query engine"
 
-// A verification has a sink of its own, which routes and encodes records but never gets any to write.
+// A verification is one run of the comparison. It has a sink of its own, so that records are routed and encoded exactly
+// as in the task, but it never writes.
 type verification struct {
 	*sink
 	run       *verify.Run
@@ -31,15 +38,15 @@ type verification struct {
 	failed    map[string]error                 // by topic: why its table could not be compared
 }
 
-// A tableCopy is a table with what its topics say about it.
+// A tableCopy is a table together with the rows that it should have according to its topics.
 type tableCopy struct {
 	*upserter
 	history  *verify.History
 	comparer *verify.Comparer
 	topics   []string // that have records for it
 	pending  int64    // records after the table's offsets
-	limit    string
-	hasRows  bool // some record writes a row
+	limit    string   // why the table cannot be compared, or ""
+	hasRows  bool     // some record writes a row
 }
 
 func verifyTables(ctx context.Context, env connect.Env, worker *connect.Verification) ([]connect.Comparison, error) {
@@ -75,14 +82,16 @@ func verifyIn(
 func (v *verification) compareAll(
 	ctx context.Context, worker *connect.Verification,
 ) (results []connect.Comparison, _ error) {
-	// The copy of a database is usually verified right after it has started, when no table has a commit.
+	// The copy of a database is usually verified right after it has started, when no table has a commit. Wait for a
+	// commit, so that there is something to compare.
 	if v.database != nil {
 		var err error
 		if v.committed, _, err = worker.AwaitCommit(ctx); err != nil {
 			return nil, err
 		}
 	}
-	// This opens the tables that records have named, so that all snapshots are older than the topics' ends.
+	// Open all tables of dynamic routing before reading the topics, so that no snapshot has records beyond the offsets
+	// that are read.
 	if _, err := v.tablesOf(ctx, ""); err != nil {
 		return nil, err
 	}
@@ -104,6 +113,8 @@ func (v *verification) compareAll(
 	if err != nil {
 		return nil, err
 	}
+
+	// An error in one table becomes a limit of its result, and the other tables are still compared.
 	for _, name := range slices.Sorted(maps.Keys(v.tables)) {
 		c := v.copyOf(v.tables[name])
 		topics := v.topicsOf(c, worker.Topics)
@@ -165,7 +176,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 	if !v.upserts.mayMove() {
 		return nil
 	}
-	// A row that is routed to other tables than before leaves the former ones.
+	// A row whose route has changed is deleted from the topic's other tables.
 	tables, err := v.upserts.tablesWith(ctx, r.Origin.Topic, nil)
 	for i := 0; i < len(tables) && err == nil; i++ {
 		if c := v.copyOf(tables[i]); !slices.Contains(destinations, tables[i]) && !c.isOfOtherSource() {
@@ -177,7 +188,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 	return err
 }
 
-// add adds the task's current change to the history, as an operation.
+// add adds the task's current change to the table's history, with op as its operation.
 func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op) (err error) {
 	current := &c.task.change
 	parsed, _ := verify.Parse(r) // for its time and its source; the sink has read the rest
@@ -191,7 +202,8 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	if !slices.Contains(c.topics, r.Origin.Topic) {
 		c.topics = append(c.topics, r.Origin.Topic)
 	}
-	// A source that changes the key of a table writes all rows again.
+	// Records with a former primary key can be ignored, because the source writes all rows again after it changes the
+	// key.
 	if c.limit != "" || c.hasFormerKey(current) {
 		return nil
 	}
@@ -208,12 +220,12 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 		return err
 	case parsed.Key == nil && op == opUpsert && !parsed.Recent && !c.hasOtherKey(current):
 		return badRecord(errKeyLacksIDs)
-	case parsed.Key == nil: // no row of the table can have it
+	case parsed.Key == nil: // no row of the table can have this key
 		return nil
 	}
 	parsed.ID = verify.RowOf(current.key.schema, current.key.value)
 	if op == opUpsert {
-		row, _ := c.rowWithIDs(current) // as it did for changedKey
+		row, _ := c.rowWithIDs(current) // changedKey has made the same call
 		parsed.Row = verify.RowOf(row.schema, row.value)
 		parsed.ID = nil
 		for _, name := range c.keys.names {
@@ -224,7 +236,8 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	return c.history.Add(&parsed)
 }
 
-// partial returns the reason why the table may have rows of which the topics know nothing, or "".
+// partial returns the subscribed topics of a table, and the reason why the table may rightly have rows that are not in
+// these topics, or "".
 func (v *verification) partial(t *table, subscribed []string) (topics []string, reason string) {
 	for key := range t.offsets.Partitions {
 		topic := partitionOfKey(key).Topic
@@ -251,6 +264,7 @@ func (v *verification) partial(t *table, subscribed []string) (topics []string, 
 func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []string) (connect.Comparison, error) {
 	name := c.table.settings.name.String()
 	limited := connect.Comparison{Table: name, Topics: c.history.Topics, Pending: c.pending, Limits: []string{c.limit}}
+	// A table without a commit is correct if its topics have no rows either.
 	if topics := v.topicsOf(c, subscribed); c.limit != "" && len(topics) > 0 && !c.hasRows && c.table.hasNoRows() {
 		return connect.Comparison{Limits: v.limitsOfEmpty(topics)}, nil
 	}

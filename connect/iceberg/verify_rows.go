@@ -13,7 +13,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/keyindex"
 )
 
-// A digester passes the rows of a table and of its topics to a comparer, as values of the table's current schema.
+// A digester computes the digests by which `ottla connect verify` compares the rows of a table with the rows that its
+// topics predict. The two sides have different forms: a record may have the text "12" where the table has the long 12.
+// So each field of a record is first converted as the sink would convert it, and both sides are hashed as values of the
+// table's current schema.
 type digester struct {
 	copy    *tableCopy
 	layout  *layout
@@ -34,6 +37,7 @@ func newDigester(c *tableCopy) *digester {
 	return d
 }
 
+// addTable passes the table's live rows to the comparer.
 func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
 	t := d.copy.table
 	head := t.meta.Metadata.Base(t.settings.branch)
@@ -63,7 +67,7 @@ func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
 	})
 }
 
-// shownValue returns a primitive of a table as a value of a record.
+// shownValue converts the value of an ID column to a form that the report can print.
 func shownValue(value any) any {
 	switch v := value.(type) {
 	case nil, int32, int64, string, []byte:
@@ -75,6 +79,7 @@ func shownValue(value any) any {
 }
 
 func (d *digester) addValue(column int, value any) {
+	// Nulls are left out, so that a null column equals a field that the record lacks.
 	if value != nil {
 		f := &d.layout.schema.Fields[column]
 		d.buffer = appendTableValue(d.buffer[:0], &f.Type, value)
@@ -108,13 +113,15 @@ func appendTableValue(dst []byte, t *iceberg.Type, value any) []byte {
 	return append(binary.AppendUvarint(append(dst, datafile.Present), uint64(len(encoded))), encoded...)
 }
 
+// addVersion passes the expected row of one key to the comparer.
 func (d *digester) addVersion(v *verify.Version) error {
 	d.digest.Reset()
 	clear(d.seen)
 	for _, f := range v.Row {
 		d.addField(f)
 	}
-	// The rows keep their values in a column that the source has dropped, and get the default of a field that they lack.
+	// A column that the record lacks need not be null: rows keep their values in a column that the source has dropped,
+	// and old rows get the default of an added column.
 	for i, f := range d.layout.schema.Fields {
 		if v.Op == opUpsert && !d.seen[i] && (v.Relational || d.copy.state.Defaults[f.ID] != nil) {
 			d.digest.AddIgnored(f.Name)
@@ -127,6 +134,7 @@ func (d *digester) addField(f verify.Field) {
 	root := d.layout.root
 	i := root.ChildFor(f.Name)
 	if i == rows.Absent {
+		// A field without a column is a difference only if the sink would not have left it out.
 		isDropped := slices.Contains(d.copy.state.Dropped, f.Name)
 		if !isDropped && root.CheckUnknown(f.Name, f.Schema, f.Value) != nil {
 			d.digest.AddWrong(f.Name)
@@ -135,6 +143,7 @@ func (d *digester) addField(f verify.Field) {
 	}
 	d.seen[i] = true
 	name := d.layout.schema.Fields[i].Name
+	// The topics do not show the value, as for an unchanged large value whose earlier record is gone.
 	if f.Unknown {
 		d.digest.AddUnknown(name)
 		return

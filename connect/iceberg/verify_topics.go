@@ -8,7 +8,9 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// This file makes a verification account for every topic of the sink, also for a topic without rows.
+// `ottla connect verify` reports by table. In the copy of a database, a topic whose table was never created or cannot
+// be opened would then be absent from the report, and the copy would look complete. The functions here give every
+// subscribed topic a result. Its Limits are the reasons why the comparison is not conclusive.
 
 // topicsOf returns the subscribed topics that belong to a table.
 func (v *verification) topicsOf(c *tableCopy, subscribed []string) []string {
@@ -46,7 +48,7 @@ func (v *verification) accountForTopics(
 		err := cmp.Or(v.failed[topic], v.openPostponed(ctx, topic))
 		for i, c := range results {
 			if err != nil && hasTopic(c) {
-				// The counts would be from a part of the topic.
+				// Drop the counts, because they would cover only a part of the topic.
 				results[i] = connect.Comparison{Table: c.Table, Topics: c.Topics, Limits: []string{err.Error()}}
 			}
 		}

@@ -16,8 +16,9 @@ import (
 )
 
 // JSON has one type of number, so a field whose first value is 12 may have 12.5 next. Its column starts as a long,
-// which keeps large IDs exact. Iceberg cannot promote a long to a double, so the first fraction replaces the column
-// by one with the same name and a new field ID, and rewrites the rows in the same commit.
+// which keeps large IDs exact. Iceberg cannot promote a long to a double, so at the first fraction, table.evolve
+// performs a widening: it replaces the column by a double with the same name and a new field ID, and rewrites all rows
+// in the same commit. If that would round or lose an existing value, the record is rejected instead.
 
 // maxRewriteProperty limits the size of a table in which a column is replaced.
 const maxRewriteProperty = "ottla.widening.max.bytes"
@@ -26,7 +27,7 @@ const maxRewriteProperty = "ottla.widening.max.bytes"
 type widening struct {
 	*table
 	replaced []int // the field IDs of the longs that the last plan drops
-	cause    error // the first mismatch that it resolves
+	cause    error // the error of the first value that needs a double
 
 	from       *iceberg.Schema // of the rows that conversion reads
 	conversion *maintain.Conversion
@@ -37,6 +38,7 @@ func (w *widening) plan(next iceberg.Schema, value any) (iceberg.Schema, error) 
 	w.replaced = nil
 	m := w.meta.Metadata
 	lastID := max(m.LastColumnID, next.HighestFieldID())
+	// Encoding stops at the first fraction, so repeat it until all affected columns are replaced.
 	for {
 		_, err := w.encodeWith(rows.NewRoot(&next, w.layout.rules), nil, value)
 		fraction, found := errors.AsType[rows.FractionError](err)
@@ -63,8 +65,8 @@ func hasField(f iceberg.Field, id int) bool {
 	return found
 }
 
-// replaceableField returns the innermost field of a struct that is or contains a field, or nil. The element of a list
-// cannot be dropped, so it is replaced with its list.
+// replaceableField returns the innermost struct field that is or contains the field with an ID, or nil. The element of
+// a list cannot be dropped, so it is replaced together with its list.
 func replaceableField(fields []iceberg.Field, id int) *iceberg.Field {
 	i := slices.IndexFunc(fields, func(f iceberg.Field) bool { return hasField(f, id) })
 	if i < 0 {
@@ -85,7 +87,7 @@ func makeDouble(f *iceberg.Field, id int) {
 	f.Type.Kind = iceberg.Double
 }
 
-// whyNotReplaceable returns why a column that has a long with an ID cannot be replaced, or "".
+// whyNotReplaceable returns why column, which is or contains the long with the field ID id, cannot be replaced, or "".
 func (w *widening) whyNotReplaceable(column iceberg.Field, id int) string {
 	m := w.meta.Metadata
 	leaf := column
@@ -113,7 +115,8 @@ func (w *widening) whyNotReplaceable(column iceberg.Field, id int) string {
 	return ""
 }
 
-// hasOtherBranch ignores tags. Unlike those, a branch is read with the table's current schema.
+// hasOtherBranch reports whether the table has a branch besides the given branch. Such a branch is read with the
+// table's current schema, so it would lose a replaced column. Tags keep their own schema, and do not count.
 func hasOtherBranch(m *iceberg.Metadata, branch string) bool {
 	for name, ref := range m.Refs {
 		if ref.Type == iceberg.Branch && name != branch {
@@ -137,16 +140,17 @@ func arrangesRows(m *iceberg.Metadata, id int) bool {
 
 // commit makes one attempt to change the table to the planned schema.
 func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
-	// A record that is skipped must not cost a read of the table each time.
+	// A failure is cached, or with errors.tolerance=all each further fraction would cost another read of the table.
 	key := fmt.Sprint(w.replaced)
 	if err := w.layout.failedWidenings[key]; err != nil {
 		return err
 	}
-	// The rewrite reads only the current columns, so it would lose the values of an earlier widening's late files.
+	// Another writer may have committed files with a column that an earlier widening has replaced. Convert them first,
+	// because the rewrite reads only the current columns and would lose their values.
 	if err := w.convertLateFilesOnce(ctx); err != nil {
 		return err
 	}
-	defer w.report() // ends the activity
+	defer w.report() // removes the rewrite's progress from the status
 	var updated *iceberg.Table
 	err := w.mode.checkReplacement(&next)
 	if err == nil {
@@ -165,7 +169,8 @@ func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
 	return w.adopt(updated)
 }
 
-// conversionTo returns the conversion of the last attempt, with its files, unless a schema has changed.
+// conversionTo returns the rewrite of the table to next. Unless a schema has changed, it reuses the conversion of the
+// last attempt, so that a conflict does not rewrite all files again.
 func (w *widening) conversionTo(next iceberg.Schema) *maintain.Conversion {
 	from := w.layout.schema
 	if w.conversion != nil && w.from.SameAs(*from) && w.conversion.Schema.SameAs(next) {
@@ -191,6 +196,7 @@ func (t *table) newConversion(next iceberg.Schema, from func(path string) *icebe
 	}
 }
 
+// checkReplacement converts the buffered rows on trial, to find a long that a double would round.
 func (a *appender) checkReplacement(next *iceberg.Schema) error {
 	spool := a.table.rows
 	for _, st := range spool.streams {
@@ -205,6 +211,8 @@ func (a *appender) checkReplacement(next *iceberg.Schema) error {
 	return nil
 }
 
+// checkReplacement returns an error if the keys or the staged changes depend on a column that next replaces, or if a
+// double would round a staged value.
 func (u *upserter) checkReplacement(next *iceberg.Schema) error {
 	l := u.table.layout
 	isReplaced := func(id int) bool {

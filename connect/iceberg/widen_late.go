@@ -14,19 +14,22 @@ import (
 	"ottla.dev/ottla/internal/iceberg/maintain"
 )
 
-// A writer that does not know of widenings, such as a task of an earlier release, commits the rows that it holds with
-// the long's field ID, which no reader finds. The sink looks for such late files in the snapshots that follow a
-// widening, and converts them.
+// When a schemaless field gets its first fraction, the sink replaces its long column by a double with a new field ID (a
+// "widening"; see widen.go). A writer that does not know of widenings, such as a task of an earlier release, may still
+// have {"n":1} in its buffer, and commits it under the old field ID. Readers then see null instead of 1.
+//
+// So a table property lists the replaced field IDs. After each commit and while idle, the sink looks in new snapshots
+// for "late files" with these IDs, and converts them.
 
 const widenedProperty = "ottla.widened"
 
 // widened is the value of widenedProperty. docs/formats/iceberg-offsets.md describes it.
 type widened struct {
-	Fields   []int `json:"fields"`
+	Fields   []int `json:"fields"`   // the field IDs of the replaced longs
 	Sequence int64 `json:"sequence"` // up to which the snapshots have been checked
 }
 
-// update returns what a version of the table stores, unless the task has checked more.
+// update returns the value that m stores. It keeps the sequence number of w if this task has checked further.
 func (w widened) update(m *iceberg.Metadata) (stored widened, _ error) {
 	text, found := m.Properties[widenedProperty]
 	if !found {
@@ -44,7 +47,7 @@ func (w widened) with(fields ...int) widened {
 	return w
 }
 
-// properties returns those of a commit that leaves no late file in a version of the table.
+// properties returns the table properties which record that all snapshots of m have been checked.
 func (w widened) properties(m *iceberg.Metadata) map[string]string {
 	w.Sequence = m.LastSequenceNumber
 	text, _ := json.Marshal(w) // it has only integers
@@ -75,10 +78,11 @@ func (t *table) convertLateFilesOnce(ctx context.Context) error {
 		return err
 	}
 	if len(late) == 0 {
+		// Remembering this in memory saves a commit. A new task only repeats the check.
 		t.widened.Sequence = m.LastSequenceNumber
 		return nil
 	}
-	defer t.report() // ends the activity
+	defer t.report() // removes the conversion's progress from the status
 	checked := t.widened.properties(m)
 	removed, err := t.anyRemoved(ctx, late)
 	if err != nil {
@@ -90,6 +94,7 @@ func (t *table) convertLateFilesOnce(ctx context.Context) error {
 	conversion := t.newConversion(*t.layout.schema, func(path string) *iceberg.Schema { return late[path] })
 	conversion.Properties = checked
 	updated, err := conversion.Commit(ctx, t.meta)
+	// Another attempt would fail in the same way, so mark the table as incomplete and move on.
 	if isBadRecord(err) || errors.Is(err, maintain.ErrForeignFile) {
 		checked[iceberg.IncompleteProperty(lossWidened, t.writer())] = lostDoubles(err.Error())
 		return t.setProperties(ctx, checked)
@@ -118,7 +123,9 @@ func (t *table) lateFiles(ctx context.Context) (map[string]*iceberg.Schema, erro
 		if err != nil {
 			return nil, err
 		}
-		if parent != nil { // or else this snapshot also stands for those that have expired
+		// Read only the manifests that this snapshot has added. If its parent has expired, read all of them, to cover
+		// the files of the expired snapshots.
+		if parent != nil {
 			manifests = slices.DeleteFunc(manifests, func(f iceberg.Manifest) bool {
 				return f.AddedSnapshotID != snapshot.ID
 			})

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// Two transforms flatten change events, from Debezium and from AWS DMS, into plain rows for the Iceberg sink. The event
+// {"op":"u","after":{"id":1}} becomes {"id":1,"_cdc":{"op":"U",…}}. The sink can then apply the operation by _cdc.op,
+// and route by another field of _cdc.
+
 // cdcField describes the change that a row results from.
 const cdcField = "_cdc"
 
@@ -53,6 +57,7 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 	if !isEvent {
 		return false, errors.New("the value is not a change event of Debezium: it has no field op")
 	}
+	// The rows of a snapshot (op=r) count as inserts. A delete has its values only in the old row.
 	op := opInsert
 	row := get(r.Value, "after")
 	switch code {
@@ -68,6 +73,7 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 	source := get(r.Value, "source")
 	schema, _ := get(source, "schema").(string)
 	database, _ := get(source, "db").(string)
+	// PostgreSQL qualifies a table by its schema, and MySQL by its database.
 	database = cmp.Or(schema, database)
 	table, _ := get(source, "table").(string)
 	millis, hasTime := get(r.Value, "ts_ms").(int64)
@@ -75,6 +81,7 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 		return false, errors.New("the change event lacks source.db, source.table or ts_ms")
 	}
 
+	// Only a schema can declare a timestamp. A schemaless record keeps the milliseconds.
 	var at any = millis
 	if r.ValueSchema != nil {
 		at = time.UnixMilli(millis).UTC()
@@ -92,7 +99,7 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 // describe returns the value of cdcField, with the record's key after the given values, and sets t.cdcSchema.
 func (t *debezium) describe(r *connect.Record, values []any) any {
 	if t.cdcSchema == nil || t.keySchema != r.KeySchema {
-		t.extender = extender{} // its plans have the former schema
+		t.extender = extender{} // its cached plans have the former schema of cdcField
 		t.keySchema = r.KeySchema
 		t.cdcSchema = &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{
 			{Name: "op", Schema: required(connect.TypeString)},

@@ -8,6 +8,10 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// Two transforms add fields to a record's value, so that they become columns. CopyValue duplicates a field, and
+// KafkaMetadataTransform adds the record's place in Kafka, such as _kafka_metadata_offset. Both leave a tombstone as it
+// is, so that it still deletes its row.
+
 func copyValuePlugin() plugin {
 	return plugin{
 		Class: "CopyValue",
@@ -32,6 +36,8 @@ func (t *copyValue) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 		return true, nil
 	}
 	target := connect.Field{Name: t.target}
+	// A struct must have the source field, whose schema the copy needs. In a schemaless object, a missing field is
+	// copied as null.
 	if v, isStruct := r.Value.(*connect.Struct); isStruct {
 		i := v.Schema.Index(t.source)
 		if i < 0 {
@@ -72,8 +78,8 @@ func checkExternalField(value string) error {
 
 type metadata struct {
 	extender
-	fields   []connect.Field // that the value gets
-	nested   bool            // the only field is a struct of the others
+	fields   []connect.Field // the fields that are added to the value
+	nested   bool            // fields has one struct, which contains all the metadata
 	external []any           // the constant, if there is one
 }
 

@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/connect/internal/cache"
 )
 
+// JSON whose member names are data, such as {"visits":{"user1":3,"user2":5}}, would give a table a new column for each
+// user. JsonToMapTransform makes fields only of the top-level members, and turns each nested object into a map of
+// strings. Apply validates the document once, so the helpers ignore parsing errors.
+
 const (
 	// maxArrayDepth bounds the work for arrays in arrays, each level of which is parsed again.
 	maxArrayDepth = 32
@@ -171,6 +175,7 @@ func (t *jsonTypes) parse(value json.RawMessage, depth int) (*connect.Schema, an
 		return t.parseArray(value, depth)
 	case '{':
 		entries := stringMap(value)
+		// An empty object is left out as a member. In an array it is kept, like the other elements.
 		if len(entries) == 0 && depth == 0 {
 			return nil, nil
 		}
@@ -179,6 +184,7 @@ func (t *jsonTypes) parse(value json.RawMessage, depth int) (*connect.Schema, an
 	return t.parseNumber(string(value))
 }
 
+// parseNumber returns an integer in the narrowest of int32, int64 and decimal, and any other number as a double.
 func (t *jsonTypes) parseNumber(text string) (*connect.Schema, any) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	switch {
@@ -209,6 +215,8 @@ func (t *jsonTypes) parseArray(array json.RawMessage, depth int) (*connect.Schem
 	if common := slices.Compact(schemas); len(common) == 1 && common[0] != nil {
 		return t.arrayOf(common[0]), values
 	}
+
+	// The elements have no common type, so they become strings. If they are all arrays, that level of nesting is kept.
 	for i, element := range elements {
 		values[i] = textOf(element)
 	}

@@ -1,6 +1,6 @@
-// Package smt has the single message transforms that come with Apache's Iceberg sink, under their class
-// names. Unlike those, they keep a record's headers, and a null in an optional field that has a default.
-// An instance belongs to one task and is not safe for concurrent use.
+// Package smt has the single message transforms that come with Apache's Iceberg sink, under their class names, so that
+// existing configs keep working. Unlike Apache's transforms, they keep a record's headers, and keep a null in an
+// optional field that has a default. An instance belongs to one task and is not safe for concurrent use.
 package smt
 
 import (
@@ -19,6 +19,7 @@ func Plugins() connect.Plugins {
 	transforms := []plugin{copyValuePlugin(), debeziumPlugin(), dmsPlugin(), jsonToMapPlugin(), metadataPlugin()}
 	for i := range transforms {
 		t := &transforms[i]
+		// Tabular published the same transforms before they moved to Apache Iceberg.
 		t.Aliases = []string{"io.tabular.iceberg.connect.transforms." + t.Class}
 		t.Class = "org.apache.iceberg.connect.transforms." + t.Class
 	}
@@ -56,8 +57,8 @@ type extender struct {
 	plans reshape.Plans
 }
 
-// extend makes base, with the values of more fields, the record's value. The fields must be the same
-// whenever base has the same schema.
+// extend sets the record's value to a copy of base with additional fields. The extended schema is cached by the schema
+// of base, so the caller must pass the same fields whenever base has the same schema.
 func (e *extender) extend(r *connect.Record, base any, fields []connect.Field, values ...any) error {
 	switch v := base.(type) {
 	case connect.Map:
@@ -89,7 +90,7 @@ func (e *extender) extend(r *connect.Record, base any, fields []connect.Field, v
 	return notAnObject(base)
 }
 
-// nested returns a value for a new field of base: a struct if base is one, or else an object.
+// nested returns the value for a new nested field of base: a struct if base is a struct, or else a schemaless object.
 func nested(base any, schema *connect.Schema, values []any) any {
 	if _, isStruct := base.(*connect.Struct); isStruct {
 		return &connect.Struct{Schema: schema, Values: values}

@@ -11,6 +11,14 @@ import (
 	"ottla.dev/ottla/internal/sys/tempstore"
 )
 
+// To replace the row of key 7, a writer must know that it is, say, row 40 of file 3. An Index stores each such fact as
+// one key of an ordered map on disk: the row's key followed by its location. A lookup is thus a prefix scan, and finds
+// all rows of a key. When file 3 leaves the table, its entries are not searched for: lookups ignore them, and sweep
+// removes them in bulk.
+//
+// The writer that uses an index (its "owner") reports its own changes with Add, WroteData, Remove and WroteDeletes, so
+// that Sync need not read them back from the table.
+
 // A Store holds indexes, and the other maps of their owner, within one memory budget.
 type Store struct{ *tempstore.Store }
 
@@ -26,7 +34,8 @@ func Open(parent string) (*Store, error) {
 	return &Store{store}, nil
 }
 
-// Err returns the failure of the store's disk, or nil. Every read returns that, even a read of an empty map.
+// Err returns the error if the store's disk has failed, or nil. Every read returns that error, so Err reads an empty
+// map.
 func (s *Store) Err() error {
 	return s.NewMap().Scan(nil, func(_, _ []byte) error { return nil })
 }
@@ -71,7 +80,7 @@ type File struct {
 type Index struct {
 	store   *Store
 	entries *Map  // key and location → nothing
-	stored  int64 // the number of entries, including those of files that are not in the table
+	stored  int64 // the number of entries, including stale entries of files that are not in the table
 
 	tableUUID string
 	fieldIDs  []int
@@ -79,12 +88,12 @@ type Index struct {
 	files     map[FileNumber]*File
 	lastFile  FileNumber
 
-	// What the owner has written since the last Sync that found a commit of it, or the last Abandon.
+	// The files that the owner has reported, and that Sync has not yet seen in the table.
 	written     map[string]FileNumber // data files
 	writtenRows map[FileNumber]int64
 	ownDeletes  map[string]bool
 
-	entry []byte
+	entry []byte // a buffer for Add and Remove
 }
 
 // NewIndex returns the index of an empty table.
@@ -133,8 +142,7 @@ func (x *Index) Find(f func(*Finder) error) error {
 	return errors.Join(f(&Finder{index: x, cursor: c}), c.Close())
 }
 
-// Lookup returns the locations of a key, with that of the newest row last. They are valid until the
-// next call.
+// Lookup returns the locations of a key's rows, with the newest row last. They are valid until the next call.
 func (f *Finder) Lookup(key []byte) ([]Location, error) {
 	files := f.index.files
 	f.found = f.found[:0]
@@ -147,6 +155,7 @@ func (f *Finder) Lookup(key []byte) ([]Location, error) {
 		}
 		return nil
 	})
+	// File numbers follow the order of indexing. Only Iceberg's sequence numbers show which row is newer.
 	slices.SortStableFunc(f.found, func(a, b Location) int {
 		return cmp.Compare(files[a.File].SequenceNumber, files[b.File].SequenceNumber)
 	})
@@ -182,13 +191,14 @@ func (x *Index) Add(key []byte, at Location) error {
 	return x.entries.Set(x.entry, nil)
 }
 
-// WroteData tells the index that Add has had all rows of a file, so that Sync need not read it.
+// WroteData records that all rows of a file have been passed to Add, so that Sync need not read the file.
 func (x *Index) WroteData(number FileNumber, file iceberg.DataFile) {
 	x.written[file.Path] = number
 	x.writtenRows[number] = file.RecordCount
 }
 
-// WroteDeletes tells the index that the owner has committed a delete file, and calls Remove for its rows.
+// WroteDeletes records that the owner has committed a delete file, so that Sync need not read it. The owner must call
+// Remove for each deleted row.
 func (x *Index) WroteDeletes(path string) { x.ownDeletes[path] = true }
 
 // Remove forgets a row that the owner has deleted in a commit.
@@ -212,6 +222,7 @@ func (x *Index) Abandon() {
 func (x *Index) sweep() error {
 	const fewEntries = 1024
 	needed := x.Rows()
+	// Files that are written but not yet committed keep their entries.
 	for _, rows := range x.writtenRows {
 		needed += rows
 	}

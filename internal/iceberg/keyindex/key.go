@@ -8,8 +8,12 @@ import (
 // NoField stands for a key column that the table does not have yet, and that is null in all rows.
 const NoField = -1
 
-// A KeyEncoder computes the keys of the rows of one schema. A key stays the same when its columns are
-// widened, and is never the prefix of another one.
+// A KeyEncoder turns the key columns of a row into the bytes under which the index stores the row. It has an accessor
+// for each key column of one schema, or nil for NoField.
+//
+// The int 7 and the long 7 have the same key, so the index stays valid when a column is widened. And no key is a prefix
+// of another key, because the index appends a location to each key and looks keys up by prefix: a lookup of "a" must
+// not find "ab".
 type KeyEncoder []*datafile.Accessor
 
 // NewKeyEncoder returns the encoder for the key columns with some field IDs.
@@ -45,7 +49,8 @@ func (e KeyEncoder) IsNull(column int, row datafile.Row) bool {
 	return e[column] == nil || e[column].IsNull(row)
 }
 
-// Project returns a schema with only some fields and the structs around them.
+// Project returns a schema with only the given fields and the structs that contain them. Reading a file with it skips
+// all other columns.
 func Project(schema *iceberg.Schema, fieldIDs []int) *iceberg.Schema {
 	wanted := map[int]bool{}
 	for _, id := range fieldIDs {

@@ -10,7 +10,9 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
-// A Reader reads the rows of a data file by their positions. It applies no deletes.
+// A Reader reads the rows of a data file by their positions, in one forward pass. The Iceberg sink uses it to fetch
+// values of rows that the index has located, such as a large value that an update has left out. If it needs only rows 5
+// and 900,000, the Parquet row groups between them are skipped. A Reader applies no deletes.
 type Reader struct {
 	file iceberg.DataFile
 	next func() (datafile.Row, error, bool)
@@ -18,12 +20,13 @@ type Reader struct {
 
 	row    datafile.Row
 	unread int64 // the position of the next row
-	wanted int64
+	wanted int64 // the position that At is looking for
 }
 
-// NewReader returns a reader of rows for a schema. It opens the file for the first row.
+// NewReader returns a reader that encodes rows for a schema. The file is not opened until the first call of At.
 func NewReader(ctx context.Context, table *iceberg.Table, file iceberg.DataFile, schema *iceberg.Schema) *Reader {
 	r := &Reader{file: file}
+	// skip is called with the size of each row group, and skips a group that ends before the wanted row.
 	skip := func(rows int64) bool {
 		if r.unread+rows > r.wanted {
 			return false
@@ -69,7 +72,8 @@ func rowsOf(
 	})
 }
 
-// identityValues returns the values of the columns by which a file is partitioned, which it may lack.
+// identityValues returns the values of a file's identity partition columns, by field ID. The file itself may lack these
+// columns, as files imported from Hive do.
 func identityValues(m *iceberg.Metadata, file iceberg.DataFile) map[int]any {
 	values := map[int]any{}
 	spec, _ := m.SpecByID(file.SpecID)

@@ -10,7 +10,11 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
-// ErrEqualityDeletes is the error of LiveRows for a table that another engine has written such deletes to.
+// Verifying a table needs its rows as a query would see them: a row that an update has replaced is still in its data
+// file, and only a position delete hides it. LiveRows does such a scan with the index's code for reading files, but
+// without building an index.
+
+// ErrEqualityDeletes is returned by LiveRows for a table to which another engine has written equality deletes.
 var ErrEqualityDeletes = errors.New("it has equality deletes; rewrite its data files first")
 
 // LiveRows calls each for the rows of a snapshot that no position delete has removed, encoded for a schema. each must
@@ -26,6 +30,8 @@ func LiveRows(
 	files := make([]*File, len(tasks))
 	isEquality := func(d iceberg.Entry) bool { return d.File.Content == iceberg.EqualityDeletes }
 	for i, task := range tasks {
+		// This package cannot apply equality deletes. Fail before the first row, rather than report deleted rows as
+		// live.
 		if slices.ContainsFunc(task.Deletes, isEquality) {
 			return ErrEqualityDeletes
 		}

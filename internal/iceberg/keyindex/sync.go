@@ -9,6 +9,11 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// Row positions change without the index's owner doing anything. If a compaction merges files A and B into C, a
+// position delete for A has no effect, and an update would leave two rows. The owner therefore calls Sync before each
+// commit. Sync compares the snapshot's files with the indexed files: here it forgets A and B, and reads the keys of C
+// only. A file from which another writer has deleted rows is read again, like a new file.
+
 // groupRows bounds the rows of the files whose position deletes are in memory together, at a bit each.
 const groupRows = 64 << 20
 
@@ -20,7 +25,8 @@ type Options struct {
 	Progress func(done, total int64)
 }
 
-// Sync brings the index to the base of the next commit to a branch. After an error it can be called again.
+// Sync brings the index to the snapshot on which the next commit to a branch will be based. After an error it can be
+// called again.
 func (x *Index) Sync(ctx context.Context, table *iceberg.Table, options Options) error {
 	head := table.Metadata.Base(options.Branch)
 	if !x.canFollow(table.Metadata, head, options.FieldIDs) {
@@ -40,6 +46,8 @@ func (x *Index) Sync(ctx context.Context, table *iceberg.Table, options Options)
 	if err := reader.readAll(ctx, unread); err != nil {
 		return err
 	}
+
+	// Switch to the new snapshot only after all reads have succeeded. Until then, lookups ignore the added entries.
 	x.files = files
 	x.snapshot = head
 	clear(x.ownDeletes)
@@ -50,8 +58,8 @@ func (x *Index) Sync(ctx context.Context, table *iceberg.Table, options Options)
 	return x.sweep()
 }
 
-// canFollow reports whether head descends from the indexed snapshot. After a rollback, rows that the
-// index has removed may be live again.
+// canFollow reports whether the index can be updated incrementally: the table and the key columns are the same, and
+// head descends from the indexed snapshot. After a rollback, rows that the index has removed may be live again.
 func (x *Index) canFollow(m *iceberg.Metadata, head *iceberg.Snapshot, fieldIDs []int) bool {
 	if x.tableUUID != m.UUID || !slices.Equal(x.fieldIDs, fieldIDs) {
 		return false
@@ -60,6 +68,7 @@ func (x *Index) canFollow(m *iceberg.Metadata, head *iceberg.Snapshot, fieldIDs 
 		return true
 	}
 	for s := head; s != nil; s = m.SnapshotByID(*s.ParentID) {
+		// Comparing the parent's ID also works if the indexed snapshot itself has expired.
 		if s.ID == x.snapshot.ID || s.ParentID != nil && *s.ParentID == x.snapshot.ID {
 			return true
 		}
@@ -80,7 +89,7 @@ func (x *Index) reset(tableUUID string, fieldIDs []int) error {
 	return x.entries.Clear()
 }
 
-// match returns the files of a snapshot, and those of them whose entries the index lacks.
+// match returns all files of a snapshot, and the files among them whose keys must be read.
 func (x *Index) match(m *iceberg.Metadata, tasks []iceberg.ScanTask) (files map[FileNumber]*File, unread []*File) {
 	known := make(map[string]*File, len(x.files)+len(x.written))
 	for _, f := range x.files {
@@ -96,6 +105,7 @@ func (x *Index) match(m *iceberg.Metadata, tasks []iceberg.ScanTask) (files map[
 			f.Number = old.Number
 			f.Rows = old.Rows
 		} else {
+			// A new number also invalidates all entries that the file had before.
 			f.Number = x.NewFile()
 			unread = append(unread, f)
 		}
@@ -114,13 +124,14 @@ func (x *Index) hasForeignDeletes(m *iceberg.Metadata, old *File, task iceberg.S
 		if d.File.Content != iceberg.PositionDeletes || seen[d.File.Path] || x.ownDeletes[d.File.Path] {
 			return false
 		}
-		// A rewrite of delete files deletes nothing new, but it may hide a foreign delete since the last Sync.
+		// An unknown delete file is harmless if it only merges known delete files. That is certain only if nothing but
+		// rewrites has happened since the last Sync.
 		return !x.onlyRewritesSince(m, d.SnapshotID)
 	})
 }
 
-// onlyRewritesSince reports whether the snapshots after the indexed one, up to one with an ID, all
-// leave the table's rows as they are.
+// onlyRewritesSince reports whether all snapshots after the indexed snapshot, up to the snapshot id, are rewrites,
+// which leave the table's rows as they are.
 func (x *Index) onlyRewritesSince(m *iceberg.Metadata, id int64) bool {
 	for x.snapshot != nil && id != x.snapshot.ID {
 		s := m.SnapshotByID(id)
@@ -202,6 +213,7 @@ func (r *keyReader) readDeletes(ctx context.Context, files []*File) (map[string]
 			if err != nil {
 				return nil, fmt.Errorf("delete file %s: %w", path, err)
 			}
+			// A data file outside this group has a nil bitmap, on which set does nothing.
 			deleted[position.Path].set(position.Row)
 		}
 	}

@@ -13,7 +13,12 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
-// Absent is the index of a field that a record lacks.
+// A row has its values in the order of the table's columns, but a record can have its fields in any order, lack some,
+// or have others. For the columns id and note, the record {"note":"x","id":1} becomes the row (1, "x"), and {"id":2}
+// becomes (2, null). By default a value without a column is an error, so that no data is dropped silently. Matching
+// names for every record would be slow, so each struct column caches its matches.
+
+// Absent is the index of a field that a record lacks, or of a column that a table lacks.
 const Absent = -1
 
 // FieldBytes approximates the memory that a cache keeps alive for each field of a record's schema.
@@ -25,13 +30,14 @@ const (
 	UnknownFieldsProperty = "ottla.unknown.fields"
 )
 
-// A Column encodes the values of one field of a table. It converts a value only if nothing is lost.
+// A Column encodes the values of one field of a table, and has a child for each nested field. It converts a value only
+// if nothing is lost. It is not safe for concurrent use.
 type Column struct {
 	field    iceberg.Field
 	path     string // from the root, with dots
 	rules    *Rules
 	children []*Column
-	// omitted is shared with the root. It has the path of a field without a column that was [] or {} in the last row.
+	// omitted is the result of Omitted. All columns of a tree share it.
 	omitted *string
 	// appendValue appends a value that is not null. schema is nil if the record has none.
 	appendValue func(c *Column, row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error)
@@ -44,7 +50,7 @@ type Column struct {
 	plans    cache.Cache[*connect.Schema, *plan]
 	lastPlan *plan
 	entries  []int // for each child, its index in the map that is being encoded
-	// guesses has the child that the member at each position of the last object had.
+	// guesses has, for each member position of the last schemaless object, the index of the child that it matched.
 	guesses []int
 }
 
@@ -55,6 +61,7 @@ type plan struct {
 	unknown []int // the fields without a column
 }
 
+// NewRoot returns the struct column that encodes whole rows of a schema.
 func NewRoot(schema *iceberg.Schema, rules Rules) *Column {
 	root := iceberg.Field{Required: true, Type: iceberg.Type{Kind: iceberg.Struct, Fields: schema.Fields}}
 	return newColumn(root, "", &rules, new(string))
@@ -119,6 +126,7 @@ func (c *Column) mismatch(schema *connect.Schema, value any, reason string) erro
 	return errors.New(message)
 }
 
+// NotARow returns the error for a record whose value has no fields.
 func NotARow(value any) error {
 	return fmt.Errorf("the value has type %s, but a row needs a struct or an object; use a converter that "+
 		"parses it, or the HoistField transform", convert.Describe(value))
@@ -221,6 +229,7 @@ func (c *Column) planFor(schema *connect.Schema) (*plan, error) {
 	return p, nil
 }
 
+// ChildFor returns the index of the child for a field of a record, or Absent.
 func (c *Column) ChildFor(name string) int {
 	if i, found := c.byName[name]; found {
 		return i
@@ -228,8 +237,8 @@ func (c *Column) ChildFor(name string) int {
 	return c.rules.Find(c.field.Type.Fields, name)
 }
 
-// childAt is childFor for the member at a position of an object. Most objects have their members in the same
-// order as the last one, which saves the lookup.
+// childAt is ChildFor for the member at a position of an object. Most objects have their members in the same order as
+// the previous object, which saves the lookup.
 func (c *Column) childAt(position int, name string) int {
 	if position >= len(c.guesses) {
 		return c.ChildFor(name)
@@ -249,6 +258,7 @@ func (c *Column) CheckUnknown(name string, schema *connect.Schema, value any) er
 	if c.rules.IgnoreUnknown || value == nil {
 		return nil
 	}
+	// A schemaless [] or {} shows no type for a new column. It is no error, but the caller learns of it from Omitted.
 	if schema == nil && isEmpty(value) {
 		if !c.rules.IgnoreEmpty {
 			*c.omitted = cmp.Or(c.pathOf(name), `""`)
@@ -284,6 +294,7 @@ func isEmpty(value any) bool {
 	return true
 }
 
+// KeyName returns the key of a map entry as the name of a field.
 func KeyName(key any) string {
 	if name, isString := key.(string); isString {
 		return name
@@ -291,7 +302,7 @@ func KeyName(key any) string {
 	return convert.ToString(key)
 }
 
-// appendEntries appends a map as a struct. schema is that of its values.
+// appendEntries appends a map as a struct. schema describes the map's values, and may be nil.
 func (c *Column) appendEntries(
 	row datafile.Row, schema *connect.Schema, value connect.Map,
 ) (_ datafile.Row, err error) {

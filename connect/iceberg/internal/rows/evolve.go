@@ -7,13 +7,15 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// An evolution changes a copy of a table's schema for one record.
+// An evolution changes a copy of a table's schema so that one record fits. Say the table has the required columns id
+// int and name, and a record's schema has id int64 and email. Then id becomes a long, email is added, and name becomes
+// optional. Columns are never dropped or renamed, and keep their field IDs, so existing data files remain valid.
 type evolution struct {
 	rules       Rules
 	identifiers []int
-	lastID      int
-	// declared means that the record has a schema. Without one, a record only adds columns: one value
-	// says too little to widen a type or to drop a constraint.
+	lastID      int // the highest field ID that has been assigned
+	// declared means that the record has a schema. A schemaless record only adds columns, because a single value is too
+	// little evidence to widen a type or to drop a constraint.
 	declared bool
 }
 
@@ -34,6 +36,7 @@ func (r Rules) Evolved(
 	}
 	next := current.Clone()
 	next.Fields = e.mergeFields(next.Fields, incoming)
+	// A table that is already above the limit still takes records that add no column.
 	if e.lastID > lastID && countFields(iceberg.Type{Kind: iceberg.Struct, Fields: next.Fields}) > MaxFields {
 		return iceberg.Schema{}, errTooManyFields()
 	}
@@ -71,6 +74,8 @@ func (e *evolution) newColumn(f iceberg.Field) iceberg.Field {
 	return column
 }
 
+// mergeField adapts an existing column to a field. It leaves any other difference of types than int to long and float
+// to double to the encoder, which converts or rejects each value.
 func (e *evolution) mergeField(column, incoming *iceberg.Field) {
 	if !incoming.Required {
 		e.allowNull(column)

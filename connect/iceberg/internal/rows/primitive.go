@@ -18,6 +18,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// These encoders write booleans, numbers, strings and bytes. A value need not have its column's type, as long as the
+// conversion is exact: a long column takes "12" and 3.0, but rejects 3.5 and 1e19. Rounding or cutting a value would
+// silently make the table differ from the topic.
+
 const (
 	uuidBytes = 16
 	// maxNumberText and maxNumberScale bound the work for a number that a string spells out.
@@ -33,6 +37,7 @@ const (
 	invalidText = "the text does not have the type's format"
 )
 
+// bindPrimitive selects the encoder for the column's type once, instead of for each value.
 func (c *Column) bindPrimitive() {
 	switch t := c.field.Type; t.Kind {
 	case iceberg.Boolean:
@@ -105,8 +110,8 @@ func variableDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
 	return connect.DecimalFromBytes(unscaled, int(scale)), true
 }
 
-// number returns any number, or the text of one, as a decimal. A floating-point number counts as the
-// shortest decimal that identifies it, which is what a JSON document had.
+// number returns a number of any type, or its text, as a decimal. A floating-point number counts as the shortest
+// decimal that identifies it, so that 19.99 from a JSON document fits a decimal with scale 2.
 func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, error) {
 	if n, isInteger := IntegerOf(value); isInteger {
 		return connect.Decimal{Unscaled: big.NewInt(n)}, nil
@@ -122,6 +127,7 @@ func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, err
 	case string:
 		text = v
 	case time.Time:
+		// A time counts as Connect's number of days or milliseconds, which cannot hold a finer fraction.
 		n, err := convert.TimeNumber(schema, v)
 		if err != nil || v.Nanosecond()%int(time.Millisecond) != 0 {
 			return connect.Decimal{}, c.mismatch(schema, value, wouldRound)
@@ -182,13 +188,14 @@ func (c *Column) appendInteger(row datafile.Row, schema *connect.Schema, value a
 	return row.AppendInt(int32(n)), nil
 }
 
-// A FractionError is the mismatch of a long column and a number without a schema that a double would hold.
+// A FractionError reports a schemaless number, such as 12.5, that does not fit a long column but would fit a double.
+// The caller can resolve it by replacing the column.
 type FractionError struct {
 	error
 	FieldID int
 }
 
-// suggestDouble returns the mismatch of an integer column as a fractionError, if it is one.
+// suggestDouble wraps mismatch in a FractionError if a double column would resolve it.
 func (c *Column) suggestDouble(mismatch error, schema *connect.Schema, value any) error {
 	f, isFloat := value.(float64)
 	isFinite := isFloat && !math.IsNaN(f) && !math.IsInf(f, 0)
@@ -227,7 +234,7 @@ func (c *Column) appendFloat(row datafile.Row, schema *connect.Schema, value any
 	return row.AppendDouble(f), nil
 }
 
-// binaryFloat returns a value that a floating-point type holds exactly.
+// binaryFloat converts a value to a floating-point number of 32 or 64 bits, and reports whether the result is exact.
 func binaryFloat(value any, bits int) (f float64, exact bool) {
 	switch v := value.(type) {
 	case float64:
@@ -235,11 +242,13 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 	case float32:
 		f = float64(v)
 	case string:
+		// Only NaN and the infinities are accepted here. nearestFloat checks the digits of any other text.
 		parsed, err := strconv.ParseFloat(v, bits)
 		return parsed, err == nil && (math.IsNaN(parsed) || math.IsInf(parsed, 0))
 	default:
 		n, isInteger := IntegerOf(value)
 		f = float64(n)
+		// MaxInt64 rounds up to 2^63, which cannot be converted back for the comparison.
 		if !isInteger || f >= math.MaxInt64 || int64(f) != n {
 			return 0, false
 		}
@@ -247,7 +256,8 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 	return f, bits == 64 || float64(float32(f)) == f || math.IsNaN(f)
 }
 
-// nearestFloat accepts a decimal such as 0.1, which readers print with the same digits.
+// nearestFloat converts a number such as 0.1, which has no exact binary form. It accepts the nearest floating-point
+// number if readers print that with the same digits.
 func (c *Column) nearestFloat(schema *connect.Schema, value any, bits int) (float64, error) {
 	d, err := c.number(schema, value)
 	if err != nil {
@@ -273,15 +283,15 @@ func (c *Column) appendString(row datafile.Row, schema *connect.Schema, value an
 			return nil, err
 		}
 	}
-	// One such value would make the whole file unreadable for DuckDB and Arrow.
+	// A single invalid string would make the whole file unreadable for DuckDB and Arrow.
 	if !utf8.ValidString(text) {
 		return nil, c.mismatch(schema, value, "the text is not valid UTF-8")
 	}
 	return row.AppendString(text), nil
 }
 
-// textOf returns any value as text, and an object or an array as JSON. The first null in a field of MongoDB's documents
-// creates a string column, whatever type the later values have.
+// textOf returns any value as text, and an object or an array as JSON. A string column must take every type, because a
+// field of MongoDB's documents gets such a column if its first value is null.
 func (c *Column) textOf(schema *connect.Schema, value any) (string, error) {
 	switch v := value.(type) {
 	case bool, int8, int16, int32, int64, float32, float64:

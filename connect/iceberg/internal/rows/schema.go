@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
+// The types of new columns come from a record's Connect schema, or are inferred from the values of a schemaless record.
+// For {"id":1,"tags":["a"],"note":null}, the columns are id long and tags list<string>. The field note shows no type,
+// so it gets its column from a later record.
+
 const (
 	maxDecimalDigits = 38
 	// MaxFields stops objects whose names are data, such as IDs, from adding columns without end.
@@ -36,10 +40,10 @@ const (
 
 // Rules decide how the fields of records relate to the columns of a table. They are pure.
 type Rules struct {
-	Evolve        bool
-	ForceOptional bool
+	Evolve        bool // records may add columns and widen their types
+	ForceOptional bool // all new columns are optional
 	IgnoreCase    bool
-	IgnoreUnknown bool
+	IgnoreUnknown bool             // a field without a column is left out instead of rejected
 	IgnoreEmpty   bool             // a field without a column may lose [] and {}
 	WideAsText    bool             // a decimal that is declared with more than 38 digits becomes a string
 	Aliases       map[int][]string // other names of columns, by field ID
@@ -68,7 +72,8 @@ func ParseAliases(nameMapping string) (map[int][]string, error) {
 	return aliases, nil
 }
 
-// Find returns the index of the column for a field of a record, or -1.
+// Find returns the index of the column for a field of a record, or -1. An exact name takes precedence over an alias,
+// and both over a match that ignores case.
 func (r Rules) Find(columns []iceberg.Field, name string) int {
 	i := slices.IndexFunc(columns, func(f iceberg.Field) bool { return f.Name == name })
 	if i < 0 && r.Aliases != nil {
@@ -98,14 +103,16 @@ func (r Rules) declaredField(name string, s *connect.Schema) (*iceberg.Field, bo
 	}
 	t, ok := r.Declared(s)
 	if !ok && s.Type == connect.TypeStruct {
-		// Parquet cannot store a struct without fields, but its presence has a meaning, as in a oneof of
-		// Protobuf. JSON also holds the fields that it may get later.
+		// Parquet cannot store a struct without fields, but its presence has a meaning, as in a oneof of Protobuf. It
+		// is stored as JSON text, which also holds the fields that the struct may get later.
 		t = iceberg.Type{Kind: iceberg.String}
 		ok = true
 	}
 	return &iceberg.Field{Name: name, Required: !s.Optional, Type: t}, ok
 }
 
+// Declared returns the column type for a Connect schema, without field IDs. It reports false if there is nothing to
+// store.
 func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	switch {
 	case s.Type == connect.TypeArray:
@@ -114,6 +121,7 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	case s.Type == connect.TypeMap:
 		key, keyOK := r.declaredField("key", s.Key)
 		value, valueOK := r.declaredField("value", s.Value)
+		// Iceberg does not allow optional map keys.
 		if keyOK {
 			key.Required = true
 		}
@@ -129,6 +137,7 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	case s.Type == connect.TypeBytes && s.Name == connect.DecimalName:
 		scale, _ := strconv.Atoi(s.Parameter("scale")) // the converter has checked it
 		precision, _ := strconv.Atoi(s.Parameter("connect.decimal.precision"))
+		// A negative scale adds digits before the decimal point.
 		if r.WideAsText && precision-min(scale, 0) > maxDecimalDigits {
 			return iceberg.Type{Kind: iceberg.String}, true
 		}
@@ -144,7 +153,8 @@ func decimalType(scale int) iceberg.Type {
 	return iceberg.Type{Kind: iceberg.Decimal, Precision: maxDecimalDigits, Scale: max(scale, 0)}
 }
 
-// primitiveKind leaves Debezium's nanoseconds as numbers, because format version 2 has only microseconds.
+// primitiveKind returns the column type for a primitive schema. Debezium's nanosecond types remain numbers, because
+// format version 2 has only microseconds.
 func primitiveKind(s *connect.Schema) iceberg.Kind {
 	switch s.Name {
 	case connect.DateName, debeziumDate:
@@ -222,7 +232,8 @@ func (r Rules) inferList(elements []any) (_ iceberg.Type, ok bool) {
 	return iceberg.Type{Kind: iceberg.List, Element: element}, element != nil
 }
 
-// unify extends the type of a list's elements to that of one more, as far as a type can hold both.
+// unify extends t, the type of a list's elements so far, to also hold an element of type other. If no type holds both,
+// t stays as it is, and encoding decides whether the element fits.
 func (r Rules) unify(t *iceberg.Type, other iceberg.Type) {
 	switch {
 	case t.Kind == iceberg.Long && other.Kind == iceberg.Double:
@@ -286,7 +297,7 @@ func errTooManyFields() error {
 		"create a column of type map or string", MaxFields)
 }
 
-// makeOptional changes all fields inside t, except the keys of maps.
+// makeOptional makes all fields inside t optional, except the keys of maps.
 func makeOptional(t *iceberg.Type) {
 	fields := []*iceberg.Field{t.Element, t.Value}
 	for i := range t.Fields {
@@ -313,7 +324,8 @@ func (r Rules) NewSchema(schema *connect.Schema, value any, identifiers []string
 		makeOptional(&iceberg.Type{Kind: iceberg.Struct, Fields: fields})
 	}
 	for _, name := range identifiers {
-		// An identifier must be primitive. With a schema, equal arrays or structs have the same JSON.
+		// An identifier field must be primitive, so an array or a struct is stored as JSON text. That needs a schema,
+		// which ensures that equal values have the same JSON.
 		if i := r.Find(fields, name); i >= 0 && schema != nil && !fields[i].Type.IsPrimitive() {
 			fields[i].Type = iceberg.Type{Kind: iceberg.String}
 		}

@@ -10,17 +10,22 @@ import (
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
+// Iceberg stores dates as days, and times and timestamps as microseconds. Records have them as ISO 8601 text, as
+// time.Time, or as integers whose unit only the schema's name shows: 7 is 7 ms in io.debezium.time.Timestamp, but 7 µs
+// in MicroTimestamp. An integer without such a name counts as days in a date column, and as milliseconds otherwise. A
+// value that would lose precision is rejected.
+
 const (
 	day           = 24 * time.Hour
 	secondsPerDay = int64(day / time.Second)
 
-	// PostgreSQL's infinities are stored as DuckDB stores its own.
+	// PostgreSQL's infinite timestamps are stored as this value and its negative, which DuckDB reads as infinity.
 	infinityMicros = math.MaxInt64
-	// The values that Debezium has for them in milliseconds.
+	// Debezium's values for the infinite timestamps, in milliseconds.
 	infinityMillis      = 9223372036825200000
 	minusInfinityMillis = -9223372036832400000
 
-	// A number whose schema names no unit must be before the year 10000. A larger one has another unit
+	// A number whose schema names no unit must be before the year 10000. A larger number is most likely in another unit
 	// than the sink assumes.
 	maxPlainDays   = 2_932_897
 	maxPlainMillis = maxPlainDays * secondsPerDay * 1000
@@ -29,6 +34,7 @@ const (
 	nanosLayout = ".000000000"
 )
 
+// SchemaName returns the name of a schema, or "" for nil.
 func SchemaName(schema *connect.Schema) string {
 	if schema == nil {
 		return ""
@@ -41,6 +47,7 @@ func IsDebeziumTime(name string) bool { return strings.HasPrefix(name, "io.debez
 
 // parseTime tries each layout. Times without an offset are in UTC.
 func parseTime(text string, layouts ...string) (_ time.Time, ok bool) {
+	// time.Parse silently drops digits beyond nanoseconds, so reject them first, unless they are zeros.
 	if dot := strings.IndexAny(text, ".,"); dot >= 0 {
 		digits := text[dot+1:]
 		digits = digits[:len(digits)-len(strings.TrimLeft(digits, "0123456789"))]
@@ -107,6 +114,7 @@ func microsSinceEpoch(t time.Time) (micros int64, reason string) {
 	const maxSeconds = math.MaxInt64/int64(time.Second/time.Microsecond) - 1
 	switch seconds := t.Unix(); {
 	case seconds > maxSeconds || seconds < -maxSeconds:
+		// UnixMicro would overflow. The time is either one of Debezium's infinities or out of range.
 		return timestampMicros(t.UnixMilli(), time.Millisecond)
 	case t.Nanosecond()%int(time.Microsecond) != 0:
 		return 0, wouldRound
@@ -212,8 +220,8 @@ func parseTimestamp(text string) (micros int64, reason string) {
 	return microsSinceEpoch(t.AddDate(years, 0, 0))
 }
 
-// cutExtendedYear replaces a year with a sign, which package time cannot parse, by one with the same
-// calendar. It returns the years to add to the result.
+// cutExtendedYear replaces a signed year such as +10000, which package time cannot parse, by a year near 2000 with the
+// same calendar. It returns the number of years to add to the parsed time.
 func cutExtendedYear(text string) (_ string, years int) {
 	const (
 		cycleYears    = 400 // after which the calendar repeats
