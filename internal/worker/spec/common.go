@@ -156,7 +156,7 @@ func Common(sink bool) connect.ConfigDef {
 			{
 				Name:  CopyOfProperty,
 				Group: common,
-				Doc:   "The source connector whose tables the sink copies. Only commands read it. Specific to Ottla.",
+				Doc:   "The source connector whose tables the sink copies. Specific to Ottla.",
 			},
 			{
 				Name:    PartialProperty,

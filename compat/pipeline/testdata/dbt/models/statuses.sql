@@ -1,0 +1,3 @@
+{{ config(materialized='materialized_view') }}
+
+select status, count(*) as orders from {{ source('shop', 'orders') }} group by 1
