@@ -13,11 +13,11 @@ import (
 
 // This file compares the type of a column with the type that the sink would create for a field.
 
-// verdict is the result of a comparison.
-type verdict int8
+// typeFit is the result of a comparison.
+type typeFit int8
 
 const (
-	fits         verdict = iota // the column holds every value of the field
+	fits         typeFit = iota // the column holds every value of the field
 	widens                      // another type holds every value of both
 	incompatible                // no such type is known, so each value decides
 )
@@ -176,9 +176,9 @@ func labelsLength(f family, labels []string) (length int) {
 }
 
 // compare decides whether a column holds the values of a field, for which the sink would create the
-// type field. With the verdict widens it returns the type that the column needs. That type also
+// type field. With the typeFit widens it returns the type that the column needs. That type also
 // holds what the column holds, so records of an older schema never change it back.
-func compare(d database.Dialect, column, field string, isKey bool) (verdict, string) {
+func compare(d database.Dialect, column, field string, isKey bool) (typeFit, string) {
 	if d == database.SQLite { // its types have no size
 		return fits, ""
 	}

@@ -75,7 +75,7 @@ func TestCompare(t *testing.T) {
 		{database.SQLite, "", "REAL", same},
 	} {
 		v, wider := compare(c.dialect, c.column, c.field, false)
-		if got := map[verdict]string{fits: same, widens: wider, incompatible: cannot}[v]; got != c.want {
+		if got := map[typeFit]string{fits: same, widens: wider, incompatible: cannot}[v]; got != c.want {
 			t.Errorf("a column %s for %s: got %s, want %s", c.column, c.field, got, c.want)
 		}
 		if v != widens {

@@ -159,7 +159,7 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 // change converts a record. The change has no statement if there is nothing to write.
 func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error) {
 	e, ok, err := s.event(r)
-	s.follow(r, e)
+	s.updateHistory(r, e)
 	if err != nil {
 		return change{}, err
 	}
@@ -194,7 +194,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if err != nil || sh.statement == nil {
 		return change{}, err
 	}
-	if err := s.checkDoubted(ctx, sh); err != nil {
+	if err := s.checkOldRows(ctx, sh); err != nil {
 		return change{}, err
 	}
 	c, err := s.encodeChange(r, e, sh, key, row)

@@ -78,7 +78,7 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 		s.skipMissing(*c)
 		return nil
 	case database.IsConflict(cause) && s.mayWait(c):
-		return s.setAside(ctx, c, cause)
+		return s.storeWaiting(ctx, c, cause)
 	}
 	return s.reject(ctx, c.record, s.withAlterations(c, cause))
 }

@@ -24,15 +24,15 @@ type history struct {
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
 	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
 	autoRepairs       bool            // it had the change.AutoRepairHeader
-	// doubted has the added fields of the last announcement whose old rows do not have the field's default.
-	doubted map[string]bool
+	// unchecked has the added fields of the last announcement whose old rows do not have the field's default.
+	unchecked map[string]bool
 }
 
 // follow adds a record to the history of its topic.
-func (s *sink) follow(r *connect.SinkRecord, e event) {
+func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
 	h := s.histories[r.Topic]
 	if h == nil {
-		h = &history{doubted: map[string]bool{}}
+		h = &history{unchecked: map[string]bool{}}
 		s.histories[r.Topic] = h
 	}
 	// A repair deletes a row with the schema of its last record, which may be old.
@@ -58,17 +58,17 @@ func (s *sink) follow(r *connect.SinkRecord, e event) {
 	if h.announced, err = cdc.ParseOldValues(r.Headers[i].Value); err != nil {
 		s.warn(fmt.Sprintf("topic %s: invalid header %s: %v", r.Topic, cdc.OldValuesHeader, err))
 	}
-	hasSiblings := cmp.Or(s.env.Config.Original()["tasks.max"], "1") != "1"
+	hasOtherTasks := cmp.Or(s.env.Config.Original()["tasks.max"], "1") != "1"
 	for _, f := range h.current.Fields {
 		old := cdc.OldValueOf(h.announced, f.Name)
-		// A source also announces columns that it has had for long. A task that has not seen the change suspects one
+		// A source also announces columns that it has had for long. A task that has not seen the change conflicts one
 		// only if another task may have added it, and its value is known.
 		isAdded := old.Announced && h.previous != nil && h.previous.Index(f.Name) < 0
 		if h.previous == nil {
-			isAdded = old.Known && hasSiblings
+			isAdded = old.Known && hasOtherTasks
 		}
 		if isAdded && !h.repairing && (!old.Known || !reflect.DeepEqual(old.Value, f.Schema.Default)) {
-			h.doubted[f.Name] = true
+			h.unchecked[f.Name] = true
 		}
 	}
 }
@@ -77,15 +77,15 @@ func headerIndex(r *connect.SinkRecord, name string) int {
 	return slices.IndexFunc(r.Headers, func(h connect.Header) bool { return h.Name == name })
 }
 
-// checkDoubted warns of the columns that existed before their announcement, if rows have the field's default in them.
+// checkOldRows warns of the columns that existed before their announcement, if rows have the field's default in them.
 // Only one record has the header, and those of other partitions may overtake it, in this task or in another.
-func (s *sink) checkDoubted(ctx context.Context, sh *shape) error {
+func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
 	h := s.histories[sh.topic]
-	if len(h.doubted) == 0 {
+	if len(h.unchecked) == 0 {
 		return nil
 	}
 	for _, f := range sh.fields {
-		if !h.doubted[f.name] {
+		if !h.unchecked[f.name] {
 			continue
 		}
 		found, err := s.hasDefault(ctx, sh.statement.Table, f)
@@ -96,7 +96,7 @@ func (s *sink) checkDoubted(ctx context.Context, sh *shape) error {
 			s.warnOfOldRows(sh.statement.Table, f.name, "they got the column's default before their value was known")
 		}
 	}
-	clear(h.doubted)
+	clear(h.unchecked)
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 		if !h.repairing {
 			s.warnOfOldRows(table.ID, f.name, reason)
 		}
-		delete(h.doubted, f.name)
+		delete(h.unchecked, f.name)
 	}
 	if former := s.vanishedColumn(table, h); former != "" && !h.autoRepairs {
 		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
@@ -142,7 +142,7 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 		// Such a source writes the old rows again if they have got any value, so the others have null.
 		f.schema = f.schema.Clone()
 		f.schema.Default = nil
-		delete(h.doubted, f.name)
+		delete(h.unchecked, f.name)
 	case !old.Known:
 		warn("the source does not know them either")
 	case old.Value != nil && (old.Schema.Type != f.schema.Type || old.Schema.Name != f.schema.Name):

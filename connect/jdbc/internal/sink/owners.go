@@ -75,8 +75,8 @@ func (s *sink) claim(ctx context.Context, changes []change) ([]change, error) {
 	return slices.DeleteFunc(changes, func(c change) bool { return c.statement == nil }), nil
 }
 
-// A rivalry groups the changes of a source whose keys may have rows of another source.
-type rivalry struct {
+// A ownerConflict groups the changes of a source whose keys may have rows of another source.
+type ownerConflict struct {
 	shape         *shape
 	owner, writer string
 }
@@ -94,7 +94,7 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 	t := s.sources[target]
 	first := ownerText(t.Tables[0].TableID)
 	latest := map[string]string{} // the owners after the changes so far; "" for a deleted row
-	suspects := map[rivalry][]*change{}
+	conflicts := map[ownerConflict][]*change{}
 	for i, c := range changes {
 		owner, isRecent := latest[ids[i]]
 		if !isRecent {
@@ -118,12 +118,12 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 		case isForeign && isRecent:
 			s.reportClaim(c, owner)
 		case isForeign:
-			r := rivalry{shape: c.shape, owner: owner, writer: c.route.owner}
-			suspects[r] = append(suspects[r], c)
+			r := ownerConflict{shape: c.shape, owner: owner, writer: c.route.owner}
+			conflicts[r] = append(conflicts[r], c)
 		}
 		latest[ids[i]] = c.route.owner
 	}
-	if err := s.checkSuspects(ctx, suspects); err != nil {
+	if err := s.checkConflicts(ctx, conflicts); err != nil {
 		return err
 	}
 	var entries []entry
@@ -135,9 +135,9 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 	return s.writeEntries(ctx, kindOwner, entries...)
 }
 
-// checkSuspects reports each group for one of whose keys the table has a row.
-func (s *sink) checkSuspects(ctx context.Context, suspects map[rivalry][]*change) error {
-	for r, changes := range suspects {
+// checkConflicts reports each group for one of whose keys the table has a row.
+func (s *sink) checkConflicts(ctx context.Context, conflicts map[ownerConflict][]*change) error {
+	for r, changes := range conflicts {
 		batch := database.Batch{Statement: &r.shape.statement.Statement}
 		for _, c := range changes {
 			batch.Rows = append(batch.Rows, c.values)

@@ -17,22 +17,22 @@ import (
 // A row whose key is not the table's can also be older than the table, as after a crash or for a new sink. And a source
 // may be set not to read its table again. So the sink looks at the rest of the partition before it decides.
 
-// An outlook is what a partition has from a row whose key is not its table's. The sink keeps it, so that the retries of
+// An keyScan is what a partition has from a row whose key is not its table's. The sink keeps it, so that the retries of
 // a held topic read only the new records.
-type outlook struct {
+type keyScan struct {
 	from, to int64   // the offsets that it covers
 	latest   shapeID // of the last row
 	lastRow  int64   // the offset of that row
 	lastRead int64   // the offset of the last sign that the source has read its table with that row's key, or -1
 }
 
-// lookAhead returns the outlook from a record to the end of its partition.
-func (s *sink) lookAhead(ctx context.Context, r *connect.SinkRecord, id shapeID) (*outlook, error) {
+// lookAhead returns the keyScan from a record to the end of its partition.
+func (s *sink) lookAhead(ctx context.Context, r *connect.SinkRecord, id shapeID) (*keyScan, error) {
 	at := r.Origin
-	o := s.outlooks[at.TopicPartition]
+	o := s.keyScans[at.TopicPartition]
 	if o == nil || at.Offset < o.from || at.Offset >= o.to || !sameTable(id, o.latest) {
-		o = &outlook{from: at.Offset, to: at.Offset, latest: id, lastRead: -1}
-		s.outlooks[at.TopicPartition] = o
+		o = &keyScan{from: at.Offset, to: at.Offset, latest: id, lastRead: -1}
+		s.keyScans[at.TopicPartition] = o
 	}
 	_, err := s.rereadTable(ctx, r, id, o.to, math.MaxInt64, func(next *connect.SinkRecord, e event) error {
 		o.add(next, e)
@@ -43,7 +43,7 @@ func (s *sink) lookAhead(ctx context.Context, r *connect.SinkRecord, id shapeID)
 
 func sameTable(a, b shapeID) bool { return a.topic == b.topic && a.format == b.format }
 
-func (o *outlook) add(r *connect.SinkRecord, e event) {
+func (o *keyScan) add(r *connect.SinkRecord, e event) {
 	o.to = r.Origin.Offset + 1
 	if r.KeySchema == nil {
 		return

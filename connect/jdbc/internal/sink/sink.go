@@ -82,13 +82,13 @@ type sink struct {
 	unfilled  map[unfilledColumn]time.Time // when each may be checked again
 	rounded   map[roundingID]bool          // the warnings that have been reported
 
-	routes   map[string]*route   // of the last record with a value, by the topic in Kafka
-	sources  map[string]*sources // by target, as last read
-	waiting  waitingRows
-	pruned   time.Time // by pruneMoved
-	forgiven time.Time // when failed was last emptied
+	routes        map[string]*route   // of the last record with a value, by the topic in Kafka
+	sources       map[string]*sources // by target, as last read
+	waiting       waitingRows
+	pruned        time.Time // by pruneMoved
+	failedResetAt time.Time // when failed was last emptied
 
-	outlooks map[connect.TopicPartition]*outlook
+	keyScans map[connect.TopicPartition]*keyScan
 	emptied  string // the target that followKey has emptied for the current record
 
 	loadPauses map[database.TableID]loadPause
@@ -105,7 +105,7 @@ func newSink(cfg *settings, env connect.Env, task connect.SinkTask) *sink {
 		task:        task,
 		losses:      badrecord.NewLosses(task),
 		documentRow: documentSchema(),
-		outlooks:    map[connect.TopicPartition]*outlook{},
+		keyScans:    map[connect.TopicPartition]*keyScan{},
 		failed:      map[alterationID]bool{},
 		histories:   map[string]*history{},
 		unfilled:    map[unfilledColumn]time.Time{},
@@ -172,8 +172,8 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case final:
-			if time.Since(s.forgiven) > catalogLifetime { // the worker retries the record, which may need a wider column
-				s.forgiven = time.Now()
+			if time.Since(s.failedResetAt) > catalogLifetime { // the worker retries the record, which may need a wider column
+				s.failedResetAt = time.Now()
 				clear(s.failed)
 			}
 			return err

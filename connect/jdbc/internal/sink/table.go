@@ -225,7 +225,7 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 		}
 		h := s.histories[sh.topic]
 		if ran {
-			delete(h.doubted, f.name)
+			delete(h.unchecked, f.name)
 		}
 		if !f.schema.Optional && f.schema.Default == nil && !h.repairing {
 			s.unfilled[unfilledColumn{id, name}] = time.Time{}
@@ -269,7 +269,7 @@ func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) 
 	ddl := "CREATE TABLE " + s.conn.QuoteTable(id) + " (" + strings.Join(parts, ", ") + ")"
 	table, ran, err := s.alter(ctx, id, "", ddl+s.markColumns(id, sh.fields...))
 	if ran { // it has no old rows
-		clear(s.histories[sh.topic].doubted)
+		clear(s.histories[sh.topic].unchecked)
 	}
 	return table, err
 }

@@ -161,7 +161,7 @@ func (v *verification) adder(ctx context.Context) func(*connect.SinkRecord) erro
 
 // meaning is sink.event, except that it keeps the deletes and truncations that the sink skips by default. Those leave
 // the table with rows that its source lacks, which is only right if the config says so.
-func (v *verification) meaning(r *connect.SinkRecord) (_ event, ok bool, _ error) {
+func (v *verification) expectedEvent(r *connect.SinkRecord) (_ event, ok bool, _ error) {
 	if r.Value == nil {
 		return event{op: database.Delete}, v.keyMode == keyKey && r.Key != nil && !v.keepsDeleted(), nil
 	}
@@ -181,7 +181,7 @@ func (v *verification) meaning(r *connect.SinkRecord) (_ event, ok bool, _ error
 func (v *verification) keepsDeleted() bool { return !v.deletes && v.env.Config.IsSet("delete.enabled") }
 
 func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err error) {
-	e, ok, err := v.meaning(r)
+	e, ok, err := v.expectedEvent(r)
 	if !ok || err != nil {
 		return err
 	}

@@ -82,10 +82,10 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 			return nil
 		}
 		defer func() { batch = nil }()
-		return r.settle(ctx, batch)
+		return r.repairBatch(ctx, batch)
 	})
 	if err == nil {
-		err = r.settle(ctx, batch)
+		err = r.repairBatch(ctx, batch)
 	}
 	result.Repaired = true
 	if r.rejected > 0 {
@@ -98,7 +98,7 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 	return err
 }
 
-func (r *repairer) settle(ctx context.Context, keys []*repairedKey) error {
+func (r *repairer) repairBatch(ctx context.Context, keys []*repairedKey) error {
 	for range maxRepairRounds {
 		if err := r.run.CatchUp(ctx, r.worker.Topics, r.adder(ctx)); err != nil {
 			return err

@@ -38,7 +38,7 @@ func (w *waitingRows) add(target, id string) {
 }
 
 // concern reports whether a change replaces or removes a waiting row.
-func (w *waitingRows) concern(c *change) bool {
+func (w *waitingRows) affectedBy(c *change) bool {
 	keys := w.keys[c.shape.target]
 	return len(keys) > 0 && (c.statement.Op == database.Truncate || keys[digest(c.key)])
 }
@@ -63,7 +63,7 @@ func (s *sink) loadWaiting(ctx context.Context, changes []change) error {
 // needsState reports whether one of the changes must pass through complete.
 func (s *sink) needsState(changes []change) bool {
 	for i := range changes {
-		if c := &changes[i]; c.move != "" || s.waiting.concern(c) {
+		if c := &changes[i]; c.move != "" || s.waiting.affectedBy(c) {
 			return true
 		}
 	}
@@ -98,7 +98,7 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 // takeWaiting deletes and returns the waiting row of a change's key. For a truncation, it deletes all of the table.
 func (s *sink) takeWaiting(ctx context.Context, c *change) (savedRow, error) {
 	target := c.shape.target
-	if !s.waiting.concern(c) {
+	if !s.waiting.affectedBy(c) {
 		return savedRow{}, nil
 	}
 	if c.statement.Op == database.Truncate {
@@ -131,8 +131,8 @@ func (s *sink) isRepair() bool {
 	return is
 }
 
-// setAside makes a row wait, or rejects it if it cannot.
-func (s *sink) setAside(ctx context.Context, c *change, conflict error) error {
+// storeWaiting makes a row wait, or rejects it if it cannot.
+func (s *sink) storeWaiting(ctx context.Context, c *change, conflict error) error {
 	target := c.shape.target
 	switch {
 	case !s.state.ready:
@@ -142,7 +142,7 @@ func (s *sink) setAside(ctx context.Context, c *change, conflict error) error {
 			fmt.Errorf("%w; for the row to wait until later records resolve the conflict, %s",
 				conflict, s.stateRemedy()),
 		)
-	case len(s.waiting.keys[target]) >= maxWaiting && !s.waiting.concern(c):
+	case len(s.waiting.keys[target]) >= maxWaiting && !s.waiting.affectedBy(c):
 		return s.reject(ctx, c.record, fmt.Errorf("%w; %d rows already wait for such conflicts to end; "+
 			"drop the index or constraint, at least until the sink has caught up", conflict, maxWaiting))
 	}
