@@ -34,7 +34,7 @@ func TestADropIsNoticedAmongMoreTablesThanReceipts(t *testing.T) {
 	record := func(offset int64, table any) *connect.SinkRecord {
 		return jsonRecords(t, offset, fmt.Sprintf(`{"to":"db.t%v"}`, table))[0]
 	}
-	// Two tasks fill the offsetMetadata, and a third crashes before it commits its offset.
+	// Two tasks fill the metadata, and a third crashes before it commits its offset.
 	for _, end := range []int64{200, maxReceipts + 1} {
 		s := restart()
 		for at.Offset = max(at.Offset, 0); at.Offset < end; at.Offset++ {

@@ -75,6 +75,8 @@ func newSink(
 			return nil, err
 		}
 	}
+
+	// The configured tables are opened at once, so that a missing table fails the task before any record arrives.
 	for _, name := range tableNames(env.Config) {
 		t, err := s.table(ctx, name)
 		if err == nil && t.meta == nil && !t.autoCreate {

@@ -37,7 +37,7 @@ func predecessor(from, to []iceberg.Field, i int) int {
 	})
 }
 
-// isWidened reports whether two types are those of a column before and after a widening.
+// isWidened reports whether from and to are the types of a column before and after a widening.
 func isWidened(from, to *iceberg.Type) bool {
 	if from.Kind == iceberg.List && to.Kind == iceberg.List {
 		return isWidened(&from.Element.Type, &to.Element.Type)

@@ -164,7 +164,7 @@ func (u *upserter) noteEvent(c *change) {
 	s.Events = true
 	u.batch.rereads = u.batch.rereads || c.code == rowchange.Snapshotted || c.op == opTruncate
 	s.WholeUpdates = s.WholeUpdates || (c.document && c.code == rowchange.Updated && c.op == opUpsert)
-	// A snapshot's rows have the time of their reading, which can be after that of the next events in the log.
+	// A snapshot's rows have the time of their reading, which can be later than the next events in the log.
 	if position := c.sourcePosition(); !c.source.InSnapshot && position.isAfter(s.Position) {
 		s.Position = position
 	}

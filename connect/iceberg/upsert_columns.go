@@ -328,7 +328,7 @@ func (u *upserter) fillColumn(f connect.Field) error {
 	schema := &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{f}}
 	row, err := t.encodeAs(projection, schema, &connect.Struct{Schema: schema, Values: []any{f.Schema.Default}})
 	if err != nil {
-		return fmt.Errorf("cannot give the old rows the default of an added column: %v", err) //nolint:errorlint // no badRecord
+		return fmt.Errorf("cannot give the old rows the default of an added column: %v", err) //nolint:errorlint // not skippable
 	}
 	value := datafile.Decode(projection, row)[0]
 

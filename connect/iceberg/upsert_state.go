@@ -88,7 +88,7 @@ func (u *upserter) stateText() string {
 	return text
 }
 
-// loadState replaces the state with that of the loaded table.
+// loadState reads the state from the loaded table.
 func (u *upserter) loadState() error {
 	text := u.stateText()
 	// Without a stored state, the last commit or else the task's start stands in for the time of catching up.

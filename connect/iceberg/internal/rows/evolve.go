@@ -7,7 +7,7 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// An evolution changes a copy of a table's schema so that one record fits. Say the table has the required columns id
+// An evolution changes a copy of a table's schema so that a record fits. Say the table has the required columns id
 // int and name, and a record's schema has id int64 and email. Then id becomes a long, email is added, and name becomes
 // optional. Columns are never dropped or renamed, and keep their field IDs, so existing data files remain valid.
 type evolution struct {
